@@ -2,38 +2,38 @@
 //!
 //! The network loses, delays, reorders and duplicates messages and is cut, in one direction or both; members pause,
 //! crash at any step and lose what was not synced; disks are slow, stall and fail; leaders are told to hand over;
-//! members are added as learners, promoted and removed. `witness.rs` looks at every member after each of its steps;
+//! members are added as learners, promoted and removed. `checker.rs` looks at every member after each of its steps;
 //! `clients.rs` judges every answer, `leases.rs` the lives of leases. Then the faults end: a leader must come, every
 //! request be answered, all leases end, and all members agree. At last all are lost but one, which goes on alone.
 
 mod bugs;
+mod checker;
 mod clients;
 mod disaster;
 mod faults;
 mod leases;
 mod network;
-mod seat;
+mod sim_node;
 mod users;
 mod watchers;
-mod witness;
 
 use crate::crash::{Panicked, guarded, is_one_line};
 use crate::machine::{Driving, End, Pace, Seen};
 use crate::shape::Shape;
 pub use bugs::Bug;
 use bytes::Bytes;
+use checker::Checker;
 use clients::Clients;
 use faults::Plan;
 use leases::Holders;
 use network::Parcel;
 use node::{Failure, Reply};
 use raft::Role;
-use seat::Seat;
+use sim_node::SimNode;
 use std::collections::BTreeMap;
 use stdx::prng::Prng;
 use types::MemberId;
 use vfs::mem::MemDisk;
-use witness::Witness;
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// An election timeout of the members.
@@ -187,7 +187,7 @@ impl From<Panicked> for Text {
 /// What the loop does next.
 enum Event {
     Deliver,
-    Seat(usize),
+    SimNode(usize),
     Start(usize),
     Client(usize),
     Holder(usize),
@@ -205,7 +205,7 @@ struct Cluster {
     shape: Shape,
     pace: Pace,
     now: u64,
-    seats: Vec<Seat>,
+    nodes: Vec<SimNode>,
     /// Messages under way, by the time they arrive.
     wire: BTreeMap<(u64, u64), Parcel>,
     wire_count: u64,
@@ -216,7 +216,7 @@ struct Cluster {
     connections_at: u64,
     clients: Clients,
     holders: Holders,
-    witness: Witness,
+    checker: Checker,
     /// What watchers were told of each revision.
     told: watchers::Told,
     /// The change of the membership under way: who was asked, what, and until when to wait.
@@ -233,7 +233,7 @@ impl Cluster {
         let names: Vec<String> = (1..=plan.members).map(|number| format!("m{number}")).collect();
         let founders: Vec<(String, Vec<String>)> =
             names.iter().map(|name| (name.clone(), vec![format!("http://{name}:2380")])).collect();
-        let seats = names.iter().map(|name| Seat::new(name, &founders, None).with_plan(&plan)).collect();
+        let nodes = names.iter().map(|name| SimNode::new(name, &founders, None).with_plan(&plan)).collect();
         Self {
             clients: Clients::new(plan.clients),
             holders: Holders::new(plan.clients, seed),
@@ -246,11 +246,11 @@ impl Cluster {
             pace: plan.pace,
             plan,
             now: 0,
-            seats,
+            nodes,
             wire: BTreeMap::new(),
             wire_count: 0,
             cut: Vec::new(),
-            witness: Witness::default(),
+            checker: Checker::default(),
             told: watchers::Told::new(),
             change: None,
             summary: Summary::default(),
@@ -261,8 +261,8 @@ impl Cluster {
         Summary {
             answers: self.clients.answered,
             given_up: self.clients.given_up + self.clients.cut_short,
-            leaders: self.witness.leaders(),
-            entries: self.witness.last_committed(),
+            leaders: self.checker.leaders(),
+            entries: self.checker.last_committed(),
             renewals: self.holders.renewals,
             expiries: self.holders.expiries,
             time_ns: self.now,
@@ -296,8 +296,8 @@ impl Cluster {
             );
             return Err(self.explain(String::new().into(), &what));
         }
-        if let Some(seat) = self.seats.iter().find(|seat| seat.is_stopping) {
-            let what = format!("{} was asked to stop and does not", seat.name);
+        if let Some(node) = self.nodes.iter().find(|node| node.is_stopping) {
+            let what = format!("{} was asked to stop and does not", node.name);
             return Err(self.explain(String::new().into(), &what));
         }
         self.stop_leader()?;
@@ -320,7 +320,7 @@ impl Cluster {
         self.connections_at = self.now;
         self.run_until(self.now + SECOND_NS / 5)?;
         let Some(place) = self.leader() else { return Ok(()) };
-        let voters = self.seats[place]
+        let voters = self.nodes[place]
             .machine
             .as_ref()
             .map(|machine| machine.member().raft().conf_state().voters.len());
@@ -332,15 +332,15 @@ impl Cluster {
         self.stop(place)?;
         self.run_until_done(until, |cluster| cluster.leader().is_some_and(|leader| leader != place))
             .map_err(|text| self.explain(text, "a leader that stops does not hand over"))?;
-        self.run_until_done(until + ELECTION_NS, |cluster| !cluster.seats[place].is_stopping)
+        self.run_until_done(until + ELECTION_NS, |cluster| !cluster.nodes[place].is_stopping)
             .map_err(|text| self.explain(text, "a leader that has handed over does not stop"))
     }
 
     fn explain(&self, Text(text): Text, what: &str) -> Text {
         let mut lines = format!("{what}{text}");
-        for seat in &self.seats {
-            let status = seat.machine.as_ref().map(|machine| machine.member().raft().describe().to_string());
-            lines += &format!("; {} {}: {}", seat.name, seat.id, status.unwrap_or("down".into()));
+        for node in &self.nodes {
+            let status = node.machine.as_ref().map(|machine| machine.member().raft().describe().to_string());
+            lines += &format!("; {} {}: {}", node.name, node.id, status.unwrap_or("down".into()));
         }
         Text(lines)
     }
@@ -371,9 +371,9 @@ impl Cluster {
 
     fn next_event(&self) -> Option<(u64, Event)> {
         let wire = self.wire.first_key_value().map(|((at, _), _)| (*at, Event::Deliver));
-        let seats = self.seats.iter().enumerate();
-        let due = seats.clone().filter_map(|(place, seat)| Some((seat.next_due()?, Event::Seat(place))));
-        let starts = seats.filter_map(|(place, seat)| Some((seat.starts_at?, Event::Start(place))));
+        let nodes = self.nodes.iter().enumerate();
+        let due = nodes.clone().filter_map(|(place, node)| Some((node.next_due()?, Event::SimNode(place))));
+        let starts = nodes.filter_map(|(place, node)| Some((node.starts_at?, Event::Start(place))));
         let client = self.clients.next_due().map(|(at, client)| (at, Event::Client(client)));
         let holder = self.holders.next_due().map(|(at, holder)| (at, Event::Holder(holder)));
         let fault = self.fault_at.map(|at| (at, Event::Fault));
@@ -390,9 +390,9 @@ impl Cluster {
     fn act(&mut self, event: Event) -> Result<(), Text> {
         match event {
             Event::Deliver => self.deliver(),
-            Event::Seat(place) => {
+            Event::SimNode(place) => {
                 self.note_late_leader(place);
-                if let Some(machine) = &mut self.seats[place].machine {
+                if let Some(machine) = &mut self.nodes[place].machine {
                     machine.pass_to(self.now);
                     machine.step();
                 }
@@ -409,22 +409,22 @@ impl Cluster {
     /// Lets a member do what it can, and looks at it.
     fn poll(&mut self, place: usize) -> Result<(), Text> {
         loop {
-            let Some(machine) = &mut self.seats[place].machine else { return Ok(()) };
+            let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
             let Some(seen) = machine.poll() else { break };
             self.take(place, seen)?;
         }
-        self.witness.look(&mut self.seats[place])?;
+        self.checker.look(&mut self.nodes[place])?;
         self.look_at_leases(place)?;
         self.revoke_late(place);
-        let end = self.seats[place].machine.as_ref().and_then(|machine| machine.end().cloned());
+        let end = self.nodes[place].machine.as_ref().and_then(|machine| machine.end().cloned());
         end.map_or(Ok(()), |end| self.ended(place, &end))
     }
 
     fn take(&mut self, place: usize, seen: Seen) -> Result<(), Text> {
         match seen {
             Seen::View(view) => {
-                self.witness.compare(self.seats[place].id, &view)?;
-                self.seats[place].view = Some(view);
+                self.checker.compare(self.nodes[place].id, &view)?;
+                self.nodes[place].view = Some(view);
                 self.watch(place)?;
             }
             Seen::Replies(replies) => {
@@ -434,7 +434,7 @@ impl Cluster {
             }
             Seen::ReadsReady(ids) => {
                 for id in self.reads_let_go(place, ids) {
-                    let view = self.seats[place].view.as_deref();
+                    let view = self.nodes[place].view.as_deref();
                     self.clients.read(place, id, view, self.now)?;
                 }
             }
@@ -459,59 +459,59 @@ impl Cluster {
     }
 
     fn ended(&mut self, place: usize, end: &End) -> Result<(), Text> {
-        let was_removed = self.is_removed(self.seats[place].id);
-        let seat = &mut self.seats[place];
+        let was_removed = self.is_removed(self.nodes[place].id);
+        let node = &mut self.nodes[place];
         match end {
-            End::Restarts if !seat.is_stopping => {
-                let disk = seat.disk.kill();
+            End::Restarts if !node.is_stopping => {
+                let disk = node.disk.kill();
                 // Clients stay connected.
-                let watcher = seat.watcher.take();
-                seat.end(disk, Some(self.now));
-                seat.watcher = watcher;
+                let watcher = node.watcher.take();
+                node.end(disk, Some(self.now));
+                node.watcher = watcher;
                 self.repeat_events(place);
                 self.summary.installs += 1;
-                self.clients.seat_ended(place, self.now);
+                self.clients.node_ended(place, self.now);
                 Ok(())
             }
-            End::Halted(reason) if seat.has_faults && is_one_line(reason) => {
+            End::Halted(reason) if node.has_faults && is_one_line(reason) => {
                 self.summary.halts += 1;
                 self.crash(place);
                 Ok(())
             }
-            End::Stopped if seat.is_stopping => {
+            End::Stopped if node.is_stopping => {
                 self.summary.stops += 1;
                 self.stopped(place)
             }
             End::Removed if was_removed => {
-                seat.is_gone = true;
-                let disk = seat.disk.kill();
-                seat.end(disk, None);
-                self.clients.seat_ended(place, self.now);
+                node.is_gone = true;
+                let disk = node.disk.kill();
+                node.end(disk, None);
+                self.clients.node_ended(place, self.now);
                 Ok(())
             }
-            end => Err(format!("{} has ended: {end:?}", seat.name).into()),
+            end => Err(format!("{} has ended: {end:?}", node.name).into()),
         }
     }
 
     fn start(&mut self, place: usize) -> Result<(), Text> {
-        let seat = &mut self.seats[place];
-        self.summary.recoveries += u64::from(seat.disk.op_count() > 0 || !seat.disk.files().is_empty());
+        let node = &mut self.nodes[place];
+        self.summary.recoveries += u64::from(node.disk.op_count() > 0 || !node.disk.files().is_empty());
         let planted = self.bug.and_then(Bug::of_member);
         let driving = Driving { pace: self.pace, planted, rng: Prng::new(self.rng.next_u64()) };
-        if let Err(reason) = seat.start(self.now, &self.shape, driving) {
+        if let Err(reason) = node.start(self.now, &self.shape, driving) {
             // Nobody who was removed starts again: its own directory says so.
             if reason.contains("was removed from its cluster") {
-                (seat.is_gone, seat.starts_at) = (true, None);
+                (node.is_gone, node.starts_at) = (true, None);
                 return Ok(());
             }
             return Err(reason.into());
         }
-        if let Some(machine) = &seat.machine {
+        if let Some(machine) = &node.machine {
             let applied = machine.member().applier().applied().0;
-            if applied < seat.stopped_at {
-                let stopped_at = seat.stopped_at;
+            if applied < node.stopped_at {
+                let stopped_at = node.stopped_at;
                 return Err(
-                    format!("{} stopped at entry {stopped_at} and starts at {applied}", seat.name).into()
+                    format!("{} stopped at entry {stopped_at} and starts at {applied}", node.name).into()
                 );
             }
         }
@@ -529,14 +529,14 @@ impl Cluster {
 
     /// Asks some member for something.
     fn ask(&mut self, client: usize, what: (Bytes, Option<Bytes>)) -> Result<(), Text> {
-        let running = |seat: &Seat| seat.view.is_some() && seat.paused_until <= self.now && !seat.is_gone;
-        let places: Vec<usize> = (0..self.seats.len()).filter(|place| running(&self.seats[*place])).collect();
+        let running = |node: &SimNode| node.view.is_some() && node.paused_until <= self.now && !node.is_gone;
+        let places: Vec<usize> = (0..self.nodes.len()).filter(|place| running(&self.nodes[*place])).collect();
         if places.is_empty() {
             self.clients.next_at[client] = self.now + SECOND_NS / 10;
             return Ok(());
         }
-        let place = places[usize::try_from(self.rng.below(places.len() as u64)).expect("few seats")];
-        let Some(machine) = &mut self.seats[place].machine else { return Ok(()) };
+        let place = places[usize::try_from(self.rng.below(places.len() as u64)).expect("few nodes")];
+        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
         machine.pass_to(self.now);
         let is_local_read = what.1.is_none() && self.bug == Some(Bug::LocalReads);
         let id = match &what {
@@ -546,7 +546,7 @@ impl Cluster {
         };
         self.clients.begin(place, id, what, (self.now, client));
         if is_local_read {
-            let view = self.seats[place].view.as_deref();
+            let view = self.nodes[place].view.as_deref();
             self.clients.read(place, id, view, self.now)?;
         }
         self.poll(place)
@@ -554,40 +554,40 @@ impl Cluster {
 
     /// Whether anybody knows that a member was removed.
     fn is_removed(&self, id: MemberId) -> bool {
-        let mut machines = self.seats.iter().filter_map(|seat| seat.machine.as_ref());
+        let mut machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
         machines.any(|machine| machine.member().applier().cluster().is_removed(id))
     }
 
     /// A member has stopped as it was asked to: everything that it has applied is durable.
     fn stopped(&mut self, place: usize) -> Result<(), Text> {
-        let seat = &mut self.seats[place];
-        let Some(machine) = &seat.machine else { return Ok(()) };
+        let node = &mut self.nodes[place];
+        let Some(machine) = &node.machine else { return Ok(()) };
         let applier = machine.member().applier();
         let (applied, durable) = (applier.applied().0, applier.durable_index());
         if applied != durable {
-            let what = format!("{} stopped at entry {applied} with the file at {durable}", seat.name);
+            let what = format!("{} stopped at entry {applied} with the file at {durable}", node.name);
             return Err(what.into());
         }
-        let disk = seat.disk.crash(vfs::mem::Damage::LoseAll, &mut self.rng);
-        let starts_at = (!seat.is_gone).then(|| self.now + self.rng.below(2 * SECOND_NS));
-        seat.end(disk, starts_at);
-        seat.stopped_at = applied;
-        self.clients.seat_ended(place, self.now);
+        let disk = node.disk.crash(vfs::mem::Damage::LoseAll, &mut self.rng);
+        let starts_at = (!node.is_gone).then(|| self.now + self.rng.below(2 * SECOND_NS));
+        node.end(disk, starts_at);
+        node.stopped_at = applied;
+        self.clients.node_ended(place, self.now);
         Ok(())
     }
 
-    /// Lets the process in a seat end, with or without the machine under it; it starts again later.
+    /// Lets the process in a node end, with or without the machine under it; it starts again later.
     fn crash(&mut self, place: usize) {
         let starts_at = self.now + self.rng.below(4 * SECOND_NS);
-        let seat = &mut self.seats[place];
-        let disk: MemDisk = if !seat.has_faults && self.rng.chance(1, 3) {
-            seat.disk.kill()
+        let node = &mut self.nodes[place];
+        let disk: MemDisk = if !node.has_faults && self.rng.chance(1, 3) {
+            node.disk.kill()
         } else {
-            seat.disk.crash(faults::damage(&mut self.rng), &mut self.rng)
+            node.disk.crash(faults::damage(&mut self.rng), &mut self.rng)
         };
-        seat.end(disk, Some(starts_at));
+        node.end(disk, Some(starts_at));
         self.summary.crashes += 1;
-        self.clients.seat_ended(place, self.now);
+        self.clients.node_ended(place, self.now);
         if self.change.as_ref().is_some_and(|change| change.place == place) {
             self.change = None;
         }
@@ -601,17 +601,17 @@ impl Cluster {
         self.plan.duplicated = 0;
         self.plan.delay = Plan::good_network();
         self.pace = Pace::steady();
-        for place in 0..self.seats.len() {
-            self.seats[place].paused_until = 0;
-            if self.seats[place].has_faults {
+        for place in 0..self.nodes.len() {
+            self.nodes[place].paused_until = 0;
+            if self.nodes[place].has_faults {
                 self.crash(place);
             }
-            let seat = &mut self.seats[place];
-            if let Some(machine) = &mut seat.machine {
+            let node = &mut self.nodes[place];
+            if let Some(machine) = &mut node.machine {
                 machine.set_pace(self.pace);
             }
-            if seat.starts_at.is_some() {
-                seat.starts_at = Some(self.now);
+            if node.starts_at.is_some() {
+                node.starts_at = Some(self.now);
             }
         }
     }
@@ -620,7 +620,7 @@ impl Cluster {
     /// protocol (decision 6).
     fn waits_for_unaware_voter(&self) -> bool {
         let running =
-            self.seats.iter().filter_map(|seat| Some((seat.id.0, seat.machine.as_ref()?.member().raft())));
+            self.nodes.iter().filter_map(|node| Some((node.id.0, node.machine.as_ref()?.member().raft())));
         let end = |raft: &raft::Raft| {
             let last = raft.status().last;
             (raft.term_of(last), last)
@@ -632,9 +632,9 @@ impl Cluster {
 
     /// The place of the leader with the highest term.
     fn leader(&self) -> Option<usize> {
-        let places = self.seats.iter().enumerate();
-        let leaders = places.filter_map(|(place, seat)| {
-            let status = seat.machine.as_ref()?.member().status();
+        let places = self.nodes.iter().enumerate();
+        let leaders = places.filter_map(|(place, node)| {
+            let status = node.machine.as_ref()?.member().status();
             (status.role == Role::Leader && status.has_committed_in_term).then_some((status.term, place))
         });
         leaders.max().map(|(_, place)| place)
@@ -642,39 +642,39 @@ impl Cluster {
 
     /// Whether everything committed is applied everywhere.
     fn is_converged(&self) -> bool {
-        let Some(leader) = self.leader().and_then(|place| self.seats[place].machine.as_ref()) else {
+        let Some(leader) = self.leader().and_then(|place| self.nodes[place].machine.as_ref()) else {
             return false;
         };
         let goal = leader.member().status();
-        self.members().all(|seat| {
-            seat.machine.as_ref().is_some_and(|machine| {
+        self.members().all(|node| {
+            node.machine.as_ref().is_some_and(|machine| {
                 let status = machine.member().status();
                 status.last == goal.last
                     && status.commit == goal.last
                     && machine.member().applier().applied().0 == goal.last
-                    && seat.view.as_ref().is_some_and(|view| view.state.applied == goal.last)
+                    && node.view.as_ref().is_some_and(|view| view.state.applied == goal.last)
             })
         })
     }
 
-    /// The seats whose members belong to the cluster, as the leader knows it.
-    fn members(&self) -> impl Iterator<Item = &Seat> {
-        let leader = self.leader().and_then(|place| self.seats[place].machine.as_ref());
-        self.seats.iter().filter(move |seat| {
-            leader.is_some_and(|machine| machine.member().applier().cluster().member(seat.id).is_some())
+    /// The nodes whose members belong to the cluster, as the leader knows it.
+    fn members(&self) -> impl Iterator<Item = &SimNode> {
+        let leader = self.leader().and_then(|place| self.nodes[place].machine.as_ref());
+        self.nodes.iter().filter(move |node| {
+            leader.is_some_and(|machine| machine.member().applier().cluster().member(node.id).is_some())
         })
     }
 
     /// Whether all members and all clients agree about what has happened.
     fn verify(&mut self) -> Result<(), Text> {
         let mut first: Option<crate::state::State> = None;
-        for seat in self.members() {
-            seat.compare_voters()?;
-            let Some(view) = &seat.view else { return Err(format!("{} shows nothing", seat.name).into()) };
+        for node in self.members() {
+            node.compare_voters()?;
+            let Some(view) = &node.view else { return Err(format!("{} shows nothing", node.name).into()) };
             let state = crate::state::State::read(view, false)?;
             match &first {
                 Some(first) if *first != state => {
-                    return Err(format!("{} differs: {state:?} and {first:?}", seat.name).into());
+                    return Err(format!("{} differs: {state:?} and {first:?}", node.name).into());
                 }
                 Some(_) => {}
                 None => first = Some(state),

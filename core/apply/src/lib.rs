@@ -23,10 +23,10 @@ mod inspect;
 mod kv;
 mod lease;
 mod nested;
+mod non_utf8_auth;
 mod quota;
 mod read_txn;
 mod rope;
-mod texts;
 mod txn;
 
 pub use self::auth::TokensOf;

@@ -8,7 +8,7 @@
 //! The generated writer measures a message again for each one around it: with a hundred levels a request of 2 MiB takes
 //! it seconds. Here every level is measured once.
 
-use crate::texts;
+use crate::non_utf8_auth;
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use prost::encoding::{
@@ -124,8 +124,8 @@ pub(crate) fn decode_raft_request(mut data: Bytes) -> Result<InternalRaftRequest
         if tag == RAFT_REQUEST_TXN {
             let inner = message(wire_type, &mut data)?;
             merge_txn(request.txn.get_or_insert_default(), inner, 1)?;
-        } else if let Some(texts) = texts::about_users(tag) {
-            let mended = texts::make_valid(message(wire_type, &mut data)?, texts)?;
+        } else if let Some(texts) = non_utf8_auth::about_users(tag) {
+            let mended = non_utf8_auth::make_valid(message(wire_type, &mut data)?, texts)?;
             request.merge_field(tag, wire_type, &mut mended.as_slice(), DecodeContext::default())?;
         } else {
             request.merge_field(tag, wire_type, &mut data, DecodeContext::default())?;

@@ -11,6 +11,7 @@ mod bootstrap;
 mod check;
 mod command_line;
 mod config;
+mod deprecated_flags;
 mod environment;
 mod error;
 mod file;
@@ -22,7 +23,6 @@ mod help;
 mod logging;
 mod notice;
 mod settings;
-mod succession;
 mod url;
 
 pub use bootstrap::{Founder, Members};
@@ -126,7 +126,7 @@ fn prepare(
         environment::read(env, settings, notices)?;
     }
     raise_raft_timeouts(settings, notices);
-    succession::apply(settings, notices).map_err(Stop::Bad)?;
+    deprecated_flags::apply(settings, notices).map_err(Stop::Bad)?;
     Logging::from_settings(settings).map_err(Stop::Bad)
 }
 

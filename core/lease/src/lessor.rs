@@ -70,9 +70,9 @@ struct Timer {
     ttl: i64,
     /// Seconds left at the last checkpoint; 0 without one.
     remaining_ttl: i64,
-    /// When it ends, as of reign number `reign`; under a later one it is never sooner.
+    /// When it ends, as of reign number `primary`; under a later one it is never sooner.
     deadline: u64,
-    reign: u64,
+    primary: u64,
     /// The reign in which it was found to have run out; it cannot be renewed in that one any more.
     ended_in: u64,
     checkpoint_at: u64,
@@ -88,27 +88,27 @@ impl Timer {
         if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl }
     }
 
-    fn deadline(&self, reign: &Reign) -> u64 {
-        if self.reign == reign.number {
+    fn deadline(&self, primary: &Primary) -> u64 {
+        if self.primary == primary.number {
             self.deadline
         } else {
-            after(reign.began_at, self.remaining()).saturating_add(reign.extension_ns)
+            after(primary.began_at, self.remaining()).saturating_add(primary.extension_ns)
         }
     }
 
-    /// Takes over the deadline that it has in `reign`.
-    fn enter(&mut self, reign: &Reign) {
-        if self.reign != reign.number {
-            self.deadline = self.deadline(reign);
-            self.reign = reign.number;
-            self.checkpoint_at = reign.began_at.saturating_add(CHECKPOINT_INTERVAL_NS);
+    /// Takes over the deadline that it has in `primary`.
+    fn enter(&mut self, primary: &Primary) {
+        if self.primary != primary.number {
+            self.deadline = self.deadline(primary);
+            self.primary = primary.number;
+            self.checkpoint_at = primary.began_at.saturating_add(CHECKPOINT_INTERVAL_NS);
         }
     }
 }
 
 /// The time in which this member leads, from when its first own entry was applied.
 #[derive(Clone, Copy, Debug)]
-struct Reign {
+struct Primary {
     /// From 1.
     number: u64,
     began_at: u64,
@@ -126,7 +126,7 @@ struct State {
     order: BTreeSet<(u64, LeaseId)>,
     revoking: BTreeSet<LeaseId>,
     reigns: u64,
-    leads: Option<Reign>,
+    leads: Option<Primary>,
     makes_checkpoints: bool,
     /// Leases that were found to have run out.
     expired: u64,
@@ -161,7 +161,7 @@ impl State {
 
     fn take_due(&mut self, now: u64) -> Due {
         let mut due = Due::default();
-        let Some(reign) = self.leads else { return due };
+        let Some(primary) = self.leads else { return due };
         for _ in 0..LOOKED_AT_MAX {
             let has_room = self.revoking.len() < REVOKING_MAX && due.checkpoints.len() < CHECKPOINTS_MAX;
             let Some((at, id)) = self.order.first().copied().filter(|(at, _)| has_room && *at <= now) else {
@@ -169,9 +169,9 @@ impl State {
             };
             self.order.remove(&(at, id));
             let timer = self.timers.get_mut(&id).expect("the order names leases that there are");
-            timer.enter(&reign);
+            timer.enter(&primary);
             if timer.deadline <= now {
-                (timer.ended_in, timer.queued_at) = (reign.number, None);
+                (timer.ended_in, timer.queued_at) = (primary.number, None);
                 self.revoking.insert(id);
                 self.expired += 1;
                 due.expired.push(id);
@@ -182,7 +182,7 @@ impl State {
                 let left_ns = timer.deadline - now;
                 let left = left_ns.div_ceil(SECOND_NS).cast_signed();
                 if left_ns > CHECKPOINT_INTERVAL_NS && left < timer.remaining() {
-                    timer.checkpointed_in = reign.number;
+                    timer.checkpointed_in = primary.number;
                     due.checkpoints.push((id, left));
                 }
             }
@@ -219,7 +219,7 @@ impl Lessor {
             ttl,
             remaining_ttl,
             deadline: 0,
-            reign: state.leads.map_or(0, |reign| reign.number),
+            primary: state.leads.map_or(0, |primary| primary.number),
             ended_in: 0,
             checkpoint_at: now.saturating_add(CHECKPOINT_INTERVAL_NS),
             checkpointed_in: 0,
@@ -251,9 +251,9 @@ impl Lessor {
         let mut state = self.state.lock();
         let leads = state.leads;
         let Some(kept) = state.timers.get_mut(&id) else { return };
-        if let Some(reign) = leads {
+        if let Some(primary) = leads {
             // What it has so far may follow from the checkpoint before.
-            kept.enter(&reign);
+            kept.enter(&primary);
         }
         kept.remaining_ttl = remaining_ttl;
         if remaining_ttl == 0 {
@@ -262,7 +262,7 @@ impl Lessor {
         if leads.is_none()
             && let Some(timer) = state.remove(id)
         {
-            state.insert(id, Timer { deadline: after(now, timer.remaining()), reign: 0, ..timer });
+            state.insert(id, Timer { deadline: after(now, timer.remaining()), primary: 0, ..timer });
         }
     }
 
@@ -273,13 +273,13 @@ impl Lessor {
         state.end_reign();
         state.reigns += 1;
         let number = state.reigns;
-        state.leads = Some(Reign { number, began_at: now, extension_ns, confirmed_until: 0 });
+        state.leads = Some(Primary { number, began_at: now, extension_ns, confirmed_until: 0 });
     }
 
     /// Renewals are safe until then: whoever leads next gives each lease at least as much time.
     pub fn confirm(&self, until: u64) {
-        if let Some(reign) = &mut self.state.lock().leads {
-            reign.confirmed_until = until;
+        if let Some(primary) = &mut self.state.lock().leads {
+            primary.confirmed_until = until;
         }
     }
 
@@ -294,20 +294,21 @@ impl Lessor {
     /// the lease's time begins at the last moment that is covered, which a later leader gives it as well.
     pub fn renew(&self, id: LeaseId, now: u64, is_confirmed: bool) -> Renewal {
         let mut state = self.state.lock();
-        let Some(reign) = state.leads.filter(|reign| is_confirmed || now <= reign.confirmed_until) else {
+        let Some(primary) = state.leads.filter(|primary| is_confirmed || now <= primary.confirmed_until)
+        else {
             return Renewal::NotPrimary;
         };
         let Some(timer) = state.timers.get_mut(&id) else { return Renewal::Unknown };
-        timer.enter(&reign);
+        timer.enter(&primary);
         // Whoever looked for expired leases may have had a newer time than this caller.
-        if timer.ended_in == reign.number || timer.deadline <= now {
+        if timer.ended_in == primary.number || timer.deadline <= now {
             return Renewal::Ended;
         }
-        if timer.remaining_ttl > 0 || timer.checkpointed_in == reign.number {
+        if timer.remaining_ttl > 0 || timer.checkpointed_in == primary.number {
             return Renewal::Checkpointed;
         }
         // Another thread's time may be newer, or the leader before gave it more.
-        timer.deadline = timer.deadline.max(after(now.min(reign.confirmed_until), timer.ttl));
+        timer.deadline = timer.deadline.max(after(now.min(primary.confirmed_until), timer.ttl));
         Renewal::Renewed { ttl: timer.ttl }
     }
 
@@ -317,10 +318,10 @@ impl Lessor {
     /// [`NotPrimary`]: only the leader knows.
     pub fn lifetime(&self, id: LeaseId, now: u64) -> Result<Option<Lifetime>, NotPrimary> {
         let state = self.state.lock();
-        let reign = state.leads.ok_or(NotPrimary)?;
+        let primary = state.leads.ok_or(NotPrimary)?;
         Ok(state.timers.get(&id).map(|timer| {
-            let has_ended = timer.ended_in == reign.number;
-            let left_ns = if has_ended { 0 } else { timer.deadline(&reign).saturating_sub(now) };
+            let has_ended = timer.ended_in == primary.number;
+            let left_ns = if has_ended { 0 } else { timer.deadline(&primary).saturating_sub(now) };
             Lifetime { granted: timer.ttl, left: (left_ns / SECOND_NS).cast_signed() }
         }))
     }
@@ -330,7 +331,7 @@ impl Lessor {
     pub fn list(&self, last: Option<LeaseId>, max: usize) -> Vec<Listed> {
         let state = self.state.lock();
         let behind = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let ends_at = |timer: &Timer| state.leads.map_or(u64::MAX, |reign| timer.deadline(&reign));
+        let ends_at = |timer: &Timer| state.leads.map_or(u64::MAX, |primary| timer.deadline(&primary));
         state.timers.range(behind).take(max).map(|(id, timer)| (ends_at(timer), *id)).collect()
     }
 

@@ -4,14 +4,14 @@
 //! whole, because its presence is what makes a directory an existing one.
 
 use crate::apply_stage::ApplyStage;
-use crate::heritage::Heritage;
+use crate::carry_over::CarryOver;
+use crate::force_new_cluster::force_new_cluster;
 use crate::io::{Policy, Settings, Timing};
 use crate::log::{LogStage, Retention};
 use crate::member::{Member, UNAPPLIED_BYTES_MAX};
+use crate::membership_repair;
 use crate::paths::{Paths, make_dirs};
 use crate::restore::Scan;
-use crate::roster;
-use crate::seize::seize;
 use apply::{Applier, Inspection, Options as ApplyOptions, Payload, Quota};
 use backend::{Bucket, Writer};
 use bytes::Bytes;
@@ -205,7 +205,7 @@ pub async fn boot(cx: &Cx, disk: Arc<dyn Disk>, config: BootConfig) -> Result<Bo
     open(cx, disk, &config, &demands).await
 }
 
-/// Starts the member that takes the place of the one with this `heritage`, on a snapshot from the leader.
+/// Starts the member that takes the place of the one with this `carry_over`, on a snapshot from the leader.
 ///
 /// What the operator has asked of the directory concerns the start of the process: a new cluster that was forced has other
 /// members by now, who have sent the snapshot, and may have raised a version that this one would have held.
@@ -216,12 +216,12 @@ pub async fn renew(
     cx: &Cx,
     disk: Arc<dyn Disk>,
     config: BootConfig,
-    heritage: Heritage,
+    carry_over: CarryOver,
 ) -> Result<Booted, BootError> {
     let demands = Demands { hold: None, ..Demands::of(&config) };
     let config = BootConfig { forces_new_cluster: false, ..config };
     let mut booted = open(cx, disk, &config, &demands).await?;
-    booted.member.inherit(heritage);
+    booted.member.inherit(carry_over);
     Ok(booted)
 }
 
@@ -297,10 +297,10 @@ async fn restart(
     // Up to the checks everything is only read.
     let (mut db, scan, mut log) = opened;
     let mut cluster = load_cluster(paths, &scan)?;
-    let corrections = roster::correct(&mut cluster, &*disk, paths, &scan, &log);
+    let corrections = membership_repair::correct(&mut cluster, &*disk, paths, &scan, &log);
     check(demands, paths, &db.root(), &scan, &cluster, &log)?;
     let seized = if config.forces_new_cluster {
-        let seized = seize(&mut log, &cluster, scan.consistent().0);
+        let seized = force_new_cluster(&mut log, &cluster, scan.consistent().0);
         let why = "it joined its cluster too late to know itself: force the new cluster from another member";
         Some(seized.ok_or_else(|| paths.refused(why.to_owned()))?)
     } else {
@@ -310,7 +310,7 @@ async fn restart(
 
     // From here on the backend counts as durable at its index: a snapshot may be recorded there (contract C2).
     db.settle(cx).await?;
-    let corrected_members = roster::write(cx, &mut db, corrections).await?;
+    let corrected_members = membership_repair::write(cx, &mut db, corrections).await?;
     snap::remove_temporaries(&*disk, &paths.snap)?;
     snap::remove_above(&*disk, &paths.snap, LogIndex(log.snapshot.index))?;
     snap::remove_databases_below(&*disk, &paths.snap, LogIndex(scan.consistent().0 + 1))?;

@@ -17,7 +17,7 @@ const STABLE_NS: u64 = 5_000_000_000;
 
 /// A change that is wanted.
 #[derive(Debug)]
-pub(crate) struct Wish {
+pub(crate) struct PendingConfChange {
     id: RequestId,
     change: Change,
     /// When it was first looked at.
@@ -30,24 +30,25 @@ impl Member {
         if self.changes.len() >= WAITING_MAX {
             self.replies.push(Reply { id, result: Err(Failure::TooManyRequests) });
         } else {
-            self.changes.push_back(Wish { id, change, since: None });
+            self.changes.push_back(PendingConfChange { id, change, since: None });
         }
     }
 
     /// Proposes the next change when the one before is applied; the checks see what that one has left.
     pub(crate) fn propose_changes(&mut self, now: u64) {
         // Whoever has asked does not wait any more, and would not expect it later.
-        for wish in &mut self.changes {
-            wish.since.get_or_insert(now);
+        for pending in &mut self.changes {
+            pending.since.get_or_insert(now);
         }
-        let is_old = |wish: &mut Wish| wish.since.is_some_and(|since| since + AGE_NS_MAX <= now);
-        while let Some(Wish { id, .. }) = self.changes.pop_front_if(is_old) {
+        let is_old =
+            |pending: &mut PendingConfChange| pending.since.is_some_and(|since| since + AGE_NS_MAX <= now);
+        while let Some(PendingConfChange { id, .. }) = self.changes.pop_front_if(is_old) {
             self.replies.push(Reply { id, result: Err(Failure::NoLeader) });
         }
         // Without a leader they wait for one, as in etcd.
         while self.raft.status().leader.is_some()
             && self.raft.takes_conf_change()
-            && let Some(Wish { id, change, .. }) = self.changes.pop_front()
+            && let Some(PendingConfChange { id, change, .. }) = self.changes.pop_front()
         {
             if let Err(failure) = self.propose_change(now, id, &change) {
                 self.replies.push(Reply { id, result: Err(failure) });

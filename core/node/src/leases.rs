@@ -17,7 +17,7 @@ const LOOK_EVERY_NS: u64 = 10_000_000;
 
 /// What this member knows of its reign over leases.
 #[derive(Debug, Default)]
-pub(crate) struct Reign {
+pub(crate) struct PrimaryLessor {
     /// None while it does not lead, or has not applied an entry of its own term yet.
     term: Option<Term>,
     began_at: u64,
@@ -42,17 +42,18 @@ impl Member {
         let status = self.raft.status();
         let leads = self.rules(&status);
         let term = leads.then_some(status.term);
-        if term != self.reign.term {
+        if term != self.primary_lessor.term {
             if leads {
                 self.apply.lessor().promote(now, self.settings.timing.election_ns());
             } else {
                 self.apply.lessor().demote();
             }
-            self.reign = Reign { term, began_at: now, confirmed_until: 0, request: self.ids.next_id() };
+            self.primary_lessor =
+                PrimaryLessor { term, began_at: now, confirmed_until: 0, request: self.ids.next_id() };
         }
         if leads && self.raft.is_sole_voter() {
             self.confirm_reign(u64::MAX);
-        } else if self.reign.confirmed_until == u64::MAX {
+        } else if self.primary_lessor.confirmed_until == u64::MAX {
             // There are others now.
             self.confirm_reign(now);
         }
@@ -63,28 +64,28 @@ impl Member {
     /// So another leader can have been elected only after that, and will give each lease its time from then on and an
     /// election timeout more: whatever is renewed here within an election timeout is covered.
     pub(crate) fn reads_confirmed(&mut self, begun_at: u64) {
-        if self.reign.term.is_some() && begun_at >= self.reign.began_at {
+        if self.primary_lessor.term.is_some() && begun_at >= self.primary_lessor.began_at {
             self.confirm_reign(begun_at + self.settings.timing.election_ns());
         }
     }
 
     fn confirm_reign(&mut self, until: u64) {
-        if self.reign.confirmed_until != until {
-            self.reign.confirmed_until = until;
+        if self.primary_lessor.confirmed_until != until {
+            self.primary_lessor.confirmed_until = until;
             self.apply.lessor().confirm(until);
         }
     }
 
     /// Proposes that leases which have run out be revoked, and checkpoints of long ones.
     pub(crate) fn propose_ends_of_leases(&mut self, status: &Status, now: u64) {
-        if self.reign.term != Some(status.term) || !self.can_revoke() {
+        if self.primary_lessor.term != Some(status.term) || !self.can_revoke() {
             return;
         }
         let due = self.apply.lessor().take_due(now);
         for id in due.expired {
             let lease_revoke = Some(LeaseRevokeRequest { id: id.0 });
             let request = InternalRaftRequest { lease_revoke, ..InternalRaftRequest::default() };
-            if self.propose_as_leader(status, self.reign.request, request).is_err() {
+            if self.propose_as_leader(status, self.primary_lessor.request, request).is_err() {
                 self.apply.lessor().retry(id, now);
             }
         }
@@ -96,7 +97,7 @@ impl Member {
         let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
         // If it is not taken the next one comes in a few minutes.
         let request = InternalRaftRequest { lease_checkpoint, ..InternalRaftRequest::default() };
-        let _ = self.propose_as_leader(status, self.reign.request, request);
+        let _ = self.propose_as_leader(status, self.primary_lessor.request, request);
     }
 
     /// Whether a revocation would be applied soon, and not refused.

@@ -15,33 +15,33 @@
 mod apply_stage;
 mod auto_compaction;
 pub mod boot;
+mod carry_over;
 mod changes;
 mod corruption;
-mod duties;
+mod failover;
+mod force_new_cluster;
 mod from_snapshot;
-mod heritage;
+mod internal_proposals;
 mod io;
 mod leases;
 mod log;
 mod member;
+mod membership_repair;
 mod migrate;
 mod parked;
-mod parting;
 mod paths;
 pub mod preflight;
 mod reads;
 mod restore;
-mod roster;
-mod seize;
+mod shutdown;
 mod survey;
 mod transfer;
-mod vacancy;
 
 pub use auto_compaction::HistoryKept;
 pub use boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
+pub use carry_over::{CarryOver, CarryOver as Heritage};
 pub use corruption::{Contradiction, PeerHash, minority};
 pub use from_snapshot::{Copied, RestoreConfig, RestoreError, Restored, restore_snapshot};
-pub use heritage::Heritage;
 pub use io::{
     BackendEvent, Failure, Input, Note, OutgoingSnapshot, Output, Policy, Reply, Settings, Timing, View,
 };

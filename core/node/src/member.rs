@@ -1,16 +1,16 @@
 //! The three stages together.
 
 use crate::apply_stage::ApplyStage;
-use crate::changes::Wish;
-use crate::duties::Duties;
+use crate::changes::PendingConfChange;
+use crate::failover::{FastFailover, PassedOn};
+use crate::internal_proposals::InternalProposals;
 use crate::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings, View};
-use crate::leases::Reign;
+use crate::leases::PrimaryLessor;
 use crate::log::{LogEvent, LogStage, LogStep, LogTask};
 use crate::parked::Parked;
-use crate::parting::Parting;
 use crate::reads::Reads;
+use crate::shutdown::Shutdown;
 use crate::transfer::Transfers;
-use crate::vacancy::{PassedOn, Vacancy};
 use backend::Event;
 use bytes::Bytes;
 use proto::raftpb::{Message, MessageType, Snapshot};
@@ -53,11 +53,11 @@ pub struct Member {
     pub(crate) outputs: VecDeque<Output>,
     pub(crate) replies: Vec<Reply>,
     /// Changes of the membership that wait for the one before.
-    pub(crate) changes: VecDeque<Wish>,
+    pub(crate) changes: VecDeque<PendingConfChange>,
     reads: Reads,
     pub(crate) transfers: Transfers,
-    pub(crate) duties: Duties,
-    pub(crate) reign: Reign,
+    pub(crate) internal: InternalProposals,
+    pub(crate) primary_lessor: PrimaryLessor,
     pub(crate) phase: Phase,
     log_waits: Option<Wait>,
     /// What it waits for, if nobody was asked yet.
@@ -72,8 +72,8 @@ pub struct Member {
     /// Who is connected, and since when.
     pub(crate) connections: Vec<(MemberId, u64)>,
     pub(crate) parked: Parked,
-    pub(crate) parting: Parting,
-    pub(crate) vacancy: Option<Vacancy>,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) failover: Option<FastFailover>,
     pub(crate) passed_on: PassedOn,
     /// Why the member cannot go on; told by the next output.
     failure: Option<String>,
@@ -87,7 +87,8 @@ impl Member {
         log: LogStage,
         apply: ApplyStage,
     ) -> Self {
-        let (duties, skips_wait) = (Duties::new(&settings.policy), settings.timing.skips_first_wait);
+        let (internal, skips_wait) =
+            (InternalProposals::new(&settings.policy), settings.timing.skips_first_wait);
         Self {
             settings,
             ids,
@@ -99,8 +100,8 @@ impl Member {
             changes: VecDeque::new(),
             reads: Reads::default(),
             transfers: Transfers::default(),
-            duties,
-            reign: Reign::default(),
+            internal,
+            primary_lessor: PrimaryLessor::default(),
             phase: Phase::Starting,
             log_waits: None,
             log_effect: None,
@@ -112,8 +113,8 @@ impl Member {
             wake_at: None,
             connections: Vec::new(),
             parked: Parked::default(),
-            parting: Parting::default(),
-            vacancy: None,
+            shutdown: Shutdown::default(),
+            failover: None,
             passed_on: PassedOn::default(),
             failure: None,
         }
@@ -152,7 +153,7 @@ impl Member {
             Input::Message(message) if message.r#type() == MessageType::MsgProp => {
                 self.take_proposal(*message)
             }
-            Input::Message(_) | Input::Snapshot(_) if self.parting.is_deaf => {}
+            Input::Message(_) | Input::Snapshot(_) if self.shutdown.ignores_peers => {}
             Input::Message(message) | Input::Snapshot(message) => self.step(*message),
             Input::Connections(connections) => {
                 self.connections = connections;
@@ -164,7 +165,7 @@ impl Member {
             Input::Unreachable(id) => self.raft.report_unreachable(id),
             Input::Gone(id) => self.process_ended(id),
             Input::TransferLeader(to) => self.raft.transfer_leader(to),
-            Input::Releases { lowest, is_complete } => self.duties.releases = Some((lowest, is_complete)),
+            Input::Releases { lowest, is_complete } => self.internal.releases = Some((lowest, is_complete)),
             Input::LogPerformed(result) => self.log_performed(result),
             Input::Backend(BackendEvent(event)) => {
                 if let Event::Compacted { revision, hash, .. } = &event {
@@ -267,7 +268,7 @@ impl Member {
     /// Gives consensus its tick: at most one, however late the look is, and only behind the messages that came before
     /// (contract C13). A member without others needs none.
     fn tick_if_due(&mut self, now: u64) {
-        if self.parting.is_deaf || (self.raft.is_sole_voter() && self.raft.progress().len() == 1) {
+        if self.shutdown.ignores_peers || (self.raft.is_sole_voter() && self.raft.progress().len() == 1) {
             self.tick_at = None;
             return;
         }
@@ -283,7 +284,7 @@ impl Member {
     /// and no leader has been heard of; as in etcd. The only time that one look brings several ticks (contract C13).
     fn skip_wait(&mut self) {
         let is_without_leader = self.last_leader.is_none() && self.raft.status().leader.is_none();
-        let is_due = self.connections.len() > 1 && is_without_leader && !self.parting.is_deaf;
+        let is_due = self.connections.len() > 1 && is_without_leader && !self.shutdown.ignores_peers;
         if is_due && std::mem::take(&mut self.skips_wait) {
             (2..self.settings.timing.election_ticks).for_each(|_| self.raft.tick());
         }
@@ -361,7 +362,7 @@ impl Member {
             self.stand_if_sole();
             self.propose_parked(now);
             self.propose_changes(now);
-            self.propose_duties(now);
+            self.propose_internal(now);
             self.ask_for_reads(now);
             let has_news = self.take_from_raft();
             // Others learn first what is committed: applying it may take long, and they can do so at the same time.
@@ -404,7 +405,7 @@ impl Member {
             self.last_leader = leader;
         }
         // The answers would not be heard; and a leader that asks keeps the others from electing one that hears them.
-        if !self.parting.is_deaf && self.reads.wants_to_ask(now) {
+        if !self.shutdown.ignores_peers && self.reads.wants_to_ask(now) {
             let context = self.reads.ask(now, self.ids.next_id());
             self.raft.read_index(context);
         }
@@ -496,16 +497,16 @@ impl Member {
             self.apply.wake_at(),
             self.tick_at,
             self.reads.retry_at(),
-            self.duties.wake_at(),
+            self.internal.wake_at(),
             self.leases_due_at(now),
-            self.parting.wake_at(),
+            self.shutdown.wake_at(),
         ];
         let wake_at = times.into_iter().flatten().filter(|at| *at > now).min();
         if wake_at != self.wake_at {
             self.wake_at = wake_at;
             self.outputs.extend(wake_at.map(Output::WakeAt));
         }
-        if self.phase == Phase::Stopping && self.parting.is_deaf && self.is_quiet() {
+        if self.phase == Phase::Stopping && self.shutdown.ignores_peers && self.is_quiet() {
             self.phase = Phase::Closing;
             self.log.submit(LogTask::Close(self.raft.hard_state_of_log()));
         }

@@ -75,7 +75,7 @@ impl Member {
             return;
         }
         let leader = self.raft.status().leader;
-        let ends = self.parting.is_deaf;
+        let ends = self.shutdown.ignores_peers;
         let has_nobody = ends && leader.is_none_or(|leader| leader == self.settings.own);
         for mut proposal in std::mem::take(&mut self.parked.queue) {
             let since = *proposal.since.get_or_insert(now);

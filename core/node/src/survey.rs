@@ -3,10 +3,10 @@
 use crate::boot::{
     BootError, Demands, LogContent, check, check_backend_file, load_cluster, open_to_read, read_log,
 };
+use crate::membership_repair;
 use crate::paths::Paths;
 use crate::preflight::{ClusterFacts, Finding, Grade, MemberFacts};
 use crate::restore::Scan;
-use crate::roster;
 use backend::Bucket;
 use bolt::Root;
 use membership::{Cluster, V2Membership};
@@ -36,7 +36,7 @@ pub fn survey(
     let log = read_log(disk, &paths)?;
     let (root, scan) = read_backend(disk, &paths, &log)?;
     let mut cluster = load_cluster(&paths, &scan)?;
-    roster::correct(&mut cluster, disk, &paths, &scan, &log);
+    membership_repair::correct(&mut cluster, disk, &paths, &scan, &log);
     let member = |member: &membership::Member| {
         let name = if member.name.is_empty() { member.id.to_string() } else { member.name.clone() };
         MemberFacts { is_learner: member.is_learner, ..MemberFacts::new(name, Err(String::new())) }

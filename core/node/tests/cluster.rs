@@ -266,13 +266,13 @@ fn a_leader_does_not_raise_the_version_by_what_it_knew_before_its_reign() {
 #[test]
 fn a_change_that_nobody_waits_for_any_more_is_not_made() {
     let mut one = One::boot();
-    let mut wish = || {
+    let mut pending = || {
         let id = one.member.request_ids().next_id();
         let change = Change::Remove(member_id("m3"));
         one.member.handle(Input::ProposeChange { id, change: Box::new(change) });
         id
     };
-    let wishes = [wish(), wish()];
+    let wishes = [pending(), pending()];
     one.run();
     one.pass_to(4 * SECOND);
     assert!(!wishes.iter().any(|id| one.refused.contains(id)));

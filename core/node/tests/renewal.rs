@@ -19,7 +19,7 @@ fn what_was_asked_of_the_start_is_not_asked_again_and_nobody_has_to_log_in() {
     machine.after_commit_interval();
     let Machine { disk, member, writer, .. } = machine;
     drop(writer);
-    let heritage = member.into_heritage();
+    let carry_over = member.into_carry_over();
 
     let mut demanding = config();
     // The clock was set back, the cluster is at another level than wished, and it is not to be forced anew.
@@ -28,7 +28,7 @@ fn what_was_asked_of_the_start_is_not_asked_again_and_nobody_has_to_log_in() {
     let started = Machine::boot(disk.kill(), demanding.clone());
     assert!(started.is_err_and(|error| error.to_string().contains("cannot be held")));
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let job = Job::new(move |cx| async move { renew(&cx, shared, demanding, heritage).await });
+    let job = Job::new(move |cx| async move { renew(&cx, shared, demanding, carry_over).await });
     let mut booted = drive(&disk, job).unwrap();
     assert!(booted.member.request_ids().next_id() > drawn);
     assert_eq!(booted.member.tokens().user("a1", 1).as_deref(), Some("alice"));

@@ -1,9 +1,9 @@
 //! The watchers of one thread's streams; see the crate.
 
 use crate::Wants;
-use crate::cohort::{Cohort, WatcherId};
 use crate::event::Batch;
 use crate::long::{EventReader, LongEvents};
+use crate::watcher_group::{WatcherGroup, WatcherId};
 use bytes::{Bytes, BytesMut};
 use mvcc::{KeyRange, Result, View};
 use std::collections::BTreeMap;
@@ -154,15 +154,15 @@ struct Stream {
 
 /// All watchers of a thread.
 ///
-/// Invariants: `places[p] == c` if and only if cohort `c` needs revision `p` next, so no two cohorts are at one place;
-/// no cohort is empty; a watcher is in exactly the cohort that its place names, or waits in its stream.
+/// Invariants: `places[p] == c` if and only if group `c` needs revision `p` next, so no two groups are at one place;
+/// no group is empty; a watcher is in exactly the group that its place names, or waits in its stream.
 pub struct Hub {
     /// What everybody is told from; none while nobody watches, as it holds pages of the file.
     view: Option<View>,
     revision: i64,
     streams: BTreeMap<StreamId, Stream>,
     watchers: BTreeMap<WatcherId, Watcher>,
-    cohorts: BTreeMap<CohortId, Cohort>,
+    groups: BTreeMap<CohortId, WatcherGroup>,
     places: BTreeMap<i64, CohortId>,
     /// The place of whoever has been told everything up to the view before.
     live: i64,
@@ -170,7 +170,7 @@ pub struct Hub {
     is_turn_of_last: bool,
     /// Streams that ask or are ticked.
     asking: Vec<StreamId>,
-    /// Numbers given to streams, watchers and cohorts.
+    /// Numbers given to streams, watchers and groups.
     numbers: u64,
 }
 
@@ -183,7 +183,7 @@ impl Hub {
             view: Some(view),
             streams: BTreeMap::new(),
             watchers: BTreeMap::new(),
-            cohorts: BTreeMap::new(),
+            groups: BTreeMap::new(),
             places: BTreeMap::new(),
             is_turn_of_last: false,
             asking: Vec::new(),
@@ -198,8 +198,8 @@ impl Hub {
 
     /// Streams and watchers at this moment.
     pub fn counts(&self) -> Counts {
-        let needs_later = self.places.range(self.revision + 1..).filter_map(|(_, id)| self.cohorts.get(id));
-        let current = needs_later.map(Cohort::len).sum();
+        let needs_later = self.places.range(self.revision + 1..).filter_map(|(_, id)| self.groups.get(id));
+        let current = needs_later.map(WatcherGroup::len).sum();
         let watchers = self.watchers.len();
         Counts { streams: self.streams.len(), watchers, watchers_behind: watchers.saturating_sub(current) }
     }
@@ -313,7 +313,7 @@ impl Hub {
         }
     }
 
-    /// Reads a bounded piece of history for one cohort and hands the messages to `sink`. Returns whether there is more
+    /// Reads a bounded piece of history for one group and hands the messages to `sink`. Returns whether there is more
     /// to do now.
     ///
     /// # Errors
@@ -328,22 +328,22 @@ impl Hub {
         let mut behind = self.places.range(..=revision);
         let turn = if self.is_turn_of_last { behind.next() } else { behind.next_back() };
         let Some((&from, &id)) = turn else { return Ok(false) };
-        let Some(mut cohort) = self.cohorts.remove(&id) else { return Ok(false) };
+        let Some(mut group) = self.groups.remove(&id) else { return Ok(false) };
         self.places.remove(&from);
         // As in etcd, whoever keeps up is told even what was compacted just now.
         let is_live = from == self.live;
         let history_from = if is_live { view.history_from() } else { view.compact_revision() };
         if from < history_from {
-            self.cancel_compacted(&cohort, view.compact_revision(), sink);
+            self.cancel_compacted(&group, view.compact_revision(), sink);
         } else {
             let next_place = self.places.range(from..).next().map(|(place, _)| *place);
             let until = next_place.map_or(revision, |place| revision.min(place - 1));
-            cohort.read(&view, until)?;
-            self.tell(&mut cohort, from, &view, sink);
+            group.read(&view, until)?;
+            self.tell(&mut group, from, &view, sink);
             if is_live {
-                self.live = cohort.next;
+                self.live = group.next;
             }
-            self.settle(id, cohort);
+            self.settle(id, group);
         }
         if !self.places.contains_key(&self.live) {
             self.live = revision + 1;
@@ -355,11 +355,11 @@ impl Hub {
         Ok(true)
     }
 
-    /// Hands out what a cohort has read. Those whose client has no room wait at `from`.
-    fn tell(&mut self, cohort: &mut Cohort, from: i64, view: &View, sink: Sink<'_>) {
-        let revision = cohort.next - 1;
+    /// Hands out what a group has read. Those whose client has no room wait at `from`.
+    fn tell(&mut self, group: &mut WatcherGroup, from: i64, view: &View, sink: Sink<'_>) {
+        let revision = group.next - 1;
         let mut waiting = Vec::new();
-        while let Some((batch, watchers)) = cohort.take_events() {
+        while let Some((batch, watchers)) = group.take_events() {
             for id in watchers {
                 let Some(watcher) = self.watchers.get_mut(id) else { continue };
                 let Some(stream) = self.streams.get_mut(&watcher.stream) else { continue };
@@ -386,14 +386,14 @@ impl Hub {
         }
         for id in waiting {
             if let Some(Watcher { spec, .. }) = self.watchers.get(&id) {
-                cohort.remove(id, &spec.range, spec.wants);
+                group.remove(id, &spec.range, spec.wants);
             }
         }
     }
 
-    /// Ends everybody in a cohort whose history is gone.
-    fn cancel_compacted(&mut self, cohort: &Cohort, compact_revision: i64, sink: Sink<'_>) {
-        for id in cohort.watchers() {
+    /// Ends everybody in a group whose history is gone.
+    fn cancel_compacted(&mut self, group: &WatcherGroup, compact_revision: i64, sink: Sink<'_>) {
+        for id in group.watchers() {
             let Some(watcher) = self.watchers.get_mut(&id) else { continue };
             watcher.place = Place::Ended;
             let content = Content::Compacted { compact_revision };
@@ -443,32 +443,31 @@ impl Hub {
         let cohort_id = self.places.get(&next).copied().unwrap_or_else(|| {
             let cohort_id = self.next_number();
             self.places.insert(next, cohort_id);
-            self.cohorts.insert(cohort_id, Cohort::new(next));
+            self.groups.insert(cohort_id, WatcherGroup::new(next));
             cohort_id
         });
-        if let (Some(watcher), Some(cohort)) = (self.watchers.get_mut(&id), self.cohorts.get_mut(&cohort_id))
-        {
+        if let (Some(watcher), Some(group)) = (self.watchers.get_mut(&id), self.groups.get_mut(&cohort_id)) {
             watcher.place = Place::In(cohort_id);
-            cohort.add(id, &watcher.spec.range, watcher.spec.wants);
+            group.add(id, &watcher.spec.range, watcher.spec.wants);
         }
     }
 
-    /// Puts a cohort where it is now; with whoever is there already it becomes one.
-    fn settle(&mut self, id: CohortId, cohort: Cohort) {
-        if cohort.len() == 0 {
+    /// Puts a group where it is now; with whoever is there already it becomes one.
+    fn settle(&mut self, id: CohortId, group: WatcherGroup) {
+        if group.len() == 0 {
             return;
         }
-        let next = cohort.next;
+        let next = group.next;
         let there = self.places.get(&next).copied();
-        let Some((there_id, there)) = there.and_then(|id| Some((id, self.cohorts.remove(&id)?))) else {
+        let Some((there_id, there)) = there.and_then(|id| Some((id, self.groups.remove(&id)?))) else {
             self.places.insert(next, id);
-            self.cohorts.insert(id, cohort);
+            self.groups.insert(id, group);
             return;
         };
         let (larger_id, larger, smaller) =
-            if there.len() < cohort.len() { (id, cohort, there) } else { (there_id, there, cohort) };
+            if there.len() < group.len() { (id, group, there) } else { (there_id, there, group) };
         self.places.insert(next, larger_id);
-        self.cohorts.insert(larger_id, larger);
+        self.groups.insert(larger_id, larger);
         smaller.watchers().for_each(|watcher| self.join(watcher, next));
     }
 
@@ -476,11 +475,11 @@ impl Hub {
         let Some(Watcher { place: Place::In(cohort_id), spec, .. }) = self.watchers.remove(&id) else {
             return;
         };
-        let Some(cohort) = self.cohorts.get_mut(&cohort_id) else { return };
-        cohort.remove(id, &spec.range, spec.wants);
-        if cohort.len() == 0 {
-            self.places.remove(&cohort.next);
-            self.cohorts.remove(&cohort_id);
+        let Some(group) = self.groups.get_mut(&cohort_id) else { return };
+        group.remove(id, &spec.range, spec.wants);
+        if group.len() == 0 {
+            self.places.remove(&group.next);
+            self.groups.remove(&cohort_id);
         }
     }
 

@@ -8,8 +8,8 @@
 //! view when its client has room: at once for one that keeps up, from history for one that does not. So a client that
 //! reads nothing costs its watchers' places, and delays nobody.
 //!
-//! Watchers at the same place are a *cohort* and share one reading: a record is matched once, and an event is encoded
-//! once for everybody who wants it in the same form. A cohort that reaches the place of another joins it. The one at the
+//! Watchers at the same place are a *group* and share one reading: a record is matched once, and an event is encoded
+//! once for everybody who wants it in the same form. A group that reaches the place of another joins it. The one at the
 //! end, *live*, gets what is new; the others are behind (etcd calls them unsynced) or wait for a revision to come.
 //!
 //! Guarantees (contract C17), each watcher for itself: events in the order of their revisions, none twice, none
@@ -18,12 +18,12 @@
 //!
 //! Source of the protocol: `docs/formats/grpc.md`, Watch.
 
-mod cohort;
 mod event;
 mod hub;
 mod long;
 mod ranges;
 mod record;
+mod watcher_group;
 
 pub use event::Batch;
 pub use hub::{Content, Counts, Hub, Message, Refused, Room, Spec, StreamId};

@@ -1,9 +1,9 @@
 //! Events that are too many to be kept: made anew for each client while it takes them.
 
 use crate::Wants;
-use crate::cohort::{BYTES_MAX, RECORDS_MAX};
 use crate::event::{Batch, Builder};
 use crate::record::Record;
+use crate::watcher_group::{BYTES_MAX, RECORDS_MAX};
 use bytes::Bytes;
 use mvcc::{KeyRange, Result, View};
 use std::ops::ControlFlow;

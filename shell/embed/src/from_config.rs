@@ -243,7 +243,7 @@ fn boot_config(config: &Config) -> Result<BootConfig, String> {
     } else if !discovery_token.is_empty() {
         vec![(config.name.clone(), texts(&config.initial_advertise_peer_urls))]
     } else if !config.settings.text("discovery-srv").is_empty() {
-        let cluster = crate::records::find(config)?;
+        let cluster = crate::srv_discovery::find(config)?;
         let addresses = os::resolve(&config.founder(&cluster).hosts_to_resolve());
         let members = config.members_of(&cluster, &addresses).map_err(|error| error.to_string())?;
         members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()

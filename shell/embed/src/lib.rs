@@ -9,6 +9,7 @@
 //! and two hand-overs; one drives the backend's writer; N serve the network and read views. They meet in
 //! [`v3rpc::Member`] and in the mailboxes of the net threads.
 
+mod apply_metrics;
 mod backend_thread;
 mod changes;
 mod corruption;
@@ -17,21 +18,20 @@ mod defragment;
 mod descriptors;
 mod discovery;
 mod embedded;
+mod event_log;
 mod fail_points;
 mod from_config;
 mod heartbeats;
 mod joining;
-mod life;
+mod lifecycle;
 mod measured_disk;
 mod member_thread;
-mod notes;
 mod options;
 mod peers;
 mod program;
-mod records;
 mod running;
 mod security;
-mod tally;
+mod srv_discovery;
 
 pub use corruption::CorruptionChecks;
 pub use discovery::Discovery;

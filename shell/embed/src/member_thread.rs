@@ -1,12 +1,12 @@
 //! The thread that drives the member: everything that queued while the last sync ran becomes the next batch.
 
+use crate::apply_metrics::ApplyMetrics;
 use crate::changes::Changes;
+use crate::event_log;
 use crate::fail_points::{self, reach};
 use crate::heartbeats::Heartbeats;
-use crate::life::{Cradle, Life};
-use crate::notes;
+use crate::lifecycle::{NodeFactory, RunningNode};
 use crate::running::Ended;
-use crate::tally::Tally;
 use apply::Answer;
 use grpc::{Mailbox, Ticket};
 use membership::Cluster;
@@ -31,7 +31,7 @@ pub(crate) enum Notice {
 
 /// What the thread works with, besides the member itself.
 pub(crate) struct Driver {
-    pub cradle: Cradle,
+    pub factory: NodeFactory,
     pub member: Arc<Member>,
     pub peers: Mailbox<ToPeers>,
     pub mailboxes: Vec<Mailbox<ToNet>>,
@@ -41,7 +41,7 @@ pub(crate) struct Driver {
 }
 
 /// Starts the thread.
-pub(crate) fn spawn(driver: Driver, life: Life) -> std::io::Result<JoinHandle<()>> {
+pub(crate) fn spawn(driver: Driver, running_node: RunningNode) -> std::io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name("member".into()).spawn(move || {
         let notices = driver.notices.clone();
         let changes = Changes::new(driver.member.id, driver.member.cluster);
@@ -51,14 +51,14 @@ pub(crate) fn spawn(driver: Driver, life: Life) -> std::io::Result<JoinHandle<()
             waiting: HashMap::new(),
             taken: Vec::new(),
             changes,
-            tally: Tally::default(),
+            apply_metrics: ApplyMetrics::default(),
             heartbeats: Heartbeats::default(),
             cluster: None,
             wake_at: None,
             shows_views: vec![false; driver_threads],
             unshown: None,
         };
-        let ended = running.live(life);
+        let ended = running.live(running_node);
         running.refuse_all(&Failure::Stopped);
         // Nobody listens any more if the process is going away anyhow.
         let _ = notices.send(Notice::Ended(ended));
@@ -71,7 +71,7 @@ struct Drive {
     waiting: HashMap<RequestId, (usize, Ticket)>,
     taken: Vec<ToNode>,
     changes: Changes,
-    tally: Tally,
+    apply_metrics: ApplyMetrics,
     heartbeats: Heartbeats,
     /// The members as the transport knows them.
     cluster: Option<Arc<Cluster>>,
@@ -92,25 +92,25 @@ enum End {
 
 impl Drive {
     /// Drives the member, and whoever takes its place.
-    fn live(&mut self, life: Life) -> Ended {
-        let mut life = life;
+    fn live(&mut self, running_node: RunningNode) -> Ended {
+        let mut running_node = running_node;
         loop {
-            let end = self.run(&mut life).unwrap_or_else(|reason| End::Ended(Ended::Failed(reason)));
+            let end = self.run(&mut running_node).unwrap_or_else(|reason| End::Ended(Ended::Failed(reason)));
             if let End::Ended(ended) = end {
-                life.end();
+                running_node.end();
                 return ended;
             }
             // Whether they were done is not known here any more.
             self.refuse_all(&Failure::LeaderChanged);
             self.wake_at = None;
-            self.tally.renew();
+            self.apply_metrics.renew();
             tracing::info!("applying snapshot");
             reach("raftAfterSaveSnap");
             reach("raftBeforeApplySnap");
             let snapshots_applied = &self.driver.member.stats.member.snapshots_in_progress;
             snapshots_applied.set(1);
             let began = Instant::now();
-            let renewed = self.driver.cradle.renew(life, &self.driver.member);
+            let renewed = self.driver.factory.renew(running_node, &self.driver.member);
             snapshots_applied.set(0);
             match renewed {
                 Ok((new, info)) => {
@@ -119,7 +119,7 @@ impl Drive {
                         "applied-index" = info.consistent_index.0,
                         "applied snapshot"
                     );
-                    life = new;
+                    running_node = new;
                     if began.elapsed() >= self.driver.member.limits.request_timeout {
                         self.refuse_queued();
                     }
@@ -131,29 +131,29 @@ impl Drive {
         }
     }
 
-    fn run(&mut self, life: &mut Life) -> Result<End, String> {
+    fn run(&mut self, running_node: &mut RunningNode) -> Result<End, String> {
         let mut timeout = Some(Duration::ZERO);
         loop {
-            self.take_messages(life, timeout)?;
+            self.take_messages(running_node, timeout)?;
             let mut began = Instant::now();
-            while let Some(output) = life.node.poll_output(os::clock::monotonic_ns()) {
+            while let Some(output) = running_node.node.poll_output(os::clock::monotonic_ns()) {
                 match output {
                     Output::PerformLog(target) => {
                         self.show_view();
-                        let result = target.perform(&*self.driver.cradle.disk);
+                        let result = target.perform(&*self.driver.factory.disk);
                         reach("raftAfterSave");
                         // What queued meanwhile goes into the next batch.
-                        self.take_messages(life, Some(Duration::ZERO))?;
+                        self.take_messages(running_node, Some(Duration::ZERO))?;
                         reach("raftBeforeAdvance");
-                        life.node.handle(Input::LogPerformed(result));
+                        running_node.node.handle(Input::LogPerformed(result));
                         began = Instant::now();
                     }
-                    Output::Backend(task) => life.backend.push(task),
+                    Output::Backend(task) => running_node.backend.push(task),
                     Output::Publish(view) => {
                         self.changes.look(&view.state);
                         let (member, now) = (&self.driver.member, Instant::now());
                         let slow = member.limits.slow_read;
-                        self.tally.look(&view, now - began, slow, &member.stats.member);
+                        self.apply_metrics.look(&view, now - began, slow, &member.stats.member);
                         began = now;
                         self.publish(view);
                     }
@@ -161,7 +161,7 @@ impl Drive {
                     Output::ReadsReady(ids) => self.let_read(ids),
                     Output::Send(messages) => {
                         fail_points::sends(&messages);
-                        let interval = Duration::from_nanos(self.driver.cradle.config.timing.tick_ns);
+                        let interval = Duration::from_nanos(self.driver.factory.config.timing.tick_ns);
                         let stats = &self.driver.member.stats.member;
                         self.heartbeats.look(&messages, Instant::now(), interval, stats);
                         self.tell_peers(ToPeers::Send(messages));
@@ -173,7 +173,7 @@ impl Drive {
                         if matches!(note, Note::SnapshotSaved(_)) {
                             reach("raftAfterSaveSnap");
                         }
-                        notes::write(note, self.driver.history_kept);
+                        event_log::write(note, self.driver.history_kept);
                     }
                     // The one who started the member may have gone away.
                     Output::Ready => drop(self.driver.notices.send(Notice::Ready)),
@@ -181,8 +181,8 @@ impl Drive {
                     Output::Continue => {
                         // Others have their turn between two parts of long work, and consensus its tick behind their messages.
                         self.show_view();
-                        self.take_messages(life, Some(Duration::ZERO))?;
-                        life.node.handle(Input::Wake);
+                        self.take_messages(running_node, Some(Duration::ZERO))?;
+                        running_node.node.handle(Input::Wake);
                         began = Instant::now();
                     }
                     Output::Restart => return Ok(End::Renewed),
@@ -233,9 +233,13 @@ impl Drive {
     }
 
     /// Hands over what waits in the queue, after sleeping for at most `timeout` if that is nothing.
-    fn take_messages(&mut self, life: &mut Life, timeout: Option<Duration>) -> Result<(), String> {
+    fn take_messages(
+        &mut self,
+        running_node: &mut RunningNode,
+        timeout: Option<Duration>,
+    ) -> Result<(), String> {
         let Self { driver, waiting, taken, shows_views, .. } = self;
-        driver.member.proposer.wait(timeout, life.node.is_asking_for_reads(), taken);
+        driver.member.proposer.wait(timeout, running_node.node.is_asking_for_reads(), taken);
         for message in taken.drain(..) {
             let input = match message {
                 ToNode::Propose { thread, ticket, id, data } => {
@@ -277,7 +281,7 @@ impl Drive {
                 ToNode::BackendFailed(reason) => return Err(reason),
                 ToNode::Stop => Input::Stop,
             };
-            life.node.handle(input);
+            running_node.node.handle(input);
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use crate::defragment;
 use crate::descriptors;
 use crate::embedded::Extensions;
 use crate::joining;
-use crate::life::Cradle;
+use crate::lifecycle::NodeFactory;
 use crate::measured_disk::MeasuredDisk;
 use crate::member_thread::{self, Driver, Notice};
 use crate::options::{Address, Options};
@@ -133,12 +133,12 @@ pub fn start(options: Options) -> Result<Running, StartError> {
     let disk = if options.locks_pages { disk.with_locked_pages() } else { disk };
     let log_stats = Arc::new(LogStats::default());
     let disk: Arc<dyn Disk> = Arc::new(MeasuredDisk::new(Arc::new(disk), log_stats.clone()));
-    let cradle = Cradle {
+    let factory = NodeFactory {
         config: node::BootConfig { joining: introduction.joining, ..options.boot.clone() },
         disk: disk.clone(),
         compaction_pause: options.compaction_pause,
     };
-    let booted = cradle.boot()?;
+    let booted = factory.boot()?;
     let info = booted.info.clone();
     let ids = RequestIds::for_clients(info.member, os::clock::wall_ms());
     let mut key = [0; 32];
@@ -160,16 +160,16 @@ pub fn start(options: Options) -> Result<Running, StartError> {
     mailboxes.extend(open_mailboxes(&peers.pool, &member, net.threads()));
     peers.serve(peer_listeners, http_only(), local)?;
     let spans = options.tracing.map(spans::Exporter::start).transpose()?;
-    let life = cradle.begin(booted, &member)?;
+    let running_node = factory.begin(booted, &member)?;
     let driver = Driver {
-        history_kept: cradle.config.policy.auto_compaction,
-        cradle,
+        history_kept: factory.config.policy.auto_compaction,
+        factory,
         member: member.clone(),
         peers: peers.orders,
         mailboxes,
         notices,
     };
-    let thread = member_thread::spawn(driver, life)?;
+    let thread = member_thread::spawn(driver, running_node)?;
     let site = Arc::new(Site::new(options.site));
     serve_monitoring(&net, monitoring, &site)?;
     let (keepalive_interval, keepalive_timeout) =

@@ -9,9 +9,9 @@ use std::time::Instant;
 
 use bytes::{Buf, Bytes};
 
+use crate::backpressure::{Pace, wait_among};
 use crate::connection::Limits;
 use crate::frame::Frame;
-use crate::pace::{Pace, wait_among};
 use crate::pool::Counters;
 use crate::status::{Code, Status};
 

@@ -24,14 +24,15 @@
 
 mod activity;
 mod authority;
+mod backpressure;
 mod body;
 mod call;
 mod connection;
-mod crowd;
 mod drain;
 mod error;
 mod frame;
 mod gzip;
+mod handshake_limit;
 mod headers;
 mod http1;
 mod http2;
@@ -41,7 +42,6 @@ mod loopback;
 mod mailbox;
 mod meter;
 mod outbox;
-mod pace;
 mod pool;
 mod replies;
 mod reply;

@@ -15,9 +15,9 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::task::AbortHandle;
 
 use crate::connection::{Limits, serve_counted};
-use crate::crowd::Crowd;
 use crate::drain::{Drain, Phase};
 use crate::error::Error;
+use crate::handshake_limit::HandshakeLimit;
 use crate::listen::{Bound, Listener, Security, prepare_connection};
 use crate::mailbox::{Mailbox, MailboxReceiver, mailbox};
 use crate::secure::settle;
@@ -300,7 +300,7 @@ struct LocalServer {
     services: Rc<Services>,
     drain: Drain,
     counters: Arc<Counters>,
-    undecided: Crowd,
+    undecided: HandshakeLimit,
     acceptors: Vec<AbortHandle>,
 }
 
@@ -309,7 +309,7 @@ fn obey(command: Command, index: usize, servers: &mut BTreeMap<ServerId, LocalSe
         Command::Run(work) => work(),
         Command::Open { id, offer, counters } => {
             let services = (offer.services)(index);
-            let (drain, undecided) = (Drain::new(), Crowd::default());
+            let (drain, undecided) = (Drain::new(), HandshakeLimit::default());
             servers.insert(
                 id,
                 LocalServer { offer, services, drain, counters, undecided, acceptors: Vec::new() },

@@ -1,9 +1,9 @@
 //! The real disk.
 
-use crate::aside::free_aside;
+use crate::deferred_close::free_aside;
+use crate::errno::error;
 use crate::lock;
 use crate::map::MappedView;
-use crate::words::error;
 use crate::write_back::{Unsynced, begin_write_back, write_back};
 use rustix::fs::{FallocateFlags, Mode, OFlags};
 use rustix::io::{Errno, retry_on_intr};

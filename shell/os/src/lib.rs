@@ -5,10 +5,11 @@
 //!
 //! Linux only. `unsafe` is confined to the modules that say so.
 
-mod aside;
 pub mod clock;
+mod deferred_close;
 mod disk;
 pub mod entropy;
+mod errno;
 pub mod heap;
 mod lock;
 mod map;
@@ -20,11 +21,10 @@ mod sigbus;
 pub mod signals;
 mod srv;
 pub mod terminal;
-mod words;
 mod write_back;
 
 pub use disk::RealDisk;
+pub use errno::words;
 pub use names::{addresses, name_of, own_address, resolve};
 pub use sampler::{Sample, Sampler};
 pub use srv::{Service, services, services_of_answer};
-pub use words::words;

@@ -5,10 +5,10 @@
 //! one stays for the pages handed out from it.
 #![allow(unsafe_code, reason = "mappings have no safe wrapper")]
 
-use crate::aside::drop_aside;
+use crate::deferred_close::drop_aside;
 use crate::disk::OpenFile;
+use crate::errno::error;
 use crate::sigbus::{Registration, register};
-use crate::words::error;
 use rustix::io::Errno;
 use rustix::mm::{MapFlags, MlockFlags, ProtFlags, mlock_with, mmap, munmap};
 use std::ffi::c_void;

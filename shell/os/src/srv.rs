@@ -6,7 +6,7 @@
 mod message;
 
 use crate::entropy;
-use crate::words::words;
+use crate::errno::words;
 use message::{Answer, Outcome};
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket};

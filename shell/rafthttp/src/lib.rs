@@ -15,8 +15,8 @@ mod frames;
 mod headers;
 mod outbox;
 mod peer;
+mod peer_api;
 mod pipeline;
-mod questions;
 mod snapshots;
 mod stats;
 mod streams;
@@ -24,6 +24,6 @@ mod transport;
 
 pub use client::{Client, Dialing, Error};
 pub use headers::{CLUSTER_ID, Identity};
-pub use questions::{PeerVersion, lowest_release};
+pub use peer_api::{PeerVersion, lowest_release};
 pub use stats::{OnePeer, PeerStats};
 pub use transport::{Deliver, PeerTimeouts, Settings, ToPeers, Transport, serves};

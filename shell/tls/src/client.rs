@@ -15,11 +15,11 @@ use tokio_rustls::TlsConnector;
 use crate::Protocol;
 use crate::allowed::Allowed;
 use crate::error::Error;
+use crate::error_text::words;
 use crate::files::Identity;
 use crate::parameters::Parameters;
 use crate::reloading::Reloading;
 use crate::verify::{AnyServer, Authorities, ServerVerifier};
-use crate::words::words;
 
 /// An encrypted stream of a connected one.
 pub type ClientStream<IO> = tokio_rustls::client::TlsStream<IO>;

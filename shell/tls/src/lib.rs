@@ -26,6 +26,7 @@ mod allowed;
 mod certificate;
 mod client;
 mod error;
+mod error_text;
 mod files;
 mod origin;
 mod parameters;
@@ -34,7 +35,6 @@ mod revoked;
 pub mod self_signed;
 mod server;
 mod verify;
-mod words;
 
 #[cfg(test)]
 mod handshake_test;

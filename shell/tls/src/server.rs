@@ -15,13 +15,13 @@ use crate::Protocol;
 use crate::allowed::Allowed;
 use crate::certificate::Certificate;
 use crate::error::Error;
+use crate::error_text::words;
 use crate::files::Identity;
 use crate::origin;
 use crate::parameters::Parameters;
 use crate::reloading::Reloading;
 use crate::revoked::Revoked;
 use crate::verify::{Authorities, CallerVerifier};
-use crate::words::words;
 
 /// An encrypted stream of an accepted one.
 pub type ServerStream<IO> = tokio_rustls::server::TlsStream<IO>;

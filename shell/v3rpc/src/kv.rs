@@ -1,7 +1,7 @@
 //! KV: Range, Put, DeleteRange, Txn, Compact.
 
 use crate::caller::{Caller, refusal};
-use crate::gate::refuse_learner;
+use crate::interceptor::refuse_learner;
 use crate::local::{Local, status};
 use crate::long_range;
 use crate::reading::{Restarts, STEP_KEYS, in_steps};

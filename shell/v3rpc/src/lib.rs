@@ -13,10 +13,10 @@ mod caller;
 mod cluster;
 mod downgrade;
 mod election;
-mod gate;
 #[cfg(test)]
 mod harness;
 mod health;
+mod interceptor;
 mod kv;
 mod leader;
 mod lease;

@@ -5,7 +5,7 @@ use crate::local::Local;
 use crate::range_stream::range_stream;
 use crate::stats::CallKind;
 use crate::{
-    auth, cluster, downgrade, election, gate, health, kv, lease, lock, maintenance, snapshot, watch,
+    auth, cluster, downgrade, election, health, interceptor, kv, lease, lock, maintenance, snapshot, watch,
 };
 use grpc::Services;
 use std::rc::Rc;
@@ -21,13 +21,15 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
         ($service:literal, $method:literal, $handler:path) => {{
             let local = local.clone();
             services.unary($service, $method, move |request, context| {
-                let (passed, local) = (gate::pass(&context, &local, CallKind::Unary, $method), local.clone());
-                let call = gate::Call::begin(concat!("/", $service, "/", $method), &context);
-                let (caller, needs_leader) = (Caller::new(&local, &context), gate::needs_leader(&context));
+                let (passed, local) =
+                    (interceptor::pass(&context, &local, CallKind::Unary, $method), local.clone());
+                let call = interceptor::Call::begin(concat!("/", $service, "/", $method), &context);
+                let (caller, needs_leader) =
+                    (Caller::new(&local, &context), interceptor::needs_leader(&context));
                 async move {
                     passed?;
                     if needs_leader {
-                        Box::pin(gate::see_leader(&local)).await?;
+                        Box::pin(interceptor::see_leader(&local)).await?;
                     }
                     let answer = $handler(request, caller).await;
                     call.ended(&local);
@@ -40,17 +42,17 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
         ($kind:ident, $service:literal, $method:literal, $handler:path) => {{
             let local = local.clone();
             services.$kind($service, $method, move |requests, replies, context| {
-                let passed = gate::pass(&context, &local, kind_of($method), $method);
+                let passed = interceptor::pass(&context, &local, kind_of($method), $method);
                 // Boxed, because the block below would hold it three times.
                 let answering = Box::pin($handler(requests, replies, Caller::new(&local, &context)));
-                let (local, needs_leader) = (local.clone(), gate::needs_leader(&context));
+                let (local, needs_leader) = (local.clone(), interceptor::needs_leader(&context));
                 async move {
                     passed?;
                     if needs_leader {
-                        Box::pin(gate::see_leader(&local)).await?;
+                        Box::pin(interceptor::see_leader(&local)).await?;
                     }
                     if needs_leader && kind_of($method) == CallKind::Stream {
-                        return gate::while_led(&local, answering).await;
+                        return interceptor::while_led(&local, answering).await;
                     }
                     answering.await
                 }

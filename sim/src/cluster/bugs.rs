@@ -116,7 +116,7 @@ impl Bug {
     }
 }
 
-/// The seat whose member differs.
+/// The node whose member differs.
 const ODD_SEAT: usize = 1;
 
 impl Cluster {
@@ -186,25 +186,25 @@ impl Cluster {
 
     /// Notes what a leader that goes on after a pause finds to have run out.
     pub(super) fn note_late_leader(&mut self, place: usize) {
-        let seat = &mut self.seats[place];
-        let was_held_up = std::mem::take(&mut seat.paused_until) > 0;
+        let node = &mut self.nodes[place];
+        let was_held_up = std::mem::take(&mut node.paused_until) > 0;
         if self.bug != Some(Bug::LateLeaderRevokes) || !was_held_up {
             return;
         }
-        let Some(machine) = &seat.machine else { return };
+        let Some(machine) = &node.machine else { return };
         let listed = machine.member().lessor().list(None, usize::MAX);
-        seat.late = listed.into_iter().filter(|(at, _)| *at <= self.now).map(|(_, id)| id).collect();
+        node.late = listed.into_iter().filter(|(at, _)| *at <= self.now).map(|(_, id)| id).collect();
     }
 
     /// Lets such a leader revoke them by proposals that whoever leads takes.
     pub(super) fn revoke_late(&mut self, place: usize) {
-        let seat = &mut self.seats[place];
-        let Some(machine) = &mut seat.machine else { return };
+        let node = &mut self.nodes[place];
+        let Some(machine) = &mut node.machine else { return };
         let status = machine.member().status();
         if status.role == Role::Leader || status.leader.is_none() {
             return;
         }
-        for LeaseId(id) in std::mem::take(&mut seat.late) {
+        for LeaseId(id) in std::mem::take(&mut node.late) {
             let header = Some(RequestHeader { id: machine.request_id().0, ..RequestHeader::default() });
             let lease_revoke = Some(LeaseRevokeRequest { id });
             let request = InternalRaftRequest { header, lease_revoke, ..InternalRaftRequest::default() };

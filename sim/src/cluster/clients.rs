@@ -20,7 +20,7 @@ use types::RequestId;
 #[derive(Clone, Debug)]
 #[expect(dead_code, reason = "shown where a request is not answered")]
 pub struct Pending {
-    seat: usize,
+    node: usize,
     /// A put of this pair, or a read of this key.
     pub key: Bytes,
     pub value: Option<Bytes>,
@@ -94,12 +94,12 @@ impl Clients {
         Request::Put(PutRequest { key: key.clone(), value: value.clone(), ..PutRequest::default() })
     }
 
-    pub fn begin(&mut self, seat: usize, id: RequestId, what: (Bytes, Option<Bytes>), at: (u64, usize)) {
+    pub fn begin(&mut self, node: usize, id: RequestId, what: (Bytes, Option<Bytes>), at: (u64, usize)) {
         let ((key, value), (now, client)) = (what, at);
         let deadline = now + PATIENCE_NS;
         self.next_at[client] = deadline;
-        let pending = Pending { seat, key, value, floor: self.floor, deadline, client };
-        self.pending.insert((seat, id), pending);
+        let pending = Pending { node, key, value, floor: self.floor, deadline, client };
+        self.pending.insert((node, id), pending);
     }
 
     /// The highest revision that anybody knows of.
@@ -113,9 +113,9 @@ impl Clients {
         Some((pending.key.clone(), pending.value.clone()))
     }
 
-    /// The reads that wait at the member in `seat`.
-    pub fn reads_at(&self, seat: usize) -> Vec<RequestId> {
-        let waiting = self.pending.iter().filter(|((at, _), pending)| *at == seat && pending.value.is_none());
+    /// The reads that wait at the member in `node`.
+    pub fn reads_at(&self, node: usize) -> Vec<RequestId> {
+        let waiting = self.pending.iter().filter(|((at, _), pending)| *at == node && pending.value.is_none());
         waiting.map(|((_, id), _)| *id).collect()
     }
 
@@ -127,17 +127,17 @@ impl Clients {
         }
     }
 
-    /// The member in `seat` has ended: nobody there answers any more.
-    pub fn seat_ended(&mut self, seat: usize, now: u64) {
-        for ((_, _), pending) in self.pending.extract_if(.., |(at, _), _| *at == seat) {
+    /// The member in `node` has ended: nobody there answers any more.
+    pub fn node_ended(&mut self, node: usize, now: u64) {
+        for ((_, _), pending) in self.pending.extract_if(.., |(at, _), _| *at == node) {
             self.next_at[pending.client] = now + THINK_NS;
             self.cut_short += 1;
         }
     }
 
     /// A put may be carried out or not; nobody knows.
-    pub fn lost(&mut self, seat: usize, id: RequestId, now: u64) {
-        if let Some(pending) = self.pending.remove(&(seat, id)) {
+    pub fn lost(&mut self, node: usize, id: RequestId, now: u64) {
+        if let Some(pending) = self.pending.remove(&(node, id)) {
             self.next_at[pending.client] = now + THINK_NS;
             self.cut_short += 1;
         }
@@ -149,12 +149,12 @@ impl Clients {
     /// In words: what does not agree with real time.
     pub fn answer(
         &mut self,
-        seat: usize,
+        node: usize,
         id: RequestId,
         revision: Option<i64>,
         now: u64,
     ) -> Result<(), String> {
-        let Some(pending) = self.pending.remove(&(seat, id)) else { return Ok(()) };
+        let Some(pending) = self.pending.remove(&(node, id)) else { return Ok(()) };
         self.next_at[pending.client] = now + THINK_NS;
         let Some(value) = pending.value else { return Ok(()) };
         let Some(revision) = revision else {
@@ -179,8 +179,8 @@ impl Clients {
     ///
     /// # Errors
     /// In words: what does not agree with real time.
-    pub fn read(&mut self, seat: usize, id: RequestId, view: Option<&View>, now: u64) -> Result<(), String> {
-        let Some(pending) = self.pending.remove(&(seat, id)) else { return Ok(()) };
+    pub fn read(&mut self, node: usize, id: RequestId, view: Option<&View>, now: u64) -> Result<(), String> {
+        let Some(pending) = self.pending.remove(&(node, id)) else { return Ok(()) };
         self.next_at[pending.client] = now + THINK_NS;
         let view = view.ok_or("a read is ready before there is anything to read")?;
         let revision = view.state.store.revision();

@@ -12,10 +12,10 @@ impl Cluster {
     /// the others know, it must lead with all that it had applied durably. The cluster goes on without noticing.
     pub(super) fn try_each_alone(&mut self) -> Result<(), Text> {
         let mut rng = Prng::new(self.now ^ self.wire_count);
-        for seat in self.seats.iter().filter(|seat| seat.machine.is_some() && !seat.has_faults) {
-            let disk = seat.disk.crash(faults::damage(&mut rng), &mut rng);
+        for node in self.nodes.iter().filter(|node| node.machine.is_some() && !node.has_faults) {
+            let disk = node.disk.crash(faults::damage(&mut rng), &mut rng);
             let kept = consistent_index_on(&disk)?;
-            let mut alone = seat.left_alone(disk);
+            let mut alone = node.left_alone(disk);
             let driving = Driving { pace: Pace::steady(), planted: None, rng: Prng::new(rng.next_u64()) };
             match alone.start(self.now, &self.shape, driving) {
                 // Its own directory says so.
@@ -34,7 +34,7 @@ impl Cluster {
             let (status, applier) = (machine.member().status(), machine.member().applier());
             let leads = status.role == Role::Leader && applier.applied().0 == status.last;
             if !leads || applier.cluster().members().len() != 1 || status.last.0 < kept {
-                let what = format!("{} has {kept} entries and does not lead alone: {status:?}", seat.name);
+                let what = format!("{} has {kept} entries and does not lead alone: {status:?}", node.name);
                 return Err(what.into());
             }
         }
@@ -45,37 +45,37 @@ impl Cluster {
     pub(super) fn lose_all_but_one(&mut self) -> Result<(), Text> {
         // The last syncs end.
         self.run_until(self.now + SECOND_NS)?;
-        let members: Vec<_> = self.members().map(|seat| seat.id).collect();
+        let members: Vec<_> = self.members().map(|node| node.id).collect();
         let left = members[usize::try_from(self.rng.below(members.len() as u64)).expect("few members")];
-        let is_left = |place: &usize| self.seats[*place].id == left;
-        let Some(place) = (0..self.seats.len()).find(is_left) else { return Ok(()) };
+        let is_left = |place: &usize| self.nodes[*place].id == left;
+        let Some(place) = (0..self.nodes.len()).find(is_left) else { return Ok(()) };
         let revision_of =
-            |cluster: &Self| cluster.seats[place].view.as_ref().map(|view| view.state.store.revision());
+            |cluster: &Self| cluster.nodes[place].view.as_ref().map(|view| view.state.store.revision());
         let revision = revision_of(self);
-        for seat in &mut self.seats {
-            let disk = seat.disk.crash(Damage::LoseAll, &mut self.rng);
-            seat.end(disk, None);
+        for node in &mut self.nodes {
+            let disk = node.disk.crash(Damage::LoseAll, &mut self.rng);
+            node.end(disk, None);
         }
         // The second start is one as any other.
         for forces_new_cluster in [true, false] {
-            let seat = &mut self.seats[place];
-            let disk = seat.disk.kill();
-            seat.end(disk, Some(self.now));
-            seat.forces_new_cluster = forces_new_cluster;
+            let node = &mut self.nodes[place];
+            let disk = node.disk.kill();
+            node.end(disk, Some(self.now));
+            node.forces_new_cluster = forces_new_cluster;
             self.run_until_done(self.now + 5 * SECOND_NS, |cluster| {
                 cluster.leader() == Some(place) && cluster.is_converged()
             })
             .map_err(|text| self.explain(text, "the last member does not lead alone"))?;
-            let others = self.members().filter(|seat| seat.id != left).count();
+            let others = self.members().filter(|node| node.id != left).count();
             if others > 0 || revision_of(self) != revision {
                 let found = revision_of(self);
                 let what =
                     format!("the last member has {others} others and revision {found:?} of {revision:?}");
                 return Err(self.explain(String::new().into(), &what));
             }
-            let seat = &self.seats[place];
-            seat.compare_voters()?;
-            if let Some(view) = &seat.view {
+            let node = &self.nodes[place];
+            node.compare_voters()?;
+            if let Some(view) = &node.view {
                 self.clients.verify(view)?;
             }
         }

@@ -1,6 +1,6 @@
 //! What goes wrong in a cluster, and what its operators do meanwhile.
 
-use crate::cluster::seat::Seat;
+use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, SECOND_NS, Text};
 use crate::machine::{Delay, Pace};
 use crate::request::Request;
@@ -80,19 +80,19 @@ impl Cluster {
     pub(super) fn disturb(&mut self) -> Result<(), Text> {
         self.fault_at = Some(self.now + self.plan.disturbance.draw(&mut self.rng));
         self.summary.disturbances += 1;
-        let place = usize::try_from(self.rng.below(self.seats.len() as u64)).expect("few seats");
-        let is_running = self.seats[place].machine.is_some();
+        let place = usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("few nodes");
+        let is_running = self.nodes[place].machine.is_some();
         match self.rng.below(18) {
             0..3 if is_running => self.crash(place),
             3 => self.cut_off(place),
             4 | 5 => self.cut.clear(),
-            6 if is_running => self.seats[place].paused_until = self.now + self.rng.below(3 * SECOND_NS),
+            6 if is_running => self.nodes[place].paused_until = self.now + self.rng.below(3 * SECOND_NS),
             7 if is_running => {
-                let seat = &mut self.seats[place];
-                let op = seat.disk.op_count() + 1 + self.rng.below(200);
+                let node = &mut self.nodes[place];
+                let op = node.disk.op_count() + 1 + self.rng.below(200);
                 let kind = if self.rng.chance(1, 2) { ErrorKind::Other } else { ErrorKind::NoSpace };
-                seat.disk.fail_at(op, kind);
-                seat.has_faults = true;
+                node.disk.fail_at(op, kind);
+                node.has_faults = true;
             }
             8 | 9 => return self.hand_over(),
             10 | 11 => return self.change_membership(),
@@ -109,7 +109,7 @@ impl Cluster {
     /// Has a member's file made anew, or written out.
     fn keep_up(&mut self, place: usize) -> Result<(), Text> {
         let is_whole = self.rng.chance(2, 3);
-        let Some(machine) = &mut self.seats[place].machine else { return Ok(()) };
+        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
         let id = machine.request_id();
         // Nobody waits for it.
         self.tell(place, if is_whole { Input::Defragment(id) } else { Input::Flush(id) })
@@ -117,25 +117,25 @@ impl Cluster {
 
     /// Asks a member to stop in order.
     pub(super) fn stop(&mut self, place: usize) -> Result<(), Text> {
-        let seat = &mut self.seats[place];
-        if seat.paused_until > self.now {
+        let node = &mut self.nodes[place];
+        if node.paused_until > self.now {
             return Ok(());
         }
-        seat.is_stopping = true;
+        node.is_stopping = true;
         self.tell(place, Input::Stop)
     }
 
     /// Pauses the leader, often for longer than the others wait for it.
     fn hold_up_leader(&mut self) {
         if let Some(place) = self.leader() {
-            self.seats[place].paused_until = self.now + self.rng.below(5 * SECOND_NS);
+            self.nodes[place].paused_until = self.now + self.rng.below(5 * SECOND_NS);
         }
     }
 
     /// Cuts a member off, in both directions or in one; or the cluster in two.
     fn cut_off(&mut self, place: usize) {
-        let alone = self.seats[place].id;
-        let others: Vec<MemberId> = self.seats.iter().map(|seat| seat.id).filter(|id| *id != alone).collect();
+        let alone = self.nodes[place].id;
+        let others: Vec<MemberId> = self.nodes.iter().map(|node| node.id).filter(|id| *id != alone).collect();
         let (hears, speaks) = (self.rng.chance(1, 4), self.rng.chance(1, 4));
         let splits = self.rng.chance(1, 3);
         for other in others {
@@ -154,7 +154,7 @@ impl Cluster {
     /// Compacts the history up to a little before what clients know of.
     fn compact(&mut self) -> Result<(), Text> {
         let Some(place) = self.leader() else { return Ok(()) };
-        let Some(machine) = &mut self.seats[place].machine else { return Ok(()) };
+        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
         let revision = self.clients.floor() - i64::try_from(self.rng.below(30)).expect("a small number");
         let id = machine.request_id();
         let request = Request::Compact(CompactionRequest { revision, physical: false });
@@ -164,14 +164,14 @@ impl Cluster {
 
     fn hand_over(&mut self) -> Result<(), Text> {
         let Some(place) = self.leader() else { return Ok(()) };
-        let to = self.seats[usize::try_from(self.rng.below(self.seats.len() as u64)).expect("few seats")].id;
+        let to = self.nodes[usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("few nodes")].id;
         self.tell(place, Input::TransferLeader(to))
     }
 
     pub(super) fn tell(&mut self, place: usize, input: Input) -> Result<(), Text> {
         let now = self.now;
-        let seat = &mut self.seats[place];
-        let Some(machine) = seat.machine.as_mut().filter(|_| seat.paused_until <= now) else { return Ok(()) };
+        let node = &mut self.nodes[place];
+        let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= now) else { return Ok(()) };
         machine.pass_to(now);
         machine.tell(input);
         self.poll(place)
@@ -183,9 +183,9 @@ impl Cluster {
             return Ok(());
         }
         self.follow_membership();
-        let number = self.seats.len() + 1;
+        let number = self.nodes.len() + 1;
         let Some(place) = self.leader() else { return Ok(()) };
-        let Some(machine) = &mut self.seats[place].machine else { return Ok(()) };
+        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
         let cluster = machine.member().applier().cluster();
         let voters: Vec<MemberId> = cluster.voters().map(|member| member.id).collect();
         let learner = cluster.members().find(|member| member.is_learner).map(|member| member.id);
@@ -233,32 +233,32 @@ impl Cluster {
     /// Starts members that the leader knows and that have no place yet, and notes who is not one any more. The answer
     /// to a change may have been lost.
     pub(super) fn follow_membership(&mut self) {
-        let leader = self.leader().and_then(|place| self.seats[place].machine.as_ref());
+        let leader = self.leader().and_then(|place| self.nodes[place].machine.as_ref());
         let Some(cluster) = leader.map(|machine| machine.member().applier().cluster()) else { return };
         let ids: Vec<MemberId> = cluster.members().map(|member| member.id).collect();
         let removed: Vec<MemberId> = cluster.removed().collect();
-        for seat in self.seats.iter_mut().filter(|seat| !seat.is_gone && removed.contains(&seat.id)) {
-            seat.is_gone = true;
+        for node in self.nodes.iter_mut().filter(|node| !node.is_gone && removed.contains(&node.id)) {
+            node.is_gone = true;
             // Whoever is down stays so: it would only be told that it was removed.
-            seat.starts_at = None;
+            node.starts_at = None;
         }
         for member in ids {
-            if self.seats.iter().all(|seat| seat.id != member) {
-                let name = format!("m{}", self.seats.len() + 1);
+            if self.nodes.iter().all(|node| node.id != member) {
+                let name = format!("m{}", self.nodes.len() + 1);
                 let joining = Joining { cluster: self.cluster_id(), member };
-                let mut seat = Seat::new(&name, &[], Some(joining)).with_plan(&self.plan);
-                seat.starts_at = Some(self.now + self.rng.below(SECOND_NS));
-                self.seats.push(seat);
+                let mut node = SimNode::new(&name, &[], Some(joining)).with_plan(&self.plan);
+                node.starts_at = Some(self.now + self.rng.below(SECOND_NS));
+                self.nodes.push(node);
             }
         }
     }
 
     fn cluster_id(&self) -> types::ClusterId {
         let mut founders: Vec<MemberId> = self
-            .seats
+            .nodes
             .iter()
             .take(usize::try_from(self.plan.members).expect("few members"))
-            .map(|seat| seat.id)
+            .map(|node| node.id)
             .collect();
         founders.sort_unstable();
         membership::cluster_id(&founders)

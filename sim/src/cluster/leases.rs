@@ -6,7 +6,7 @@
 //! takes all its keys along in one revision; and no renewal succeeds when it is gone.
 
 use crate::cluster::bugs::Bug;
-use crate::cluster::seat::Seat;
+use crate::cluster::sim_node::SimNode;
 use crate::cluster::users;
 use crate::cluster::{Cluster, ELECTION_NS, SECOND_NS, Text};
 use crate::state::{range, records};
@@ -120,20 +120,20 @@ impl Holders {
     }
 
     /// Looks at the leases of a member after it has done something.
-    fn look(&mut self, place: usize, seat: &Seat, now: u64) -> Result<(), String> {
-        let (Some(machine), Some(view)) = (&seat.machine, &seat.view) else { return Ok(()) };
+    fn look(&mut self, place: usize, node: &SimNode, now: u64) -> Result<(), String> {
+        let (Some(machine), Some(view)) = (&node.machine, &node.view) else { return Ok(()) };
         let leases: BTreeSet<i64> =
             machine.member().applier().leases().iter().map(|lease| lease.id).collect();
         let seen = self.seen.entry(place).or_default();
-        let before = std::mem::replace(seen, (seat.life, leases.clone()));
-        if before.0 != seat.life {
+        let before = std::mem::replace(seen, (node.life, leases.clone()));
+        if before.0 != node.life {
             return Ok(());
         }
         for id in before.1.difference(&leases) {
             let promise = self.promises.entry(*id).or_default();
             if !promise.is_revoked && now < promise.lives_until {
                 let early_ms = (promise.lives_until - now) / 1_000_000;
-                return Err(format!("lease {id} ended {early_ms} ms early on {}", seat.id));
+                return Err(format!("lease {id} ended {early_ms} ms early on {}", node.id));
             }
             self.expiries += u64::from(promise.gone_at.is_none() && !promise.is_revoked);
             promise.gone_at.get_or_insert(now);
@@ -143,7 +143,7 @@ impl Holders {
                 ..RangeRequest::default()
             };
             if range(view, &keys)?.count > 0 {
-                return Err(format!("lease {id} is gone and has left keys on {}", seat.id));
+                return Err(format!("lease {id} is gone and has left keys on {}", node.id));
             }
         }
         Ok(())
@@ -224,9 +224,9 @@ impl Cluster {
         asked: Asked,
     ) -> Result<(), Text> {
         let rng = &mut self.holders.rng;
-        let place = usize::try_from(rng.below(self.seats.len() as u64)).expect("few seats");
-        let seat = &mut self.seats[place];
-        let Some(machine) = seat.machine.as_mut().filter(|_| seat.paused_until <= self.now) else {
+        let place = usize::try_from(rng.below(self.nodes.len() as u64)).expect("few nodes");
+        let node = &mut self.nodes[place];
+        let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= self.now) else {
             return Ok(());
         };
         let id = machine.request_id();
@@ -240,16 +240,16 @@ impl Cluster {
 
     /// Renews a lease at a member that takes itself for the leader; there may be several.
     fn renew(&mut self, number: usize, lease: i64) -> Result<(), Text> {
-        let leads = |seat: &Seat| {
-            seat.machine.as_ref().is_some_and(|machine| machine.member().status().role == Role::Leader)
+        let leads = |node: &SimNode| {
+            node.machine.as_ref().is_some_and(|machine| machine.member().status().role == Role::Leader)
         };
-        let places: Vec<usize> = (0..self.seats.len()).filter(|place| leads(&self.seats[*place])).collect();
+        let places: Vec<usize> = (0..self.nodes.len()).filter(|place| leads(&self.nodes[*place])).collect();
         if places.is_empty() {
             return Ok(());
         }
-        let place = places[usize::try_from(self.holders.rng.below(places.len() as u64)).expect("few seats")];
-        let is_held_up = self.seats[place].paused_until > self.now;
-        let Some(machine) = &mut self.seats[place].machine else { return Ok(()) };
+        let place = places[usize::try_from(self.holders.rng.below(places.len() as u64)).expect("few nodes")];
+        let is_held_up = self.nodes[place].paused_until > self.now;
+        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
         let renewal = machine.member().lessor().renew(LeaseId(lease), self.now, false);
         let is_taken_for_alive = renewal == Renewal::Ended && self.bug == Some(Bug::DeadRenewal);
         match renewal {
@@ -275,14 +275,14 @@ impl Cluster {
     }
 
     pub(super) fn look_at_leases(&mut self, place: usize) -> Result<(), Text> {
-        Ok(self.holders.look(place, &self.seats[place], self.now)?)
+        Ok(self.holders.look(place, &self.nodes[place], self.now)?)
     }
 
     /// Whether any member that belongs to the cluster still has a lease, though nobody renews one.
     pub(super) fn has_leases(&self) -> bool {
-        let leases = |seat: &Seat| {
-            seat.machine.as_ref().map_or(0, |machine| machine.member().applier().leases().iter().count())
+        let leases = |node: &SimNode| {
+            node.machine.as_ref().map_or(0, |machine| machine.member().applier().leases().iter().count())
         };
-        self.members().any(|seat| leases(seat) > 0)
+        self.members().any(|node| leases(node) > 0)
     }
 }

@@ -31,7 +31,7 @@ pub enum Parcel {
 
 impl Cluster {
     fn process(&self, place: usize) -> Process {
-        Process { place, life: self.seats[place].life }
+        Process { place, life: self.nodes[place].life }
     }
 
     pub(super) fn deliver(&mut self) -> Result<(), Text> {
@@ -40,12 +40,12 @@ impl Cluster {
             Parcel::Message(message, from) => self.deliver_message(message, from),
             Parcel::Snapshot { message, image, from } => self.deliver_snapshot(message, &image, from),
             Parcel::Word(to, input) => {
-                let seat = &self.seats[to.place];
-                if seat.life != to.life {
+                let node = &self.nodes[to.place];
+                if node.life != to.life {
                     return Ok(());
                 }
-                if seat.paused_until > self.now {
-                    self.mail(seat.paused_until, Parcel::Word(to, input));
+                if node.paused_until > self.now {
+                    self.mail(node.paused_until, Parcel::Word(to, input));
                     return Ok(());
                 }
                 self.tell(to.place, input)
@@ -54,19 +54,19 @@ impl Cluster {
     }
 
     fn deliver_message(&mut self, mut message: Message, from: Process) -> Result<(), Text> {
-        let sender = self.seats[from.place].id;
+        let sender = self.nodes[from.place].id;
         let Some(place) = self.place_of(sender, MemberId(message.to)) else {
             self.lose(message, from);
             return Ok(());
         };
-        let seat = &mut self.seats[place];
-        if seat.paused_until > self.now {
+        let node = &mut self.nodes[place];
+        if node.paused_until > self.now {
             // It waits in front of the process.
-            let at = seat.paused_until;
+            let at = node.paused_until;
             self.mail(at, Parcel::Message(message, from));
             return Ok(());
         }
-        let cluster = seat.machine.as_ref().map(|machine| machine.member().applier().cluster());
+        let cluster = node.machine.as_ref().map(|machine| machine.member().applier().cluster());
         if cluster.is_some_and(|cluster| cluster.is_removed(sender)) {
             self.mail(self.now, Parcel::Word(from, Input::Removed));
             return Ok(());
@@ -83,7 +83,7 @@ impl Cluster {
 
     /// Where a member runs, if `from` reaches it.
     fn place_of(&self, from: MemberId, to: MemberId) -> Option<usize> {
-        let place = self.seats.iter().position(|seat| seat.id == to && seat.machine.is_some());
+        let place = self.nodes.iter().position(|node| node.id == to && node.machine.is_some());
         place.filter(|_| !self.cut.contains(&(from, to)))
     }
 
@@ -132,10 +132,10 @@ impl Cluster {
     fn deliver_snapshot(&mut self, message: Message, image: &[u8], from: Process) -> Result<(), Text> {
         let to = MemberId(message.to);
         let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
-        let place = self.place_of(self.seats[from.place].id, to);
+        let place = self.place_of(self.nodes[from.place].id, to);
         let place = place.filter(|place| {
-            let seat = &self.seats[*place];
-            seat.paused_until <= self.now && seat.receive(index, image)
+            let node = &self.nodes[*place];
+            node.paused_until <= self.now && node.receive(index, image)
         });
         let at = self.now + self.plan.delay.draw(&mut self.rng);
         let is_delivered = place.is_some();
@@ -161,15 +161,15 @@ impl Cluster {
     /// Tells every member who is connected to it, if that has changed, and what releases the others have.
     pub(super) fn look_at_connections(&mut self) -> Result<(), Text> {
         self.connections_at = self.now + self.rng.below(CONNECTIONS_PAUSE_NS);
-        for place in 0..self.seats.len() {
-            let seat = &self.seats[place];
-            let (Some(machine), false) = (&seat.machine, seat.paused_until > self.now) else { continue };
-            let (own, cluster) = (seat.id, machine.member().applier().cluster());
+        for place in 0..self.nodes.len() {
+            let node = &self.nodes[place];
+            let (Some(machine), false) = (&node.machine, node.paused_until > self.now) else { continue };
+            let (own, cluster) = (node.id, machine.member().applier().cluster());
             let others: Vec<MemberId> =
                 cluster.members().map(|member| member.id).filter(|id| *id != own).collect();
             let reaches = |id: MemberId| self.place_of(own, id).is_some() && !self.cut.contains(&(id, own));
             let connected: Vec<MemberId> = others.iter().copied().filter(|id| reaches(*id)).collect();
-            let since = |id: MemberId| seat.connected.iter().find(|(known, _)| *known == id);
+            let since = |id: MemberId| node.connected.iter().find(|(known, _)| *known == id);
             let connected: Vec<(MemberId, u64)> =
                 connected.into_iter().map(|id| since(id).copied().unwrap_or((id, self.now))).collect();
             let is_complete = connected.len() == others.len();
@@ -180,8 +180,8 @@ impl Cluster {
                 .into_iter()
                 .filter(|id| !is_connected(id) || self.rng.chance(1, 50) && has_false_alarms)
                 .collect();
-            if connected != seat.connected {
-                self.seats[place].connected.clone_from(&connected);
+            if connected != node.connected {
+                self.nodes[place].connected.clone_from(&connected);
                 self.tell(place, Input::Connections(connected))?;
             }
             for id in gone {

@@ -1,6 +1,6 @@
 //! Changes of users and roles while everything else goes on. Authentication stays off: clients here have no names.
 //!
-//! What is checked is that all members agree (`witness.rs` compares users at every entry), also behind crashes and
+//! What is checked is that all members agree (`checker.rs` compares users at every entry), also behind crashes and
 //! received snapshots.
 
 use proto::authpb::Permission;

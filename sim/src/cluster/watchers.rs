@@ -101,17 +101,17 @@ impl Watcher {
 impl Cluster {
     /// Lets the watcher of a member see its newest view.
     pub(super) fn watch(&mut self, place: usize) -> Result<(), Text> {
-        let seat = &mut self.seats[place];
-        let Some(view) = &seat.view else { return Ok(()) };
+        let node = &mut self.nodes[place];
+        let Some(view) = &node.view else { return Ok(()) };
         let store = &view.state.store;
-        let watcher = seat.watcher.get_or_insert_with(|| Watcher::new(store));
-        watcher.show(store, &mut self.told).map_err(|what| Text(format!("at {}: {what}", seat.name)))
+        let watcher = node.watcher.get_or_insert_with(|| Watcher::new(store));
+        watcher.show(store, &mut self.told).map_err(|what| Text(format!("at {}: {what}", node.name)))
     }
 
     /// A bug: the watchers of a member that has received a snapshot begin a little earlier again.
     pub(super) fn repeat_events(&mut self, place: usize) {
         if self.bug == Some(Bug::SnapshotReplaysEvents)
-            && let Some(watcher) = &mut self.seats[place].watcher
+            && let Some(watcher) = &mut self.nodes[place].watcher
         {
             watcher.watch_from((watcher.told + 1 - REPEATED).max(1));
         }

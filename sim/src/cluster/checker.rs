@@ -1,6 +1,6 @@
 //! What must hold of all members together, at every step.
 
-use crate::cluster::seat::Seat;
+use crate::cluster::sim_node::SimNode;
 use crate::state::range;
 use node::View;
 use prost::Message;
@@ -26,7 +26,7 @@ struct Committed {
 
 /// What was seen of the cluster so far.
 #[derive(Default)]
-pub struct Witness {
+pub struct Checker {
     leaders: BTreeMap<Term, MemberId>,
     /// Every entry that was committed anywhere.
     committed: BTreeMap<u64, Committed>,
@@ -34,7 +34,7 @@ pub struct Witness {
     states: BTreeMap<u64, (u64, MemberId)>,
 }
 
-impl Witness {
+impl Checker {
     /// Terms that had a leader.
     pub fn leaders(&self) -> u64 {
         self.leaders.len() as u64
@@ -49,24 +49,24 @@ impl Witness {
     ///
     /// # Errors
     /// In words: what does not hold.
-    pub fn look(&mut self, seat: &mut Seat) -> Result<(), String> {
-        let Some(machine) = &seat.machine else { return Ok(()) };
-        let (status, raft, id) = (machine.member().status(), machine.member().raft(), seat.id);
-        if status.term < seat.seen.term {
-            return Err(format!("{id} went back from term {} to {}", seat.seen.term, status.term));
+    pub fn look(&mut self, node: &mut SimNode) -> Result<(), String> {
+        let Some(machine) = &node.machine else { return Ok(()) };
+        let (status, raft, id) = (machine.member().status(), machine.member().raft(), node.id);
+        if status.term < node.seen.term {
+            return Err(format!("{id} went back from term {} to {}", node.seen.term, status.term));
         }
-        if status.commit < seat.seen.commit {
-            return Err(format!("{id} went back from commit {} to {}", seat.seen.commit, status.commit));
+        if status.commit < node.seen.commit {
+            return Err(format!("{id} went back from commit {} to {}", node.seen.commit, status.commit));
         }
         let applied = machine.member().applier().applied().0;
-        if applied > status.commit || applied < seat.seen.applied {
+        if applied > status.commit || applied < node.seen.applied {
             return Err(format!("{id} has applied {applied}, with commit {}", status.commit));
         }
-        if status.role == Role::Leader && seat.seen.led != Some(status.term) {
+        if status.role == Role::Leader && node.seen.led != Some(status.term) {
             self.elected(id, status.term, raft)?;
-            seat.seen.led = Some(status.term);
+            node.seen.led = Some(status.term);
         }
-        for index in seat.seen.commit.0 + 1..=status.commit.0 {
+        for index in node.seen.commit.0 + 1..=status.commit.0 {
             let Some(term) = raft.term_of(LogIndex(index)) else { continue };
             let seen = Committed { term, seen_in: status.term };
             let known = self.committed.entry(index).or_insert(seen).term;
@@ -76,9 +76,9 @@ impl Witness {
                 ));
             }
         }
-        seat.seen.term = status.term;
-        seat.seen.commit = status.commit;
-        seat.seen.applied = applied;
+        node.seen.term = status.term;
+        node.seen.commit = status.commit;
+        node.seen.applied = applied;
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use types::RequestIds;
 
 /// See [`crate::boot::renew`].
 #[derive(Debug)]
-pub struct Heritage {
+pub struct CarryOver {
     /// None of those that were drawn may come again, also when the wall clock was set back.
     ids: RequestIds,
     /// Else a period would never end where snapshots come more often.
@@ -19,10 +19,15 @@ pub struct Heritage {
 }
 
 impl Member {
+    /// Alias of [`Self::into_carry_over`].
+    pub fn into_heritage(self) -> CarryOver {
+        self.into_carry_over()
+    }
+
     /// Ends the member, whose files are closed then.
-    pub fn into_heritage(mut self) -> Heritage {
-        Heritage {
-            auto_compaction: self.duties.auto_compaction.take(),
+    pub fn into_carry_over(mut self) -> CarryOver {
+        CarryOver {
+            auto_compaction: self.internal.auto_compaction.take(),
             tokens: self.tokens().clone(),
             auth_revision: self.apply.applier().auth().revision(),
             ids: self.ids,
@@ -30,9 +35,9 @@ impl Member {
     }
 
     /// Takes over from the one before. Tokens count as long as nobody has changed users since.
-    pub(crate) fn inherit(&mut self, heritage: Heritage) {
-        let Heritage { ids, auto_compaction, tokens, auth_revision } = heritage;
-        (self.ids, self.duties.auto_compaction) = (ids, auto_compaction);
+    pub(crate) fn inherit(&mut self, carry_over: CarryOver) {
+        let CarryOver { ids, auto_compaction, tokens, auth_revision } = carry_over;
+        (self.ids, self.internal.auto_compaction) = (ids, auto_compaction);
         if auth_revision == self.apply.applier().auth().revision() {
             self.apply.replace_tokens(tokens);
         }

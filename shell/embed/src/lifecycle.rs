@@ -2,7 +2,7 @@
 
 use crate::backend_thread::{self, BackendQueue};
 use crate::fail_points::reach;
-use node::{BootConfig, BootError, BootInfo, Booted, Heritage};
+use node::{BootConfig, BootError, BootInfo, Booted, CarryOver};
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -11,14 +11,14 @@ use v3rpc::{Member, Memory, ToNode};
 use vfs::{Disk, Job};
 
 /// What every boot of a member needs.
-pub(crate) struct Cradle {
+pub(crate) struct NodeFactory {
     pub config: BootConfig,
     pub disk: Arc<dyn Disk>,
     /// Rest between two batches of a compaction.
     pub compaction_pause: Duration,
 }
 
-impl Cradle {
+impl NodeFactory {
     /// Opens the data directory.
     ///
     /// # Errors
@@ -36,7 +36,7 @@ impl Cradle {
     ///
     /// # Errors
     /// There can be no thread.
-    pub fn begin(&self, booted: Booted, member: &Arc<Member>) -> io::Result<Life> {
+    pub fn begin(&self, booted: Booted, member: &Arc<Member>) -> io::Result<RunningNode> {
         let backend = Arc::new(BackendQueue::default());
         let writer = backend_thread::spawn(
             booted.writer,
@@ -45,42 +45,47 @@ impl Cradle {
             self.disk.clone(),
             self.compaction_pause,
         )?;
-        Ok(Life { node: booted.member, backend, writer })
+        Ok(RunningNode { node: booted.member, backend, writer })
     }
 
-    /// Ends `life` and begins another one on the same directory.
+    /// Ends `running_node` and begins another one on the same directory.
     ///
     /// # Errors
     /// In words, for the log.
-    pub fn renew(&self, life: Life, member: &Arc<Member>) -> Result<(Life, BootInfo), String> {
-        let heritage = life.end();
+    pub fn renew(
+        &self,
+        running_node: RunningNode,
+        member: &Arc<Member>,
+    ) -> Result<(RunningNode, BootInfo), String> {
+        let carry_over = running_node.end();
         // What the writer has said concerns files that are there no more.
         drop(member.proposer.take_if(|it| matches!(it, ToNode::Backend(_) | ToNode::BackendFailed(_))));
         reach("applyBeforeOpenSnapshot");
         let (disk, config) = (self.disk.clone(), self.config());
-        let job = Job::new(move |cx| async move { node::renew(&cx, disk, config, heritage).await });
+        let job = Job::new(move |cx| async move { node::renew(&cx, disk, config, carry_over).await });
         let booted = vfs::drive(&*self.disk, job).map_err(|error| error.to_string())?;
         reach("applyAfterOpenSnapshot");
         member.replace_memory(Memory::of(&booted.member));
         let info = booted.info.clone();
-        let life = self.begin(booted, member).map_err(|error| format!("cannot start a thread: {error}"))?;
-        Ok((life, info))
+        let running_node =
+            self.begin(booted, member).map_err(|error| format!("cannot start a thread: {error}"))?;
+        Ok((running_node, info))
     }
 }
 
 /// A booted member and the thread that writes its backend file.
-pub(crate) struct Life {
+pub(crate) struct RunningNode {
     pub node: node::Member,
     pub backend: Arc<BackendQueue>,
     writer: JoinHandle<()>,
 }
 
-impl Life {
+impl RunningNode {
     /// Closes everything once the writer's step under way is done.
-    pub fn end(self) -> Heritage {
+    pub fn end(self) -> CarryOver {
         self.backend.stop();
         // A panic was printed by its thread.
         let _ = self.writer.join();
-        self.node.into_heritage()
+        self.node.into_carry_over()
     }
 }

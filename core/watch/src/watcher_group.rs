@@ -15,7 +15,7 @@ pub(crate) type WatcherId = u64;
 
 /// Watchers at one place.
 #[derive(Debug)]
-pub(crate) struct Cohort {
+pub(crate) struct WatcherGroup {
     /// The revision that all of them need next.
     pub next: i64,
     interests: Vec<Interest>,
@@ -37,7 +37,7 @@ struct Interest {
     events: Builder,
 }
 
-impl Cohort {
+impl WatcherGroup {
     /// Nobody, at `next`.
     pub fn new(next: i64) -> Self {
         Self {

@@ -21,7 +21,7 @@ const PASSED_ON_MAX: usize = 10_000;
 
 /// The leader that was lost.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Vacancy {
+pub(crate) struct FastFailover {
     left_by: MemberId,
     /// The newest one known.
     term: Term,
@@ -93,27 +93,28 @@ impl Member {
     /// not answer a pre-vote while they hear it.
     pub(crate) fn process_ended(&mut self, id: MemberId) {
         let own = self.settings.own;
-        if !self.settings.timing.has_pre_vote || self.parting.is_deaf || id == own {
+        if !self.settings.timing.has_pre_vote || self.shutdown.ignores_peers || id == own {
             return;
         }
         let status = self.raft.status();
         if status.leader == Some(id) {
             self.raft.forget_leader();
             self.passed_on.lost_in = Some(status.term);
-            self.vacancy = Some(Vacancy { left_by: id, term: status.term, elections: 0, words: 0 });
+            self.failover = Some(FastFailover { left_by: id, term: status.term, elections: 0, words: 0 });
         } else if status.leader.is_some() {
-            self.vacancy = None;
+            self.failover = None;
         }
-        let Some(vacancy) = self.vacancy.as_mut().filter(|vacancy| vacancy.left_by == id) else { return };
-        if vacancy.term != status.term {
+        let Some(failover) = self.failover.as_mut().filter(|failover| failover.left_by == id) else { return };
+        if failover.term != status.term {
             // Whoever stands for election in it may still win, so everybody waits for longer.
-            *vacancy = Vacancy { term: status.term, elections: vacancy.elections + 1, words: 0, ..*vacancy };
+            *failover =
+                FastFailover { term: status.term, elections: failover.elections + 1, words: 0, ..*failover };
         }
-        vacancy.words += 1;
+        failover.words += 1;
         let voters = self.raft.conf_state().voters;
         let turn = voters.iter().filter(|voter| **voter != id.0).position(|voter| *voter == own.0);
-        let has_turn = turn.is_some_and(|turn| vacancy.words > PATIENCE * (turn + vacancy.elections));
-        if has_turn && vacancy.elections < ELECTIONS_MAX {
+        let has_turn = turn.is_some_and(|turn| failover.words > PATIENCE * (turn + failover.elections));
+        if has_turn && failover.elections < ELECTIONS_MAX {
             self.raft.campaign();
         }
     }

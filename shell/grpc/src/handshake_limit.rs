@@ -9,7 +9,7 @@ use tokio::task::AbortHandle;
 
 /// Those of one server on one thread.
 #[derive(Clone, Default)]
-pub(crate) struct Crowd(Rc<RefCell<Inner>>);
+pub(crate) struct HandshakeLimit(Rc<RefCell<Inner>>);
 
 #[derive(Default)]
 struct Inner {
@@ -20,18 +20,18 @@ struct Inner {
 
 /// A connection's place in the crowd, which it leaves when this is dropped.
 pub(crate) struct Place {
-    crowd: Crowd,
+    handshakes: HandshakeLimit,
     number: u64,
 }
 
-impl Crowd {
+impl HandshakeLimit {
     /// Starts the task of a new connection, which gets its place. Ends the oldest one if there are more than `most`, and
     /// returns whether it did.
     pub(crate) fn join(&self, most: usize, start: impl FnOnce(Place) -> AbortHandle) -> bool {
         let number = self.0.borrow().count + 1;
         self.0.borrow_mut().count = number;
         // The task does not begin before this thread is done here. Where it cannot begin at all, its place is given back.
-        let task = start(Place { crowd: self.clone(), number });
+        let task = start(Place { handshakes: self.clone(), number });
         let mut inner = self.0.borrow_mut();
         inner.tasks.insert(number, task);
         if inner.tasks.len() <= most {
@@ -46,6 +46,6 @@ impl Crowd {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.crowd.0.borrow_mut().tasks.remove(&self.number);
+        self.handshakes.0.borrow_mut().tasks.remove(&self.number);
     }
 }

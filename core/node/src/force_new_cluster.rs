@@ -15,7 +15,7 @@ use types::MemberId;
 /// late that its log does not name it yet: others have more than it.
 ///
 /// `cluster` is that of the backend, which has applied everything up to `consistent`.
-pub(crate) fn seize(
+pub(crate) fn force_new_cluster(
     log: &mut LogContent,
     cluster: &Cluster,
     consistent: u64,

@@ -38,7 +38,7 @@ struct OwnCompaction {
 
 /// How far a member is with them.
 #[derive(Debug, Default)]
-pub(crate) struct Duties {
+pub(crate) struct InternalProposals {
     /// What was committed when a leader was known first: the own attributes go behind it.
     publish_behind: Option<LogIndex>,
     /// When the own attributes were proposed.
@@ -59,7 +59,7 @@ pub(crate) struct Duties {
     own_compaction: Option<OwnCompaction>,
 }
 
-impl Duties {
+impl InternalProposals {
     pub fn new(policy: &Policy) -> Self {
         Self { auto_compaction: policy.auto_compaction.map(AutoCompaction::new), ..Self::default() }
     }
@@ -82,27 +82,27 @@ impl Duties {
 
 impl Member {
     /// Proposes what is due, through the log as everything.
-    pub(crate) fn propose_duties(&mut self, now: u64) {
+    pub(crate) fn propose_internal(&mut self, now: u64) {
         let status = self.raft.status();
         if matches!(self.phase, Phase::Stopping | Phase::Closing) {
             return;
         }
-        self.duties.is_published |= self.duties.published_at.is_some() && self.knows_itself();
-        let is_due =
-            self.duties.published_at.is_none() || self.duties.publish_again_at().is_some_and(|at| at <= now);
+        self.internal.is_published |= self.internal.published_at.is_some() && self.knows_itself();
+        let is_due = self.internal.published_at.is_none()
+            || self.internal.publish_again_at().is_some_and(|at| at <= now);
         // At the own place in the log: the proposal may rest on everything before. What is committed later must not hold it up,
         // as under load there is always something.
         if status.leader.is_some() && (status.role != Role::Leader || status.has_committed_in_term) {
-            self.duties.publish_behind.get_or_insert(status.commit);
+            self.internal.publish_behind.get_or_insert(status.commit);
         }
         let applied = self.apply.applier().applied().0;
-        if !self.duties.is_published
+        if !self.internal.is_published
             && is_due
-            && self.duties.publish_behind.is_some_and(|index| applied >= index)
+            && self.internal.publish_behind.is_some_and(|index| applied >= index)
             && self.knows_dialect()
             && self.propose_attributes().is_ok()
         {
-            self.duties.published_at = Some(now);
+            self.internal.published_at = Some(now);
         }
         self.propose_alarm();
         self.forget_old_releases(&status);
@@ -120,15 +120,15 @@ impl Member {
     /// before a downgrade, may be of members that are gone; those in their place end when the cluster version is above them.
     fn forget_old_releases(&mut self, status: &Status) {
         let has_downgrade = self.apply.applier().cluster().downgrade_is_enabled();
-        let is_over = std::mem::replace(&mut self.duties.had_downgrade, has_downgrade) && !has_downgrade;
+        let is_over = std::mem::replace(&mut self.internal.had_downgrade, has_downgrade) && !has_downgrade;
         if is_over || (status.role != Role::Leader && self.settled_version().is_some()) {
-            self.duties.releases = None;
+            self.internal.releases = None;
         }
     }
 
     /// Compacts the history by itself, where that is wanted; one compaction at a time.
     fn compact_if_due(&mut self, now: u64, status: &Status) {
-        if let Some(own) = self.duties.own_compaction {
+        if let Some(own) = self.internal.own_compaction {
             if now >= own.began_at + REQUEST_NS {
                 self.compaction_ended(now, own, Some(Failure::LeaderChanged));
             }
@@ -136,21 +136,21 @@ impl Member {
         }
         let is_leader = self.rules(status);
         let revision = self.apply.applier().revision();
-        let due = self.duties.auto_compaction.as_mut().and_then(|auto| auto.look(now, revision, is_leader));
+        let due = self.internal.auto_compaction.as_mut().and_then(|auto| auto.look(now, revision, is_leader));
         let Some(revision) = due else { return };
         self.outputs.push_back(Output::Note(Note::CompactionBegins(revision)));
         let own = OwnCompaction { id: self.ids.next_id(), revision, began_at: now };
         let compaction = Some(CompactionRequest { revision, physical: false });
         let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
         match self.propose_as_leader(status, own.id, request) {
-            Ok(()) => self.duties.own_compaction = Some(own),
+            Ok(()) => self.internal.own_compaction = Some(own),
             Err(failure) => self.compaction_ended(now, own, Some(failure)),
         }
     }
 
     /// Keeps the answer to an own compaction, which nobody else waits for.
     pub(crate) fn take_own_reply(&mut self, now: u64, replies: &mut Vec<Reply>) {
-        let Some(own) = self.duties.own_compaction else { return };
+        let Some(own) = self.internal.own_compaction else { return };
         let Some(position) = replies.iter().position(|reply| reply.id == own.id) else { return };
         let reply = replies.remove(position);
         // That a client was faster is as good.
@@ -159,10 +159,10 @@ impl Member {
     }
 
     fn compaction_ended(&mut self, now: u64, own: OwnCompaction, failure: Option<Failure>) {
-        self.duties.own_compaction = None;
+        self.internal.own_compaction = None;
         let OwnCompaction { revision, began_at, .. } = own;
         let current = self.apply.applier().revision();
-        if let Some(auto) = &mut self.duties.auto_compaction {
+        if let Some(auto) = &mut self.internal.auto_compaction {
             auto.finished(now, current, failure.is_none().then_some(revision));
         }
         let note = Note::CompactionEnded { revision, took_ns: now - began_at, failure };
@@ -187,7 +187,7 @@ impl Member {
         let version = self.apply.applier().cluster().version();
         // With others it may take a while until all of them are there.
         let is_enough = |version| !self.is_alone() || Some(version) >= self.target_version();
-        self.duties.is_published && version.is_some_and(is_enough)
+        self.internal.is_published && version.is_some_and(is_enough)
     }
 
     /// The version to bring the cluster to, as far as it is known. While a downgrade is under way nothing is raised.
@@ -199,7 +199,7 @@ impl Member {
     /// How far all members let the cluster version rise, learners included.
     fn lowest_release(&self) -> Option<Version> {
         let own = self.settings.target_version();
-        match self.duties.releases {
+        match self.internal.releases {
             _ if self.is_alone() => Some(own),
             Some((lowest, true)) => Some(lowest.min(own)),
             _ => None,
@@ -235,10 +235,10 @@ impl Member {
     }
 
     fn propose_version(&mut self, status: &Status) {
-        self.duties.lower_at = None;
-        self.duties.ends_downgrade = false;
+        self.internal.lower_at = None;
+        self.internal.ends_downgrade = false;
         // Those who do not answer may be of any release.
-        let unsettled = self.duties.releases.map(|_| UNSETTLED);
+        let unsettled = self.internal.releases.map(|_| UNSETTLED);
         let Some(target) = self.target_version().or(unsettled) else { return };
         if self.apply.applier().cluster().version().is_none_or(|version| version < target) {
             self.propose_version_of(status, target);
@@ -247,7 +247,7 @@ impl Member {
 
     fn propose_version_of(&mut self, status: &Status, target: Version) {
         let attempt = Some((status.term.0, target));
-        if self.duties.proposed_version == attempt {
+        if self.internal.proposed_version == attempt {
             return;
         }
         let id = self.ids.next_id();
@@ -262,7 +262,7 @@ impl Member {
         };
         let proposed = self.raft.propose_as_leader(status.term, data);
         if proposed.is_ok() {
-            self.duties.proposed_version = attempt;
+            self.internal.proposed_version = attempt;
         }
     }
 
@@ -275,15 +275,15 @@ impl Member {
             return;
         }
         if target == level {
-            if !self.duties.ends_downgrade {
+            if !self.internal.ends_downgrade {
                 let set = membershippb::DowngradeInfoSetRequest::default();
                 let request =
                     InternalRaftRequest { downgrade_info_set: Some(set), ..InternalRaftRequest::default() };
                 let id = self.ids.next_id();
-                self.duties.ends_downgrade = self.propose_as_leader(status, id, request).is_ok();
+                self.internal.ends_downgrade = self.propose_as_leader(status, id, request).is_ok();
             }
         } else if target.one_above() == level {
-            let at = *self.duties.lower_at.get_or_insert(now + LOWER_NS);
+            let at = *self.internal.lower_at.get_or_insert(now + LOWER_NS);
             if at <= now {
                 self.propose_version_of(status, target);
             }
@@ -313,13 +313,13 @@ impl Member {
 
     /// The forms to propose in: those of the version that the cluster is brought to, which no older one reads any more.
     fn dialect(&self) -> Dialect {
-        let answering = self.duties.releases.map(|(lowest, _)| lowest.min(self.settings.target_version()));
+        let answering = self.internal.releases.map(|(lowest, _)| lowest.min(self.settings.target_version()));
         Dialect::new(self.target_version().or(self.settled_version()).or(answering))
     }
 
     /// Whether it is known what the others understand.
     fn knows_dialect(&self) -> bool {
-        self.is_alone() || self.settled_version().is_some() || self.duties.releases.is_some()
+        self.is_alone() || self.settled_version().is_some() || self.internal.releases.is_some()
     }
 
     fn propose_own(&mut self, request: InternalRaftRequest) -> Result<(), Failure> {

@@ -22,7 +22,7 @@ pub struct Progress {
 }
 
 /// A place in the cluster.
-pub struct Seat {
+pub struct SimNode {
     pub id: MemberId,
     pub name: String,
     pub disk: MemDisk,
@@ -57,7 +57,7 @@ pub struct Seat {
     policy: node::Policy,
 }
 
-impl Seat {
+impl SimNode {
     /// A place that nobody has sat in yet; with `joining` it is not among those who found the cluster.
     pub fn new(name: &str, founders: &[(String, Vec<String>)], joining: Option<Joining>) -> Self {
         let id = joining.map_or_else(

@@ -10,13 +10,13 @@ use v3rpc::stats::MemberStats;
 
 /// What the views before have told.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct ApplyMetrics {
     counts: Counts,
     leader: Option<MemberId>,
     alarms: Arc<BTreeSet<Alarm>>,
 }
 
-impl Tally {
+impl ApplyMetrics {
     /// The member has begun anew, and counts from zero.
     pub fn renew(&mut self) {
         self.counts = Counts::default();
