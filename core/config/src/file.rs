@@ -77,7 +77,7 @@ impl Node {
             (Kind::Bool, Self::Text(text)) if is_yes(text).is_some() => {
                 (is_yes(text) == Some(true)).to_string()
             }
-            (Kind::Int | Kind::Uint | Kind::Uint32, Self::Number(number)) => number.clone(),
+            (Kind::Int | Kind::Uint | Kind::Uint32 | Kind::Level, Self::Number(number)) => number.clone(),
             (Kind::Duration | Kind::DurationOrEmpty, Self::Number(number)) => {
                 GoDuration(number.parse().map_err(|_| "number")?).to_string()
             }

@@ -78,7 +78,7 @@ pub enum Section {
     Tracing,
     Features,
     Unsafe,
-    /// Flags that etcd does not have.
+    /// Flags that etcd does not have. Unlike all others they also apply alongside a configuration file.
     Own,
     /// Flags of older releases.
     Old,

@@ -62,7 +62,7 @@ pub const SHORT_USAGE: &str = "Usage:
     Print this and every flag.
 
   etcd --config-file
-    Run a member from a file in YAML or JSON; all other flags and the environment then count for nothing.
+    Run a member from a file in YAML or JSON; other flags and variables are ignored, except those under 'Not in etcd'.
     Spans of time are whole nanoseconds in the file.
 
   etcd gateway

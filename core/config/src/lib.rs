@@ -58,8 +58,8 @@ pub enum Action {
 /// Reads a file as text; the error is in words, without the path.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<String, String>;
 
-/// Reads the command line and the environment, or the configuration file that one of them names: then nothing else of
-/// them counts.
+/// Reads the command line and the environment, or the configuration file that one of them names: then only the flags
+/// of [`Section::Own`] and their variables still count.
 ///
 /// `args` come without the program's name; `env` are all variables of the process, in their order. The notices are
 /// to be logged, in order, as soon as logging stands.
@@ -119,15 +119,44 @@ fn prepare(
     if let Some(path) = named.or_else(|| environment::value_of(env, CONFIG_FILE)) {
         let path = path.to_owned();
         let text = read_file(&path).map_err(|why| Stop::Bad(Error::FileOpen { path: path.clone(), why }))?;
-        *settings = Settings::defaults();
+        let command_line = std::mem::replace(settings, Settings::defaults());
         file::read(&text, settings).map_err(Stop::Bad)?;
         notices.push(Notice::info(FILE_COUNTS).text("path", path));
+        keep_own_flags(command_line, env, settings, notices)?;
     } else {
         environment::read(env, settings, notices)?;
     }
     raise_raft_timeouts(settings, notices);
     deprecated_flags::apply(settings, notices).map_err(Stop::Bad)?;
     Logging::from_settings(settings).map_err(Stop::Bad)
+}
+
+/// Applies oxetcd-only flags and their variables on top of a configuration file. The file is often generated, or shared
+/// with Go etcd, so the command line may be the only place where an operator can add them.
+fn keep_own_flags(
+    mut given: Settings,
+    env: &[(String, String)],
+    settings: &mut Settings,
+    notices: &mut Vec<Notice>,
+) -> Result<(), Stop> {
+    let own = flags::all().filter(|flag| flag.section == Section::Own);
+    let names: Vec<_> = own.filter_map(Flag::env_name).collect();
+    let env: Vec<_> = env.iter().filter(|(name, _)| names.contains(name)).cloned().collect();
+    environment::read(&env, &mut given, notices)?;
+    for setting in given.iter().filter(|setting| setting.is_given() && setting.flag.name != "config-file") {
+        let flag = format!("--{}", setting.flag.name);
+        if setting.flag.section != Section::Own {
+            notices.push(
+                Notice::warn("flag is ignored because a configuration file is used").text("flag", flag),
+            );
+        } else if !setting.text.is_empty() {
+            // An empty value is a script's unset variable, and must not cancel what the file says.
+            settings.insert(setting.clone());
+            let line = Notice::info("oxetcd-only flag overrides the configuration file");
+            notices.push(line.text("flag", flag).text("value", &setting.text));
+        }
+    }
+    Ok(())
 }
 
 /// Peer connections may not time out faster than this in etcd, whatever was asked for.

@@ -169,6 +169,11 @@ impl Settings {
         Ok(())
     }
 
+    /// Replaces the setting of `setting.flag`.
+    pub(crate) fn insert(&mut self, setting: Setting) {
+        self.by_name.insert(setting.flag.name, setting);
+    }
+
     /// Switches a gate, as its old flag says.
     pub(crate) fn set_gate(&mut self, name: &str, on: bool) -> Result<(), String> {
         let setting = self.by_name.get_mut("feature-gates").expect("every flag of the table has a setting");

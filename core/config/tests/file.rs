@@ -10,8 +10,12 @@ use std::time::Duration;
 
 /// What a start with `text` as the file leads to; other flags are given too.
 fn start(text: &str) -> Result<(Config, Vec<Notice>), String> {
-    let args = common::words("--config-file /etc/etcd.yml --name ignored");
-    let env = [("ETCD_DATA_DIR".to_owned(), "ignored".to_owned())];
+    start_with("--name ignored", &[("ETCD_DATA_DIR", "ignored")], text)
+}
+
+fn start_with(flags: &str, env: &[(&str, &str)], text: &str) -> Result<(Config, Vec<Notice>), String> {
+    let args = common::words(&format!("--config-file /etc/etcd.yml {flags}"));
+    let env: Vec<_> = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let read = |path: &str| if path == "/etc/etcd.yml" { Ok(text.to_owned()) } else { Err("?".to_owned()) };
     match config::parse(&args, &env, &read) {
         Ok((Action::Run(config), notices)) => Ok((*config, notices)),
@@ -83,4 +87,30 @@ fn a_file_that_cannot_be_read_is_named() {
     let refusal = common::refusal("--config-file /no/such", &[]);
     assert_eq!(refusal, "open /no/such: no such file or directory");
     assert_eq!(common::refusal("", &[("ETCD_CONFIG_FILE", "x")]), "open x: no such file or directory");
+}
+
+#[test]
+fn every_oxetcd_only_flag_and_variable_applies_alongside_a_file() {
+    for flag in config::all_flags().filter(|flag| flag.section == config::Section::Own) {
+        let value = if flag.kind == config::Kind::Level { "3.5" } else { flag.default };
+        let (by_flag, _) = start_with(&format!("--{}={value}", flag.name), &[], "name: m").unwrap();
+        assert_eq!(by_flag.settings.get(flag.name).origin, config::Origin::CommandLine);
+        let (by_variable, _) = start_with("", &[(&flag.env_name().unwrap(), value)], "name: m").unwrap();
+        assert_eq!(by_variable.settings.get(flag.name).origin, config::Origin::Environment);
+    }
+}
+
+#[test]
+fn a_held_cluster_version_is_never_dropped() {
+    let held = |flags, variable, text| {
+        let env = [("ETCD_HOLD_CLUSTER_VERSION", variable)];
+        let started = start_with(flags, if variable == "-" { &[] } else { &env }, text);
+        started.map(|(config, _)| config.hold_cluster_version.unwrap().minor)
+    };
+    assert_eq!(held("", "-", "hold-cluster-version: 3.5"), Ok(5));
+    assert_eq!(held("--hold-cluster-version=3.5", "-", "hold-cluster-version: '3.6'"), Ok(5));
+    assert_eq!(held("--hold-cluster-version=", "-", "hold-cluster-version: 3.6"), Ok(6));
+    assert_eq!(held("", "3.5", ""), Ok(5));
+    assert!(held("", "3", "").unwrap_err().contains("ETCD_HOLD_CLUSTER_VERSION"));
+    assert!(held("--hold-cluster-version=3.9", "-", "").unwrap_err().contains("3.9"));
 }

@@ -101,7 +101,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "config-file",
         Kind::Text,
         "",
-        "Configuration file; all other flags and the environment then count for nothing.",
+        "Configuration file; other flags and variables are ignored, except those under 'Not in etcd'.",
     )
     .not_in_file(),
     flag("version", Kind::Bool, "false", "Print the version and exit.").not_in_file(),
