@@ -120,8 +120,9 @@ fn prepare(
         let path = path.to_owned();
         let text = read_file(&path).map_err(|why| Stop::Bad(Error::FileOpen { path: path.clone(), why }))?;
         let command_line = std::mem::replace(settings, Settings::defaults());
-        file::read(&text, settings).map_err(Stop::Bad)?;
+        let warnings = file::read(&text, settings).map_err(Stop::Bad)?;
         notices.push(Notice::info(FILE_COUNTS).text("path", path));
+        notices.extend(warnings);
         keep_own_flags(command_line, env, settings, notices)?;
     } else {
         environment::read(env, settings, notices)?;

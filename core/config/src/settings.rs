@@ -157,7 +157,12 @@ impl Settings {
             text: flag.default.to_owned(),
             origin: Origin::Default,
         };
-        Self { by_name: flags::all().map(|flag| (flag.name, setting(flag))).collect() }
+        Self {
+            by_name: flags::all()
+                .chain(crate::file::FILE_ONLY)
+                .map(|flag| (flag.name, setting(flag)))
+                .collect(),
+        }
     }
 
     /// Gives `flag` a value. The error is the text behind `invalid value "V" for flag -X: `.
@@ -187,9 +192,9 @@ impl Settings {
         Ok(())
     }
 
-    /// All settings in order of name.
+    /// The settings of all flags in order of name, without those that only the configuration file has.
     pub fn iter(&self) -> impl Iterator<Item = &Setting> {
-        self.by_name.values()
+        self.by_name.values().filter(|setting| flags::find(setting.flag.name).is_some())
     }
 
     /// The setting of the flag called `name`.

@@ -114,3 +114,72 @@ fn a_held_cluster_version_is_never_dropped() {
     assert!(held("", "3", "").unwrap_err().contains("ETCD_HOLD_CLUSTER_VERSION"));
     assert!(held("--hold-cluster-version=3.9", "-", "").unwrap_err().contains("3.9"));
 }
+
+#[test]
+fn allowed_names_are_taken_as_written() {
+    for side in ["client", "peer"] {
+        for key in ["allowed-cn", "allowed-hostname"] {
+            let names = |list: &str| {
+                let (config, _) = start(&format!("{side}-transport-security:\n  {key}: {list}")).unwrap();
+                config.settings.list(&format!("{side}-cert-{key}")).to_vec()
+            };
+            assert_eq!(names("[a, 'Acme,b']"), ["a", "Acme,b"]);
+            assert_eq!(names("['']"), [""]);
+            assert_eq!(names("[null]"), [""]);
+            assert!(names("[]").is_empty() && names("").is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_restriction_in_the_wrong_shape_stops_the_start() {
+    for text in [
+        "client-transport-security:\n- client-cert-auth: true",
+        "peer-transport-security:\n  client-cert-auth:true",
+        "client-transport-security: {allowed-cn: {a, b}}",
+        "client-transport-security: {client-cert-auth: {}}",
+        "host-whitelist: {a: b}",
+        "- name: m",
+        "ETCD_CLIENT_CERT_AUTH=true",
+    ] {
+        assert!(start(text).expect_err(text).contains("cannot unmarshal"), "{text}");
+    }
+}
+
+#[test]
+fn go_field_names_and_merged_sections_are_read() {
+    let (config, _) = start(
+        "ClientTLSInfo: {CRLFile: a.crl}
+peertlsinfo: {crlfile: b.crl, CipherSuites: [49199]}
+ListenPeerUrls: [{Scheme: http, Host: '127.0.0.1:5'}]
+client-transport-security: &both {client-cert-auth: true, trusted-ca-file: a}
+peer-transport-security: {<<: *both, trusted-ca-file: b}
+self-signed-cert-validity: 0",
+    )
+    .unwrap();
+    let texts =
+        ["client-crl-file", "peer-crl-file", "peer-trusted-ca-file"].map(|name| config.settings.text(name));
+    assert_eq!(texts, ["a.crl", "b.crl", "b"]);
+    assert_eq!(config.settings.list("peer-cipher-suite-ids"), ["49199"]);
+    assert_eq!(config.listen_peer_urls[0].as_str(), "http://127.0.0.1:5");
+    assert!(config.settings.bool("peer-client-cert-auth"));
+    assert_eq!(config.settings.uint("self-signed-cert-validity"), 1);
+}
+
+#[test]
+fn whatever_is_ignored_logs_a_warning() {
+    let text = "PeerAutoTLS: true\nclient-cert-auth: true\npeer-transport-security: {crl-file: x}\ntypo: {a: secret}";
+    let unknown = "Warn configuration file key is unknown and ignored key=";
+    assert_eq!(
+        extra(&start(text).unwrap().1)[1..],
+        [
+            "Warn configuration file key has no effect key=PeerAutoTLS".to_owned(),
+            format!("{unknown}client-cert-auth did-you-mean=client-transport-security.client-cert-auth"),
+            format!("{unknown}peer-transport-security.crl-file did-you-mean=PeerTLSInfo.CRLFile"),
+            format!("{unknown}typo"),
+            "Warn flag is ignored because a configuration file is used flag=--name".to_owned(),
+        ]
+    );
+    let old = extra(&start("experimental-initial-corrupt-check: 'true'").unwrap().1);
+    assert!(old[1].contains("has no effect key=experimental-initial-corrupt-check error="), "{old:?}");
+}

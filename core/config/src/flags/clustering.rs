@@ -67,7 +67,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "false",
         "Do not verify the discovery service (for tests only).",
     )
-    .key("discovery-config.client.secure.insecure-skip-verify"),
+    .key("discovery-config.client.secure.insecure-skip-tls-verify"),
     flag("discovery-cert", Kind::Text, "", "Certificate to show to the discovery service.")
         .key("discovery-config.client.secure.cert"),
     flag("discovery-key", Kind::Text, "", "Key of that certificate.")

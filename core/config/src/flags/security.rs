@@ -20,7 +20,8 @@ pub(super) const FLAGS: &[Flag] = &[
         .key("client-transport-security.client-cert-file"),
     flag("client-key-file", Kind::Text, "", "Key of that certificate.")
         .key("client-transport-security.client-key-file"),
-    flag("client-crl-file", Kind::Text, "", "List of revoked certificates of clients.").not_in_file(),
+    flag("client-crl-file", Kind::Text, "", "List of revoked certificates of clients.")
+        .key("ClientTLSInfo.CRLFile"),
     flag(
         "client-cert-allowed-hostname",
         Kind::List,
@@ -65,7 +66,8 @@ pub(super) const FLAGS: &[Flag] = &[
     flag("peer-auto-tls", Kind::Bool, "false", "Serve other members with a certificate made at start.")
         .key("peer-transport-security.auto-tls"),
     flag("self-signed-cert-validity", Kind::Uint, "1", "Years that certificates made at start are valid."),
-    flag("peer-crl-file", Kind::Text, "", "List of revoked certificates of members.").not_in_file(),
+    flag("peer-crl-file", Kind::Text, "", "List of revoked certificates of members.")
+        .key("PeerTLSInfo.CRLFile"),
     flag(
         "cipher-suites",
         Kind::List,
