@@ -143,8 +143,14 @@ pub(crate) struct UnaryCall {
 }
 
 enum Stage {
-    Receiving { assembler: Assembler, partial: Partial, context: Option<Context> },
+    Receiving {
+        assembler: Assembler,
+        partial: Partial,
+        context: Option<Context>,
+    },
     Running(LocalFuture<Result<Reply, Status>>),
+    /// The response counts as unsent already, so this stage must not wait for room: it would wait for itself.
+    Compressing(LocalFuture<Result<Reply, Status>>),
 }
 
 /// The client cancelled, or its connection is gone: nobody reads an answer.
@@ -217,10 +223,25 @@ impl UnaryCall {
         &mut self,
         cx: &mut std::task::Context<'_>,
     ) -> Poll<Result<Result<Reply, Status>, Cancelled>> {
-        ready!(self.activity.poll_room(cx));
+        let needs_room = match self.stage {
+            Stage::Receiving { .. } => true,
+            Stage::Running(_) => self.method.may_pause.get(),
+            Stage::Compressing(_) => false,
+        };
+        if needs_room {
+            ready!(self.activity.poll_room(cx));
+        }
         loop {
             let (assembler, partial, context) = match &mut self.stage {
-                Stage::Running(handler) => return handler.as_mut().poll(cx).map(Ok),
+                Stage::Running(handler) => match (ready!(handler.as_mut().poll(cx)), &self.responder) {
+                    (Ok(reply), Some(Responder { encoding: Encoding::Gzip, .. })) => {
+                        let compression = compressed(reply, self.method.clone(), self.activity.clone());
+                        self.stage = Stage::Compressing(Box::pin(compression));
+                        continue;
+                    }
+                    (outcome, _) => return Poll::Ready(Ok(outcome)),
+                },
+                Stage::Compressing(compression) => return compression.as_mut().poll(cx).map(Ok),
                 Stage::Receiving { assembler, partial, context } => (assembler, partial, context),
             };
             let message = match ready!(self.body.poll_data(cx)) {
@@ -256,29 +277,24 @@ impl UnaryCall {
             };
             self.method.stats.received().count_bytes(message_bytes);
             self.began = Some(self.method.stats.begin(span));
-            self.stage = Stage::Running(match self.responder.as_ref().map(|responder| responder.encoding) {
-                Some(Encoding::Gzip) => {
-                    Box::pin(compressed(answer, self.method.clone(), self.activity.clone()))
-                }
-                _ => answer,
-            });
+            self.stage = Stage::Running(answer);
         }
     }
 }
 
-/// What `handler` answers, compressed. It counts as waiting for the client in the meantime.
-async fn compressed(
-    handler: LocalFuture<Result<Reply, Status>>,
-    method: Rc<Method>,
-    activity: Rc<Activity>,
-) -> Result<Reply, Status> {
-    let frame = match handler.await? {
+/// `reply`, compressed. It counts as unsent from the start, which bounds how many are built at once.
+async fn compressed(reply: Reply, method: Rc<Method>, activity: Rc<Activity>) -> Result<Reply, Status> {
+    let message_bytes = match &reply {
+        Reply::Whole(frame) => frame.message_len(),
+        Reply::Long(message) => message.left(),
+    };
+    let _unsent = Unsent::new(activity, message_bytes);
+    let frame = match reply {
         Reply::Whole(frame) => frame,
         // Its length has to be known before the first byte leaves.
         Reply::Long(message) => message.collect().await?,
     };
-    method.stats.sent().count_bytes(frame.message_len());
-    let _unsent = Unsent::new(activity, frame.message_len());
+    method.stats.sent().count_bytes(message_bytes);
     gzip::compress(frame).await.map(Reply::Whole)
 }
 

@@ -53,7 +53,9 @@ impl Replies {
     /// Those of its pieces; UNAVAILABLE once the call has ended.
     pub async fn send_long(&self, message: LongMessage) -> Result<(), Status> {
         if self.outlet.compression.is_some() {
-            return self.send(message.collect().await?);
+            // Retryable, like the reset that cuts an uncompressed message short.
+            let retryable = |status| Status { code: Code::Unavailable, ..status };
+            return self.send(message.collect().await.map_err(retryable)?);
         }
         let sent = self.outlet.method.stats.sent();
         sent.count_message();

@@ -1,5 +1,6 @@
 //! What a server offers: methods by path, and one function for plain HTTP.
 
+use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::net::SocketAddr;
@@ -122,6 +123,16 @@ impl Services {
         self.insert(service, method, Kind::Stream(handler, life));
     }
 
+    /// Exempts the unary handlers of `service` from backpressure once they have started.
+    ///
+    /// A handler is normally not polled while its connection has too much unsent. One that queues for something shared, such
+    /// as a semaphore, would then block other connections. Its responses must be small.
+    pub fn never_pause(&mut self, service: &str) {
+        let prefix = format!("/{service}/");
+        let methods = self.methods.iter().filter(|(path, _)| path.starts_with(&prefix));
+        methods.for_each(|(_, method)| method.may_pause.set(false));
+    }
+
     /// Sets what answers HTTP/1 requests on the same port.
     pub fn http<F>(&mut self, handler: impl Fn(HttpRequest, Rc<HttpConnection>) -> F + 'static)
     where
@@ -155,8 +166,10 @@ impl Services {
         self.names.insert(service.to_owned());
         let path = format!("/{service}/{method}");
         let stats = Arc::new(MethodStats::new(path.clone(), self.duration_bounds));
-        let previous =
-            self.methods.insert(path, Rc::new(Method { kind, stats, begin_span: self.begin_span.clone() }));
+        let previous = self.methods.insert(
+            path,
+            Rc::new(Method { kind, stats, may_pause: Cell::new(true), begin_span: self.begin_span.clone() }),
+        );
         assert!(previous.is_none(), "a method is registered once");
     }
 
@@ -212,6 +225,8 @@ pub struct Peer {
 pub(crate) struct Method {
     pub(crate) kind: Kind,
     pub(crate) stats: Arc<MethodStats>,
+    /// See [`Services::never_pause`].
+    pub(crate) may_pause: Cell<bool>,
     begin_span: Option<BeginSpan>,
 }
 

@@ -108,6 +108,8 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     unary!("etcdserverpb.Auth", "RoleDelete", auth::role_delete);
     unary!("etcdserverpb.Auth", "RoleGrantPermission", auth::role_grant_permission);
     unary!("etcdserverpb.Auth", "RoleRevokePermission", auth::role_revoke_permission);
+    // They queue for bcrypt with those of all other connections.
+    services.never_pause("etcdserverpb.Auth");
     unary!("grpc.health.v1.Health", "Check", health::check);
     unary!("grpc.health.v1.Health", "List", health::list);
     stream!(stream, "grpc.health.v1.Health", "Watch", health::watch);

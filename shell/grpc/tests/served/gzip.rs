@@ -145,3 +145,26 @@ fn unknown_encoding_is_unimplemented_and_the_known_one_is_named() {
         assert_eq!(answer.status(), (12, "unknown service foo.Bar".to_owned()));
     });
 }
+
+#[test]
+fn responses_above_the_unsent_limit_of_a_connection_are_compressed_and_sent() {
+    let fixture = start(Limits::default());
+    connected(fixture.address, async |client| {
+        // One that passes 64 MiB alone, then several that pass it together.
+        for sizes in [&[65 << 20][..], &[23 << 20; 3]] {
+            let mut calls = tokio::task::JoinSet::new();
+            for &size in sizes {
+                let client = client.clone();
+                calls.spawn(async move {
+                    let body = range("ready", size);
+                    let answer = exchange(&client, compressed_call("Range"), body).await.unwrap();
+                    let mut message = Vec::new();
+                    GzDecoder::new(&answer.body[5..]).read_to_end(&mut message).unwrap();
+                    RangeResponse::decode(Bytes::from(message)).unwrap().kvs[0].value.len() as i64
+                });
+            }
+            assert_eq!(calls.join_all().await, sizes);
+        }
+        assert_eq!(put(&client, "k", Bytes::new()).await.status().0, 0);
+    });
+}

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod attacks;
+mod backpressure;
 mod calls;
 mod common;
 mod connections;
