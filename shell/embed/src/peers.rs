@@ -101,6 +101,7 @@ async fn answer(request: HttpRequest, connection: Rc<HttpConnection>, local: Rc<
     if rafthttp::serves(request.uri().path()) {
         transport().answer(request, &connection).await
     } else {
+        transport().limit_writes(&connection);
         etcdhttp::handle_peer(request, &local).await
     }
 }

@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::HeaderMap;
@@ -27,6 +28,7 @@ use crate::loopback::{CallAnswers, CallRequests, Loopback};
 use crate::pool::Counters;
 use crate::services::{LocalFuture, Peer, Services};
 use crate::status::Status;
+use crate::write_timeout::WriteTimeout;
 
 /// A request; its body is read by the handler.
 pub type HttpRequest = http::Request<Incoming>;
@@ -43,6 +45,7 @@ pub struct HttpConnection {
     ends_with_client: Cell<bool>,
     /// What takes over behind the present response.
     successor: RefCell<Option<Successor>>,
+    write_timeout: Rc<Cell<Option<Duration>>>,
 }
 
 /// The bytes of a connection that speaks HTTP no more.
@@ -83,6 +86,11 @@ impl HttpConnection {
     /// For those that may wait for ever; others are answered even then.
     pub fn end_with_client(&self) {
         self.ends_with_client.set(true);
+    }
+
+    /// From now on the connection is closed when the client accepts nothing of a response for `timeout`.
+    pub fn set_write_timeout(&self, timeout: Duration) {
+        self.write_timeout.set(Some(timeout));
     }
 
     /// Hands the connection over to `successor` once the present request is answered, which has to be with status 101.
@@ -130,6 +138,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
         peer,
         ends_with_client: Cell::new(false),
         successor: RefCell::new(None),
+        write_timeout: Rc::default(),
     });
     let known = http.clone();
     let service = service_fn(move |request: HttpRequest| {
@@ -137,6 +146,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
         let response = services.answer_http(request, known.clone());
         Box::pin(async move { Ok::<_, Infallible>(response.await) })
     });
+    let io = WriteTimeout::adjustable(io, http.write_timeout.clone());
     let io = Rc::new(RefCell::new(Rewind { first, io }));
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -181,7 +191,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
 }
 
 /// How long a client may take for the last bytes of an encrypted connection. Source: Go's `crypto/tls`, `closeNotify`.
-const FAREWELL: std::time::Duration = std::time::Duration::from_secs(5);
+const FAREWELL: Duration = Duration::from_secs(5);
 
 /// How a connection ended that did not fail.
 enum End {

@@ -55,6 +55,7 @@ mod stream;
 mod timeout;
 mod waiters;
 mod wire;
+mod write_timeout;
 
 pub use activity::Partial;
 pub use body::{Body, BodyWriter};
@@ -75,3 +76,4 @@ pub use services::{BeginSpan, Context, EndSpan, LocalFuture, Peer, Services};
 pub use stats::{MethodStats, Traffic};
 pub use status::{Code, Status};
 pub use waiters::{Ticket, Waiters, Waiting};
+pub use write_timeout::WriteTimeout;

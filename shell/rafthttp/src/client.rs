@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use grpc::{Body, ByteStream};
+use grpc::{Body, BodyWriter, ByteStream, Status, WriteTimeout};
 use http::header::HOST;
 use http::{HeaderMap, HeaderValue, Method, Request, Response};
 use http_body_util::BodyExt;
@@ -17,7 +17,8 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
-use tokio::time::{Instant, timeout};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
 
 /// Why there is no answer.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +34,7 @@ pub enum Error {
         is_deserted: bool,
     },
     /// The connection broke, or the other end does not speak HTTP.
-    #[error("{0}")]
+    #[error("{}", with_cause(.0))]
     Http(#[from] hyper::Error),
     /// It took too long.
     #[error("timed out")]
@@ -50,6 +51,11 @@ pub enum Error {
     /// More than was asked for.
     #[error("the answer is longer than {0} bytes")]
     TooLarge(usize),
+}
+
+/// hyper's own text names only the operation, not the timeout or reset that failed it.
+fn with_cause(error: &hyper::Error) -> String {
+    std::error::Error::source(error).map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
 }
 
 /// How connections are made.
@@ -78,6 +84,9 @@ struct Idle {
 
 /// Go closes a connection that was idle for 5 s; one that it may be closing is not used.
 const IDLE_MAX: Duration = Duration::from_secs(4);
+/// How long the body of a request may make no progress. This also closes the connection of a request that its caller has
+/// abandoned, which hyper would try to flush for ever.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
     /// A client without connections.
@@ -97,7 +106,7 @@ impl Client {
                 reason: os::words(&error),
                 is_deserted: error.kind() == io::ErrorKind::ConnectionRefused,
             };
-            let io = io.map_err(failed)?;
+            let io = WriteTimeout::new(io.map_err(failed)?, STALL_TIMEOUT);
             let (sender, connection) = handshake(TokioIo::new(io)).await?;
             // Its failure is also that of the request under way.
             tokio::task::spawn_local(async { drop(connection.await) });
@@ -190,6 +199,35 @@ pub(crate) async fn send<B: Into<Body>>(
     let host = url.split_once("://").map_or(url, |(_, address)| address);
     parts.headers.insert(HOST, HeaderValue::from_str(host).unwrap_or(HeaderValue::from_static("")));
     Ok(sender.send_request(Request::from_parts(parts, body.into())).await?)
+}
+
+/// Sends a request whose body is streamed, and reads a response of `size_max` bytes at most. The body may take any time
+/// while it makes progress; the response must be complete `response_timeout` after its end.
+pub(crate) async fn upload<F: Future<Output = Result<(), Status>> + 'static>(
+    sender: &mut SendRequest<Body>,
+    url: &str,
+    request: Request<impl FnOnce(BodyWriter) -> F>,
+    response_timeout: Duration,
+    size_max: usize,
+) -> Result<Response<Bytes>, Error> {
+    let (in_progress, body_ended) = oneshot::channel::<()>();
+    let request = request.map(|write| {
+        Body::written(|writer| {
+            let writing = write(writer);
+            async move {
+                let _in_progress = in_progress;
+                writing.await
+            }
+        })
+    });
+    let overdue = async {
+        let _dropped = body_ended.await;
+        sleep(response_timeout).await;
+    };
+    tokio::select! {
+        response = async { read(send(sender, url, request).await?, size_max).await } => response,
+        () = overdue => Err(Error::Timeout),
+    }
 }
 
 /// Reads a whole answer, of `size_max` bytes at most.

@@ -18,6 +18,8 @@ mod peer;
 mod peer_api;
 mod pipeline;
 mod snapshots;
+#[cfg(test)]
+mod stalls_test;
 mod stats;
 mod streams;
 mod transport;

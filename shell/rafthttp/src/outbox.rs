@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use grpc::{Body, Code, Status};
+use grpc::Body;
 use prost::Message as _;
 use proto::raftpb::Message;
 use tokio::sync::Notify;
@@ -81,11 +81,9 @@ impl Outbox {
     }
 
     /// The body of a new stream, which takes the place of the one before. `writes` is told the length of each piece. When the
-    /// stream is of no use any more `ended` is called with what has waited for it. A peer that takes nothing for
-    /// `write_timeout` is given up.
+    /// stream is of no use any more `ended` is called with what has waited for it.
     pub fn stream(
         self: Rc<Self>,
-        write_timeout: Duration,
         writes: impl Fn(usize) + 'static,
         ended: impl FnOnce(Vec<Message>) + 'static,
     ) -> Body {
@@ -101,8 +99,7 @@ impl Outbox {
                 loop {
                     let piece = out.split().freeze();
                     writes(piece.len());
-                    let written = timeout(write_timeout, writer.write(piece)).await;
-                    written.map_err(|_| Status::new(Code::Unavailable, "the peer takes no messages"))?;
+                    writer.write(piece).await;
                     if timeout(HEARTBEAT_PAUSE, reader.take(&mut encoder, &mut out)).await.is_err() {
                         break;
                     }
@@ -179,7 +176,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_stream_takes_what_waits_and_gives_signs_of_life() {
         let outbox = Outbox::new(Kind::Message);
-        let mut body = outbox.clone().stream(Duration::from_secs(5), |_| {}, |_| {});
+        let mut body = outbox.clone().stream(|_| {}, |_| {});
         let mut decoder = Decoder::new(Kind::Message, MemberId(1), MemberId(2));
         assert_eq!(read(&mut body, &mut decoder).await, [0; 0]);
         assert!(outbox.push(message(1)).is_none() && outbox.push(message(2)).is_none());
@@ -195,9 +192,9 @@ mod tests {
             let ended = ended.clone();
             move |_| ended.set(ended.get() + 1)
         };
-        let mut first = outbox.clone().stream(Duration::from_secs(5), |_| {}, count());
+        let mut first = outbox.clone().stream(|_| {}, count());
         assert!(first.frame().await.is_some());
-        let mut second = outbox.clone().stream(Duration::from_secs(5), |_| {}, count());
+        let mut second = outbox.clone().stream(|_| {}, count());
         assert!(first.frame().await.is_none());
         drop(first);
         assert!(outbox.is_read() && ended.get() == 1);

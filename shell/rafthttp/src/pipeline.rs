@@ -94,9 +94,10 @@ async fn post(transport: &Transport, url: &str, message: &Message) -> Result<(),
 /// Answers a message that came by a POST.
 pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender: Sender) -> HttpResponse {
     transport.meet(&sender);
-    let body = Limited::new(request.into_body(), MESSAGE_BYTES_MAX as usize).collect().await;
-    let Ok(body) = body else { return text_error(400, "error reading raft message") };
-    let Ok(message) = Message::decode(body.to_bytes()) else {
+    let Some(body) = read_body(request, transport.timeouts().read).await else {
+        return text_error(400, "error reading raft message");
+    };
+    let Ok(message) = Message::decode(body) else {
         return text_error(400, "error unmarshalling raft message");
     };
     match transport.check(&message) {
@@ -108,6 +109,16 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
         }
         Err(text) => refuse(transport, &sender, text),
     }
+}
+
+/// The whole body; `None` if it is too large, breaks off, or stalls for `read_timeout`.
+async fn read_body(request: HttpRequest, read_timeout: Duration) -> Option<Bytes> {
+    let mut body = Limited::new(request.into_body(), MESSAGE_BYTES_MAX as usize);
+    let mut whole = Vec::new();
+    while let Some(frame) = timeout(read_timeout, body.frame()).await.ok()? {
+        whole.extend_from_slice(&frame.ok()?.into_data().unwrap_or_default());
+    }
+    Some(whole.into())
 }
 
 /// Status 403 ends whoever gets it, as the word that it was removed; etcd answers so also to a message for the member that had

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use grpc::{Body, Code, HttpRequest, HttpResponse, Status, text_error};
+use grpc::{BodyWriter, Code, HttpRequest, HttpResponse, Status, text_error};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
 use http_body_util::BodyExt;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 use types::{LogIndex, MemberId};
 use vfs::{Disk, Effect, File, OpenMode};
 
-use crate::client::{Error, read, request, send};
+use crate::client::{Error, STALL_TIMEOUT, request, upload};
 use crate::headers::Sender;
 use crate::transport::Transport;
 
@@ -33,10 +33,10 @@ const PIECES_AHEAD: usize = 8;
 const WRITE_BACK_BYTES: u64 = 1 << 20;
 /// The largest message in front of a database, as in etcd of 3.6 and later.
 const MESSAGE_BYTES_MAX: u64 = 64 << 20;
-/// How long the other end may neither send nor take anything.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How long the receiver may take to make all of it durable.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
+/// The slowest fsync of a received database that the sender allows for, on top of [`STALL_TIMEOUT`].
+const FSYNC_BYTES_PER_SECOND: u64 = 4 << 20;
+/// The longest wait for the response, whatever the size.
+const RESPONSE_TIMEOUT_MAX: Duration = Duration::from_secs(300);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 /// Sends a snapshot, and tells the member how that went.
@@ -78,7 +78,9 @@ async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> R
     let mut sender = transport.client().connect(url).await?;
     let mut headers = transport.identity().request_headers(None);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    let body = Body::written(move |writer| async move {
+    let fsync = Duration::from_secs(snapshot.file.root.image().size_bytes() / FSYNC_BYTES_PER_SECOND);
+    let response_timeout = RESPONSE_TIMEOUT_MAX.min(STALL_TIMEOUT + fsync);
+    let body = move |writer: BodyWriter| async move {
         let len = snapshot.message.encoded_len();
         let mut head = BytesMut::with_capacity(8 + len);
         head.put_u64(len as u64);
@@ -94,16 +96,13 @@ async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> R
             Ok::<_, bolt::Error>(())
         });
         while let Some(piece) = read.recv().await {
-            let taken = timeout(SILENCE_MAX, writer.write(piece)).await;
-            taken.map_err(|_| Status::new(Code::Unavailable, "the receiver takes nothing"))?;
+            writer.write(piece).await;
         }
         reading.await.map_err(|error| Status::new(Code::Internal, error.to_string()))?;
         Ok(())
-    });
+    };
     let request = request(Method::POST, "/raft/snapshot", headers, body);
-    let response = send(&mut sender, url, request).await?;
-    let response =
-        timeout(ANSWER_TIMEOUT, read(response, ANSWER_BYTES_MAX)).await.unwrap_or(Err(Error::Timeout))?;
+    let response = upload(&mut sender, url, request, response_timeout, ANSWER_BYTES_MAX).await?;
     match response.status().as_u16() {
         204 => Ok(()),
         status => Err(Error::Status(status)),
@@ -257,7 +256,7 @@ impl Arrivals {
     /// What is there already, or else arrives next; `None` at the end.
     async fn frame(&mut self) -> Result<Option<Bytes>, io::Error> {
         while self.rest.is_empty() {
-            let Some(frame) = timeout(SILENCE_MAX, self.body.frame()).await? else { return Ok(None) };
+            let Some(frame) = timeout(STALL_TIMEOUT, self.body.frame()).await? else { return Ok(None) };
             self.rest = frame.map_err(io::Error::other)?.into_data().unwrap_or_default();
         }
         Ok(Some(std::mem::take(&mut self.rest)))

@@ -99,7 +99,8 @@ async fn open(transport: &Transport, peer: &Peer, url: &str, kind: Kind) -> Resu
         200 => Ok(response.into_body()),
         410 => Err(End::Removed),
         status => {
-            let response = read(response, ANSWER_BYTES_MAX).await?;
+            let reading = timeout(transport.timeouts().read, read(response, ANSWER_BYTES_MAX));
+            let response = reading.await.map_err(|_| End::Silent)??;
             let text = String::from_utf8_lossy(response.body()).trim().to_owned();
             Err(End::Refused { status, text })
         }
@@ -237,7 +238,7 @@ pub(crate) fn answer(
     let known = Rc::downgrade(transport);
     let counting = transport.clone();
     let writes = move |len| counting.count(from, |peer| peer.sent_bytes.add(len as u64));
-    let body = peer.outbox_of(kind).clone().stream(transport.timeouts().write, writes, move |waiting| {
+    let body = peer.outbox_of(kind).clone().stream(writes, move |waiting| {
         if let Some(transport) = known.upgrade() {
             transport.unreachable(from);
             waiting.into_iter().for_each(|message| transport.was_not_sent(message));

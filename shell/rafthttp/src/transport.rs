@@ -49,7 +49,7 @@ pub type Deliver = Box<dyn Fn(Input, Option<OwnedSemaphorePermit>)>;
 pub struct PeerTimeouts {
     /// The other end has said nothing for so long; it says something every 1.7 seconds at least.
     pub read: Duration,
-    /// It has not taken a piece for so long.
+    /// Its socket has accepted nothing for so long.
     pub write: Duration,
 }
 
@@ -138,6 +138,7 @@ impl Transport {
 
     /// Answers a request that [`serves`] is true for.
     pub async fn answer(self: &Rc<Self>, request: HttpRequest, connection: &HttpConnection) -> HttpResponse {
+        self.limit_writes(connection);
         let path = request.uri().path();
         let is_stream = path.starts_with(STREAMS);
         let method = if is_stream { Method::GET } else { Method::POST };
@@ -169,6 +170,11 @@ impl Transport {
             self.settings.identity.sign(&mut response);
         }
         response
+    }
+
+    /// Applies [`PeerTimeouts::write`] to a connection of the peer port.
+    pub fn limit_writes(&self, connection: &HttpConnection) {
+        connection.set_write_timeout(self.settings.timeouts.write);
     }
 
     /// For requests of other kinds to other members.
