@@ -25,6 +25,12 @@ impl Batch {
         self.ends.last().copied().unwrap_or(0)
     }
 
+    /// Bytes of the events at these positions; `None` if there are fewer.
+    pub(crate) fn encoded_len_of(&self, events: Range<usize>) -> Option<usize> {
+        let offset = |count: usize| count.checked_sub(1).map_or(Some(0), |last| self.ends.get(last).copied());
+        Some(offset(events.end)? - offset(events.start)?)
+    }
+
     /// Number of events, at least one.
     pub fn len(&self) -> usize {
         self.ends.len()

@@ -5,7 +5,7 @@ use crate::event::{Batch, Builder};
 use crate::record::Record;
 use crate::watcher_group::{BYTES_MAX, RECORDS_MAX};
 use bytes::Bytes;
-use mvcc::{KeyRange, Result, View};
+use mvcc::{Error, KeyRange, Result, View};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::Revision;
@@ -29,6 +29,8 @@ pub struct EventReader {
     until: i64,
     /// Where the next piece begins; `None` behind the last.
     next: Option<Revision>,
+    /// Events in the pieces so far.
+    events_read: usize,
 }
 
 impl EventReader {
@@ -38,7 +40,7 @@ impl EventReader {
         (range, wants): (KeyRange, Wants),
         (first, until): (i64, i64),
     ) -> Self {
-        Self { batch, range, wants, first, until, next: Some(Revision::new(first, 0)) }
+        Self { batch, range, wants, first, until, next: Some(Revision::new(first, 0)), events_read: 0 }
     }
 
     /// Where each event ends; there are no bytes.
@@ -46,7 +48,7 @@ impl EventReader {
         &self.batch
     }
 
-    /// The first revision that is needed from history: a view that is compacted there or above does not have everything.
+    /// The first revision that is needed from history: a view that is compacted above it may lack events.
     pub fn first_revision(&self) -> i64 {
         self.first
     }
@@ -55,7 +57,7 @@ impl EventReader {
     /// last.
     ///
     /// # Errors
-    /// Those of the file.
+    /// Those of the file; [`Error::Compacted`] if a compaction has removed a part of what was counted, such as previous values.
     pub fn next_piece(&mut self, view: &View) -> Result<Option<Bytes>> {
         let Some(next) = self.next else { return Ok(None) };
         let (mut records, mut bytes, mut failure) = (0, 0, None);
@@ -80,7 +82,13 @@ impl EventReader {
             return Err(error);
         }
         self.next = rest.filter(|rest| rest.main <= self.until);
-        Ok(Some(events.take().bytes().cloned().unwrap_or_default()))
+        let piece = events.take();
+        let positions = self.events_read..self.events_read + piece.len();
+        self.events_read = positions.end;
+        if self.batch.encoded_len_of(positions) != Some(piece.encoded_len()) {
+            return Err(Error::Compacted);
+        }
+        Ok(Some(piece.bytes().cloned().unwrap_or_default()))
     }
 }
 

@@ -94,13 +94,14 @@ impl WatcherGroup {
         self.interests.iter().flat_map(|interest| &interest.watchers).copied()
     }
 
-    /// Reads the revisions up to `until` of `view`, fewer if that is much, and writes the events: [`Cohort::take_events`]
+    /// Reads the revisions up to `until` of `view`, fewer if that is much, and writes the events: [`Self::take_events`]
     /// has them. Everybody needs what is behind next.
     ///
     /// # Errors
     /// Those of the file.
     pub fn read(&mut self, view: &View, until: i64) -> Result<()> {
         let (mut records, mut bytes, mut last, mut failure) = (0, 0, 0, None);
+        let (mut event_bytes, mut is_merged, mut is_oversized) = (0, false, false);
         let rest = view.data().scan(Revision::new(self.next, 0), &mut |key, value| {
             let Some(record) = Record::of(key, value) else { return ControlFlow::Continue(()) };
             // A revision is told whole.
@@ -108,17 +109,27 @@ impl WatcherGroup {
             if is_enough || record.revision.main > until || failure.is_some() {
                 return ControlFlow::Break(());
             }
+            is_merged |= records > 0 && record.revision.main > last;
             last = record.revision.main;
             records += 1;
             match self.take(view, &record) {
-                Ok(written) => bytes += value.len() + written,
+                Ok(written) => {
+                    bytes += value.len() + written;
+                    event_bytes += written;
+                }
                 Err(error) => failure = Some(error),
             }
-            ControlFlow::Continue(())
+            is_oversized = is_merged && event_bytes > MERGED_BYTES_MAX;
+            if is_oversized { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
         if let Some(error) = failure {
             self.forget();
             return Err(error);
+        }
+        if is_oversized {
+            // The large revision gets a message of its own. Those before it fit, so this recurses once.
+            self.forget();
+            return self.read(view, last - 1);
         }
         self.next = rest.map_or(until + 1, |rest| rest.main.min(until + 1));
         Ok(())
@@ -161,3 +172,6 @@ impl WatcherGroup {
 /// does not read holds one piece.
 pub(crate) const RECORDS_MAX: usize = 1024;
 pub(crate) const BYTES_MAX: usize = 256 << 10;
+/// Bytes of events in a message of several revisions. etcd sends a synced watcher one revision at a time, so merging must not
+/// push a revision that fits a client's receive limit (4 MiB by default in gRPC) over it.
+const MERGED_BYTES_MAX: usize = 2 * BYTES_MAX;

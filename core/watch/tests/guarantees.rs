@@ -438,3 +438,60 @@ fn progress_is_told_although_new_revisions_never_end() {
     }
     assert_eq!(told, [(streams[0], 2)], "the other one's first revision is still to come");
 }
+
+/// Revisions 2 to 6 put 1 MB each, 7 and 8 a little, 9 deletes everything, 10 and 11 put a little.
+fn history_with_a_large_revision() -> Fixture {
+    let mut fixture = Fixture::new();
+    for revision in 2..=11 {
+        let mut txn = fixture.store.write(&mut fixture.buffer, &fixture.data);
+        if revision == 9 {
+            txn.delete_range(&KeyRange::all(), false).unwrap();
+        } else {
+            let key = format!("k{revision}").into();
+            let value = vec![0; if revision <= 6 { 1_000_000 } else { 1000 }].into();
+            let (keeps_value, keeps_lease, wants_previous) = (false, false, false);
+            txn.put(Put { key, value, lease: 0, keeps_value, keeps_lease, wants_previous }).unwrap();
+        }
+        txn.finish();
+    }
+    fixture
+}
+
+/// The messages for a watcher of `range` with previous values, from `start_revision` on.
+fn replay(fixture: &Fixture, range: KeyRange, start_revision: i64) -> Vec<Message> {
+    let mut hub = Hub::new(fixture.view());
+    let stream = hub.open();
+    let wants = Wants { previous: true, ..Wants::default() };
+    let spec =
+        Spec { watch_id: 0, range, start_revision, wants, takes_fragments: false, wants_progress: false };
+    hub.create(stream, spec).unwrap();
+    let mut messages = Vec::new();
+    let mut sink = |_, message| {
+        messages.push(message);
+        Room::Left
+    };
+    while hub.step(&mut sink).unwrap() {}
+    messages
+}
+
+#[test]
+fn a_large_revision_is_not_merged_with_its_neighbours() {
+    let fixture = history_with_a_large_revision();
+    let revisions = |message: &Message| -> Vec<i64> {
+        let response = WatchResponse::decode(message.content.all_events().unwrap().unwrap()).unwrap();
+        response.events.iter().map(|event| event.kv.as_ref().unwrap().mod_revision).collect()
+    };
+    let told = |range| replay(&fixture, range, 7).iter().map(revisions).collect::<Vec<_>>();
+    assert_eq!(told(KeyRange::all()), [vec![7, 8], vec![9; 7], vec![10, 11]]);
+    assert_eq!(told(KeyRange::new(&"k6".into(), &"l".into())), [vec![7, 8], vec![9; 3]]);
+}
+
+#[test]
+fn long_events_whose_previous_values_are_compacted_meanwhile_fail() {
+    let mut fixture = history_with_a_large_revision();
+    let content = replay(&fixture, KeyRange::all(), 9).remove(0).content;
+    let Content::LongEvents { mut events, .. } = content else { panic!("5 MB are not kept") };
+    assert!(events.reader.next_piece(&fixture.view()).unwrap().is_some());
+    fixture.compact(9, true);
+    assert!(matches!(events.reader.next_piece(&fixture.view()), Err(mvcc::Error::Compacted)));
+}

@@ -69,7 +69,8 @@ impl Source {
         if self.piece.is_empty() {
             let view = self.local.view().map_err(|_| Error::Overtaken)?;
             let store = &view.state.store;
-            if store.compact_revision() >= self.events.first_revision() {
+            // A watch may start at the compacted revision itself: rejecting that here would reset it for ever.
+            if store.compact_revision() > self.events.first_revision() {
                 return Err(Error::Compacted);
             }
             let piece = self.events.next_piece(store)?;
