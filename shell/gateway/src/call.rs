@@ -180,18 +180,30 @@ async fn write_lines(
     writer: BodyWriter,
 ) -> Result<(), Status> {
     loop {
-        match answers.message().await {
+        match next_line(&mut answers, message).await {
             Ok(None) => return Ok(()),
-            Ok(Some(length)) => {
-                let json = JsonWriter::with_prefix(b"{\"result\":", message, length);
-                let last = write_message(&mut answers, json, &writer).await?;
-                writer.write([&last, &b"}\n"[..]].concat().into()).await;
-            }
+            Ok(Some(line)) => writer.write(line).await,
             Err(status) => {
                 writer.write(last_line(&status).into()).await;
                 return Ok(());
             }
         }
+    }
+}
+
+/// The next message as one line. It is built whole because it must be one HTTP chunk: clients such as etcd3gw parse each
+/// chunk as JSON.
+async fn next_line(answers: &mut CallAnswers, message: &'static Message) -> Result<Option<Bytes>, Status> {
+    let Some(length) = answers.message().await? else { return Ok(None) };
+    let mut json = JsonWriter::with_prefix(b"{\"result\":", message, length);
+    loop {
+        let bytes = answers.bytes().await?;
+        if bytes.is_empty() {
+            let mut line = Vec::from(json.finish().map_err(broken)?);
+            line.extend_from_slice(b"}\n");
+            return Ok(Some(line.into()));
+        }
+        json.push(&bytes).map_err(broken)?;
     }
 }
 

@@ -11,14 +11,14 @@ use proto::etcdserverpb::{
     LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, PutResponse, RangeRequest, RangeResponse,
     WatchRequest, WatchResponse,
 };
-use proto::mvccpb::KeyValue;
+use proto::mvccpb::{Event, KeyValue};
 use proto::v3lockpb::{LockRequest, LockResponse};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::JoinHandle;
 
-/// Range answers with `limit` pairs of 1,000 bytes, Put with an error, Lock never. Watch answers each creation and then
-/// waits; LeaseKeepAlive answers each lease.
+/// Range answers with `limit` pairs of 1,000 bytes, Put with an error, Lock never. Watch answers each creation, with
+/// `start_revision` events, and then waits; LeaseKeepAlive answers each lease.
 fn services(waiters: &Waiters<()>) -> Services {
     let mut services = Services::new();
     services.unary("etcdserverpb.KV", "Range", |request: RangeRequest, _| async move {
@@ -44,7 +44,10 @@ fn services(waiters: &Waiters<()>) -> Services {
             while let Some(WatchRequest { request_union }) = requests.next().await? {
                 if let Some(RequestUnion::CreateRequest(request)) = request_union {
                     let watch_id = request.watch_id;
-                    replies.send(WatchResponse { watch_id, created: true, ..Default::default() })?;
+                    let kv = KeyValue { value: vec![7; 1000].into(), ..Default::default() };
+                    let event = Event { kv: Some(kv), ..Default::default() };
+                    let events = vec![event; usize::try_from(request.start_revision).unwrap()];
+                    replies.send(WatchResponse { watch_id, created: true, events, ..Default::default() })?;
                 }
             }
             waiting.await;
@@ -303,5 +306,22 @@ fn bytes_of_any_kind_are_answered() {
     served(async |mut served| {
         served.client.write_all(&[0xff; 64]).await.unwrap();
         served.connection.await.unwrap();
+    });
+}
+
+#[test]
+fn each_message_of_a_stream_is_one_chunk() {
+    served(async |mut served| {
+        let counts = [1, 1, 60, 5000, 1];
+        let requests = counts.map(|count| format!(r#"{{"create_request":{{"start_revision":{count}}}}}"#));
+        served.send("/v3/watch", "", &requests.concat()).await;
+        served.read_to("\r\n\r\n").await;
+        for count in counts {
+            let size = usize::from_str_radix(served.read_to("\r\n").await.trim_end(), 16).unwrap();
+            let mut chunk = vec![0; size + 2];
+            served.client.read_exact(&mut chunk).await.unwrap();
+            let message: serde_json::Value = serde_json::from_slice(&chunk).unwrap();
+            assert_eq!(message["result"]["events"].as_array().unwrap().len(), count);
+        }
     });
 }
