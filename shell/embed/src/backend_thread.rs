@@ -66,8 +66,13 @@ pub(crate) fn spawn(
         let mut resume = Ok(());
         let mut times = Times::new(&member.stats.backend);
         loop {
-            let runs = match writer.step(std::mem::replace(&mut resume, Ok(()))) {
+            // A step writes pages, so it can hang as an fsync can.
+            let operation = member.stats.disk.begin(Instant::now());
+            let step = writer.step(std::mem::replace(&mut resume, Ok(())));
+            drop(operation);
+            let runs = match step {
                 WriterStep::Perform(target) => {
+                    let _operation = member.stats.disk.begin(Instant::now());
                     resume = times.points.before(&target).and_then(|()| target.perform_paced(&*disk));
                     true
                 }

@@ -15,20 +15,29 @@ use parking_lot::Mutex;
 use proto::raftpb::{Message, MessageType};
 use std::collections::BTreeMap;
 use std::io::Write as _;
+use std::path::Path;
+use std::time::Duration;
 use terms::{Act, Terms};
 use v3rpc::Member;
+use vfs::Disk;
 
 /// Whether the program has them at all.
 const ARE_BUILT: bool = cfg!(feature = "failpoints");
 
 /// All of them, by the names that etcd gives to the same places.
-const NAMES: [&str; 31] = [
+const NAMES: [&str; 37] = [
     "afterCommit",
     "afterWritebackBuf",
     "applyAfterOpenSnapshot",
     "applyBeforeOpenSnapshot",
     "beforeApplyOneEntryNormal",
+    "beforeCheckpointInLeaseRenew",
     "beforeCommit",
+    "beforeLookupWhenForwardLeaseTimeToLive",
+    "beforeLookupWhenLeaseTimeToLive",
+    "beforeRangeStreamChunk",
+    "beforeSendWatchResponse",
+    "beforeServeHTTPLeaseRenew",
     "beforeWritebackBuf",
     "compactAfterAcquiredBatchTxLock",
     "compactAfterCommitBatch",
@@ -69,11 +78,28 @@ pub(crate) fn reach(point: &'static str) {
 
 /// The same where `return` has a meaning; its value.
 pub(crate) fn value_at(point: &'static str) -> Option<String> {
+    perform(point, next_act(point)?)
+}
+
+/// As [`reach`] on a net thread, which must not block: the caller sleeps for the time returned.
+fn delay_at(point: &'static str) -> Option<Duration> {
+    let act = next_act(point)?;
+    if let Act::Sleep(span) = act {
+        return Some(span);
+    }
+    perform(point, act);
+    None
+}
+
+fn next_act(point: &'static str) -> Option<Act> {
     if !ARE_BUILT {
         return None;
     }
     debug_assert!(NAMES.contains(&point), "{point} is listed");
-    let act = SET.lock().get_mut(point)?.next()?;
+    SET.lock().get_mut(point)?.next()
+}
+
+fn perform(point: &str, act: Act) -> Option<String> {
     match act {
         Act::Nothing => None,
         Act::Return(value) => Some(value),
@@ -91,6 +117,16 @@ pub(crate) fn value_at(point: &'static str) -> Option<String> {
             // As a panic ends a program of Go. Ours would only end its thread.
             std::process::exit(2);
         }
+    }
+}
+
+/// The file `TERM-INDEX.snap` is about to be created. The snapshot is a received one if `INDEX.snap.db` is there already.
+pub(crate) fn saves_snapshot(disk: &dyn Disk, path: &Path) {
+    if ARE_BUILT
+        && let Some((_, name)) = path.file_name().and_then(|name| name.to_str()?.split_once('-'))
+        && disk.exists(&path.with_file_name(format!("{name}.db"))).unwrap_or(false)
+    {
+        reach("raftBeforeSaveSnap");
     }
 }
 

@@ -1,6 +1,7 @@
 //! The disk, with a look at the clock before and after what the log costs.
 
-use crate::fail_points::reach;
+use crate::fail_points::{self, reach};
+use metrics::InFlight;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,12 +13,18 @@ use vfs::{Disk, File, LockKind, OpenMode, Result, View};
 pub(crate) struct MeasuredDisk {
     disk: Arc<dyn Disk>,
     stats: Arc<LogStats>,
+    in_flight: Arc<InFlight>,
 }
 
 impl MeasuredDisk {
     /// `disk`, counted in `stats`.
     pub fn new(disk: Arc<dyn Disk>, stats: Arc<LogStats>) -> Self {
-        Self { disk, stats }
+        Self { disk, stats, in_flight: Arc::default() }
+    }
+
+    /// The operations that have not returned, for the health checks.
+    pub fn in_flight(&self) -> Arc<InFlight> {
+        self.in_flight.clone()
     }
 }
 
@@ -41,9 +48,19 @@ impl Part {
 
 impl Disk for MeasuredDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn File>> {
+        let part = Part::of(path).filter(|_| mode != OpenMode::Read);
+        if part == Some(Part::Snapshot) {
+            fail_points::saves_snapshot(&*self.disk, path);
+        }
+        let _operation = self.in_flight.begin(Instant::now());
         let file = self.disk.open(path, mode)?;
-        Ok(match Part::of(path).filter(|_| mode != OpenMode::Read) {
-            Some(part) => Arc::new(MeasuredFile { file, part, stats: self.stats.clone() }),
+        Ok(match part {
+            Some(part) => Arc::new(MeasuredFile {
+                file,
+                part,
+                stats: self.stats.clone(),
+                in_flight: self.in_flight.clone(),
+            }),
             None => file,
         })
     }
@@ -61,6 +78,7 @@ impl Disk for MeasuredDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
+        let _operation = self.in_flight.begin(Instant::now());
         self.disk.rename(from, to)
     }
 
@@ -69,6 +87,7 @@ impl Disk for MeasuredDisk {
     }
 
     fn remove_file(&self, path: &Path) -> Result<()> {
+        let _operation = self.in_flight.begin(Instant::now());
         self.disk.remove_file(path)
     }
 
@@ -77,6 +96,7 @@ impl Disk for MeasuredDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> Result<()> {
+        let _operation = self.in_flight.begin(Instant::now());
         self.disk.sync_dir(dir)
     }
 }
@@ -85,6 +105,7 @@ struct MeasuredFile {
     file: Arc<dyn File>,
     part: Part,
     stats: Arc<LogStats>,
+    in_flight: Arc<InFlight>,
 }
 
 impl File for MeasuredFile {
@@ -101,11 +122,11 @@ impl File for MeasuredFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()> {
-        reach(match self.part {
-            Part::Log => "raftBeforeSave",
-            Part::Snapshot => "raftBeforeSaveSnap",
-        });
+        if self.part == Part::Log {
+            reach("raftBeforeSave");
+        }
         let began = Instant::now();
+        let _operation = self.in_flight.begin(began);
         let written = self.file.write_at(offset, data);
         if self.part == Part::Log {
             self.stats.writes.observe(nanoseconds(began.elapsed()));
@@ -119,10 +140,12 @@ impl File for MeasuredFile {
     }
 
     fn set_len(&self, len: u64) -> Result<()> {
+        let _operation = self.in_flight.begin(Instant::now());
         self.file.set_len(len)
     }
 
     fn allocate(&self, len: u64) -> Result<()> {
+        let _operation = self.in_flight.begin(Instant::now());
         self.file.allocate(len)
     }
 
@@ -139,10 +162,11 @@ impl File for MeasuredFile {
     }
 
     fn sync_data(&self) -> Result<()> {
+        let began = Instant::now();
+        let _operation = self.in_flight.begin(began);
         if self.part == Part::Log {
             reach("walBeforeSync");
         }
-        let began = Instant::now();
         let synced = self.file.sync_data();
         let (syncs, point) = match self.part {
             Part::Log => (&self.stats.syncs, "walAfterSync"),

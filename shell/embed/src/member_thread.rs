@@ -10,7 +10,7 @@ use crate::running::Ended;
 use apply::Answer;
 use grpc::{Mailbox, Ticket};
 use membership::Cluster;
-use node::{Failure, HistoryKept, Input, Note, Output, Reply, View};
+use node::{Failure, HistoryKept, Input, Output, Reply, View};
 use rafthttp::ToPeers;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -169,12 +169,7 @@ impl Drive {
                         reach("raftBeforeSave");
                     }
                     Output::SendSnapshot(snapshot) => self.tell_peers(ToPeers::Snapshot(snapshot)),
-                    Output::Note(note) => {
-                        if matches!(note, Note::SnapshotSaved(_)) {
-                            reach("raftAfterSaveSnap");
-                        }
-                        event_log::write(note, self.driver.history_kept);
-                    }
+                    Output::Note(note) => event_log::write(note, self.driver.history_kept),
                     // The one who started the member may have gone away.
                     Output::Ready => drop(self.driver.notices.send(Notice::Ready)),
                     Output::WakeAt(at) => self.wake_at = Some(at),

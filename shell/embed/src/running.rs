@@ -29,7 +29,6 @@ use std::time::Duration;
 use types::RequestIds;
 use v3rpc::stats::LogStats;
 use v3rpc::{Local, Logins, Member, Memory, ToNet, ToNode};
-use vfs::Disk;
 
 /// Why a member does not start.
 #[derive(Debug, thiserror::Error)]
@@ -132,7 +131,7 @@ pub fn start(options: Options) -> Result<Running, StartError> {
     let disk = if options.never_sync { RealDisk::without_syncs() } else { RealDisk::new() };
     let disk = if options.locks_pages { disk.with_locked_pages() } else { disk };
     let log_stats = Arc::new(LogStats::default());
-    let disk: Arc<dyn Disk> = Arc::new(MeasuredDisk::new(Arc::new(disk), log_stats.clone()));
+    let disk = Arc::new(MeasuredDisk::new(Arc::new(disk), log_stats.clone()));
     let factory = NodeFactory {
         config: node::BootConfig { joining: introduction.joining, ..options.boot.clone() },
         disk: disk.clone(),
@@ -152,6 +151,7 @@ pub fn start(options: Options) -> Result<Running, StartError> {
         (Memory::of(&booted.member), os::clock::monotonic_ns),
     );
     member.stats.log = log_stats;
+    member.stats.disk = disk.in_flight();
     let member = Arc::new(member);
     let net = NetPool::start(options.net_threads, "net")?;
     let peers = Peers::start(&options, &member, disk, introduction.members)?;

@@ -7,8 +7,12 @@ use grpc::{HttpResponse, text_error};
 use http::HeaderValue;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use proto::etcdserverpb::AlarmType;
+use std::time::Duration;
 use stdx::json::push_string;
 use v3rpc::{Local, ReadKind};
+
+/// A write or fsync that takes this long fails the read checks. It is the disk's share of etcd's request timeout.
+const DISK_STALL: Duration = Duration::from_secs(5);
 
 /// `/health`: alarms, then leader, then a read. `exclude=NOSPACE` or `CORRUPT` passes over that alarm;
 /// `serializable=true` asks this member alone.
@@ -50,7 +54,7 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
         return Err(no_leader());
     }
     let kind = if asks_this_member { ReadKind::Serializable } else { ReadKind::Linearizable };
-    local.try_read(kind).await.map_err(|status| format!("RANGE ERROR:{}", status.message))
+    read(local, kind).await.map_err(|reason| format!("RANGE ERROR:{reason}"))
 }
 
 /// One of `/livez` (restart me if it fails) and `/readyz` (send me requests while it does not).
@@ -125,7 +129,14 @@ impl Check {
     }
 }
 
+/// In etcd a hung backend commit blocks reads, which is how probes notice it. Reads here never wait for a write, so the check
+/// looks at the disk too.
 async fn read(local: &Local, kind: ReadKind) -> Result<(), String> {
+    let waited = local.member().stats.disk.oldest().map_or(Duration::ZERO, |began| began.elapsed());
+    if waited >= DISK_STALL {
+        let seconds = waited.as_secs();
+        return Err(format!("disk stalled: a write or fsync has not returned for {seconds}s"));
+    }
     local.try_read(kind).await.map_err(|status| status.message.into_owned())
 }
 

@@ -175,6 +175,7 @@ async fn renew(request: HttpRequest, local: &Local) -> HttpResponse {
     if let Err(refusal) = caught_up(local).await {
         return refusal;
     }
+    v3rpc::fail_points::reach("beforeServeHTTPLeaseRenew").await;
     match v3rpc::renew_lease(id, local).await {
         Ok(0) => text_error(404, "lease not found"),
         Ok(ttl) => {
@@ -196,6 +197,7 @@ async fn lifetime(request: HttpRequest, local: &Local) -> HttpResponse {
     if let Err(refusal) = caught_up(local).await {
         return refusal;
     }
+    v3rpc::fail_points::reach("beforeLookupWhenForwardLeaseTimeToLive").await;
     match v3rpc::lease_lifetime(asked, local).await {
         Ok(found) if found.ttl < 0 => text_error(404, "lease not found"),
         Ok(mut found) => {

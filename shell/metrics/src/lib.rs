@@ -6,10 +6,12 @@
 
 mod counter;
 mod histogram;
+mod in_flight;
 mod page;
 mod series;
 
 pub use counter::Counter;
 pub use histogram::{Distribution, Histogram, doubling};
+pub use in_flight::{InFlight, Operation};
 pub use page::{Family, Label, Number, Page};
 pub use series::Series;

@@ -52,6 +52,7 @@ pub(crate) async fn time_to_live(request: LeaseTimeToLiveRequest, caller: Caller
     let response = if caller.leads(&*caller.view()?) {
         // Whatever was acknowledged to anyone counts.
         caller.linearizable_view().await?;
+        crate::fail_points::reach("beforeLookupWhenLeaseTimeToLive").await;
         lifetime(request, &caller).await?
     } else {
         ask_lifetime(request, &caller).await?
@@ -179,6 +180,7 @@ async fn ask_renewal(id: i64, local: &Local) -> Result<i64, Status> {
 /// # Errors
 /// This member does not lead, or nobody confirms it.
 pub async fn renew(id: i64, local: &Local) -> Result<i64, Status> {
+    crate::fail_points::reach("beforeCheckpointInLeaseRenew").await;
     let mut has_asked = false;
     loop {
         match local.member().renew(id, has_asked) {

@@ -13,6 +13,7 @@ mod caller;
 mod cluster;
 mod downgrade;
 mod election;
+pub mod fail_points;
 #[cfg(test)]
 mod harness;
 mod health;

@@ -34,6 +34,7 @@ pub(crate) async fn range_stream(
     let (mut read, mut revision) = begin(&request, &caller).await?;
     loop {
         replies.turn().await;
+        crate::fail_points::reach("beforeRangeStreamChunk").await;
         let began = Instant::now();
         let chunk = next_chunk(&mut read, limits, &request, &caller).await?;
         caller.stats().count_read(chunk.is_ok(), began.elapsed());

@@ -4,7 +4,7 @@
 
 use api::Command;
 use grpc::MethodStats;
-use metrics::{Counter, Histogram, Series, doubling};
+use metrics::{Counter, Histogram, InFlight, Series, doubling};
 use parking_lot::Mutex;
 use rafthttp::PeerStats;
 use std::sync::Arc;
@@ -22,6 +22,8 @@ pub struct Stats {
     pub backend: BackendStats,
     /// Of the log's disk.
     pub log: Arc<LogStats>,
+    /// Writes and fsyncs of the WAL and the backend that have not returned.
+    pub disk: Arc<InFlight>,
     /// Of the thread that speaks with other members.
     pub peers: Arc<PeerStats>,
 }

@@ -1,5 +1,6 @@
 //! The watchers of one net thread: its hub, who drives it, and where its messages go.
 
+use crate::fail_points;
 use crate::local::Local;
 use crate::long_watch::LongAnswer;
 use crate::member::ToNode;
@@ -19,7 +20,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::{Duration, Instant, sleep_until};
+use tokio::time::{Duration, Instant, sleep, sleep_until};
 use watch::{Batch, Content, Hub, Message, Refused, Room, Spec, StreamId, Wants};
 
 /// The watchers of a net thread.
@@ -46,6 +47,8 @@ struct Outlet {
     waker: Cell<Option<Waker>>,
     /// The user for whom it is, as far as that is known.
     user: RefCell<String>,
+    /// Messages that a failpoint holds back, each with its delay.
+    delayed: RefCell<VecDeque<(Duration, Message)>>,
 }
 
 enum Target {
@@ -170,6 +173,20 @@ impl Watches {
 
 impl Outlet {
     fn take(&self, message: Message, header: Header) -> Room {
+        let delay = match self.target {
+            Target::Client { .. } => fail_points::delay_at("beforeSendWatchResponse"),
+            Target::Handler(_) => None,
+        };
+        if delay.is_none() && self.delayed.borrow().is_empty() {
+            return self.deliver(message, header);
+        }
+        self.delayed.borrow_mut().push_back((delay.unwrap_or_default(), message));
+        self.is_full.set(true);
+        self.wake();
+        Room::Full
+    }
+
+    fn deliver(&self, message: Message, header: Header) -> Room {
         let is_full = match &self.target {
             Target::Client { replies, message_bytes_max, long } => {
                 if let Content::LongEvents { events, takes_fragments } = message.content {
@@ -198,6 +215,7 @@ impl Outlet {
 
     /// Drops what is still to be sent of a watcher: nothing follows its end.
     fn forget(&self, watch_id: i64) {
+        self.delayed.borrow_mut().retain(|(_, message)| message.watch_id != watch_id);
         if let Target::Client { long, .. } = &self.target {
             long.borrow_mut().take_if(|long| long.head.watch_id == watch_id);
         }
@@ -243,6 +261,7 @@ impl Stream {
             is_full: Cell::new(false),
             waker: Cell::new(None),
             user: RefCell::default(),
+            delayed: RefCell::default(),
         });
         watches.streams.borrow_mut().insert(id, outlet.clone());
         Ok(Self { id, outlet, local: local.clone() })
@@ -297,10 +316,15 @@ impl Stream {
     /// # Errors
     /// Those of the history; the client sees that the call was reset, and begins again.
     pub async fn go_on(&self) -> Result<(), Status> {
-        if let Target::Client { replies, long, .. } = &self.outlet.target {
+        while let Target::Client { replies, long, .. } = &self.outlet.target {
             let long = long.take();
             if let Some(long) = long {
                 long.send(&self.local, replies).await?;
+            }
+            let Some(delay) = self.outlet.delayed.borrow().front().map(|(delay, _)| *delay) else { break };
+            sleep(delay).await;
+            if let Some((_, message)) = self.outlet.delayed.borrow_mut().pop_front() {
+                self.outlet.deliver(message, self.local.header());
             }
         }
         self.resume();

@@ -18,6 +18,7 @@ pub(crate) fn start(env: &[(String, String)]) -> Result<(), String> {
     if !ARE_BUILT {
         return Ok(());
     }
+    v3rpc::fail_points::install(super::delay_at);
     let value = |wanted: &str| {
         let found = env.iter().find(|(name, value)| name == wanted && !value.is_empty());
         found.map(|(_, value)| value.as_str())

@@ -1,11 +1,15 @@
 //! Members that end at every fail point (docs/failpoints.md): nothing that was acknowledged may be missing.
 
 use crate::clusters::{Witness, ask, check_hashes};
+use crate::hanging_disk::wait_until;
 use crate::kill::{load_until, verify};
+use crate::monitoring::get;
 use interop::{Cluster, Place, Programs, Server, free_ports};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 /// Our `etcd`, built with the feature `failpoints`.
 const PROGRAM: &str = "etcd-failpoints";
@@ -14,7 +18,7 @@ const PROGRAM: &str = "etcd-failpoints";
 const ENDED: Option<i32> = Some(2);
 
 /// Those that puts lead to.
-const UNDER_LOAD: [&str; 13] = [
+const UNDER_LOAD: [&str; 11] = [
     "raftBeforeSave",
     "walBeforeSync",
     "walAfterSync",
@@ -25,9 +29,7 @@ const UNDER_LOAD: [&str; 13] = [
     "afterWritebackBuf",
     "beforeCommit",
     "afterCommit",
-    "raftBeforeSaveSnap",
     "raftBeforeWALSaveSnaphot",
-    "raftAfterSaveSnap",
 ];
 
 const IN_COMPACTIONS: [&str; 6] = [
@@ -45,7 +47,9 @@ const IN_DEFRAGMENTATIONS: [&str; 2] = ["defragBeforeCopy", "defragBeforeRename"
 const ERRORS: [&str; 2] = ["defragOpenFileError", "defragdbFail"];
 
 /// Those of a follower that gets a snapshot.
-const IN_SNAPSHOTS: [&str; 5] = [
+const IN_SNAPSHOTS: [&str; 7] = [
+    "raftBeforeSaveSnap",
+    "raftAfterSaveSnap",
     "raftBeforeApplySnap",
     "applyBeforeOpenSnapshot",
     "applyAfterOpenSnapshot",
@@ -54,6 +58,16 @@ const IN_SNAPSHOTS: [&str; 5] = [
 ];
 
 const BETWEEN_MEMBERS: [&str; 3] = ["raftBeforeLeaderSend", "raftBeforeFollowerSend", "raftDropHeartbeat"];
+
+/// Those on a leader's request path, each with the `etcdctl` command that reaches it.
+const IN_REQUESTS: [(&str, &str); 6] = [
+    ("beforeSendWatchResponse", "--endpoints=LEADER watch k --rev=1"),
+    ("beforeRangeStreamChunk", "--endpoints=LEADER get k --stream"),
+    ("beforeCheckpointInLeaseRenew", "--endpoints=LEADER lease keep-alive --once LEASE"),
+    ("beforeLookupWhenLeaseTimeToLive", "--endpoints=LEADER lease timetolive LEASE"),
+    ("beforeServeHTTPLeaseRenew", "--endpoints=FOLLOWER lease keep-alive --once LEASE"),
+    ("beforeLookupWhenForwardLeaseTimeToLive", "--endpoints=FOLLOWER lease timetolive LEASE"),
+];
 
 /// A request about fail points; the answer must have `status`.
 fn tell(address: &str, request: &str, body: &str, status: &str) -> String {
@@ -113,7 +127,7 @@ fn a_member_that_ends_at_any_point_loses_nothing_acknowledged() {
     let listed: BTreeSet<&str> = listed.lines().filter_map(|line| line.split('=').next()).collect();
     let tried =
         [&UNDER_LOAD[..], &IN_COMPACTIONS, &IN_DEFRAGMENTATIONS, &ERRORS, &IN_SNAPSHOTS, &BETWEEN_MEMBERS];
-    assert_eq!(listed, tried.concat().into_iter().collect());
+    assert_eq!(listed, tried.concat().into_iter().chain(IN_REQUESTS.map(|(point, _)| point)).collect());
     server.stop();
 }
 
@@ -156,4 +170,63 @@ fn a_cluster_whose_member_ends_at_any_point_loses_nothing() {
     cluster.run(2, &program, &[]);
     println!("fail points: {}", witness.judge());
     check_hashes(&programs, &cluster);
+}
+
+#[test]
+fn a_local_snapshot_reaches_no_point_of_received_ones() {
+    let Some(programs) = Programs::find(&[PROGRAM, "probe"]) else { return };
+    let place = Place::new("failpoints-local");
+    let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
+    let _server = start(&programs, &place, &address);
+    let count = |point: &str| tell(&address, &format!("GET /{point}/count"), "", "200");
+    for point in IN_SNAPSHOTS.iter().chain(&["raftBeforeWALSaveSnaphot"]) {
+        tell(&address, &format!("PUT /{point}"), "off", "204");
+    }
+    // The first snapshot is complete when the second one has begun.
+    while matches!(&*count("raftBeforeWALSaveSnaphot"), "0" | "1") {
+        programs.probe(&["fill", "--endpoint", &place.endpoint(), "--ops=600"]);
+    }
+    assert_eq!(IN_SNAPSHOTS.map(count), ["0"; 7]);
+}
+
+#[test]
+fn a_sleep_on_the_request_path_delays_the_response() {
+    let Some(programs) = Programs::find(&[PROGRAM, "etcdctl-3.7"]) else { return };
+    let program = programs.path(PROGRAM);
+    let mut cluster = Cluster::start("failpoints-requests", &[&program, &program], &[]);
+    let addresses = free_ports::<2>().map(|port| format!("127.0.0.1:{port}"));
+    for (index, address) in addresses.iter().enumerate() {
+        cluster.kill(index);
+        cluster.spawn(index, &program, &[("GOFAIL_HTTP", address)]);
+    }
+    (0..2).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
+    ask(&programs, &cluster.endpoints(), &["put", "k", "v"]);
+    let granted = ask(&programs, &cluster.endpoints(), &["lease", "grant", "600"]);
+    let lease = granted.split(' ').nth(1).expect("the id is the second word");
+    let leader = cluster.leader(&programs);
+    for (point, line) in IN_REQUESTS {
+        tell(&addresses[leader], &format!("PUT /{point}"), "1*sleep(300)", "204");
+        let line = line.replace("LEADER", &cluster.endpoint(leader)).replace("LEASE", lease);
+        let line = line.replace("FOLLOWER", &cluster.endpoint(1 - leader));
+        let began = Instant::now();
+        let mut command = Command::new(programs.path("etcdctl-3.7"));
+        let mut client =
+            command.args(line.split(' ')).stdout(Stdio::piped()).spawn().expect("etcdctl starts");
+        let response = client.stdout.take().expect("it is piped").read_exact(&mut [0]);
+        client.kill().and_then(|()| client.wait()).expect("etcdctl ends");
+        assert!(response.is_ok() && began.elapsed() >= Duration::from_millis(300), "{point}");
+        assert_eq!(tell(&addresses[leader], &format!("GET /{point}/count"), "", "200"), "1", "{point}");
+    }
+}
+
+#[test]
+fn a_member_whose_backend_commit_hangs_is_not_live() {
+    let Some(programs) = Programs::find(&[PROGRAM, "etcdctl-3.7"]) else { return };
+    let place = Place::new("failpoints-livez");
+    let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
+    let _server = start(&programs, &place, &address);
+    tell(&address, "PUT /beforeCommit", "sleep(\"1h\")", "204");
+    assert_eq!(get(&place.endpoint(), "/livez").status, "200");
+    ask(&programs, &place.endpoint(), &["put", "k", "v"]);
+    wait_until("the liveness probe fails", || get(&place.endpoint(), "/livez").status == "503");
 }

@@ -12,7 +12,7 @@ const HANGS_FOR: Duration = Duration::from_secs(6);
 /// Some election timeouts.
 const LIMIT: Duration = Duration::from_secs(10);
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let start = Instant::now();
     while !is_so() {
         assert!(start.elapsed() < LIMIT, "{what}: not within {LIMIT:?}");
@@ -20,11 +20,15 @@ fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
-/// It can be read from and must not be restarted, but is nobody to send requests to.
+/// It is not ready, and both forms of the liveness probe name the disk.
 fn look_at_health(old_leader: &str) {
     let ready = get(old_leader, "/readyz");
     assert!(ready.status == "503" && ready.body.contains("[-]linearizable_read failed"), "{}", ready.body);
-    assert_eq!(get(old_leader, "/livez").status, "200");
+    wait_until("the liveness probe fails", || get(old_leader, "/livez").status != "200");
+    for path in ["/livez", "/health?serializable=true"] {
+        let live = get(old_leader, path);
+        assert!(live.status == "503" && live.body.contains("disk stalled"), "{path}: {}", live.body);
+    }
 }
 
 /// It must not say that a lease is renewed, which would end elsewhere.
@@ -102,4 +106,5 @@ fn a_member_alone_is_not_ready_while_its_disk_hangs() {
     look_at_health(&endpoint);
     disk.go_on();
     wait_until("it is ready", || get(&endpoint, "/readyz").status == "200");
+    assert_eq!(get(&endpoint, "/livez").status, "200");
 }
