@@ -1,6 +1,6 @@
 //! Every check and test of the project, in the order in which a mistake is cheapest to find.
 
-use crate::{advisories, codegen, compare, fuzz, interop, oracle, process, tidy};
+use crate::{advisories, codegen, compare, fuzz, go_lint, interop, oracle, process, tidy};
 use anyhow::{Context, bail};
 use std::time::Instant;
 
@@ -15,6 +15,7 @@ const STEPS: &[Step] = &[
     Step { name: "tidy", run: tidy::run },
     Step { name: "advisories", run: advisories::run },
     Step { name: "codegen", run: codegen::check },
+    Step { name: "go", run: go_lint::run },
     Step {
         name: "clippy",
         run: || cargo(&["clippy", "--profile=ci", "--workspace", "--all-targets", "--", "-Dwarnings"]),

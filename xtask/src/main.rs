@@ -8,9 +8,12 @@ mod ci;
 mod codegen;
 mod compare;
 mod fuzz;
+mod go_lint;
+mod go_tests;
 mod interop;
 mod oracle;
 mod process;
+mod robustness;
 mod sim;
 mod suites;
 mod tidy;
@@ -99,6 +102,8 @@ enum Task {
         #[arg(long)]
         all: bool,
     },
+    /// Fetches etcd's own robustness suite and runs its regression scenarios and exploratory rounds on our etcd.
+    Robustness(robustness::Options),
     /// Runs every check and test, in order; stops at the first failure.
     Ci {
         /// Runs only this step.
@@ -135,6 +140,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Compare { arguments } => compare::run(&arguments),
         Task::Profile { arguments } => compare::profile(&arguments),
         Task::Suites { filter, all } => suites::run(&suites::Selection { filter, all }),
+        Task::Robustness(options) => robustness::run(&options),
         Task::Ci { only } => ci::run(only.as_deref()),
     }
 }

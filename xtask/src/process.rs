@@ -16,6 +16,13 @@ pub fn cargo(arguments: &[&str]) -> Command {
     command
 }
 
+/// Go in `directory`, always with the same settings, so that all builds share a cache.
+pub fn go(directory: &Path) -> Command {
+    let mut command = Command::new("go");
+    command.current_dir(directory).env("GOTOOLCHAIN", "local").env("GOWORK", "off").env("CGO_ENABLED", "0");
+    command
+}
+
 /// The profile of everything that is tested: optimised, assertions on.
 pub const PROFILE: &str = "ci";
 

@@ -38,11 +38,30 @@ const OWN_GO_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "recipes", module: "interop/go/v3.7", package: "./cmd/recipes" },
     GoProgram { name: "access", module: "interop/go/v3.7", package: "./cmd/access" },
     GoProgram { name: "witness", module: "interop/go/v3.7", package: "./cmd/witness" },
+    GoProgram { name: "stalls", module: "interop/go/v3.7", package: "./cmd/stalls" },
     GoProgram { name: "jury", module: "suites", package: "./cmd/jury" },
 ];
 
 /// Go's raft library behind a protocol of lines, the other side of `tests/raft-oracle`.
 const ORACLE: GoProgram = GoProgram { name: "raft-oracle", module: "raft-oracle/go", package: "." };
+
+/// Go etcd 3.6 as the robustness suite needs it for mixed clusters and downgrades.
+const LAST_RELEASE: GoProgram =
+    GoProgram { name: "etcd-last-release", module: "interop/go/v3.6", package: "./cmd/lastrelease" };
+
+/// Builds one Go program and returns its path.
+///
+/// # Errors
+/// When there is none of that name, or the build fails.
+pub fn go_program(name: &str) -> anyhow::Result<PathBuf> {
+    let mut programs = GO_PROGRAMS.iter().chain(OWN_GO_PROGRAMS).chain([&LAST_RELEASE]);
+    let program =
+        programs.find(|program| program.name == name).with_context(|| format!("no Go program {name}"))?;
+    let bin = directory().join("bin");
+    std::fs::create_dir_all(&bin)?;
+    build(program, &bin)?;
+    Ok(bin.join(name))
+}
 
 /// Makes Go's side of the comparison of consensus; `None` if there is no Go here.
 ///
@@ -128,7 +147,7 @@ pub fn build_with_fail_points() -> anyhow::Result<PathBuf> {
 }
 
 /// True if `program` is installed; see [`run`] for what happens if it is not.
-fn has(program: &str, purpose: &str) -> anyhow::Result<bool> {
+pub fn has(program: &str, purpose: &str) -> anyhow::Result<bool> {
     if process::is_installed(program) {
         return Ok(true);
     }
@@ -151,12 +170,7 @@ fn build_once(program: &GoProgram, bin: &Path) -> anyhow::Result<()> {
 }
 
 fn build(program: &GoProgram, bin: &Path) -> anyhow::Result<()> {
-    let mut command = Command::new("go");
-    command
-        .current_dir(module(program))
-        .env("GOTOOLCHAIN", "local")
-        .env("GOWORK", "off")
-        .env("CGO_ENABLED", "0");
+    let mut command = process::go(&module(program));
     command.args(["build", "-p=2", "-buildvcs=false", "-o"]).arg(bin.join(program.name)).arg(program.package);
     process::run(&mut command)
 }
