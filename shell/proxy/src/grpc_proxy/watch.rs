@@ -78,18 +78,21 @@ impl Proxy {
         let mut open =
             OpenWatches { proxy: self.clone(), stream: Rc::default(), ranges: BTreeMap::new(), next_id: 0 };
         let stream = open.stream.clone();
-        loop {
-            let request = tokio::select! {
-                request = requests.next() => request?,
-                failure = stream.send_to(&replies) => return Err(failure),
-            };
-            match request.map(|request| request.request_union) {
-                Some(Some(RequestUnion::CreateRequest(request))) => open.create(&caller, request).await,
-                Some(Some(RequestUnion::CancelRequest(request))) => open.cancel(request.watch_id),
-                // As etcd's proxy, which knows nothing of these.
-                Some(Some(RequestUnion::ProgressRequest(_)) | None) => {}
-                None => return Ok(()),
+        let reading = async {
+            while let Some(request) = requests.next().await? {
+                match request.request_union {
+                    Some(RequestUnion::CreateRequest(request)) => open.create(&caller, request).await,
+                    Some(RequestUnion::CancelRequest(request)) => open.cancel(request.watch_id),
+                    // As etcd's proxy, which knows nothing of these.
+                    Some(RequestUnion::ProgressRequest(_)) | None => {}
+                }
             }
+            Ok(())
+        };
+        // A creation waits for a member; the stream's other watches get their events meanwhile.
+        tokio::select! {
+            ended = reading => ended,
+            failure = stream.send_to(&replies) => Err(failure),
         }
     }
 

@@ -210,3 +210,12 @@ fn proxies_own_what_they_have_read_and_give_it_up_to_each_other() {
     running.proxy.kill();
     running.member.kill();
 }
+
+#[test]
+fn a_watch_that_is_being_created_does_not_stall_the_others() {
+    let Some(programs) = Programs::find(&["etcd", "stalls"]) else { return };
+    let (place, door) = (Place::new("stalls-member"), Place::new("stalls-door"));
+    let _proxy = start_before(&programs, "etcd", [&place, &door], &[]);
+    let responses = programs.run("stalls", &["--member", &place.endpoint(), "--proxy", &door.endpoint()]);
+    assert_eq!(responses.expect_success(), "created: true events: 0\ncreated: false events: 1\n");
+}
