@@ -138,6 +138,8 @@ errors! {
     ROLE_NOT_GRANTED = FailedPrecondition, "etcdserver: role is not granted to the user";
     EMPTY_PERMISSION = InvalidArgument, "etcdserver: permission not given";
     PERMISSION_NOT_GRANTED = FailedPrecondition, "etcdserver: permission is not granted to the role";
+    // Not one of etcd's, whose members exit instead.
+    NAME_TOO_LONG = InvalidArgument, "etcdserver: user or role name is too long; use at most 32768 bytes";
     // These go out without a code.
     PASSWORD_NOT_WANTED = Unknown, "auth: authentication failed, password was given for no password user";
     TOKEN_NOT_SIGNED = Unknown, "auth: token signing attempted with verify-only key";

@@ -6,7 +6,7 @@ use auth::Identity;
 use bytes::{Bytes, BytesMut};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
-use proto::etcdserverpb::RequestHeader;
+use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use proto::raftpb::Entry;
 use types::RequestId;
 
@@ -62,7 +62,8 @@ const HEADER_FIELD: u32 = 100;
 /// Encodes the `InternalRaftRequest` of a checked `request`; a large value is copied once.
 ///
 /// # Errors
-/// [`error::REQUEST_TOO_LARGE`] if the result is longer than `max_bytes` (`--max-request-bytes`).
+/// [`error::REQUEST_TOO_LARGE`] if the result is longer than `max_bytes` (`--max-request-bytes`);
+/// [`error::NAME_TOO_LONG`] for a new user or role that no backend can store.
 pub fn proposal(
     id: RequestId,
     identity: Identity,
@@ -88,6 +89,10 @@ pub fn proposal(
         put_message(request_field, request, request_len, &mut out);
     }
     let out = out.freeze();
+    // Go members exit when they apply such an entry.
+    if matches!(command, Command::AuthUserAdd | Command::AuthRoleAdd) && adds_long_name(&out) {
+        return Err(error::NAME_TOO_LONG);
+    }
     // An entry that cannot be read stops the member at every start.
     debug_assert!(is_readable(&out), "a checked request can be read from the log");
     Ok(out)
@@ -97,6 +102,12 @@ fn put_message(number: u32, message: &impl Message, len: usize, out: &mut BytesM
     encode_key(number, WireType::LengthDelimited, out);
     encode_varint(len as u64, out);
     message.encode_raw(out);
+}
+
+fn adds_long_name(data: &Bytes) -> bool {
+    let request = InternalRaftRequest::decode(data.clone()).unwrap_or_default();
+    let name = request.auth_user_add.map(|add| add.name).or(request.auth_role_add.map(|add| add.name));
+    name.is_some_and(|name| name.len() > auth::name::BYTES_MAX)
 }
 
 fn is_readable(data: &Bytes) -> bool {
@@ -109,6 +120,20 @@ mod tests {
     use super::*;
     use proto::etcdserverpb::{InternalRaftRequest, PutRequest};
     use proto::membershippb::DowngradeInfoSetRequest;
+
+    #[test]
+    fn a_name_that_the_backend_cannot_store_is_not_proposed() {
+        for command in [Command::AuthUserAdd, Command::AuthRoleAdd] {
+            for (len, expected) in [(32768, None), (32769, Some(error::NAME_TOO_LONG))] {
+                // The name is field 1 of both requests.
+                let add = proto::etcdserverpb::AuthRoleAddRequest { name: "n".repeat(len) };
+                assert_eq!(
+                    proposal(RequestId(1), Identity::default(), command, &add, 1 << 20).err(),
+                    expected
+                );
+            }
+        }
+    }
 
     #[test]
     fn a_put_looks_as_go_writes_it() {

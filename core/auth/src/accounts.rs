@@ -1,21 +1,24 @@
 //! Who is known and what each may do, as replicated state. What changes is written to the buffer in the same step.
 
-use crate::password;
-use crate::ranges::Ranges;
+use crate::grants::Grants;
+use crate::interval_tree::Ties;
+use crate::ranges::is_well_formed;
 use crate::refusal::Refusal;
+use crate::{name, password, permission_order, user_record};
 use backend::{AUTH_ENABLED, AUTH_REVISION, Bucket, Buffer};
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use bytes::Bytes;
 use prost::Message;
 use proto::authpb::permission::Type;
-use proto::authpb::{Permission, Role, User, UserAddOptions};
+use proto::authpb::{Role, User, UserAddOptions};
 use proto::etcdserverpb::{
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,
     AuthUserChangePasswordRequest, RequestHeader,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use types::Dialect;
 
 /// The user that must exist before authentication is turned on, and the role that may do everything.
 pub const ROOT: &str = "root";
@@ -45,11 +48,11 @@ pub enum Kind {
 }
 
 /// A user, and the keys that its roles open.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Debug, PartialEq)]
 struct Account {
     user: User,
-    reads: Ranges,
-    writes: Ranges,
+    reads: Grants,
+    writes: Grants,
 }
 
 impl Account {
@@ -71,6 +74,7 @@ pub struct Auth {
     revision: u64,
     accounts: BTreeMap<String, Arc<Account>>,
     roles: BTreeMap<String, Arc<Role>>,
+    ties: Ties,
 }
 
 type Outcome = Result<(), Refusal>;
@@ -83,17 +87,22 @@ impl Auth {
         users: impl IntoIterator<Item = Bytes>,
         roles: impl IntoIterator<Item = Bytes>,
     ) -> Option<Self> {
-        let name = |name: &Bytes| String::from_utf8(name.to_vec()).ok();
+        let name = |name: &Bytes| name::from_bytes(name).into_owned();
         let mut auth = Self { is_enabled, revision, ..Self::default() };
         for record in roles {
             let role = Role::decode(record).ok()?;
-            auth.roles.insert(name(&role.name)?, Arc::new(role));
+            auth.roles.insert(name(&role.name), Arc::new(role));
         }
         for record in users {
-            let user = User::decode(record).ok()?;
-            auth.accounts.insert(name(&user.name)?, Arc::new(auth.account(user)));
+            let user = user_record::decode(record)?;
+            auth.accounts.insert(name(&user.name), Arc::new(auth.account(user)));
         }
         Some(auth)
+    }
+
+    /// Checks permissions from now on as the Go release of that cluster version does.
+    pub fn set_dialect(&mut self, dialect: Dialect) {
+        self.ties = if dialect.applies_as_before(7) { Ties::ByInsertion } else { Ties::ByEnd };
     }
 
     /// Whether users must say who they are.
@@ -143,6 +152,21 @@ impl Auth {
     /// # Errors
     /// The refusal that it earns; none while authentication is off.
     pub fn permit(&self, who: &Identity, kind: Kind, key: &[u8], range_end: &[u8]) -> Outcome {
+        self.permit_if(who, kind, |grants| grants.cover(key, range_end, self.ties))
+    }
+
+    /// As [`Auth::permit`] for each of `keys`, in a time that hardly grows with their number.
+    ///
+    /// # Errors
+    /// As [`Auth::permit`].
+    pub fn permit_keys(&self, who: &Identity, kind: Kind, keys: &BTreeSet<Bytes>) -> Outcome {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        self.permit_if(who, kind, |grants| grants.cover_keys(keys, self.ties))
+    }
+
+    fn permit_if(&self, who: &Identity, kind: Kind, is_granted: impl FnOnce(&Grants) -> bool) -> Outcome {
         if !self.is_enabled {
             return Ok(());
         }
@@ -153,11 +177,11 @@ impl Auth {
             return Err(Refusal::OldRevision);
         }
         let account = self.accounts.get(&who.user).ok_or(Refusal::Denied)?;
-        let ranges = match kind {
+        let grants = match kind {
             Kind::Read => &account.reads,
             Kind::Write => &account.writes,
         };
-        if account.is_root() || ranges.cover(key, range_end) { Ok(()) } else { Err(Refusal::Denied) }
+        if account.is_root() || is_granted(grants) { Ok(()) } else { Err(Refusal::Denied) }
     }
 
     /// Whether somebody may do what only administrators may. An old identity is as good as a new one.
@@ -212,7 +236,7 @@ impl Auth {
     /// Adds a user. `salt` is for a password that the entry holds in plain text: members below 3.5 write such.
     ///
     /// # Errors
-    /// No name, or there is such a user.
+    /// The name is empty or too long, or there is such a user.
     pub fn add_user(&mut self, request: &AuthUserAddRequest, salt: [u8; 16], buffer: &mut Buffer) -> Outcome {
         if request.name.is_empty() {
             return Err(Refusal::EmptyUser);
@@ -225,7 +249,7 @@ impl Auth {
             true => Bytes::new(),
             false => stored_form(&request.password, &request.hashed_password, salt)?,
         };
-        let name = request.name.clone().into();
+        let name = new_key(&request.name)?;
         self.put_user(User { name, password, roles: Vec::new(), options: Some(options) }, buffer);
         self.raise_revision(buffer);
         Ok(())
@@ -240,7 +264,7 @@ impl Auth {
             return Err(Refusal::InvalidManagement);
         }
         self.accounts.remove(name).ok_or(Refusal::UserNotFound)?;
-        buffer.delete(Bucket::AuthUsers, name.to_owned());
+        buffer.delete(Bucket::AuthUsers, name::to_bytes(name).into_owned());
         self.raise_revision(buffer);
         Ok(())
     }
@@ -276,7 +300,8 @@ impl Auth {
             return Err(Refusal::RoleNotFound);
         }
         let mut user = account.user.clone();
-        let Err(place) = user.roles.binary_search_by(|has| has.as_str().cmp(role)) else { return Ok(()) };
+        let found = user.roles.binary_search_by_key(&name::to_bytes(role), |has| name::to_bytes(has));
+        let Err(place) = found else { return Ok(()) };
         user.roles.insert(place, role.to_owned());
         self.put_user(user, buffer);
         self.raise_revision(buffer);
@@ -301,7 +326,7 @@ impl Auth {
     /// Adds a role without permissions.
     ///
     /// # Errors
-    /// No name, or there is such a role.
+    /// The name is empty or too long, or there is such a role.
     pub fn add_role(&mut self, name: &str, buffer: &mut Buffer) -> Outcome {
         if name.is_empty() {
             return Err(Refusal::EmptyRole);
@@ -309,7 +334,7 @@ impl Auth {
         if self.roles.contains_key(name) {
             return Err(Refusal::RoleExists);
         }
-        self.put_role(Role { name: name.to_owned().into(), key_permission: Vec::new() }, buffer);
+        self.put_role(Role { name: new_key(name)?, key_permission: Vec::new() }, buffer);
         self.raise_revision(buffer);
         Ok(())
     }
@@ -323,7 +348,7 @@ impl Auth {
             return Err(Refusal::InvalidManagement);
         }
         self.roles.remove(name).ok_or(Refusal::RoleNotFound)?;
-        buffer.delete(Bucket::AuthRoles, name.to_owned());
+        buffer.delete(Bucket::AuthRoles, name::to_bytes(name).into_owned());
         let users: Vec<User> =
             self.accounts.values().filter_map(|account| without_role(&account.user, name)).collect();
         users.into_iter().for_each(|user| self.put_user(user, buffer));
@@ -342,7 +367,7 @@ impl Auth {
     ) -> Outcome {
         let granted = request.perm.as_ref().ok_or(Refusal::NoPermission)?;
         let (key, end) = (&granted.key, &granted.range_end);
-        if key.is_empty() || !(end.is_empty() || end.as_ref() == [0] || key < end) {
+        if !is_well_formed(key, end) {
             return Err(Refusal::InvalidManagement);
         }
         let mut role = Role::clone(self.roles.get(&request.name).ok_or(Refusal::RoleNotFound)?);
@@ -353,10 +378,7 @@ impl Auth {
             Some(first) if first.key == *key && first.range_end == *end => {
                 first.perm_type = granted.perm_type
             }
-            _ => {
-                let behind = permissions.partition_point(|permission| permission.key <= *key);
-                permissions.insert(behind, granted.clone());
-            }
+            _ => permission_order::insert(permissions, granted.clone(), |permission| &permission.key),
         }
         self.change_role(role, buffer);
         Ok(())
@@ -384,13 +406,13 @@ impl Auth {
 
     /// Stores a role whose permissions have changed, and what that means for those who have it.
     fn change_role(&mut self, role: Role, buffer: &mut Buffer) {
-        let name = String::from_utf8_lossy(&role.name).into_owned();
+        let name = name::from_bytes(&role.name).into_owned();
         self.put_role(role, buffer);
         let has_role = |account: &&Arc<Account>| account.user.roles.contains(&name);
         let users: Vec<User> =
             self.accounts.values().filter(has_role).map(|account| account.user.clone()).collect();
         for user in users {
-            let name = String::from_utf8_lossy(&user.name).into_owned();
+            let name = name::from_bytes(&user.name).into_owned();
             let account = Arc::new(self.account(user));
             self.accounts.insert(name, account);
         }
@@ -398,14 +420,14 @@ impl Auth {
     }
 
     fn put_role(&mut self, role: Role, buffer: &mut Buffer) {
-        let name = String::from_utf8_lossy(&role.name).into_owned();
+        let name = name::from_bytes(&role.name).into_owned();
         buffer.put(Bucket::AuthRoles, role.name.clone(), role.encode_to_vec());
         self.roles.insert(name, Arc::new(role));
     }
 
     fn put_user(&mut self, user: User, buffer: &mut Buffer) {
-        let name = String::from_utf8_lossy(&user.name).into_owned();
-        buffer.put(Bucket::AuthUsers, user.name.clone(), user.encode_to_vec());
+        let name = name::from_bytes(&user.name).into_owned();
+        buffer.put(Bucket::AuthUsers, user.name.clone(), user_record::encode(&user));
         let account = Arc::new(self.account(user));
         self.accounts.insert(name, account);
     }
@@ -417,18 +439,19 @@ impl Auth {
 
     /// The user with the ranges that its roles give it.
     fn account(&self, user: User) -> Account {
-        let roles = user.roles.iter().filter_map(|name| self.roles.get(name));
-        let permissions: Vec<&Permission> = roles.flat_map(|role| &role.key_permission).collect();
-        let ranges = |kind: Type| {
-            let is_for = |permission: &&&Permission| {
-                [kind as i32, Type::Readwrite as i32].contains(&permission.perm_type)
-            };
-            let ranges = permissions.iter().filter(is_for);
-            Ranges::union(ranges.map(|permission| (permission.key.as_ref(), permission.range_end.as_ref())))
-        };
-        let (reads, writes) = (ranges(Type::Read), ranges(Type::Write));
-        Account { user, reads, writes }
+        let roles: Vec<_> = user.roles.iter().filter_map(|name| self.roles.get(name).cloned()).collect();
+        Account {
+            user,
+            reads: Grants::new(Type::Read, roles.clone()),
+            writes: Grants::new(Type::Write, roles),
+        }
     }
+}
+
+/// The backend key of a new user or role. Go etcd exits on one that is too long, so there is no outcome to match.
+fn new_key(name: &str) -> Result<Bytes, Refusal> {
+    let key = name::to_bytes(name);
+    if key.len() > name::BYTES_MAX { Err(Refusal::InvalidManagement) } else { Ok(key.into_owned().into()) }
 }
 
 /// The user without a role; `None` if it does not have it.
@@ -442,10 +465,12 @@ fn without_role(user: &User, role: &str) -> Option<User> {
 /// The stored form of a password as an entry holds it: hashed by the member that took it, or plain by an old one.
 fn stored_form(plain: &str, hashed: &str, salt: [u8; 16]) -> Result<Bytes, Refusal> {
     if !plain.is_empty() && hashed.is_empty() {
-        let hashed = password::hash(plain.as_bytes(), PLAIN_COST, salt);
+        let hashed = password::hash(&name::to_bytes(plain), PLAIN_COST, salt);
         return hashed.map(Bytes::from).map_err(|password::TooLong| Refusal::HasNoPassword);
     }
-    BASE64.decode(hashed).map(Bytes::from).map_err(|_| Refusal::HasNoPassword)
+    // A client can supply this text. Go's decoder skips line breaks and ignores the unused bits of the last symbol.
+    let base64 = GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
+    base64.decode(hashed.replace(['\r', '\n'], "")).map(Bytes::from).map_err(|_| Refusal::HasNoPassword)
 }
 
 /// The cost at which passwords of old entries are hashed; etcd's default.

@@ -6,10 +6,15 @@
 //! decided in `apply`. Source: `docs/formats/auth.md`.
 
 mod accounts;
+mod grants;
+mod interval_tree;
+pub mod name;
 mod password;
+mod permission_order;
 mod ranges;
 mod refusal;
 mod tokens;
+mod user_record;
 
 pub use accounts::{Auth, Identity, Kind, ROOT};
 pub use password::{COST_MAX, COST_MIN, LENGTH_MAX, TooLong, hash, is_right};

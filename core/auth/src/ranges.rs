@@ -1,6 +1,12 @@
 //! The keys that somebody may touch: a union of ranges.
 
 use bytes::Bytes;
+use std::collections::BTreeSet;
+
+/// Whether a range, as requests and permissions name it, has a key and ends after it.
+pub(crate) fn is_well_formed(key: &[u8], range_end: &[u8]) -> bool {
+    !key.is_empty() && (matches!(range_end, [] | [0]) || key < range_end)
+}
 
 /// Sorted ranges with something between each two.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,11 +56,24 @@ impl Ranges {
 
     /// Whether every key of the range is among these. One that holds no key counts as a place, which must be among them.
     pub fn cover(&self, key: &[u8], range_end: &[u8]) -> bool {
-        let behind = self.0.partition_point(|range| range.start <= key);
-        let Some(around) = behind.checked_sub(1).map(|at| &self.0[at]) else { return false };
-        let Some(end) = &around.end else { return true };
-        // A single key inside is inside whole.
-        key < end && range_end != [0] && range_end <= end
+        let Some(around) = self.around(key) else { return false };
+        around.end.as_ref().is_none_or(|end| range_end != [0] && range_end <= end)
+    }
+
+    /// Whether each of `keys` is among these; takes one lookup for each range, however many keys are in it.
+    pub fn cover_keys(&self, keys: &BTreeSet<Bytes>) -> bool {
+        let mut unchecked = keys.first();
+        while let Some(key) = unchecked {
+            let Some(around) = self.around(key) else { return false };
+            unchecked = around.end.as_ref().and_then(|end| keys.range::<Bytes, _>(end..).next());
+        }
+        true
+    }
+
+    /// The range that holds `key`.
+    fn around(&self, key: &[u8]) -> Option<&Range> {
+        let after = self.0.partition_point(|range| range.start <= key);
+        self.0[..after].last().filter(|range| range.end.as_ref().is_none_or(|end| key < end))
     }
 }
 
@@ -88,6 +107,16 @@ mod tests {
             ("n", "", false),
         ] {
             assert_eq!(ranges.cover(key.as_bytes(), end.as_bytes()), is_covered, "{key:?} to {end:?}");
+        }
+    }
+
+    #[test]
+    fn a_set_of_keys_is_covered_if_each_key_is() {
+        let ranges = union(&[("b", "d"), ("e", ""), ("g", "\0")]);
+        for subset in 0..256 {
+            let bits = (0..8).filter(|bit| subset >> bit & 1 == 1);
+            let keys: BTreeSet<Bytes> = bits.map(|bit| vec![b'a' + bit].into()).collect();
+            assert_eq!(ranges.cover_keys(&keys), keys.iter().all(|key| ranges.cover(key, b"")), "{keys:?}");
         }
     }
 

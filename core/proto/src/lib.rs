@@ -4,6 +4,7 @@
 //! `proto/`, and CI fails when it is stale. Byte fields are [`bytes::Bytes`], so decoding from `Bytes` shares the
 //! received frame: copy what must outlive the request.
 
+pub mod lenient;
 pub mod schema;
 
 /// Keys and values (`mvccpb`).

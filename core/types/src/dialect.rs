@@ -26,6 +26,12 @@ impl Dialect {
         !self.at_least(6)
     }
 
+    /// Entries are applied with the quirks of the releases before 3.`minor`. Not at cluster version 3.0, which a Go leader
+    /// of any release sets until it knows the versions of all members.
+    pub fn applies_as_before(self, minor: u32) -> bool {
+        self.at_least(1) && !self.at_least(minor)
+    }
+
     /// Entries about a downgrade are understood (from 3.5).
     pub fn knows_downgrades(self) -> bool {
         self.at_least(5)
@@ -56,6 +62,7 @@ mod tests {
                 && !at(5).writes_storage_version()
         );
         assert!(!at(6).proposes_v2_requests() && at(6).writes_storage_version());
+        assert!(at(5).applies_as_before(6) && !at(6).applies_as_before(6) && !at(0).applies_as_before(6));
         assert!(!Dialect::new(None).proposes_v2_requests());
     }
 }
