@@ -38,6 +38,12 @@ impl Budget {
         Self { keys: keys.max(1), bytes: STEP_BYTES_MAX }
     }
 
+    /// The same with room for `bytes` bytes (at least one).
+    #[must_use]
+    pub fn with_bytes(self, bytes: usize) -> Self {
+        Self { bytes: bytes.max(1), ..self }
+    }
+
     /// Whether the step is at its end.
     pub fn is_spent(&self) -> bool {
         self.keys == 0 || self.bytes == 0
@@ -185,7 +191,7 @@ impl RangeRead {
         Ok(None)
     }
 
-    /// Runs all steps one after the other, for apply and for tests; errors as [`RangeRead::step`]. The index is locked
+    /// Runs all steps one after the other; errors as [`RangeRead::step`]. The index is locked
     /// during one step only.
     pub fn run(mut self) -> Result<RangeAnswer> {
         loop {

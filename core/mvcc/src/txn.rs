@@ -2,7 +2,7 @@
 
 use crate::answer::RangeAnswer;
 use crate::index::{Found, Index, KeyRange, Scan};
-use crate::range::{RangeRead, decode};
+use crate::range::{Budget, RangeRead, decode};
 use crate::view::{CompactRevision, View};
 use crate::{Error, Result};
 use backend::{Buffer, Data};
@@ -69,6 +69,9 @@ pub type Deleted = (Bytes, Option<Bytes>);
 
 /// Keys looked at in one step of a deletion that does all of them at once.
 const DELETE_STEP_KEYS: usize = 1024;
+
+/// What a record counts as until it is read, if the index does not know its length.
+const UNKNOWN_RECORD_BYTES: usize = 256 << 10;
 
 impl Store {
     /// The store of `index` at `revision`, compacted at `compact_revision` (-1: never).
@@ -238,6 +241,17 @@ impl WriteTxn<'_> {
         Ok(PutDone { lease, previous: previous.filter(|_| put.wants_previous) })
     }
 
+    /// As [`WriteTxn::put`]; charges the bytes written and returned to `budget`.
+    ///
+    /// # Errors
+    /// As [`WriteTxn::put`].
+    pub fn put_within(&mut self, put: Put, budget: &mut Budget) -> Result<PutDone> {
+        let before = self.buffer.bytes();
+        let done = self.put(put)?;
+        budget.spend(0, self.buffer.bytes() - before + done.previous.as_ref().map_or(0, Bytes::len));
+        Ok(done)
+    }
+
     /// Deletes the live keys of `range` and returns them in order, with their encoded pairs if `wants_previous`.
     ///
     /// # Errors
@@ -269,11 +283,31 @@ impl WriteTxn<'_> {
         keys_max: usize,
         wants_previous: bool,
     ) -> Result<Vec<Deleted>> {
+        self.delete_within(scan, &mut Budget::new(keys_max).with_bytes(usize::MAX), wants_previous)
+    }
+
+    /// As [`WriteTxn::delete_some`], for about as many keys and bytes as `budget` has left.
+    ///
+    /// # Errors
+    /// As [`WriteTxn::delete_range`].
+    pub fn delete_within(
+        &mut self,
+        scan: &mut Scan,
+        budget: &mut Budget,
+        wants_previous: bool,
+    ) -> Result<Vec<Deleted>> {
         let mut found = Vec::new();
-        scan.step(&self.store.index, keys_max, |key, state| {
+        let mut bytes = 0;
+        let seen = scan.step(&self.store.index, budget.keys(), |key, state| {
+            bytes += match state.record_len {
+                _ if !wants_previous => key.len(),
+                0 => UNKNOWN_RECORD_BYTES,
+                len => len as usize,
+            };
             found.push((key.to_bytes(), state));
-            ControlFlow::Continue(())
+            if bytes < budget.bytes() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
+        budget.spend(seen, 0);
         let mut deleted = Vec::with_capacity(found.len());
         for (key, state) in found {
             let previous = if wants_previous { Some(self.value(&state)?) } else { None };
@@ -282,6 +316,7 @@ impl WriteTxn<'_> {
             self.buffer.push_record(revision, true, record.into());
             let known = self.store.index.tombstone(&key, revision);
             assert!(known.is_ok(), "a key that was found can be deleted");
+            budget.spend(0, previous.as_ref().unwrap_or(&key).len());
             deleted.push((key, previous));
         }
         Ok(deleted)
@@ -292,8 +327,16 @@ impl WriteTxn<'_> {
     /// # Errors
     /// As a read; the caller has checked the revision before the first change.
     pub fn range(&mut self, request: &RangeRequest) -> Result<RangeAnswer> {
+        self.begin_range(request.clone())?.run()
+    }
+
+    /// As [`WriteTxn::range`], to be read in steps. The transaction must not write until the read has ended.
+    ///
+    /// # Errors
+    /// As [`RangeRead::new`].
+    pub fn begin_range(&mut self, request: RangeRequest) -> Result<RangeRead> {
         self.count_read(true);
-        RangeRead::new(self.view(), request.clone())?.run()
+        RangeRead::new(self.view(), request)
     }
 
     /// Counts what was read before the first change, to compare and to check. As in etcd that is a transaction of its
