@@ -57,9 +57,8 @@ pub fn authorise(auth: &Auth, who: &Identity, access: Access<'_>) -> Result<(), 
             }
         }
         Access::Lease(lease, leases) => {
-            let keys = leases.keys(lease).filter(|_| auth.permit_administration(who).is_err());
-            for key in keys.into_iter().flatten() {
-                permit(Kind::Write, key, &[])?;
+            if let Some(keys) = leases.keys(lease).filter(|_| auth.permit_administration(who).is_err()) {
+                auth.permit_keys(who, Kind::Write, keys)?;
             }
         }
     }

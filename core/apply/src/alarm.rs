@@ -2,7 +2,7 @@
 
 use crate::answer::{Answer, Refusal, put_bytes};
 use crate::applier::Applier;
-use backend::{Bucket, Buffer};
+use backend::Bucket;
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, alarm_request::AlarmAction};
@@ -15,6 +15,16 @@ pub enum AlarmKind {
     NoSpace,
     /// Members differ: reads through the log and all writes are refused.
     Corrupt,
+}
+
+impl AlarmKind {
+    /// Its number in `AlarmType`.
+    pub(crate) fn number(self) -> i32 {
+        match self {
+            Self::NoSpace => AlarmType::Nospace.into(),
+            Self::Corrupt => AlarmType::Corrupt.into(),
+        }
+    }
 }
 
 /// One active alarm. `kind` is the number of `AlarmType`; unknown ones are kept.
@@ -38,18 +48,14 @@ impl Alarm {
         AlarmType::try_from(self.kind).map_or("UNKNOWN", |kind| kind.as_str_name())
     }
 
-    fn encode(self) -> Bytes {
+    pub(crate) fn encode(self) -> Bytes {
         AlarmMember { member_id: self.member, alarm: self.kind }.encode_to_vec().into()
     }
 }
 
 /// Whether an alarm of `kind` is active on any member.
 pub(crate) fn is_active(alarms: &BTreeSet<Alarm>, kind: AlarmKind) -> bool {
-    let number = match kind {
-        AlarmKind::NoSpace => AlarmType::Nospace,
-        AlarmKind::Corrupt => AlarmType::Corrupt,
-    } as i32;
-    alarms.iter().any(|alarm| alarm.kind == number)
+    alarms.iter().any(|alarm| alarm.kind == kind.number())
 }
 
 impl Applier {
@@ -64,11 +70,15 @@ impl Applier {
                 .collect(),
             Ok(AlarmAction::Activate) if request.alarm == AlarmType::None as i32 => Vec::new(),
             Ok(AlarmAction::Activate) => {
-                activate(&mut self.alarms, &mut self.buffer, wanted);
+                if self.alarms.insert(wanted) {
+                    self.buffer.put(Bucket::Alarm, wanted.encode(), Bytes::new());
+                    self.alarm_changed(wanted);
+                }
                 vec![wanted]
             }
             Ok(AlarmAction::Deactivate) if self.alarms.remove(&wanted) => {
                 self.buffer.delete(Bucket::Alarm, wanted.encode());
+                self.alarm_changed(wanted);
                 vec![wanted]
             }
             Ok(AlarmAction::Deactivate) => Vec::new(),
@@ -77,11 +87,5 @@ impl Applier {
         let mut body = Vec::new();
         listed.iter().for_each(|alarm| put_bytes(2, &alarm.encode(), &mut body));
         Ok(self.answer(body))
-    }
-}
-
-fn activate(alarms: &mut BTreeSet<Alarm>, buffer: &mut Buffer, alarm: Alarm) {
-    if alarms.insert(alarm) {
-        buffer.put(Bucket::Alarm, alarm.encode(), Bytes::new());
     }
 }

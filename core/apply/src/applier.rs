@@ -1,13 +1,16 @@
 //! The state that entries change, and the order in which it becomes visible.
 
-use crate::alarm::{Alarm, AlarmKind, is_active};
+use crate::alarm::{Alarm, AlarmKind};
+use crate::alarm_gate::Enforcement;
 use crate::answer::{Answer, Refusal, Reply};
 use crate::auth::TokensOf;
 use crate::counts::{Counts, RequestKind};
-use crate::deletion::Deletion;
-use crate::entry::{Payload, decode_payload};
+use crate::entry::{Payload, decode_for_apply};
+use crate::flat_txn::FlatTxn;
 use crate::lease::Leases;
 use crate::quota::Quota;
+use crate::range_guard;
+use crate::steps::InProgress;
 use crate::{Error, Result};
 use auth::{Auth, Identity};
 use backend::{Buffer, Consistent, Data, FileState, Frozen};
@@ -127,6 +130,7 @@ pub struct Applier {
     pub(crate) data: Arc<Data>,
     pub(crate) leases: Leases,
     pub(crate) alarms: BTreeSet<Alarm>,
+    pub(crate) enforcement: Enforcement,
     pub(crate) auth: Arc<Auth>,
     pub(crate) cluster: Cluster,
     pub(crate) storage_version: Option<Version>,
@@ -140,7 +144,9 @@ pub struct Applier {
     /// The last entry that was begun, likewise.
     pub(crate) begun: (LogIndex, Term),
     /// What is left of that entry.
-    pub(crate) deletion: Option<Deletion>,
+    pub(crate) in_progress: Option<Box<InProgress>>,
+    /// See [`Applier::take_effort`].
+    pub(crate) effort: usize,
     pub(crate) conf_state: Option<Bytes>,
     published_cluster: Option<Arc<Cluster>>,
     published_alarms: Option<Arc<BTreeSet<Alarm>>>,
@@ -150,7 +156,7 @@ pub struct Applier {
     last_v2: Option<LogIndex>,
     /// The last entry at or before which the log may hold a cluster version above the present one.
     pub(crate) last_above: Option<LogIndex>,
-    counts: Counts,
+    pub(crate) counts: Counts,
 }
 
 impl Applier {
@@ -166,6 +172,7 @@ impl Applier {
             buffer,
             data,
             leases,
+            enforcement: Enforcement::restore(&file, &alarms),
             alarms,
             auth: Arc::new(auth),
             cluster,
@@ -177,7 +184,8 @@ impl Applier {
             durable: applied.0,
             applied,
             begun: applied,
-            deletion: None,
+            in_progress: None,
+            effort: 0,
             conf_state: None,
             published_cluster: None,
             published_alarms: None,
@@ -187,12 +195,12 @@ impl Applier {
             last_above,
             counts: Counts::default(),
         };
-        applier.align_storage_version();
+        applier.follow_cluster_version();
         applier
     }
 
-    /// Applies a committed entry, whose index follows the last one's; returns the reply for whoever asked. What deletes
-    /// very many keys is only begun: see [`Applier::is_amid_entry`].
+    /// Applies a committed entry, whose index follows the last one's; returns the reply for whoever asked. One that
+    /// reads or writes very much is only begun: see [`Applier::is_amid_entry`].
     ///
     /// # Errors
     /// The member cannot go on; nothing of the entry may become durable.
@@ -206,10 +214,11 @@ impl Applier {
         self.begun = (index, Term(entry.term));
         let (end, end_term) = self.options.log_end;
         self.is_asked = index > end || Term(entry.term) > end_term;
-        let payload = decode_payload(entry).map_err(|reason| Error::UnknownEntry { index, reason })?;
+        let (payload, txn) =
+            decode_for_apply(entry).map_err(|reason| Error::UnknownEntry { index, reason })?;
         let reply = match payload {
             Payload::Empty => None,
-            Payload::Request(request) => self.request(index, *request)?,
+            Payload::Request(request) => self.request(index, *request, txn)?,
             Payload::V2(request) => {
                 self.v2_request(index, &request)?;
                 self.last_v2 = Some(index);
@@ -224,18 +233,26 @@ impl Applier {
         Ok(reply)
     }
 
-    fn request(&mut self, index: LogIndex, request: InternalRaftRequest) -> Result<Option<Reply>> {
+    fn request(
+        &mut self,
+        index: LogIndex,
+        request: InternalRaftRequest,
+        flat_txn: Option<FlatTxn>,
+    ) -> Result<Option<Reply>> {
         let id = RequestId(request.header.as_ref().map_or(request.id, |header| header.id));
         let identity = request.header.as_ref().map(Identity::from).unwrap_or_default();
-        let kind = RequestKind::of(&request);
+        let kind = if flat_txn.is_some() { RequestKind::Txn } else { RequestKind::of(&request) };
         self.is_asked &= id.may_be_of(self.options.own);
         // None: the answer comes later.
         let outcome = if let Some(put) = request.put {
             Some(self.put(&identity, put)?)
-        } else if let Some(txn) = request.txn {
-            Some(self.txn(&identity, txn)?)
+        } else if let Some(mut txn) = request.txn {
+            let is_guarded = range_guard::remove(&mut txn);
+            self.txn(id, identity, txn.into(), is_guarded).err().map(Err)
+        } else if let Some(txn) = flat_txn {
+            self.txn(id, identity, txn, false).err().map(Err)
         } else if let Some(delete) = request.delete_range {
-            self.delete_range(id, &identity, &delete).err().map(Err)
+            self.delete_range(id, &identity, delete).err().map(Err)
         } else if let Some(compaction) = request.compaction {
             self.compaction(&compaction, id)
         } else if let Some(grant) = request.lease_grant {
@@ -252,7 +269,9 @@ impl Applier {
             Some(self.cluster_request(index, request)?)
         };
         let refusal = outcome.as_ref().and_then(|outcome| outcome.as_ref().err());
-        self.counts.count(kind, refusal.copied());
+        if !self.is_amid_entry() {
+            self.counts.count(kind, refusal.copied());
+        }
         Ok(outcome.map(|result| Reply { id, result }))
     }
 
@@ -325,9 +344,9 @@ impl Applier {
         self.options.min_lease_ttl
     }
 
-    /// Whether a CORRUPT alarm is active on any member: then no lease can be revoked.
+    /// Whether a CORRUPT alarm is in force: then no lease can be revoked.
     pub fn has_corrupt_alarm(&self) -> bool {
-        is_active(&self.alarms, AlarmKind::Corrupt)
+        self.alarm_gate().enforced == Some(AlarmKind::Corrupt)
     }
 
     /// The store's revision.

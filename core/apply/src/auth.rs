@@ -2,6 +2,7 @@
 
 use crate::answer::{Answer, Refusal, put_bytes};
 use crate::applier::{Applier, Effect};
+use crate::steps::STEP_KEYS;
 use auth::{Auth, Identity};
 use proto::etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest};
 use std::sync::Arc;
@@ -28,7 +29,11 @@ impl Applier {
             return Some(self.log_in(index, login));
         }
         changes(request).then(|| {
-            self.auth.permit_administration(identity)?;
+            if self.alarm_gate().checks_auth {
+                self.auth.permit_administration(identity)?;
+            }
+            // It may touch every user, or hash a password.
+            self.effort += STEP_KEYS;
             self.change_auth(index, request)?;
             Ok(self.answer(Vec::new()))
         })
@@ -42,8 +47,7 @@ impl Applier {
         })?;
         // Members of etcd remember the token with a number behind it, and know no other: 3.4 takes this entry's index, later
         // ones that of the entry before.
-        let is_old = self.cluster.version().is_some_and(|version| version < types::Version::new(3, 5, 0));
-        let number = if is_old { index.0 } else { index.0 - 1 };
+        let number = if self.dialect().applies_as_before(5) { index.0 } else { index.0 - 1 };
         let token = format!("{}.{number}", login.simple_token);
         let mut body = Vec::new();
         put_bytes(2, token.as_bytes(), &mut body);

@@ -6,10 +6,11 @@ use crate::inspect::changes_nothing;
 use crate::kv::Outcome;
 use crate::{Error, Result};
 use backend::{Bucket, META_STORAGE_VERSION};
-use membership::{Change, Downgrade, Rejection, V2Request, Write};
+use membership::{Change, Cluster, Downgrade, Rejection, V2Request, Write};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::ConfChange;
 use proto::v2pb;
+use std::sync::Arc;
 use types::{Dialect, LogIndex, MemberId, RequestId, Version};
 
 impl Applier {
@@ -36,8 +37,9 @@ impl Applier {
     }
 
     pub(crate) fn v2_request(&mut self, index: LogIndex, request: &v2pb::Request) -> Result<()> {
-        let request = V2Request::parse(&request.method, &request.path, &request.val);
-        match request.map_err(|error| unknown(index, error))? {
+        let change = crate::v2::cluster_change(request).map_err(|reason| unknown(index, reason))?;
+        let Some(change) = change else { return Ok(()) };
+        match change {
             V2Request::MemberAttributes { id, name, client_urls } => {
                 self.set_attributes(index, id, name, client_urls)
             }
@@ -52,7 +54,7 @@ impl Applier {
             Err(Rejection::IdNotFound) // nobody has this id: consensus takes it for no change
         } else {
             let change = Change::from_conf_change(change).map_err(|error| unknown(index, error))?;
-            self.cluster.apply(change, self.options.max_learners)
+            apply_change(&mut self.cluster, change, self.options.max_learners)
         };
         let result = match changed {
             Ok(writes) => {
@@ -94,16 +96,24 @@ impl Applier {
         let write = self.cluster.set_version(version);
         self.write(write);
         let after = Dialect::new(Some(version));
-        self.align_storage_version();
+        self.follow_cluster_version();
         if after.writes_term_and_conf_state() && self.conf_state.is_none() {
             self.conf_state = Some(membership::conf_state_to_json(&self.cluster.conf_state()).into());
         }
         Ok(())
     }
 
+    /// Updates what depends on the cluster version.
+    pub(crate) fn follow_cluster_version(&mut self) {
+        let dialect = self.dialect();
+        Arc::make_mut(&mut self.auth).set_dialect(dialect);
+        self.align_enforcement();
+        self.align_storage_version();
+    }
+
     /// Brings the storage version to the cluster version, where that has one. Also due at a start: the process that
     /// raised the cluster version may have ended before the storage version followed.
-    pub(crate) fn align_storage_version(&mut self) {
+    fn align_storage_version(&mut self) {
         let Some(version) = self.cluster.version() else { return };
         if Dialect::new(Some(version)).writes_storage_version() && self.storage_version != Some(version) {
             self.storage_version = Some(version);
@@ -117,6 +127,19 @@ impl Applier {
             Some(value) => self.buffer.put(write.bucket, write.key, value),
             None => self.buffer.delete(write.bucket, write.key),
         }
+    }
+}
+
+/// As [`Cluster::apply`], but keeps the last voter. Two removals that each passed the check before their proposal can
+/// leave none; Go etcd panics then.
+pub(crate) fn apply_change(
+    cluster: &mut Cluster,
+    change: Change,
+    max_learners: usize,
+) -> std::result::Result<Vec<Write>, Rejection> {
+    match change {
+        Change::Remove(id) if cluster.voters().map(|voter| voter.id).eq([id]) => Err(Rejection::IdNotFound),
+        _ => cluster.apply(change, max_learners),
     }
 }
 

@@ -1,6 +1,5 @@
 //! Compaction requests: the part that is decided at apply. Index and file follow in jobs (contract C4).
 
-use crate::alarm::{AlarmKind, is_active};
 use crate::answer::{Answer, Refusal};
 use crate::applier::{Applier, Effect};
 use backend::{Bucket, META_SCHEDULED_COMPACT};
@@ -15,8 +14,8 @@ impl Applier {
         request: &CompactionRequest,
         id: RequestId,
     ) -> Option<Result<Answer, Refusal>> {
-        if is_active(&self.alarms, AlarmKind::Corrupt) {
-            return Some(Err(Refusal::Corrupt));
+        if let Err(refusal) = self.alarm_gate().admit(0) {
+            return Some(Err(refusal));
         }
         let previous = self.store.compact_revision();
         match self.store.compact(request.revision) {

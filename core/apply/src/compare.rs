@@ -6,16 +6,6 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
-/// Whether `compare` holds on the state `before` a transaction.
-pub(crate) fn holds(before: &View, compare: &Compare) -> mvcc::Result<bool> {
-    let mut read = CompareRead::new(before, compare.clone());
-    loop {
-        if let Some(holds) = read.advance(before, &mut Budget::new(STEP_KEYS))? {
-            return Ok(holds);
-        }
-    }
-}
-
 /// A compare under way. It holds if it does so for every live key of its range, and ends at the first one for which it
 /// does not.
 pub(crate) struct CompareRead {
@@ -113,6 +103,3 @@ fn holds_for(
         Err(_) => true,
     })
 }
-
-/// Keys in a step of [`holds`].
-const STEP_KEYS: usize = 1000;

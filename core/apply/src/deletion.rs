@@ -1,99 +1,80 @@
-//! Deletions, which may be of very many keys: others have their turn between two steps.
+//! Deleting the keys of a range or of a lease, in steps.
 
-use crate::Result;
-use crate::answer::{Reply, put_bytes, put_int};
-use crate::applier::{Applier, Effect};
+use crate::answer::{put_bytes, put_inner_header, put_int};
+use crate::response::Gap;
+use crate::steps::Step;
 use bytes::Bytes;
-use mvcc::{KeyRange, PausedTxn, Scan};
+use mvcc::{KeyRange, Scan};
+use proto::etcdserverpb::DeleteRangeRequest;
 use std::collections::btree_set;
-use types::{LeaseId, RequestId};
+use types::LeaseId;
 
-/// An entry that deletes keys. Nobody sees anything of it before it is done.
-pub(crate) struct Deletion {
-    id: RequestId,
-    txn: PausedTxn,
-    keys: Keys,
+/// A DeleteRange in progress.
+pub(crate) struct RangeDeletion {
+    request: DeleteRangeRequest,
+    is_in_txn: bool,
+    /// From the first step on. The gap is for the count, which precedes the deleted key-values.
+    progress: Option<(Scan, Gap)>,
+    deleted: i64,
 }
 
-/// What is left to be deleted.
-enum Keys {
-    Range {
-        scan: Scan,
-        wants_previous: bool,
-        deleted: i64,
-        /// Field 3 of the answer, once for each pair that was there.
-        previous: Vec<u8>,
-    },
-    /// In ascending order: visible in the hash.
-    OfLease { lease: LeaseId, keys: btree_set::IntoIter<Bytes> },
-}
-
-impl Applier {
-    /// Begins to delete the live keys of `range`; [`Applier::go_on`] does it.
-    pub(crate) fn delete_keys(&mut self, id: RequestId, range: KeyRange, wants_previous: bool) {
-        let mut txn = self.store.write(&mut self.buffer, &self.data);
-        let scan = txn.begin_delete(range, wants_previous);
-        let keys = Keys::Range { scan, wants_previous, deleted: 0, previous: Vec::new() };
-        self.deletion = Some(Deletion { id, txn: txn.pause(), keys });
+impl RangeDeletion {
+    pub fn new(request: DeleteRangeRequest) -> Self {
+        Self { request, is_in_txn: false, progress: None, deleted: 0 }
     }
 
-    /// Begins to delete the keys that were attached to a lease which is gone.
-    pub(crate) fn delete_keys_of_lease(
-        &mut self,
-        id: RequestId,
-        lease: LeaseId,
-        keys: btree_set::IntoIter<Bytes>,
-    ) {
-        self.deletion = Some(Deletion { id, txn: PausedTxn::default(), keys: Keys::OfLease { lease, keys } });
+    /// One whose response is part of a `TxnResponse`.
+    pub fn in_txn(request: DeleteRangeRequest) -> Self {
+        Self { is_in_txn: true, ..Self::new(request) }
     }
 
-    /// Whether the last entry is not done yet: [`Applier::go_on`] is to be called until it is, and the buffer must not be
-    /// frozen meanwhile.
-    pub fn is_amid_entry(&self) -> bool {
-        self.deletion.is_some()
-    }
-
-    /// Deletes some more keys; returns the reply when the entry is done.
-    ///
-    /// # Errors
-    /// As [`Applier::apply`].
-    pub fn go_on(&mut self) -> Result<Option<Reply>> {
-        let Some(Deletion { id, txn, mut keys }) = self.deletion.take() else { return Ok(None) };
-        let mut txn = self.store.resume(txn, &mut self.buffer, &self.data);
-        let is_done = match &mut keys {
-            Keys::Range { scan, wants_previous, deleted, previous } => {
-                for (key, pair) in txn.delete_some(scan, STEP_KEYS, *wants_previous)? {
-                    self.leases.detach(&key);
-                    *deleted += 1;
-                    pair.iter().for_each(|pair| put_bytes(3, pair, previous));
-                }
-                scan.is_done()
+    /// Returns whether it is done.
+    pub fn advance(&mut self, step: &mut Step<'_>) -> mvcc::Result<bool> {
+        let wants_previous = self.request.prev_kv && step.wants_kvs();
+        let (scan, gap) = self.progress.get_or_insert_with(|| {
+            let range = KeyRange::new(&self.request.key, &self.request.range_end);
+            (step.txn.begin_delete(range, wants_previous), step.response.gap())
+        });
+        while !scan.is_done() {
+            if step.budget.is_spent() {
+                return Ok(false);
             }
-            Keys::OfLease { keys, .. } => {
-                for key in keys.by_ref().take(STEP_KEYS) {
-                    self.leases.forget(&key);
-                    txn.delete_range(&KeyRange::Single(key), false)?;
-                }
-                keys.len() == 0
+            for (key, previous) in step.txn.delete_within(scan, &mut step.budget, wants_previous)? {
+                step.leases.detach(&key);
+                self.deleted += 1;
+                previous.iter().for_each(|previous| put_bytes(3, previous, step.response.tail()));
             }
-        };
-        if !is_done {
-            self.deletion = Some(Deletion { id, txn: txn.pause(), keys });
-            return Ok(None);
         }
-        txn.finish();
-        self.applied = self.begun;
-        let mut body = Vec::new();
-        match keys {
-            Keys::Range { deleted, mut previous, .. } => {
-                put_int(2, deleted, &mut body);
-                body.append(&mut previous);
-            }
-            Keys::OfLease { lease, .. } => self.effects.push(Effect::LeaseRevoked(lease)),
+        let mut head = Vec::new();
+        if self.is_in_txn {
+            put_inner_header(step.txn.revision(), &mut head);
+            put_int(2, self.deleted, &mut head);
+            step.response.close_operation(*gap, 3, &head);
+        } else {
+            put_int(2, self.deleted, &mut head);
+            step.response.fill(*gap, head);
         }
-        Ok(Some(Reply { id, result: Ok(self.answer(body)) }))
+        Ok(true)
     }
 }
 
-/// Keys looked at in one step.
-const STEP_KEYS: usize = 2000;
+/// The keys of a revoked lease that are left to delete.
+pub(crate) struct LeaseDeletion {
+    pub lease: LeaseId,
+    /// In ascending order, which is visible in the hash.
+    pub keys: btree_set::IntoIter<Bytes>,
+}
+
+impl LeaseDeletion {
+    /// Returns whether it is done.
+    pub fn advance(&mut self, step: &mut Step<'_>) -> mvcc::Result<bool> {
+        while !step.budget.is_spent()
+            && let Some(key) = self.keys.next()
+        {
+            step.budget.spend(1, key.len());
+            step.leases.forget(&key);
+            step.txn.delete_range(&KeyRange::Single(key), false)?;
+        }
+        Ok(self.keys.len() == 0)
+    }
+}

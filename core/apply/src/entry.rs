@@ -1,5 +1,7 @@
 //! Telling apart what the payload of a log entry may be. Source: `docs/formats/raft-entries.md 2`.
 
+use crate::flat_txn::FlatTxn;
+use crate::lenient;
 use crate::nested::decode_raft_request;
 use bytes::Bytes;
 use prost::Message;
@@ -20,15 +22,51 @@ pub enum Payload {
     ConfChange(Box<ConfChange>),
 }
 
-/// Decodes the payload of `entry`.
+/// Decodes the payload of `entry` for inspection. Invalid UTF-8 in strings is replaced, and transactions are cut off at
+/// [`crate::TXN_LEVELS_MAX`] levels; [`crate::Applier::apply`] loses neither.
 ///
 /// # Errors
 /// In words, if it is none of the known kinds.
 pub fn decode_payload(entry: &Entry) -> Result<Payload, String> {
+    decode(entry, |data| {
+        let (request, txn) = lenient::request(data, String::from_utf8_lossy)?;
+        Some(InternalRaftRequest { txn: txn.map(FlatTxn::into_request), ..request })
+    })
+}
+
+/// Decodes the payload of `entry` without loss: names are in the form of [`auth::name`], and a transaction may come
+/// separately instead of inside the request.
+pub(crate) fn decode_for_apply(entry: &Entry) -> Result<(Payload, Option<FlatTxn>), String> {
+    let mut flat = None;
+    let mut exactly = |data| {
+        let request;
+        (request, flat) = lenient::request(data, auth::name::from_bytes)?;
+        Some(request)
+    };
+    let mut payload = decode(entry, &mut exactly)?;
+    if let Payload::Request(request) = &mut payload
+        && may_need_escapes(request)
+        && let Some(exact) = entry.data.clone().and_then(exactly)
+    {
+        **request = exact;
+    }
+    Ok((payload, flat))
+}
+
+fn may_need_escapes(request: &InternalRaftRequest) -> bool {
+    request.header.as_ref().is_some_and(|header| !auth::name::is_plain(&header.username))
+        || request.put.is_none() && (request.authenticate.is_some() || crate::auth::changes(request))
+}
+
+/// `fallback` is for requests that prost rejects.
+fn decode(
+    entry: &Entry,
+    fallback: impl FnOnce(Bytes) -> Option<InternalRaftRequest>,
+) -> Result<Payload, String> {
     let data = entry.data.clone().unwrap_or_default();
     match EntryType::try_from(entry.r#type) {
         Ok(EntryType::EntryNormal) if data.is_empty() => Ok(Payload::Empty),
-        Ok(EntryType::EntryNormal) => decode_request(data),
+        Ok(EntryType::EntryNormal) => decode_request(data, fallback),
         Ok(EntryType::EntryConfChange) => decode_change(data),
         Ok(EntryType::EntryConfChangeV2) => {
             Err("configuration changes of the second form are not supported".into())
@@ -46,18 +84,25 @@ fn decode_change(data: Bytes) -> Result<Payload, String> {
     }
 }
 
-fn decode_request(data: Bytes) -> Result<Payload, String> {
+fn decode_request(
+    data: Bytes,
+    fallback: impl FnOnce(Bytes) -> Option<InternalRaftRequest>,
+) -> Result<Payload, String> {
     match decode_raft_request(data.clone()) {
         Ok(request) if request.v2.is_empty() => Ok(Payload::Request(Box::new(request))),
-        Ok(request) => decode_v2(request.v2),
-        // The text "PUT" of a v2 request stands where a message is expected, so it cannot be a request of ours.
-        Err(error) => decode_v2(data).map_err(|v2| format!("malformed request: {error}; {v2}")),
+        Ok(request) => decode_v2(request.v2).ok_or_else(|| "malformed v2 request".into()),
+        // A v2 request has a bool where a v3 request has a message, so it never decodes as one.
+        Err(error) => fallback(data.clone())
+            .map(|request| Payload::Request(Box::new(request)))
+            .or_else(|| decode_v2(data))
+            .ok_or_else(|| format!("malformed request: {error}")),
     }
 }
 
-fn decode_v2(data: Bytes) -> Result<Payload, String> {
-    let request = v2pb::Request::decode(data).map_err(|error| format!("malformed v2 request: {error}"))?;
-    Ok(Payload::V2(Box::new(request)))
+fn decode_v2(data: Bytes) -> Option<Payload> {
+    let request = v2pb::Request::decode(data.clone()).ok().or_else(|| lenient::v2_request(data))?;
+    // Without a method it is a corrupt v3 request, which must not be skipped.
+    (!request.method.is_empty()).then(|| Payload::V2(Box::new(request)))
 }
 
 #[cfg(test)]

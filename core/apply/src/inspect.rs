@@ -3,8 +3,9 @@
 //! A start inspects everything that it would apply before it changes anything in the directory, so that a directory is
 //! either served or left as it was.
 
-use crate::auth;
+use crate::cluster::apply_change;
 use crate::entry::Payload;
+use crate::{auth, v2};
 use membership::{Change, Cluster, V2Request};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::ConfChange;
@@ -30,8 +31,10 @@ impl Inspection {
         match payload {
             Payload::Empty => Ok(()),
             Payload::V2(request) => {
-                let request = V2Request::parse(&request.method, &request.path, &request.val);
-                match request.map_err(|error| format!("a v2 request: {error}"))? {
+                let change =
+                    v2::cluster_change(request).map_err(|reason| format!("a v2 request: {reason}"))?;
+                let Some(change) = change else { return Ok(()) };
+                match change {
                     V2Request::MemberAttributes { id, name, client_urls } => {
                         self.attributes(id, name, client_urls)
                     }
@@ -51,7 +54,7 @@ impl Inspection {
         let change = Change::from_conf_change(change)
             .map_err(|error| format!("a malformed change of the membership: {error}"))?;
         // A rejected change is no obstacle: it changes nothing here either.
-        let _ = self.cluster.apply(change, self.max_learners);
+        let _ = apply_change(&mut self.cluster, change, self.max_learners);
         Ok(())
     }
 

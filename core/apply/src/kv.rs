@@ -1,13 +1,15 @@
 //! Put and DeleteRange.
 
-use crate::access::{Access, authorise};
-use crate::alarm::{AlarmKind, is_active};
-use crate::answer::{Answer, Refusal, put_bytes, put_int};
+use crate::access::Access;
+use crate::answer::{Answer, Refusal, put_bytes};
 use crate::applier::Applier;
+use crate::counts::RequestKind;
+use crate::deletion::RangeDeletion;
 use crate::quota::put_cost;
+use crate::steps::{BYTES_PER_KEY, Work};
 use auth::Identity;
 use bytes::Bytes;
-use mvcc::{Deleted, KeyRange, Put};
+use mvcc::Put;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use types::RequestId;
 
@@ -32,30 +34,16 @@ pub(crate) fn put_body(previous: Option<&Bytes>, out: &mut Vec<u8>) {
     }
 }
 
-/// The fields of a `DeleteRangeResponse` behind the header.
-pub(crate) fn delete_body(deleted: &[Deleted], out: &mut Vec<u8>) {
-    put_int(2, i64::try_from(deleted.len()).unwrap_or(i64::MAX), out);
-    deleted
-        .iter()
-        .filter_map(|(_, previous)| previous.as_ref())
-        .for_each(|previous| put_bytes(3, previous, out));
-}
-
 impl Applier {
     pub(crate) fn put(&mut self, identity: &Identity, request: PutRequest) -> Outcome {
-        if is_active(&self.alarms, AlarmKind::Corrupt) {
-            return Ok(Err(Refusal::Corrupt));
-        }
-        if is_active(&self.alarms, AlarmKind::NoSpace) {
-            return Ok(Err(Refusal::NoSpace));
-        }
-        if let Err(refusal) = authorise(&self.auth, identity, Access::Put(&request, &self.leases)) {
+        let cost = put_cost(&request);
+        if let Err(refusal) = self.check_write(identity, Access::Put(&request, &self.leases), cost) {
             return Ok(Err(refusal));
         }
         if request.lease != 0 && !self.leases.contains(request.lease) {
             return Ok(Err(Refusal::LeaseNotFound));
         }
-        let fits = self.fits(put_cost(&request));
+        let fits = self.fits(cost);
         let key = request.key.clone();
         let mut txn = self.store.write(&mut self.buffer, &self.data);
         let done = match txn.put(to_put(request)) {
@@ -67,6 +55,7 @@ impl Applier {
         self.leases.attach(&key, done.lease);
         let mut body = Vec::new();
         put_body(done.previous.as_ref(), &mut body);
+        self.effort += body.len() / BYTES_PER_KEY;
         Ok(self.answer_if_fits(fits, body))
     }
 
@@ -75,14 +64,10 @@ impl Applier {
         &mut self,
         id: RequestId,
         identity: &Identity,
-        request: &DeleteRangeRequest,
+        request: DeleteRangeRequest,
     ) -> Result<(), Refusal> {
-        if is_active(&self.alarms, AlarmKind::Corrupt) {
-            return Err(Refusal::Corrupt);
-        }
-        authorise(&self.auth, identity, Access::Delete(request))?;
-        let range = KeyRange::new(&request.key, &request.range_end);
-        self.delete_keys(id, range, request.prev_kv && self.is_asked);
+        self.check_write(identity, Access::Delete(&request), 0)?;
+        self.begin(id, RequestKind::DeleteRange, 0, Work::DeleteRange(RangeDeletion::new(request)));
         Ok(())
     }
 }

@@ -1,10 +1,12 @@
 //! Leases as replicated state: granted, attached, revoked. Time is not part of it.
 
-use crate::access::{Access, authorise};
-use crate::alarm::{AlarmKind, is_active};
+use crate::access::Access;
 use crate::answer::{Answer, Refusal, put_int};
 use crate::applier::{Applier, Effect};
+use crate::counts::RequestKind;
+use crate::deletion::LeaseDeletion;
 use crate::quota::LEASE_GRANT_COST;
+use crate::steps::Work;
 use auth::Identity;
 use backend::Bucket;
 use bytes::Bytes;
@@ -75,12 +77,7 @@ impl Leases {
 
 impl Applier {
     pub(crate) fn lease_grant(&mut self, request: &LeaseGrantRequest) -> Result<Answer, Refusal> {
-        if is_active(&self.alarms, AlarmKind::Corrupt) {
-            return Err(Refusal::Corrupt);
-        }
-        if is_active(&self.alarms, AlarmKind::NoSpace) {
-            return Err(Refusal::NoSpace);
-        }
+        self.alarm_gate().admit(LEASE_GRANT_COST)?;
         // Whoever proposes draws an id for a client that names none.
         if request.id == 0 {
             return Err(Refusal::LeaseNotFound);
@@ -111,17 +108,14 @@ impl Applier {
         request: &LeaseRevokeRequest,
     ) -> Result<(), Refusal> {
         let lease = LeaseId(request.id);
-        if is_active(&self.alarms, AlarmKind::Corrupt) {
-            self.effects.push(Effect::LeaseKept(lease));
-            return Err(Refusal::Corrupt);
-        }
-        if let Err(refusal) = authorise(&self.auth, identity, Access::Lease(lease.0, &self.leases)) {
+        if let Err(refusal) = self.check_write(identity, Access::Lease(lease.0, &self.leases), 0) {
             self.effects.push(Effect::LeaseKept(lease));
             return Err(refusal);
         }
         let (_, keys) = self.leases.leases.remove(&lease.0).ok_or(Refusal::LeaseNotFound)?;
         self.buffer.delete(Bucket::Lease, be64(lease.0));
-        self.delete_keys_of_lease(id, lease, keys.into_iter());
+        let deletion = LeaseDeletion { lease, keys: keys.into_iter() };
+        self.begin(id, RequestKind::LeaseRevoke, 0, Work::RevokeLease(deletion));
         Ok(())
     }
 

@@ -9,7 +9,9 @@
 //! is a result, the same on every member; an [`Error`] means that this member cannot go on and stops it; a bug panics.
 
 mod access;
+mod admission;
 mod alarm;
+mod alarm_gate;
 mod answer;
 mod applier;
 mod auth;
@@ -19,15 +21,19 @@ mod compare;
 mod counts;
 mod deletion;
 mod entry;
+mod flat_txn;
 mod inspect;
 mod kv;
 mod lease;
+mod lenient;
 mod nested;
-mod non_utf8_auth;
 mod quota;
+mod range_guard;
 mod read_txn;
-mod rope;
+mod response;
+mod steps;
 mod txn;
+mod v2;
 
 pub use self::auth::TokensOf;
 pub use access::{Access, authorise};
@@ -41,6 +47,7 @@ pub use lease::Leases;
 pub use nested::{NestedError, TXN_LEVELS_MAX, TxnEncoder, merge_txn_field};
 pub use quota::{LEASE_GRANT_COST, Quota, put_cost, txn_cost};
 pub use read_txn::{ReadTxn, read_txn};
+pub use v2::writes_v2_key;
 
 /// Why a member cannot go on applying.
 #[derive(Clone, Debug, thiserror::Error)]

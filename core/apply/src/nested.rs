@@ -8,7 +8,6 @@
 //! The generated writer measures a message again for each one around it: with a hundred levels a request of 2 MiB takes
 //! it seconds. Here every level is measured once.
 
-use crate::non_utf8_auth;
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use prost::encoding::{
@@ -19,6 +18,7 @@ use proto::etcdserverpb::{InternalRaftRequest, RequestOp, TxnRequest};
 
 /// The most levels of transactions, the outermost one included: bounds the stack of whatever walks them. etcd has no
 /// such bound; at its default of 128 operations a client gets no deeper than 129 (docs/compat.md, transactions).
+/// Deeper transactions that a Go member has proposed are applied all the same.
 pub const TXN_LEVELS_MAX: usize = 256;
 
 /// Why bytes are not a request.
@@ -124,9 +124,6 @@ pub(crate) fn decode_raft_request(mut data: Bytes) -> Result<InternalRaftRequest
         if tag == RAFT_REQUEST_TXN {
             let inner = message(wire_type, &mut data)?;
             merge_txn(request.txn.get_or_insert_default(), inner, 1)?;
-        } else if let Some(texts) = non_utf8_auth::about_users(tag) {
-            let mended = non_utf8_auth::make_valid(message(wire_type, &mut data)?, texts)?;
-            request.merge_field(tag, wire_type, &mut mended.as_slice(), DecodeContext::default())?;
         } else {
             request.merge_field(tag, wire_type, &mut data, DecodeContext::default())?;
         }
@@ -182,17 +179,17 @@ fn operation(mut data: Bytes, level: usize) -> Result<RequestOp, NestedError> {
 }
 
 /// The bytes of an embedded message, shared with `data`.
-pub(crate) fn message(wire_type: WireType, data: &mut impl Buf) -> Result<Bytes, prost::DecodeError> {
+fn message(wire_type: WireType, data: &mut impl Buf) -> Result<Bytes, prost::DecodeError> {
     let mut inner = Bytes::new();
     encoding::bytes::merge(wire_type, &mut inner, data, DecodeContext::default())?;
     Ok(inner)
 }
 
-const RAFT_REQUEST_TXN: u32 = 6;
-const TXN_COMPARE: u32 = 1;
-const TXN_SUCCESS: u32 = 2;
-const TXN_FAILURE: u32 = 3;
-const OPERATION_TXN: u32 = 4;
+pub(crate) const RAFT_REQUEST_TXN: u32 = 6;
+pub(crate) const TXN_COMPARE: u32 = 1;
+pub(crate) const TXN_SUCCESS: u32 = 2;
+pub(crate) const TXN_FAILURE: u32 = 3;
+pub(crate) const OPERATION_TXN: u32 = 4;
 
 #[cfg(test)]
 mod tests {
@@ -257,6 +254,19 @@ mod tests {
             // A reader of parts knows less about where it failed: only the verdict is compared.
             assert_eq!(found.as_ref().ok(), expected.as_ref().ok(), "{data:x?}");
             assert!(damages > 0 || found == Ok(request));
+        }
+    }
+
+    #[test]
+    fn the_flat_form_and_the_lenient_decoder_keep_operations_and_cost() {
+        let mut rng = Prng::new(3);
+        for _ in 0..1000 {
+            let txn = any_txn(&mut rng, 4);
+            let data = entry(txn.clone()).encode_to_vec().into();
+            let (_, decoded) = crate::lenient::request(data, String::from_utf8_lossy).unwrap();
+            for flat in [decoded.unwrap(), txn.clone().into()] {
+                assert_eq!((flat.cost, &flat.into_request()), (crate::txn_cost(&txn), &txn));
+            }
         }
     }
 

@@ -3,7 +3,8 @@
 use crate::answer::{Answer, Refusal, put_bytes, put_inner_header};
 use crate::compare::CompareRead;
 use crate::kv::Outcome;
-use crate::txn::{ANSWER_BYTES_MAX, check_range_revision, put_succeeded};
+use crate::response::RESPONSE_BYTES_MAX;
+use crate::txn::{check_range_revision, put_succeeded};
 use mvcc::{Budget, RangeRead, View};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
@@ -25,7 +26,7 @@ enum Phase {
 }
 
 /// What of a phase comes next.
-enum Turn<T> {
+pub(crate) enum Turn<T> {
     /// The budget is spent.
     Later,
     Done(T),
@@ -114,7 +115,7 @@ impl ReadTxn {
             let mut response = Vec::with_capacity(message.len() + 8);
             put_bytes(1, &message, &mut response);
             put_bytes(3, &response, &mut self.body);
-            if self.body.len() > ANSWER_BYTES_MAX {
+            if self.body.len() > RESPONSE_BYTES_MAX {
                 return Ok(Turn::Done(Err(Refusal::AnswerTooLong)));
             }
         }
@@ -122,7 +123,7 @@ impl ReadTxn {
 }
 
 /// Evaluates compares up to the first that does not hold.
-fn compare_on(
+pub(crate) fn compare_on(
     view: &View,
     left: &mut std::vec::IntoIter<Compare>,
     read: &mut Option<CompareRead>,

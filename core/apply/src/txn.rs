@@ -1,59 +1,185 @@
-//! Txn in the log: compares, the checks of the taken path, then its operations. Nothing can fail after the first change.
+//! Txn in the Raft log, in three passes that can each pause: permissions of all operations, compares and checks along the
+//! taken path, then its operations. Nothing can fail after the first change.
 
 use crate::access::{Access, authorise};
-use crate::alarm::{AlarmKind, is_active};
 use crate::answer::{Refusal, put_bytes, put_inner_header};
 use crate::applier::Applier;
-use crate::compare;
-use crate::kv::{Outcome, delete_body, put_body, to_put};
-use crate::lease::Leases;
-use crate::quota::txn_cost;
-use crate::rope::Rope;
-use auth::Identity;
-use mvcc::{KeyRange, View, WriteTxn};
+use crate::compare::CompareRead;
+use crate::counts::RequestKind;
+use crate::deletion::RangeDeletion;
+use crate::flat_txn::{FlatTxn, Op};
+use crate::kv::{put_body, to_put};
+use crate::read_txn::{Turn, compare_on};
+use crate::response::{Gap, put_operation};
+use crate::steps::{Outcome, Step, Work};
+use auth::{Identity, Kind};
+use mvcc::{RangeRead, View};
 use prost::encoding::{WireType, encode_key, encode_varint};
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{RequestOp, TxnRequest};
+use proto::etcdserverpb::PutRequest;
+use types::RequestId;
 
-/// Which branch is taken, here and in the nested transactions of that branch, in order.
-struct Path {
-    succeeded: bool,
-    nested: Vec<Path>,
+/// A transaction in progress.
+pub(crate) struct Txn {
+    ops: Vec<Op>,
+    /// The operation that `pass` has reached.
+    at: usize,
+    pass: Pass,
+    verdict: Verdict,
+}
+
+enum Pass {
+    Authorize(Identity),
+    /// `reads` is for the metrics.
+    Choose {
+        compare: Option<CompareRead>,
+        reads: u64,
+    },
+    Execute(Execution),
+}
+
+impl Pass {
+    const CHOOSE: Self = Self::Choose { compare: None, reads: 0 };
+}
+
+/// What the checks have found.
+struct Verdict {
+    /// See [`crate::range_guard`].
+    ignores_outer_ranges: bool,
+    /// The first failed check.
+    outcome: Outcome,
+    /// Whether a failed check prevents the writes too, and not only the response.
+    is_rejected: bool,
+}
+
+impl Verdict {
+    fn note(&mut self, op: &Op, checked: Outcome) {
+        let is_ignored = self.ignores_outer_ranges && matches!(op, Op::Range { is_nested: false, .. });
+        self.is_rejected |= checked.is_err() && !is_ignored;
+        self.outcome = self.outcome.and(checked);
+    }
 }
 
 impl Applier {
-    pub(crate) fn txn(&mut self, identity: &Identity, request: TxnRequest) -> Outcome {
-        let cost = txn_cost(&request);
-        if is_active(&self.alarms, AlarmKind::Corrupt) {
-            return Ok(Err(Refusal::Corrupt));
-        }
-        if cost > 0 && is_active(&self.alarms, AlarmKind::NoSpace) {
-            return Ok(Err(Refusal::NoSpace));
-        }
-        if let Err(refusal) = authorise(&self.auth, identity, Access::Txn(&request, &self.leases)) {
-            return Ok(Err(refusal));
-        }
-        let fits = self.fits(cost);
-        let mut txn = self.store.write(&mut self.buffer, &self.data);
-        let before = txn.view();
-        let mut reads = 0;
-        let path = choose(&before, &request, &mut reads)?;
-        let check = Check { before: &before, leases: &self.leases };
-        let checked = check.branch(&request, &path, &mut reads);
-        txn.count_reads_before(reads);
-        if let Err(refusal) = checked {
-            return Ok(Err(refusal));
-        }
-        let (is_asked, bytes_left) = (self.is_asked, Some(ANSWER_BYTES_MAX));
-        let mut run = Execution { txn: &mut txn, leases: &mut self.leases, is_asked, bytes_left };
-        let body = run.branch(request, &path, Vec::new())?;
-        let is_too_long = run.bytes_left.is_none();
-        txn.finish();
-        if is_too_long {
-            return Ok(Err(Refusal::AnswerTooLong));
-        }
-        Ok(self.answer_if_fits(fits, body.into_bytes()))
+    /// Begins it; [`Applier::go_on`] has the response. `is_guarded`: see [`crate::range_guard`].
+    pub(crate) fn txn(
+        &mut self,
+        id: RequestId,
+        identity: Identity,
+        txn: FlatTxn,
+        is_guarded: bool,
+    ) -> Outcome {
+        let gate = self.alarm_gate();
+        gate.admit(txn.cost)?;
+        let checks_auth = gate.checks_auth && self.auth.is_enabled();
+        let pass = if checks_auth { Pass::Authorize(identity) } else { Pass::CHOOSE };
+        let ignores_outer_ranges = !is_guarded && self.dialect().applies_as_before(7);
+        let verdict = Verdict { ignores_outer_ranges, outcome: Ok(()), is_rejected: false };
+        self.begin(id, RequestKind::Txn, txn.cost, Work::Txn(Txn { ops: txn.ops, at: 0, pass, verdict }));
+        Ok(())
     }
+}
+
+impl Txn {
+    /// Continues until the step's budget is spent; returns the outcome at the end.
+    pub fn advance(&mut self, step: &mut Step<'_>) -> mvcc::Result<Option<Outcome>> {
+        let Self { ops, at, pass, verdict } = self;
+        if let Pass::Authorize(who) = pass {
+            while let Some(op) = ops.get(*at) {
+                if step.budget.is_spent() {
+                    return Ok(None);
+                }
+                verdict.note(op, authorize(op, who, step));
+                if verdict.is_rejected {
+                    return Ok(Some(verdict.outcome));
+                }
+                *at += 1;
+            }
+            (*pass, *at) = (Pass::CHOOSE, 0);
+        }
+        if let Pass::Choose { compare, reads } = pass {
+            let before = step.txn.view();
+            while let Some(op) = ops.get_mut(*at) {
+                if step.budget.is_spent() {
+                    return Ok(None);
+                }
+                if let Op::If { compares, succeeded, .. } = op {
+                    let left = compares.len();
+                    let turn = compare_on(&before, compares, compare, &mut step.budget)?;
+                    *reads += (left - compares.len()) as u64;
+                    let Turn::Done(holds) = turn else { return Ok(None) };
+                    (*succeeded, *compare) = (holds, None);
+                } else if !verdict.is_rejected {
+                    verdict.note(op, check(op, &before, step, reads));
+                }
+                step.budget.spend(1, 0);
+                *at = op.next(*at);
+            }
+            step.txn.count_reads_before(*reads);
+            if verdict.is_rejected {
+                return Ok(Some(verdict.outcome));
+            }
+            (*pass, *at) = (Pass::Execute(Execution::default()), 0);
+        }
+        let Pass::Execute(execution) = pass else { unreachable!("the other passes have ended") };
+        step.is_asked &= verdict.outcome.is_ok();
+        while execution.finish_operation(step)? {
+            let Some(op) = ops.get_mut(*at) else { return Ok(Some(verdict.outcome)) };
+            if step.budget.is_spent() {
+                break;
+            }
+            let is_outermost = *at == 0;
+            *at = op.next(*at);
+            execution.begin_operation(std::mem::replace(op, Op::Empty), is_outermost, step)?;
+        }
+        Ok(None)
+    }
+}
+
+fn authorize(op: &Op, who: &Identity, step: &mut Step<'_>) -> Outcome {
+    step.budget.spend(1, 0);
+    match op {
+        Op::If { compares, .. } => {
+            step.budget.spend(compares.len(), 0);
+            for compare in compares.as_slice() {
+                step.auth.permit(who, Kind::Read, &compare.key, &compare.range_end)?;
+            }
+            Ok(())
+        }
+        Op::Range { request, .. } => authorise(step.auth, who, Access::Range(request)),
+        Op::Put(put) => {
+            step.budget
+                .spend(step.leases.keys(put.lease).map_or(0, |keys| keys.len().min(LEASE_CHECK_KEYS)), 0);
+            authorise(step.auth, who, Access::Put(put, step.leases))
+        }
+        Op::Delete(delete) => authorise(step.auth, who, Access::Delete(delete)),
+        Op::Else { .. } | Op::End | Op::Empty => Ok(()),
+    }
+}
+
+/// What checking the keys of a large lease counts as: it takes one lookup for each permission that they fall under.
+const LEASE_CHECK_KEYS: usize = 100;
+
+/// Checks an operation of the taken path against the state before the transaction.
+fn check(op: &Op, before: &View, step: &Step<'_>, reads: &mut u64) -> Outcome {
+    match op {
+        Op::Range { request, .. } => check_range_revision(before, request.revision),
+        Op::Put(put) if put.lease != 0 && !step.leases.contains(put.lease) => Err(Refusal::LeaseNotFound),
+        Op::Put(put) => {
+            let needs_key = put.ignore_value || put.ignore_lease;
+            *reads += u64::from(needs_key || put.prev_kv);
+            if needs_key && before.find(&put.key).is_none() { Err(Refusal::KeyNotFound) } else { Ok(()) }
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether a range inside a transaction can be read at `revision`.
+pub(crate) fn check_range_revision(before: &View, revision: i64) -> Outcome {
+    if revision > before.revision() {
+        return Err(Refusal::FutureRevision);
+    }
+    // Unlike a plain range, a negative revision is compared too.
+    if revision != 0 && revision < before.compact_revision() { Err(Refusal::Compacted) } else { Ok(()) }
 }
 
 /// Appends field 2 of a `TxnResponse`.
@@ -64,150 +190,83 @@ pub(crate) fn put_succeeded(succeeded: bool, body: &mut Vec<u8>) {
     }
 }
 
-fn branch_of(request: TxnRequest, succeeded: bool) -> Vec<RequestOp> {
-    if succeeded { request.success } else { request.failure }
+/// Runs the operations of the taken path and writes their responses.
+#[derive(Default)]
+struct Execution {
+    running: Option<Running>,
+    /// Where the responses of the open nested transactions start.
+    nested: Vec<Gap>,
 }
 
-/// Evaluates the compares on the state before the transaction, and counts them in `compares`.
-fn choose(before: &View, request: &TxnRequest, compares: &mut u64) -> mvcc::Result<Path> {
-    let mut succeeded = true;
-    for compare in &request.compare {
-        *compares += 1;
-        if !compare::holds(before, compare)? {
-            succeeded = false;
-            break;
-        }
-    }
-    let operations = if succeeded { &request.success } else { &request.failure };
-    let mut nested = Vec::new();
-    for operation in operations {
-        if let Some(Request::RequestTxn(inner)) = &operation.request {
-            nested.push(choose(before, inner, compares)?);
-        }
-    }
-    Ok(Path { succeeded, nested })
+/// An operation that may take several steps.
+enum Running {
+    Range(Box<RangeRead>),
+    Delete(RangeDeletion),
 }
 
-/// The checks of the operations on the taken path, made on the state before the transaction.
-struct Check<'a> {
-    before: &'a View,
-    leases: &'a Leases,
-}
-
-impl Check<'_> {
-    /// `reads` rises by one for each put that needs to know what is there.
-    fn branch(&self, request: &TxnRequest, path: &Path, reads: &mut u64) -> Result<(), Refusal> {
-        let operations = if path.succeeded { &request.success } else { &request.failure };
-        let mut nested = path.nested.iter();
-        for operation in operations {
-            match &operation.request {
-                Some(Request::RequestRange(range)) => check_range_revision(self.before, range.revision)?,
-                Some(Request::RequestPut(put)) => {
-                    if put.lease != 0 && !self.leases.contains(put.lease) {
-                        return Err(Refusal::LeaseNotFound);
-                    }
-                    *reads += u64::from(put.ignore_value || put.ignore_lease || put.prev_kv);
-                    if (put.ignore_value || put.ignore_lease) && self.before.find(&put.key).is_none() {
-                        return Err(Refusal::KeyNotFound);
-                    }
+impl Execution {
+    fn begin_operation(&mut self, op: Op, is_outermost: bool, step: &mut Step<'_>) -> mvcc::Result<()> {
+        step.budget.spend(1, 0);
+        match op {
+            Op::If { succeeded, .. } => {
+                if !is_outermost {
+                    self.nested.push(step.response.gap());
+                    // The header of a nested transaction is present and empty.
+                    put_bytes(1, &[], step.response.tail());
                 }
-                Some(Request::RequestTxn(inner)) => {
-                    let path = nested.next().expect("a path was chosen for every nested transaction");
-                    self.branch(inner, path, reads)?;
-                }
-                Some(Request::RequestDeleteRange(_)) | None => {}
+                put_succeeded(succeeded, step.response.tail());
             }
+            Op::Else { .. } => {}
+            Op::End => {
+                self.nested.pop().into_iter().for_each(|gap| step.response.close_operation(gap, 4, &[]))
+            }
+            Op::Range { request, .. } if step.wants_kvs() => {
+                self.running = Some(Running::Range(Box::new(step.txn.begin_range(request)?)));
+            }
+            Op::Range { .. } => put_operation(1, &[], 0, step.response.tail()),
+            Op::Put(request) => put(request, step)?,
+            Op::Delete(request) => self.running = Some(Running::Delete(RangeDeletion::in_txn(request))),
+            Op::Empty => put_bytes(3, &[], step.response.tail()),
         }
         Ok(())
     }
-}
 
-/// Whether a range inside a transaction can be read at `revision`.
-pub(crate) fn check_range_revision(before: &View, revision: i64) -> Result<(), Refusal> {
-    if revision > before.revision() {
-        return Err(Refusal::FutureRevision);
-    }
-    // Unlike a plain range, a negative revision is compared too.
-    if revision != 0 && revision < before.compact_revision() { Err(Refusal::Compacted) } else { Ok(()) }
-}
-
-/// A message of gRPC has no more.
-pub(crate) const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
-
-/// The operations of the taken path, which change the state.
-struct Execution<'a, 'b> {
-    txn: &'a mut WriteTxn<'b>,
-    leases: &'a mut Leases,
-    /// Else the answer is nothing but headers: what a range reads may be much, and would be read by every member, and again
-    /// at the next start.
-    is_asked: bool,
-    /// Of the answer; `None` once it is too long, and nobody gets it.
-    bytes_left: Option<usize>,
-}
-
-impl Execution<'_, '_> {
-    /// Runs the taken branch; returns the fields of its `TxnResponse`, behind `header`.
-    fn branch(&mut self, request: TxnRequest, path: &Path, mut header: Vec<u8>) -> mvcc::Result<Rope> {
-        put_succeeded(path.succeeded, &mut header);
-        let mut body = Rope::from(header);
-        let mut nested = path.nested.iter();
-        for operation in branch_of(request, path.succeeded) {
-            match operation.request {
-                Some(Request::RequestTxn(inner)) => {
-                    let path = nested.next().expect("a path was chosen for every nested transaction");
-                    // The header of an inner transaction is there and empty.
-                    let mut header = Vec::new();
-                    put_bytes(1, &[], &mut header);
-                    body.put(&[3, 4], self.branch(inner, path, header)?);
+    /// Continues the operation that was begun last; returns whether it is done.
+    fn finish_operation(&mut self, step: &mut Step<'_>) -> mvcc::Result<bool> {
+        match &mut self.running {
+            None => {}
+            Some(Running::Range(read)) => {
+                let Some(range) = read.advance(&mut step.budget)? else { return Ok(false) };
+                let mut header = Vec::new();
+                put_inner_header(step.txn.revision(), &mut header);
+                put_operation(1, &header, range.encoded_len(), step.response.tail());
+                step.response.put_range(range);
+            }
+            Some(Running::Delete(deletion)) => {
+                if !deletion.advance(step)? {
+                    return Ok(false);
                 }
-                Some(request) => {
-                    let (field, message) = self.one(request)?;
-                    self.bytes_left = self.bytes_left.and_then(|left| left.checked_sub(message.len()));
-                    self.is_asked &= self.bytes_left.is_some();
-                    body.put(&[3, field], message.into());
-                }
-                None => body.put(&[3], Rope::default()),
             }
         }
-        Ok(body)
+        self.running = None;
+        Ok(true)
     }
+}
 
-    /// Runs one operation that is no transaction; returns its field in `ResponseOp` and the encoded response.
-    fn one(&mut self, request: Request) -> mvcc::Result<(u32, Vec<u8>)> {
-        let mut message = Vec::new();
-        Ok(match request {
-            Request::RequestRange(_) if !self.is_asked => (1, message),
-            Request::RequestRange(range) => {
-                let answer = self.txn.range(&range)?;
-                put_inner_header(self.txn.revision(), &mut message);
-                message.reserve_exact(answer.encoded_len());
-                answer.encode_body(&mut message);
-                (1, message)
-            }
-            Request::RequestPut(put) => {
-                let key = put.key.clone();
-                let mut put = to_put(put);
-                put.wants_previous &= self.is_asked;
-                if self.txn.find(&key).is_none() {
-                    // Deleted earlier in this transaction: there is nothing left to keep.
-                    put.keeps_value = false;
-                    put.keeps_lease = false;
-                }
-                let done = self.txn.put(put)?;
-                self.leases.attach(&key, done.lease);
-                put_inner_header(self.txn.revision(), &mut message);
-                put_body(done.previous.as_ref(), &mut message);
-                (2, message)
-            }
-            Request::RequestDeleteRange(delete) => {
-                let range = KeyRange::new(&delete.key, &delete.range_end);
-                let deleted = self.txn.delete_range(&range, delete.prev_kv && self.is_asked)?;
-                deleted.iter().for_each(|(key, _)| self.leases.detach(key));
-                put_inner_header(self.txn.revision(), &mut message);
-                delete_body(&deleted, &mut message);
-                (3, message)
-            }
-            Request::RequestTxn(_) => unreachable!("transactions are executed branch by branch"),
-        })
+fn put(request: PutRequest, step: &mut Step<'_>) -> mvcc::Result<()> {
+    let key = request.key.clone();
+    let mut put = to_put(request);
+    put.wants_previous &= step.wants_kvs();
+    if (put.keeps_value || put.keeps_lease) && step.txn.find(&key).is_none() {
+        // Deleted earlier in this transaction: there is nothing left to keep.
+        put.keeps_value = false;
+        put.keeps_lease = false;
     }
+    let done = step.txn.put_within(put, &mut step.budget)?;
+    step.leases.attach(&key, done.lease);
+    let mut message = Vec::new();
+    put_inner_header(step.txn.revision(), &mut message);
+    put_body(done.previous.as_ref(), &mut message);
+    put_operation(2, &message, 0, step.response.tail());
+    Ok(())
 }

@@ -70,6 +70,8 @@ pub struct ApplyStage {
     changes: Vec<ConfChange>,
     lessor: Arc<Lessor>,
     tokens: Arc<Tokens>,
+    /// See [`crate::Booted::drops_v2_keys`].
+    pub(crate) drops_v2_keys: bool,
 }
 
 impl ApplyStage {
@@ -100,6 +102,7 @@ impl ApplyStage {
             changes: Vec::new(),
             lessor: Arc::new(lessor),
             tokens,
+            drops_v2_keys: false,
         }
     }
 
@@ -123,7 +126,8 @@ impl ApplyStage {
         let mut operations = 0;
         while !self.is_held_up() && operations < STEP_OPERATIONS {
             let before = self.applier.buffered_operations();
-            let reply = if self.applier.is_amid_entry() {
+            let is_resumed = self.applier.is_amid_entry();
+            let reply = if is_resumed {
                 self.applier.go_on()?
             } else {
                 let Some(entry) = self.waiting.pop_front() else { break };
@@ -135,13 +139,20 @@ impl ApplyStage {
             if self.applier.is_amid_entry() {
                 break;
             }
-            operations += self.applier.buffered_operations() - before;
+            operations += self.applier.take_effort().max(self.applier.buffered_operations() - before);
             self.follow_up(now);
             if self.applier.buffered_operations() > 0 {
                 self.dirty_since.get_or_insert(now);
             }
             self.cut_if_due(now);
             self.snapshot_if_due();
+            if is_resumed {
+                // Flushes and snapshots for followers could not start amid the entry: they go before the next one.
+                if self.barriers.back().is_some_and(|barrier| barrier.index > self.applier.frozen_index()) {
+                    self.cut();
+                }
+                break;
+            }
         }
         Ok(replies)
     }
@@ -442,5 +453,5 @@ const HASHES_KEPT: usize = 10;
 
 /// Keys of the index looked at between two batches of entries.
 const INDEX_STEP_KEYS: usize = 2000;
-/// Changes after which the rest of the entries waits for everybody else's turn.
+/// Keys read or written after which the remaining entries wait for the member's next pass.
 const STEP_OPERATIONS: usize = 5000;

@@ -671,6 +671,8 @@ fn assemble(
         last_snapshot,
         Lessor::new(config.policy.checkpoints_leases),
     );
+    stage.drops_v2_keys = stage.applier().dialect().proposes_v2_requests()
+        && (crate::v2_keys::are_in_wal(&log) || crate::v2_keys::are_in_snapshot(&*disk, paths)?);
     if scheduled > finished {
         // Interrupted: its index part is redone as well, which changes nothing that is done already.
         stage.start_compaction(compacted, None);

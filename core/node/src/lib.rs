@@ -36,6 +36,7 @@ mod restore;
 mod shutdown;
 mod survey;
 mod transfer;
+mod v2_keys;
 
 pub use auto_compaction::HistoryKept;
 pub use boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};

@@ -219,6 +219,10 @@ impl Member {
     }
 
     fn propose(&mut self, id: RequestId, data: Bytes) {
+        let data = match self.apply.applier().admit(data) {
+            Ok(data) => data,
+            Err(refusal) => return self.replies.push(Reply { id, result: Err(Failure::Refused(refusal)) }),
+        };
         match self.may_propose().and_then(|()| self.propose_data(data.clone())) {
             Ok(()) => self.remember(id),
             Err(Failure::NoLeader) => self.park(id, data),

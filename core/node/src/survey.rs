@@ -7,10 +7,10 @@ use crate::membership_repair;
 use crate::paths::Paths;
 use crate::preflight::{ClusterFacts, Finding, Grade, MemberFacts};
 use crate::restore::Scan;
+use crate::v2_keys;
 use backend::Bucket;
 use bolt::Root;
-use membership::{Cluster, V2Membership};
-use snap::SnapshotName;
+use membership::Cluster;
 use std::path::Path;
 use types::LogIndex;
 use vfs::Disk;
@@ -54,7 +54,7 @@ pub fn survey(
     let findings = vec![
         can_be_served(&facts, &paths, &root, &scan, &cluster, &log),
         space(disk, &paths, root.size_bytes())?,
-        old_data(disk, &paths)?,
+        old_data(disk, &paths, &log)?,
     ];
     Ok((facts, findings))
 }
@@ -117,15 +117,14 @@ fn space(disk: &dyn Disk, paths: &Paths, database_bytes: u64) -> Result<Finding,
     })
 }
 
-/// Data of the second API lies in the `.snap` files of releases up to 3.5 only.
-fn old_data(disk: &dyn Disk, paths: &Paths) -> Result<Finding, BootError> {
-    let newest = disk.list(&paths.snap)?.iter().filter_map(|name| SnapshotName::parse(name)).max();
-    let snapshot = newest.and_then(|name| snap::load(disk, &paths.snap.join(name.to_string())).ok());
-    let store = snapshot.and_then(|snapshot| V2Membership::parse(snapshot.data.as_deref()?).ok());
-    Ok(if store.is_some_and(|store| store.has_keys) {
+fn old_data(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Result<Finding, BootError> {
+    Ok(if v2_keys::are_in_snapshot(disk, paths)? {
         let text =
             "there is data of the API v2, which is lost: copy it to the API v3 with etcdctl 3.4 before";
         Finding::new(Grade::Obstacle, text)
+    } else if v2_keys::are_in_wal(log) {
+        let text = "the WAL has writes to the v2 store, whose keys will be lost: first copy any that are left to the v3 API";
+        Finding::new(Grade::Remark, text)
     } else {
         Finding::new(Grade::Fine, "no data of the API v2")
     })

@@ -129,6 +129,11 @@ fn entries_that_cannot_be_served_are_refused_before_anything_is_touched() {
     check_refused(&config(), normal, version("three"), "not a version");
     let old = V2Request::ClusterVersion(Version::new(3, 6, 0)).to_message(RequestId(1)).encode_to_vec();
     check_refused(&held_at(5), normal, old, "above the held version 3.5.0");
+    for method in ["PUT", "POST", "DELETE"] {
+        let write =
+            proto::v2pb::Request { method: method.into(), path: "/1/key".into(), ..Default::default() };
+        check_refused(&held_at(5), normal, write.encode_to_vec(), "\"/1/key\" writes to the v2 store");
+    }
     let stranger = Some(ClusterMemberAttrSetRequest { member_id: 7, member_attributes: None });
     let attributes =
         InternalRaftRequest { cluster_member_attr_set: stranger, ..InternalRaftRequest::default() };

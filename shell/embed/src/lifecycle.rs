@@ -37,6 +37,12 @@ impl NodeFactory {
     /// # Errors
     /// There can be no thread.
     pub fn begin(&self, booted: Booted, member: &Arc<Member>) -> io::Result<RunningNode> {
+        if booted.drops_v2_keys() {
+            tracing::warn!(
+                "the data directory has keys of the v2 store, which oxetcd does not serve and its next snapshot drops; \
+                 copy them to the v3 API from a Go etcd member or a backup"
+            );
+        }
         let backend = Arc::new(BackendQueue::default());
         let writer = backend_thread::spawn(
             booted.writer,

@@ -65,3 +65,25 @@ fn a_member_without_space_is_not_exchanged() {
     let with_flags = ["preflight", &data, "--", "--no-such-flag"];
     check(&programs.run("etcdutl", &with_flags), 1, &["oxetcd refuses the flags"]);
 }
+
+#[test]
+fn v2_keys_in_the_wal_or_a_snapshot_are_reported_before_they_are_dropped() {
+    let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcd-3.5", "etcdctl-3.5"]) else { return };
+    for (request, flag, code, finding) in [
+        (&["ls", "--quorum"][..], "--snapshot-count=1000", 0, "no data of the API v2"),
+        (&["set", "k", "v"], "--snapshot-count=1000", 0, "the WAL has writes to the v2 store"),
+        (&["set", "k", "v"], "--snapshot-count=1", 1, "there is data of the API v2"),
+    ] {
+        let place = Place::new("preflight-v2");
+        let server = place.start(&programs.path("etcd-3.5"), &["--enable-v2", flag]);
+        let endpoint = format!("--endpoints=http://{}", place.endpoint());
+        let mut v2 = std::process::Command::new(programs.path("etcdctl-3.5"));
+        programs.run_command(v2.env("ETCDCTL_API", "2").arg(&endpoint).args(request)).expect_success();
+        programs.run("etcdctl-3.5", &[&endpoint, "put", "k", "v"]).expect_success();
+        server.stop();
+        let data = format!("--data-dir={}", place.data().display());
+        check(&programs.run("etcdutl", &["preflight", &data]), code, &[finding]);
+        let log = place.start(&ours("etcd"), &[]).log();
+        assert_eq!(log.contains("has keys of the v2 store"), request[0] == "set", "{log}");
+    }
+}

@@ -1,0 +1,104 @@
+//! What the active alarms mean for the entries that follow.
+//!
+//! From etcd 3.6 on every active alarm is enforced. Up to 3.5 only the last change counts: raising the first alarm of a
+//! type enforces that type alone *and turns permission checks off*; clearing the last alarm of a type enforces nothing and
+//! turns them on again, even if the other type is still active.
+//!
+//! A Go member forgets this when it restarts, and then disagrees with those that keep running. Here it is replicated state:
+//! where it does not follow from the active alarms, the backend has a record of it.
+
+use crate::access::{Access, authorise};
+use crate::alarm::{Alarm, AlarmKind, is_active};
+use crate::answer::Refusal;
+use crate::applier::Applier;
+use auth::Identity;
+use backend::{Bucket, FileState};
+use bytes::Bytes;
+use std::collections::BTreeSet;
+
+/// The record's key in bucket `meta`; Go etcd ignores it.
+const RECORD_KEY: &[u8] = b"oxetcdEnforcedAlarm";
+
+/// The rules that the alarms put in force.
+#[derive(Clone, Copy)]
+pub(crate) struct AlarmGate {
+    pub enforced: Option<AlarmKind>,
+    pub checks_auth: bool,
+}
+
+impl AlarmGate {
+    /// Checks a write that counts as `cost` bytes for the quota.
+    pub fn admit(self, cost: u64) -> Result<(), Refusal> {
+        match self.enforced {
+            Some(AlarmKind::Corrupt) => Err(Refusal::Corrupt),
+            Some(AlarmKind::NoSpace) if cost > 0 => Err(Refusal::NoSpace),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The enforced alarm type.
+pub(crate) struct Enforcement {
+    kind: Option<AlarmKind>,
+    has_record: bool,
+}
+
+impl Enforcement {
+    /// A record about other alarms than `alarms` is ignored: Go etcd has used the directory since.
+    pub fn restore(file: &FileState, alarms: &BTreeSet<Alarm>) -> Self {
+        // Boot has read every page, so this read does not fail.
+        let meta = file.root.bucket(Bucket::Meta.name().as_bytes());
+        let stored = meta.and_then(|meta| Some(meta.get(RECORD_KEY).ok()??.to_vec()));
+        let is_stored = |kind: &Option<AlarmKind>| stored.as_deref() == Some(&record(*kind, alarms));
+        let kind = [None, Some(AlarmKind::NoSpace)].into_iter().find(is_stored);
+        Self { kind: kind.unwrap_or(strictest(alarms)), has_record: stored.is_some() }
+    }
+}
+
+/// The number of the enforced type, then the active alarms.
+fn record(enforced: Option<AlarmKind>, alarms: &BTreeSet<Alarm>) -> Bytes {
+    let enforced = enforced.map_or(0, |kind| kind.number() as u8);
+    [enforced].into_iter().chain(alarms.iter().flat_map(|alarm| alarm.encode())).collect()
+}
+
+fn strictest(alarms: &BTreeSet<Alarm>) -> Option<AlarmKind> {
+    [AlarmKind::Corrupt, AlarmKind::NoSpace].into_iter().find(|kind| is_active(alarms, *kind))
+}
+
+impl Applier {
+    pub(crate) fn alarm_gate(&self) -> AlarmGate {
+        let enforced = self.enforcement.kind;
+        AlarmGate { enforced, checks_auth: enforced.is_none() || !self.dialect().applies_as_before(6) }
+    }
+
+    /// Checks a write against the alarms, then against the user's permissions.
+    pub(crate) fn check_write(&self, who: &Identity, access: Access<'_>, cost: u64) -> Result<(), Refusal> {
+        let gate = self.alarm_gate();
+        gate.admit(cost)?;
+        if gate.checks_auth { authorise(&self.auth, who, access) } else { Ok(()) }
+    }
+
+    /// To be called when `changed` has been raised or cleared.
+    pub(crate) fn alarm_changed(&mut self, changed: Alarm) {
+        let kind =
+            [AlarmKind::NoSpace, AlarmKind::Corrupt].into_iter().find(|kind| kind.number() == changed.kind);
+        let has_others = self.alarms.iter().any(|alarm| alarm.kind == changed.kind && *alarm != changed);
+        if kind.is_some() && !has_others {
+            self.enforcement.kind = kind.filter(|_| self.alarms.contains(&changed));
+        }
+        self.align_enforcement();
+    }
+
+    /// Brings the enforced type and its record in line with the alarms and the cluster version.
+    pub(crate) fn align_enforcement(&mut self) {
+        let strictest = strictest(&self.alarms);
+        let kind = if self.dialect().applies_as_before(6) { self.enforcement.kind } else { strictest };
+        let has_record = kind != strictest;
+        if has_record {
+            self.buffer.put(Bucket::Meta, RECORD_KEY, record(kind, &self.alarms));
+        } else if self.enforcement.has_record {
+            self.buffer.delete(Bucket::Meta, RECORD_KEY);
+        }
+        self.enforcement = Enforcement { kind, has_record };
+    }
+}

@@ -1,0 +1,10 @@
+//! Apply as a member drives it: entries that are unusual, that depend on the cluster version, or that take long.
+
+#![allow(clippy::unwrap_used)]
+
+#[path = "../common/mod.rs"]
+mod common;
+mod long_entries;
+mod old_releases;
+mod poison;
+mod requests;
