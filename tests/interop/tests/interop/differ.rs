@@ -1,4 +1,5 @@
-//! Random scripts of calls to our server and to Go's side by side: the answers must be equal to the byte.
+//! Random scripts of calls to our server and to Go's side by side: the answers must be equal to the byte. And
+//! to mixed clusters, whose members must keep the same state.
 
 use interop::{Programs, Scratch, ours};
 
@@ -22,5 +23,17 @@ fn random_scripts_are_answered_as_go_answers_them() {
         let length = [format!("--seed={seed}"), format!("--calls={CALLS}")];
         let all: Vec<&str> = arguments.iter().chain(&length).map(String::as_str).collect();
         programs.run("differ", &all).expect_success();
+    }
+}
+
+#[test]
+fn random_scripts_leave_the_members_of_a_mixed_cluster_in_the_same_state() {
+    for release in ["etcd-3.5", "etcd-3.6", "etcd-3.7"] {
+        let Some(programs) = Programs::find(&["etcd", release, "differ"]) else { return };
+        let scratch = Scratch::new("mixed");
+        let ours = format!("--ours={}", ours("etcd").display());
+        let theirs = format!("--theirs={}", programs.path(release).display());
+        let directory = format!("--directory={}", scratch.path().join("members").display());
+        programs.run("differ", &["--mixed", "--calls=1500", &ours, &theirs, &directory]).expect_success();
     }
 }

@@ -115,7 +115,12 @@ func (a *answer) decoded(m method) ([]proto.Message, error) {
 
 // ask sends request, which is encoded already, and collects everything that is answered.
 func (m *member) ask(method method, request []byte) *answer {
-	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	return m.askWith(context.Background(), method, request)
+}
+
+// askWith is ask with the metadata of ctx.
+func (m *member) askWith(ctx context.Context, method method, request []byte) *answer {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	messages, err := m.exchange(ctx, method, request)
 	state := status.Convert(err)

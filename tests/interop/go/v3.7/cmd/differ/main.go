@@ -2,9 +2,13 @@
 //
 //	differ --ours PROGRAM --theirs PROGRAM --directory DIR [--seed N] [--scripts N] [--calls N]
 //	differ --ours PROGRAM --theirs PROGRAM --directory DIR --seed N --steps N,N,N
+//	differ --ours PROGRAM --theirs PROGRAM --directory DIR --mixed [--seed N] [--scripts N] [--calls N] [--every N]
 //
 // A seed decides everything. What differs is printed with the fewest steps that were found to show it, and with the
 // command that repeats them; the status is then 1. The differences on purpose are those in compare.go.
+//
+// With --mixed, one oxetcd member and two of Go etcd 3.5, 3.6 or 3.7 form a cluster. Random users send random requests
+// to random members, and the KV, auth, lease and alarm state of all members must stay equal.
 package main
 
 import (
@@ -30,9 +34,15 @@ func main() {
 	scripts := flag.Int("scripts", 1, "how many scripts, with seeds in a row")
 	calls := flag.Int("calls", 10_000, "the length of each script")
 	steps := flag.String("steps", "", "the only steps to make, with commas between them")
+	mixed := flag.Bool("mixed", false, "compare the members of one mixed cluster")
+	every := flag.Int("every", 50, "with --mixed, the number of calls between two comparisons")
 	flag.Parse()
+	runScript := func() error { return compare(c, *calls, *steps) }
+	if *mixed {
+		runScript = func() error { return compareMixed(c, *calls, max(1, *every)) }
+	}
 	for ; *scripts > 0; *scripts-- {
-		if err := compare(c, *calls, *steps); err != nil {
+		if err := runScript(); err != nil {
 			fmt.Fprintf(os.Stderr, "differ: seed %d: %v\n", c.script.seed, err)
 			os.Exit(1)
 		}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -42,7 +43,7 @@ var flags = []string{
 
 // member is a running server and a connection to it.
 type member struct {
-	directory  string
+	logPath    string
 	command    *exec.Cmd
 	connection *grpc.ClientConn
 }
@@ -50,29 +51,34 @@ type member struct {
 // startMember starts program in directory, which it makes if need be, with more flags than those all members have. It
 // does not wait for it.
 func startMember(program, directory string, more []string) (*member, error) {
+	return launch(program, directory, "log", clientSocket, slices.Concat(flags, more))
+}
+
+// launch starts program in directory and connects to socket; that and logName are relative to directory.
+func launch(program, directory, logName, socket string, arguments []string) (*member, error) {
 	if err := os.MkdirAll(directory, 0o700); err != nil {
 		return nil, err
 	}
-	log, err := os.OpenFile(filepath.Join(directory, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(filepath.Join(directory, logName), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
-	command := exec.Command(program, append(append([]string{}, flags...), more...)...)
+	command := exec.Command(program, arguments...)
 	command.Dir, command.Stdout, command.Stderr = directory, log, log
 	// The kernel ends the server with the thread that started it, which is the one that main is locked to.
 	command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := command.Start(); err != nil {
 		return nil, err
 	}
-	connection, err := grpc.NewClient("unix:"+filepath.Join(directory, clientSocket),
+	connection, err := grpc.NewClient("unix:"+filepath.Join(directory, socket),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallSendMsgSize(largestMessage), grpc.MaxCallRecvMsgSize(largestMessage)))
 	if err != nil {
 		return nil, err
 	}
-	return &member{directory, command, connection}, nil
+	return &member{log.Name(), command, connection}, nil
 }
 
 // settle waits until the member serves and has raised its versions, which it does by itself soon after.
@@ -100,7 +106,7 @@ func (m *member) kill() {
 }
 
 func (m *member) lastLines() string {
-	log, err := os.ReadFile(filepath.Join(m.directory, "log"))
+	log, err := os.ReadFile(m.logPath)
 	if err != nil {
 		return err.Error()
 	}
