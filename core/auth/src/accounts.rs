@@ -303,6 +303,7 @@ impl Auth {
         let found = user.roles.binary_search_by_key(&name::to_bytes(role), |has| name::to_bytes(has));
         let Err(place) = found else { return Ok(()) };
         user.roles.insert(place, role.to_owned());
+        check_record_len(&user)?;
         self.put_user(user, buffer);
         self.raise_revision(buffer);
         Ok(())
@@ -380,6 +381,7 @@ impl Auth {
             }
             _ => permission_order::insert(permissions, granted.clone(), |permission| &permission.key),
         }
+        check_record_len(&role)?;
         self.change_role(role, buffer);
         Ok(())
     }
@@ -454,6 +456,11 @@ fn new_key(name: &str) -> Result<Bytes, Refusal> {
     if key.len() > name::BYTES_MAX { Err(Refusal::InvalidManagement) } else { Ok(key.into_owned().into()) }
 }
 
+/// Keeps a record that grows with each grant within bbolt's limit for values, on which Go etcd exits too.
+fn check_record_len(record: &impl Message) -> Outcome {
+    if record.encoded_len() < i32::MAX as usize { Ok(()) } else { Err(Refusal::InvalidManagement) }
+}
+
 /// The user without a role; `None` if it does not have it.
 fn without_role(user: &User, role: &str) -> Option<User> {
     let mut user = user.clone();
@@ -475,3 +482,20 @@ fn stored_form(plain: &str, hashed: &str, salt: [u8; 16]) -> Result<Bytes, Refus
 
 /// The cost at which passwords of old entries are hashed; etcd's default.
 const PLAIN_COST: u32 = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::authpb::Permission;
+
+    #[test]
+    fn a_role_does_not_outgrow_a_value_of_the_backend() {
+        let range_end = Bytes::from(vec![b'z'; 1 << 20]);
+        let permission =
+            |key: &'static str| Permission { key: key.into(), range_end: range_end.clone(), perm_type: 0 };
+        let role = Role { name: "r".into(), key_permission: vec![permission("a"); 2047] };
+        let mut auth = Auth { roles: [("r".into(), Arc::new(role))].into(), ..Auth::default() };
+        let grant = AuthRoleGrantPermissionRequest { name: "r".into(), perm: Some(permission("b")) };
+        assert_eq!(auth.grant_permission(&grant, &mut Buffer::default()), Err(Refusal::InvalidManagement));
+    }
+}
