@@ -54,7 +54,10 @@ impl Applier {
             Err(Rejection::IdNotFound) // nobody has this id: consensus takes it for no change
         } else {
             let change = Change::from_conf_change(change).map_err(|error| unknown(index, error))?;
-            apply_change(&mut self.cluster, change, self.options.max_learners)
+            // The limit is fixed up to etcd 3.5.
+            let max_learners =
+                if self.dialect().applies_as_before(6) { 1 } else { self.options.max_learners };
+            apply_change(&mut self.cluster, change, max_learners)
         };
         let result = match changed {
             Ok(writes) => {

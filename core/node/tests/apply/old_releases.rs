@@ -116,3 +116,18 @@ fn a_hashed_password_is_decoded_as_by_go() {
         assert_eq!(machine.member.applier().auth().user("user").unwrap().password, "a");
     }
 }
+
+#[test]
+fn there_is_at_most_one_learner_at_3_5_whatever_the_flag_says() {
+    for (minor, expected) in [(5, 1), (6, 2)] {
+        let hold = Some(types::Version::new(3, minor, 0));
+        let config = node::BootConfig { hold, max_learners: 2, ..crate::common::config() };
+        let mut machine = Machine::boot(MemDisk::new(), config).unwrap();
+        for id in [1, 2] {
+            let (id, peer_urls) = (types::MemberId(id), vec![format!("http://localhost:{id}")]);
+            let learner = membership::Member { id, peer_urls, is_learner: true, ..Default::default() };
+            machine.commit_change(&membership::Change::Add(learner));
+        }
+        assert_eq!(machine.member.applier().cluster().conf_state().learners.len(), expected);
+    }
+}

@@ -6,7 +6,6 @@ use membership::Change;
 use prost::Message;
 use proto::etcdserverpb::*;
 use proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
-use proto::raftpb::{Entry, EntryType};
 use proto::v2pb;
 use vfs::mem::MemDisk;
 
@@ -121,8 +120,7 @@ fn unknown_fields_and_any_nesting_depth_are_applied() {
 fn the_last_voter_is_not_removed() {
     let mut machine = member();
     let own = machine.member.status().leader.unwrap();
-    let data = Some(Change::Remove(own).to_conf_change(None).encode_to_vec().into());
-    machine.commit(vec![Entry { r#type: EntryType::EntryConfChange.into(), data, ..Default::default() }]);
+    machine.commit_change(&Change::Remove(own));
     check_across_restarts(machine, |machine| assert!(machine.member.raft().is_sole_voter()));
 }
 

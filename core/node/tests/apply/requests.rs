@@ -7,7 +7,7 @@ use prost::Message;
 use proto::authpb::{Permission, permission};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::*;
-use proto::raftpb::{self, Entry, MessageType};
+use proto::raftpb::{self, Entry, EntryType, MessageType};
 use types::Version;
 use vfs::mem::MemDisk;
 
@@ -81,6 +81,11 @@ impl Machine {
 
     pub fn commit_data(&mut self, data: Vec<u8>) {
         self.commit(vec![Entry { data: Some(data.into()), ..Default::default() }]);
+    }
+
+    pub fn commit_change(&mut self, change: &membership::Change) {
+        let data = Some(change.to_conf_change(None).encode_to_vec().into());
+        self.commit(vec![Entry { r#type: EntryType::EntryConfChange.into(), data, ..Default::default() }]);
     }
 
     /// Commits and applies entries that pass no check before their proposal.
