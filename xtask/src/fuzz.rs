@@ -29,6 +29,7 @@ const TARGETS: &[Target] = &[
     Target { name: "membership", input_max: 4096 },
     Target { name: "grpc", input_max: 1024 },
     Target { name: "gateway", input_max: 1024 },
+    Target { name: "certificate", input_max: 2048 },
     Target { name: "dns", input_max: 1024 },
     Target { name: "tokens", input_max: 512 },
     Target { name: "boot", input_max: 4096 },

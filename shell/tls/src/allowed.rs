@@ -1,12 +1,10 @@
 //! Names that a certificate must carry.
 
 use rustls::CertificateError;
-use rustls::client::verify_server_name;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::server::ParsedCertificate;
 
 use crate::certificate::Certificate;
 use crate::error::Error;
+use crate::x509::hostname;
 
 /// Whose certificates are accepted among those that are valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,22 +35,11 @@ impl Allowed {
     }
 
     /// Checks a certificate that was verified. The error makes rustls answer with the alert that Go sends.
-    pub(crate) fn check(&self, der: &CertificateDer<'_>) -> Result<(), rustls::Error> {
+    pub(crate) fn check(&self, certificate: &Certificate<'_>) -> Result<(), rustls::Error> {
         let is_allowed = match self {
             Allowed::All => true,
-            Allowed::CommonNames(names) => {
-                let certificate = Certificate::read(der)?;
-                names.iter().any(|name| certificate.common_name().unwrap_or_default() == name)
-            }
-            Allowed::HostNames(names) => {
-                let (parsed, written) =
-                    (ParsedCertificate::try_from(der)?, Certificate::read(der)?.dns_names());
-                names.iter().any(|name| match ServerName::try_from(name.as_str()) {
-                    Ok(name) => verify_server_name(&parsed, &name).is_ok(),
-                    // As in Go, what no host can be called, such as a wildcard, has to stand there as it is.
-                    Err(_) => written.iter().any(|found| found.eq_ignore_ascii_case(name)),
-                })
-            }
+            Allowed::CommonNames(names) => names.contains(&certificate.common_name().unwrap_or_default()),
+            Allowed::HostNames(names) => names.iter().any(|name| hostname::covers(certificate, name)),
         };
         if is_allowed { Ok(()) } else { Err(CertificateError::NotValidForName.into()) }
     }

@@ -1,11 +1,13 @@
-//! What is looked up in certificates beside what rustls checks.
+//! A well-formed certificate and what it says by itself.
 
 use std::net::IpAddr;
 
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use x509_parser::extensions::GeneralName;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer as _, X509Certificate, X509Version};
+
+use crate::x509::well_formed;
 
 /// A certificate, read.
 pub(crate) struct Certificate<'a>(X509Certificate<'a>);
@@ -17,16 +19,25 @@ pub(crate) enum Purpose {
     Client,
 }
 
+impl<'a> std::ops::Deref for Certificate<'a> {
+    type Target = X509Certificate<'a>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
 impl<'a> Certificate<'a> {
     pub(crate) fn read(der: &'a CertificateDer<'_>) -> Result<Certificate<'a>, CertificateError> {
         let (rest, certificate) =
             X509Certificate::from_der(der).map_err(|_| CertificateError::BadEncoding)?;
+        well_formed::check(&certificate)?;
         if rest.is_empty() { Ok(Certificate(certificate)) } else { Err(CertificateError::BadEncoding) }
     }
 
     /// The common name of the subject; of several the last, as in Go.
-    pub(crate) fn common_name(&self) -> Option<&str> {
-        self.0.subject().iter_common_name().last().and_then(|name| name.as_str().ok())
+    pub(crate) fn common_name(&self) -> Option<String> {
+        self.0.subject().iter_common_name().last().and_then(|name| well_formed::text_of(name.attr_value()))
     }
 
     /// The serial number, without leading zeros.
@@ -50,30 +61,49 @@ impl<'a> Certificate<'a> {
                 .ok(),
             _ => None,
         };
-        self.names().iter().filter_map(address).collect()
+        self.names().iter().filter_map(address).map(|address| address.to_canonical()).collect()
     }
 
-    fn names(&self) -> &[GeneralName<'a>] {
+    /// The subject alternative names.
+    pub(crate) fn names(&self) -> &[GeneralName<'a>] {
         match self.0.subject_alternative_name() {
             Ok(Some(extension)) => &extension.value.general_names,
             _ => &[],
         }
     }
 
-    /// Whether it may vouch for others. Source: Go's `crypto/x509`, `CheckSignatureFrom`.
-    pub(crate) fn may_sign(&self) -> bool {
-        let is_authority = match self.0.basic_constraints() {
-            Ok(Some(constraints)) => constraints.value.ca,
-            // Older forms cannot say so.
-            Ok(None) => self.0.version() != X509Version::V3,
-            Err(_) => false,
-        };
-        is_authority
-            && self.0.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+    pub(crate) fn parsed_extensions(&self) -> impl Iterator<Item = &ParsedExtension<'a>> {
+        self.0.extensions().iter().map(|extension| extension.parsed_extension())
     }
 
-    /// Checks time and purpose: all there is to check in a certificate that is trusted by itself.
-    pub(crate) fn check_trusted(&self, now: UnixTime, purpose: Purpose) -> Result<(), CertificateError> {
+    pub(crate) fn key_id(&self) -> Option<&[u8]> {
+        self.parsed_extensions().find_map(|extension| match extension {
+            ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn issuer_key_id(&self) -> Option<&[u8]> {
+        self.parsed_extensions().find_map(|extension| match extension {
+            ParsedExtension::AuthorityKeyIdentifier(issuer) => Some(issuer.key_identifier.as_ref()?.0),
+            _ => None,
+        })
+    }
+
+    /// The most intermediate CAs that may follow it.
+    pub(crate) fn path_length(&self) -> Option<u32> {
+        self.0.basic_constraints().ok()??.value.path_len_constraint
+    }
+
+    /// Whether it may sign certificates. Before X.509 v3 a CA cannot say that it is one, so such a certificate may sign if
+    /// it is in the trust store.
+    pub(crate) fn may_sign(&self) -> bool {
+        let allows = |usage: &x509_parser::extensions::KeyUsage| usage.flags == 0 || usage.key_cert_sign();
+        (self.0.is_ca() || self.0.version() != X509Version::V3)
+            && self.0.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| allows(usage.value)))
+    }
+
+    pub(crate) fn check_validity(&self, now: UnixTime) -> Result<(), CertificateError> {
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         let validity = self.0.validity();
         if now < validity.not_before.timestamp() {
@@ -81,6 +111,18 @@ impl<'a> Certificate<'a> {
         }
         if now > validity.not_after.timestamp() {
             return Err(CertificateError::Expired);
+        }
+        Ok(())
+    }
+
+    /// Checks the extended key usage; an absent or empty one allows every purpose.
+    pub(crate) fn check_purpose(&self, purpose: Purpose) -> Result<(), CertificateError> {
+        let is_empty = |extension: &x509_parser::extensions::X509Extension<'_>| {
+            extension.oid == x509_parser::oid_registry::OID_X509_EXT_EXTENDED_KEY_USAGE
+                && extension.value == [0x30, 0]
+        };
+        if self.0.extensions().iter().any(is_empty) {
+            return Ok(());
         }
         let usage = self.0.extended_key_usage().map_err(|_| CertificateError::BadEncoding)?;
         let is_for = |usage: &x509_parser::extensions::ExtendedKeyUsage<'_>| match purpose {

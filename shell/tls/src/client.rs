@@ -19,7 +19,8 @@ use crate::error_text::words;
 use crate::files::Identity;
 use crate::parameters::Parameters;
 use crate::reloading::Reloading;
-use crate::verify::{AnyServer, Authorities, ServerVerifier};
+use crate::verify::{AnyServer, Verifier};
+use crate::x509::path::TrustStore;
 
 /// An encrypted stream of a connected one.
 pub type ClientStream<IO> = tokio_rustls::client::TlsStream<IO>;
@@ -55,7 +56,13 @@ pub struct ClientOptions {
 /// Connects with TLS. One serves for all servers and all threads; its files are read anew when they change.
 #[derive(Debug)]
 pub struct Client {
-    config: Reloading<ClientConfig>,
+    config: Reloading<Configs>,
+    server_name: Option<String>,
+}
+
+struct Configs {
+    usual: Arc<ClientConfig>,
+    for_absolute_names: Arc<ClientConfig>,
 }
 
 impl Client {
@@ -68,7 +75,13 @@ impl Client {
         if let Trust::File(path) = &options.trust {
             paths.push(path.clone());
         }
-        Ok(Client { config: Reloading::new(paths, move || config(&options))? })
+        Ok(Client { config: Reloading::new(paths, move || config(&options))?, server_name: None })
+    }
+
+    /// Expects every server to be `name`, whichever host is dialled. An empty name changes nothing.
+    #[must_use]
+    pub fn with_server_name(self, name: &str) -> Client {
+        Client { server_name: (!name.is_empty()).then(|| name.to_owned()), ..self }
     }
 
     /// One that verifies servers by the authorities of the system and shows nothing. It is made once for the process.
@@ -90,6 +103,7 @@ impl Client {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
+        let host = self.server_name.as_deref().unwrap_or(host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         // A zone says which way to go, not where.
         let host = host.split_once('%').map_or(host, |(address, _)| address);
@@ -99,22 +113,24 @@ impl Client {
                 io::Error::new(io::ErrorKind::InvalidInput, format!("bad host name {host:?}"))
             })?,
         };
-        let connector = TlsConnector::from(self.config.newest_usable());
+        let configs = self.config.newest_usable();
+        let config = if host.ends_with('.') { &configs.for_absolute_names } else { &configs.usual };
+        let connector = TlsConnector::from(config.clone());
         let connected = connector.connect(name, io).await;
         connected.map_err(|error| io::Error::new(error.kind(), words(&error)))
     }
 }
 
-fn config(options: &ClientOptions) -> Result<ClientConfig, Error> {
+fn config(options: &ClientOptions) -> Result<Configs, Error> {
     let Parameters { provider, versions } = &options.parameters;
-    let authorities = |path| Authorities::read(path);
-    let verify = |authorities| -> Arc<dyn ServerCertVerifier> {
-        Arc::new(ServerVerifier { authorities, allowed: options.allowed.clone(), provider: provider.clone() })
+    let verify = |trusted| -> [Arc<dyn ServerCertVerifier>; 2] {
+        let verifier = Verifier::new(trusted, &options.allowed);
+        [Arc::new(verifier.for_absolute_names()), Arc::new(verifier)]
     };
-    let verifier = match &options.trust {
-        Trust::System => verify(authorities(None)?),
-        Trust::File(path) => verify(authorities(Some(path))?),
-        Trust::Anybody => Arc::new(AnyServer),
+    let [absolute_verifier, verifier] = match &options.trust {
+        Trust::System => verify(TrustStore::read(None)?),
+        Trust::File(path) => verify(TrustStore::read(Some(path))?),
+        Trust::Anybody => [Arc::new(AnyServer) as _, Arc::new(AnyServer) as _],
     };
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(versions)
@@ -122,13 +138,12 @@ fn config(options: &ClientOptions) -> Result<ClientConfig, Error> {
         .dangerous()
         .with_custom_certificate_verifier(verifier);
     let mut config = match &options.identity {
-        Some(identity) => {
-            let (certificates, key) = identity.read()?;
-            builder.with_client_auth_cert(certificates, key).map_err(|error| identity.refused(&error))?
-        }
+        Some(identity) => builder.with_client_cert_resolver(Arc::new(identity.load(provider)?)),
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = options.protocol.iter().map(|protocol| protocol.name()).collect();
     config.resumption = Resumption::disabled();
-    Ok(config)
+    let usual = Arc::new(config.clone());
+    config.dangerous().set_certificate_verifier(absolute_verifier);
+    Ok(Configs { usual, for_absolute_names: Arc::new(config) })
 }

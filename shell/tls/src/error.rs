@@ -61,6 +61,10 @@ impl Error {
         Error::Open { path: path.display().to_string(), reason: os::words(cause) }
     }
 
+    pub(crate) fn certificate(path: &Path, cause: &rustls::CertificateError) -> Error {
+        Error::content(path, crate::error_text::of_certificate(cause))
+    }
+
     pub(crate) fn content(path: &Path, reason: impl Into<String>) -> Error {
         Error::Content { path: path.display().to_string(), reason: reason.into() }
     }

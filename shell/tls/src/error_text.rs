@@ -2,6 +2,7 @@
 
 use std::io;
 
+use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 
 /// The words for `error`, which ended a handshake.
@@ -16,7 +17,13 @@ pub(crate) fn words(error: &io::Error) -> String {
 fn of_tls(error: &Error) -> String {
     let text = match error {
         Error::AlertReceived(alert) => return format!("remote error: tls: {}", of_alert(*alert)),
-        Error::InvalidCertificate(error) => return of_certificate(error),
+        // Only the check of allowed names says it without context.
+        Error::InvalidCertificate(CertificateError::NotValidForName) => {
+            return "client certificate authentication failed".to_owned();
+        }
+        Error::InvalidCertificate(error) => {
+            &format!("failed to verify certificate: {}", of_certificate(error))
+        }
         Error::NoCertificatesPresented => "client didn't provide a certificate",
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "first record does not look like a TLS handshake"
@@ -36,10 +43,15 @@ fn of_tls(error: &Error) -> String {
     format!("tls: {text}")
 }
 
-fn of_certificate(error: &CertificateError) -> String {
+/// Why a certificate is rejected.
+pub(crate) fn of_certificate(error: &CertificateError) -> String {
     let text = match error {
-        // Only our own check of names says it without more.
-        CertificateError::NotValidForName => return "client certificate authentication failed".to_owned(),
+        CertificateError::Other(reason) => &reason.0.to_string(),
+        CertificateError::BadEncoding => "malformed certificate",
+        CertificateError::UnhandledCriticalExtension => "unhandled critical extension",
+        CertificateError::NotValidForNameContext { expected, presented } => {
+            &of_wrong_name(expected, presented)
+        }
         CertificateError::UnknownIssuer => "certificate signed by unknown authority",
         CertificateError::Expired
         | CertificateError::ExpiredContext { .. }
@@ -48,9 +60,20 @@ fn of_certificate(error: &CertificateError) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "certificate specifies an incompatible key usage"
         }
-        error => return format!("tls: failed to verify certificate: x509: {error}"),
+        error => &error.to_string(),
     };
-    format!("tls: failed to verify certificate: x509: {text}")
+    format!("x509: {text}")
+}
+
+fn of_wrong_name(expected: &ServerName<'_>, presented: &[String]) -> String {
+    let host = expected.to_str();
+    match (expected, presented) {
+        (ServerName::IpAddress(_), []) => {
+            format!("cannot validate certificate for {host} because it doesn't contain any IP SANs")
+        }
+        (_, []) => format!("certificate is not valid for any names, but wanted to match {host}"),
+        _ => format!("certificate is valid for {}, not {host}", presented.join(", ")),
+    }
 }
 
 fn of_alert(alert: AlertDescription) -> String {

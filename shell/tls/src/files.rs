@@ -2,11 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::certificate::Certificate;
 use crate::error::Error;
+use crate::x509::signature;
 
 /// Files with a certificate, the ones that vouch for it behind it, and its key; both PEM.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,8 +41,8 @@ impl Identity {
     pub fn expect_nameless(&self) -> Result<(), Error> {
         let certificates = certificates(&self.certificate)?;
         let certificate = Certificate::read(&certificates[0])
-            .map_err(|error| Error::content(&self.certificate, error.to_string()))?;
-        match certificate.common_name() {
+            .map_err(|error| Error::certificate(&self.certificate, &error))?;
+        match certificate.common_name().as_deref() {
             None | Some("") => Ok(()),
             Some(name) => Err(Error::NamesUser(name.to_owned(), self.certificate.display().to_string())),
         }
@@ -56,16 +59,20 @@ impl Identity {
         Ok((certificates, key))
     }
 
-    /// The error of a pair that rustls does not take.
-    pub(crate) fn refused(&self, error: &rustls::Error) -> Error {
-        match error {
-            rustls::Error::InconsistentKeys(_) => {
-                Error::content(&self.key, "tls: private key does not match public key")
-            }
-            // What it says of a key that it can make nothing of.
+    /// Reads the pair for handshakes. rustls's own check that the two match would reject an X.509 v1 certificate.
+    pub(crate) fn load(&self, provider: &CryptoProvider) -> Result<SingleCertAndKey, Error> {
+        let (certificates, key) = self.read()?;
+        let unusable = |error| Error::certificate(&self.certificate, &error);
+        let leaf = Certificate::read(&certificates[0]).map_err(unusable)?;
+        signature::check_key(&leaf).map_err(unusable)?;
+        let key = provider.key_provider.load_private_key(key).map_err(|error| match error {
             rustls::Error::General(text) => Error::content(&self.key, format!("unusable key: {text}")),
-            error => Error::content(&self.certificate, error.to_string()),
+            error => Error::content(&self.key, error.to_string()),
+        })?;
+        if key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
+            return Err(Error::content(&self.key, "tls: private key does not match public key"));
         }
+        Ok(CertifiedKey::new(certificates, key).into())
     }
 }
 

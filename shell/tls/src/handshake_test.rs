@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
@@ -72,7 +73,10 @@ fn a_server_is_verified_by_its_authority_and_its_name() {
         assert_eq!(meet(options, "localhost"), accepted(Some(protocol)));
     }
     let refused = |options, host| meet(options, host).0.unwrap_err();
-    assert!(refused(client(&authority, None), "elsewhere").contains("not valid for name"));
+    assert!(
+        refused(client(&authority, None), "elsewhere")
+            .ends_with("x509: certificate is valid for localhost, not elsewhere")
+    );
     assert_eq!(
         refused(client(&other, None), "localhost"),
         "tls: failed to verify certificate: x509: certificate signed by unknown authority"
@@ -199,6 +203,7 @@ fn self_signed_certificates_are_made_once_and_trusted_by_name() {
     std::fs::write(&identity.key, "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n")
         .unwrap();
     assert!(Server::new(server_options(make())).is_ok(), "a key that cannot be used is replaced");
+    assert!(std::fs::read_to_string(place.join("key.pem.old1")).unwrap().contains("\nAAAA\n"), "and kept");
     assert_eq!(
         self_signed::identity(&place, &[], 0).unwrap_err().to_string(),
         "selfSignedCertValidity is invalid,it should be greater than 0"
@@ -221,4 +226,87 @@ fn errors_name_the_file_and_speak_as_go_does() {
         Identity::from_flags("a", "").unwrap_err().to_string(),
         "KeyFile and CertFile must both be present[key: , cert: a]"
     );
+}
+
+/// Why a leaf two levels below a root with `edit` is rejected as a server's, and whether it is accepted as a client's.
+fn below_root(edit: fn(&mut rcgen::CertificateParams)) -> (String, bool) {
+    let (root, plain) = (Authority::edited("root", None, edit), Authority::new("plain"));
+    let middle = Authority::edited("middle", Some(&root), |_| {});
+    let leaf = middle.sign("leaf", "leaf", &["localhost"], 1);
+    let chain = [&leaf.certificate, &middle.file()].map(|path| std::fs::read(path).unwrap());
+    std::fs::write(&leaf.certificate, chain.concat()).unwrap();
+    let check = |server, client| {
+        block_on(meet(&Server::new(server).unwrap(), &Client::new(client).unwrap(), "localhost"))
+    };
+    let verifying = ServerOptions {
+        client_authentication: ClientAuthentication::File(root.file()),
+        ..server_options(plain.sign("server", "server", &["localhost"], 1))
+    };
+    let error = check(server_options(leaf.clone()), client(&root, None)).0.err().unwrap_or_default();
+    let reason = error.trim_start_matches("tls: failed to verify certificate: x509: ");
+    (reason.to_owned(), check(verifying, client(&plain, Some(leaf))).1.is_some())
+}
+
+#[test]
+fn the_limits_of_a_trusted_ca_apply() {
+    use rcgen::{BasicConstraints::Constrained, ExtendedKeyUsagePurpose as Usage, IsCa};
+    let check =
+        |edit, reason: &str, admits_client| assert_eq!(below_root(edit), (reason.to_owned(), admits_client));
+    check(|root| root.is_ca = IsCa::Ca(Constrained(1)), "", true);
+    check(
+        |root| root.is_ca = IsCa::Ca(Constrained(0)),
+        "too many intermediates for path length constraint",
+        false,
+    );
+    check(
+        |root| root.not_after = rcgen::date_time_ymd(2001, 1, 1),
+        "certificate has expired or is not yet valid",
+        false,
+    );
+    check(|root| root.extended_key_usages = vec![Usage::ServerAuth], "", false);
+    check(
+        |root| root.extended_key_usages = vec![Usage::ClientAuth],
+        "certificate specifies an incompatible key usage",
+        true,
+    );
+}
+
+#[test]
+fn a_certificate_is_worthless_without_its_key() {
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+    let authority = Authority::new("ca");
+    let own = authority.sign("own", "own", &["localhost"], 1);
+    let other = authority.sign("other", "other", &["localhost"], 2);
+    for version in ["TLS1.2", "TLS1.3"] {
+        let parameters = Parameters::new(version, version, &[]).unwrap();
+        let client_authentication = ClientAuthentication::File(authority.file());
+        let server =
+            Server::new(ServerOptions { client_authentication, parameters, ..server_options(own.clone()) })
+                .unwrap();
+        for (holder, is_admitted) in [(&own, true), (&other, false)] {
+            let provider = Parameters::default().provider;
+            let key = provider.key_provider.load_private_key(holder.read().unwrap().1).unwrap();
+            let shown = SingleCertAndKey::from(CertifiedKey::new(own.read().unwrap().0, key));
+            let config = rustls::ClientConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(crate::verify::AnyServer))
+                .with_client_cert_resolver(Arc::new(shown));
+            let (near, far) = duplex(1 << 16);
+            let calling = tokio_rustls::TlsConnector::from(Arc::new(config))
+                .connect("localhost".try_into().unwrap(), near);
+            let (served, _) = block_on(async { tokio::join!(server.accept(far, None), calling) });
+            assert_eq!(served.is_some(), is_admitted, "{version}");
+        }
+    }
+}
+
+#[test]
+fn a_fixed_server_name_replaces_the_dialled_host() {
+    let authority = Authority::new("ca");
+    let server = Server::new(server_options(authority.sign("server", "server", &["a"], 1))).unwrap();
+    let named = |name| Client::new(client(&authority, None)).unwrap().with_server_name(name);
+    assert!(block_on(meet(&server, &named("a"), "b")).0.is_ok());
+    assert!(block_on(meet(&server, &named("b"), "a")).0.is_err());
 }

@@ -35,6 +35,7 @@ mod revoked;
 pub mod self_signed;
 mod server;
 mod verify;
+mod x509;
 
 #[cfg(test)]
 mod handshake_test;
@@ -47,6 +48,8 @@ pub use error::Error;
 pub use files::Identity;
 pub use parameters::Parameters;
 pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions, ServerStream};
+#[doc(hidden)]
+pub use x509::path::fuzz_certificate;
 
 /// A protocol that is negotiated within the handshake (ALPN).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -49,6 +49,11 @@ impl Parameters {
         }
         Ok(Parameters { provider: Arc::new(provider), ..parameters })
     }
+
+    /// The IANA name of the cipher suite with this number, if there is one.
+    pub fn suite_name(id: u16) -> Option<String> {
+        CipherSuite::from(id).as_str().map(|name| name.replace("TLS13_", "TLS_"))
+    }
 }
 
 /// The only place that chooses an implementation of the algorithms, but for the keys that `self_signed` makes.

@@ -15,6 +15,7 @@ use time::{Duration, OffsetDateTime};
 
 use crate::certificate::{Certificate, Purpose};
 use crate::error::Error;
+use crate::error_text::of_certificate;
 use crate::files::Identity;
 use crate::parameters::Parameters;
 
@@ -46,8 +47,9 @@ fn check(identity: &Identity) -> Result<(), String> {
     let (certificates, key) = identity.read().map_err(|error| error.to_string())?;
     let key = Parameters::default().provider.key_provider.load_private_key(key);
     key.map_err(|error| error.to_string())?;
-    let certificate = Certificate::read(&certificates[0]).map_err(|error| error.to_string())?;
-    certificate.check_trusted(UnixTime::now(), Purpose::Server).map_err(|error| error.to_string())
+    let certificate = Certificate::read(&certificates[0]).map_err(|error| of_certificate(&error))?;
+    let checked = certificate.check_validity(UnixTime::now()).and(certificate.check_purpose(Purpose::Server));
+    checked.map_err(|error| of_certificate(&error))
 }
 
 fn make(identity: &Identity, directory: &Path, hosts: &[String], years: u64) -> Result<(), Error> {
@@ -92,7 +94,14 @@ fn make(identity: &Identity, directory: &Path, hosts: &[String], years: u64) -> 
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
-    let options = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(path);
+    // What is there may be an operator's own file, or a link to one: it is set aside, not overwritten.
+    if path.symlink_metadata().is_ok() {
+        let mut names = (1..u32::MAX).map(|number| path.with_extension(format!("pem.old{number}")));
+        if let Some(aside) = names.find(|name| name.symlink_metadata().is_err()) {
+            std::fs::rename(path, aside).map_err(|error| Error::open(path, &error))?;
+        }
+    }
+    let options = std::fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
     let written = options.and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| Error::open(path, &error))
 }

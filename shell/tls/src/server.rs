@@ -21,7 +21,8 @@ use crate::origin;
 use crate::parameters::Parameters;
 use crate::reloading::Reloading;
 use crate::revoked::Revoked;
-use crate::verify::{Authorities, CallerVerifier};
+use crate::verify::Verifier;
+use crate::x509::path::TrustStore;
 
 /// An encrypted stream of an accepted one.
 pub type ServerStream<IO> = tokio_rustls::server::TlsStream<IO>;
@@ -71,8 +72,12 @@ pub struct ServerOptions {
 #[derive(Debug)]
 pub struct Server {
     role: Role,
-    config: Reloading<ServerConfig>,
-    revoked: Option<Reloading<Revoked>>,
+    /// Whether a client must connect from an address that its certificate names.
+    checks_address: bool,
+    /// The same for [`Server::for_metrics`].
+    metrics_check_address: bool,
+    config: Arc<Reloading<ServerConfig>>,
+    revoked: Option<Arc<Reloading<Revoked>>>,
 }
 
 /// A connection whose handshake is done, and what it told.
@@ -110,9 +115,24 @@ impl Server {
         let list = |path: PathBuf| Reloading::new(vec![path.clone()], move || Revoked::read(&path));
         Ok(Server {
             role: options.role,
-            revoked: options.revoked.clone().map(list).transpose()?,
-            config: Reloading::new(paths, move || config(&options))?,
+            checks_address: options.role == Role::Peers { checks_address: true },
+            metrics_check_address: false,
+            revoked: options.revoked.clone().map(list).transpose()?.map(Arc::new),
+            config: Arc::new(Reloading::new(paths, move || config(&options))?),
         })
+    }
+
+    /// Makes [`Server::for_metrics`] compare a client's address with its certificate. etcd does that on
+    /// `--listen-metrics-urls`, though not on the client port.
+    #[must_use]
+    pub fn with_address_check_for_metrics(self) -> Server {
+        Server { metrics_check_address: true, ..self }
+    }
+
+    /// The server for metrics listeners, with the same files.
+    pub fn for_metrics(&self) -> Server {
+        let checks_address = self.checks_address || self.metrics_check_address;
+        Server { checks_address, config: self.config.clone(), revoked: self.revoked.clone(), ..*self }
     }
 
     /// Makes an encrypted stream of `io`, accepted from `remote`, within ten seconds. Whoever is refused finds the
@@ -159,7 +179,7 @@ impl Server {
             .map_err(|error| Box::new(Rejected { reason: error.to_string(), ..Rejected::default() }))?;
         let checked =
             self.check(connection.peer_certificates().unwrap_or_default(), &certificate, remote).await;
-        let common_name = certificate.common_name().map(str::to_owned);
+        let common_name = certificate.common_name();
         if let Err(reason) = checked {
             let (addresses, dns_names) = (certificate.addresses(), certificate.dns_names());
             return Err(Box::new(Rejected { server_name, addresses, dns_names, reason, has_left: false }));
@@ -174,7 +194,7 @@ impl Server {
         certificate: &Certificate<'_>,
         remote: Option<SocketAddr>,
     ) -> Result<(), String> {
-        if let (Role::Peers { checks_address: true }, Some(remote)) = (self.role, remote) {
+        if let Some(remote) = remote.filter(|_| self.checks_address) {
             origin::check(certificate, remote.ip()).await?;
         }
         let Some(revoked) = &self.revoked else { return Ok(()) };
@@ -214,21 +234,19 @@ fn config(options: &ServerOptions) -> Result<ServerConfig, Error> {
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(versions)
         .expect("there are suites for each version that is left");
-    let authorities = match &options.client_authentication {
+    let trusted = match &options.client_authentication {
         ClientAuthentication::None => None,
-        ClientAuthentication::System => Some(Authorities::read(None)?),
-        ClientAuthentication::File(path) => Some(Authorities::read(Some(path))?),
+        ClientAuthentication::System => Some(TrustStore::read(None)?),
+        ClientAuthentication::File(path) => Some(TrustStore::read(Some(path))?),
     };
-    let builder = match authorities {
-        Some(authorities) => {
-            let verifier = CallerVerifier::new(authorities, options.allowed.clone(), provider.clone());
+    let builder = match trusted {
+        Some(trusted) => {
+            let verifier = Verifier::new(trusted, &options.allowed);
             builder.with_client_cert_verifier(Arc::new(verifier))
         }
         None => builder.with_no_client_auth(),
     };
-    let (certificates, key) = options.identity.read()?;
-    let config = builder.with_single_cert(certificates, key);
-    let mut config = config.map_err(|error| options.identity.refused(&error))?;
+    let mut config = builder.with_cert_resolver(Arc::new(options.identity.load(provider)?));
     // The first that both know is taken. Clients of gRPC name `h2` alone; those that name both want pages, which are
     // served by HTTP/1.
     config.alpn_protocols = match options.role {

@@ -25,6 +25,24 @@ impl Authority {
 
     /// One whose key and those that it signs are for this algorithm.
     pub(crate) fn with_keys(name: &str, keys: &'static SignatureAlgorithm) -> Authority {
+        Authority::make(name, keys, None, |_| {})
+    }
+
+    /// One that is signed by `parent`, or else by itself, after `edit`.
+    pub(crate) fn edited(
+        name: &str,
+        parent: Option<&Authority>,
+        edit: fn(&mut CertificateParams),
+    ) -> Authority {
+        Authority::make(name, &PKCS_ECDSA_P256_SHA256, parent, edit)
+    }
+
+    fn make(
+        name: &str,
+        keys: &'static SignatureAlgorithm,
+        parent: Option<&Authority>,
+        edit: fn(&mut CertificateParams),
+    ) -> Authority {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let directory = std::env::temp_dir().join(format!("tls-{}-{number}-{name}", std::process::id()));
@@ -34,7 +52,11 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate_for(keys).unwrap();
-        let certificate = params.self_signed(&key).unwrap();
+        edit(&mut params);
+        let certificate = match parent {
+            Some(parent) => params.signed_by(&key, &parent.issuer).unwrap(),
+            None => params.self_signed(&key).unwrap(),
+        };
         std::fs::write(directory.join("ca.pem"), certificate.pem()).unwrap();
         Authority { directory, issuer: Issuer::new(params, key), keys }
     }

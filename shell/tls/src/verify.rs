@@ -1,95 +1,42 @@
-//! How certificates of the other side are verified.
-//!
-//! rustls does the work. What it would refuse and Go accepts is a certificate that is itself in the file of authorities,
-//! such as one made by `--auto-tls`: it needs nobody to vouch for it, only time and purpose are checked.
+//! Plugs [`crate::x509`] into rustls, for client and server certificates alike.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error as TlsError, RootCertStore,
-    SignatureScheme,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error as TlsError, SignatureScheme,
 };
 
 use crate::allowed::Allowed;
 use crate::certificate::{Certificate, Purpose};
-use crate::error::Error;
-use crate::files;
+use crate::x509::path::TrustStore;
+use crate::x509::{hostname, signature};
 
-/// Whom to believe.
-#[derive(Debug)]
-pub(crate) struct Authorities {
-    certificates: Vec<CertificateDer<'static>>,
-    /// Those of them that may vouch for others.
-    roots: Arc<RootCertStore>,
-    /// All of them, for clients that look for a certificate to show.
-    subjects: Vec<DistinguishedName>,
-}
-
-impl Authorities {
-    /// Those of a PEM file, or of the system without one.
-    pub(crate) fn read(path: Option<&Path>) -> Result<Authorities, Error> {
-        let mut roots = RootCertStore::empty();
-        let certificates = match path {
-            Some(path) => files::certificates(path)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        };
-        let mut all = RootCertStore::empty();
-        let (count, _) = all.add_parsable_certificates(certificates.iter().cloned());
-        // rustls takes whatever is in the store for an authority.
-        let may_sign = |der: &&CertificateDer<'_>| Certificate::read(der).is_ok_and(|read| read.may_sign());
-        roots.add_parsable_certificates(certificates.iter().filter(may_sign).cloned());
-        match path {
-            _ if count > 0 => {
-                Ok(Authorities { certificates, roots: Arc::new(roots), subjects: all.subjects() })
-            }
-            Some(path) => Err(Error::content(path, "no certificate that can be an authority's")),
-            None => Err(Error::NoAuthorities),
-        }
-    }
-
-    /// Whether `der` is one of them; checks it if so.
-    fn trusts(&self, der: &CertificateDer<'_>, now: UnixTime, purpose: Purpose) -> Result<bool, TlsError> {
-        if !self.certificates.iter().any(|known| known == der) {
-            return Ok(false);
-        }
-        Certificate::read(der)?.check_trusted(now, purpose)?;
-        Ok(true)
-    }
-}
-
-/// Verifies who calls.
-#[derive(Debug)]
-pub(crate) struct CallerVerifier {
-    authorities: Authorities,
+/// Verifies the other side of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Verifier {
+    trusted: Arc<TrustStore>,
     allowed: Allowed,
-    provider: Arc<CryptoProvider>,
-    /// None if nobody vouches for others.
-    inner: Option<Arc<dyn ClientCertVerifier>>,
+    host_suffix: &'static str,
 }
 
-impl CallerVerifier {
-    pub(crate) fn new(
-        authorities: Authorities,
-        allowed: Allowed,
-        provider: Arc<CryptoProvider>,
-    ) -> CallerVerifier {
-        let roots = authorities.roots.clone();
-        // It fails without authorities; there are no lists of revoked certificates here.
-        let inner = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build().ok();
-        CallerVerifier { authorities, allowed, provider, inner }
+impl Verifier {
+    pub(crate) fn new(trusted: TrustStore, allowed: &Allowed) -> Self {
+        Self { trusted: Arc::new(trusted), allowed: allowed.clone(), host_suffix: "" }
+    }
+
+    /// The same for hosts that were dialled with a trailing dot. rustls strips it, but in Go only such a host matches an
+    /// alternative name that has one.
+    pub(crate) fn for_absolute_names(&self) -> Self {
+        Self { host_suffix: ".", ..self.clone() }
     }
 }
 
-impl ClientCertVerifier for CallerVerifier {
+impl ClientCertVerifier for Verifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.authorities.subjects
+        self.trusted.subjects()
     }
 
     fn verify_client_cert(
@@ -98,11 +45,9 @@ impl ClientCertVerifier for CallerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, TlsError> {
-        if !self.authorities.trusts(end_entity, now, Purpose::Client)? {
-            let inner = self.inner.as_ref().ok_or(CertificateError::UnknownIssuer)?;
-            inner.verify_client_cert(end_entity, intermediates, now)?;
-        }
-        self.allowed.check(end_entity)?;
+        let leaf = Certificate::read(end_entity)?;
+        self.trusted.verify(&leaf, intermediates, now, Purpose::Client)?;
+        self.allowed.check(&leaf)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -110,44 +55,26 @@ impl ClientCertVerifier for CallerVerifier {
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
+        signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls12_signature(
-            message,
-            certificate,
-            signature,
-            &self.provider.signature_verification_algorithms,
-        )
+        signature::check_tls12(message, certificate, signed)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
+        signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls13_signature(
-            message,
-            certificate,
-            signature,
-            &self.provider.signature_verification_algorithms,
-        )
+        signature::check_tls13(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        signature::ALGORITHMS.supported_schemes()
     }
 }
 
-/// Verifies who answers.
-#[derive(Debug)]
-pub(crate) struct ServerVerifier {
-    pub(crate) authorities: Authorities,
-    pub(crate) allowed: Allowed,
-    pub(crate) provider: Arc<CryptoProvider>,
-}
-
-impl ServerCertVerifier for ServerVerifier {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -156,14 +83,20 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        if !self.authorities.trusts(end_entity, now, Purpose::Server)? {
-            let algorithms = self.provider.signature_verification_algorithms.all;
-            let roots = &self.authorities.roots;
-            verify_server_cert_signed_by_trust_anchor(&certificate, roots, intermediates, now, algorithms)?;
+        let leaf = Certificate::read(end_entity)?;
+        self.trusted.verify(&leaf, intermediates, now, Purpose::Server)?;
+        if !hostname::covers(&leaf, &(server_name.to_str() + self.host_suffix)) {
+            let presented = match server_name {
+                ServerName::IpAddress(_) => leaf.addresses().iter().map(ToString::to_string).collect(),
+                _ => leaf.dns_names(),
+            };
+            return Err(CertificateError::NotValidForNameContext {
+                expected: server_name.to_owned(),
+                presented,
+            }
+            .into());
         }
-        verify_server_name(&certificate, server_name)?;
-        self.allowed.check(end_entity)?;
+        self.allowed.check(&leaf)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -171,24 +104,22 @@ impl ServerCertVerifier for ServerVerifier {
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
+        signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, algorithms)
+        signature::check_tls12(message, certificate, signed)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
+        signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, algorithms)
+        signature::check_tls13(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        signature::ALGORITHMS.supported_schemes()
     }
 }
 
