@@ -161,17 +161,31 @@ fn discovery(config: &Config) -> Result<Option<Discovery>, String> {
         protocol: Some(tls::Protocol::Http2),
         ..tls::ClientOptions::default()
     };
+    // As in Go, any TLS setting turns TLS on; otherwise the password would be sent in plain text.
+    let has_tls_by_default = !settings.bool("discovery-insecure-transport")
+        || options.identity.is_some()
+        || options.trust != tls::Trust::System
+        || !text("discovery-server-name").is_empty();
+    let tls = tls::Client::new(options).map_err(|error| error.to_string())?;
+    let credentials = match text("discovery-auth-token") {
+        "" => discovery_user(text("discovery-user"), text("discovery-password")),
+        token => Some(client::Credentials::token(token).map_err(|error| error.to_string())?),
+    };
+    let bytes = |name| usize::try_from(settings.int(name)).ok().filter(|bytes| *bytes > 0);
+    let default = client::Config::default();
     Ok(Some(Discovery {
         service: client::Config {
             endpoints: endpoints.to_vec(),
-            tls: Some(Arc::new(tls::Client::new(options).map_err(|error| error.to_string())?)),
-            has_tls_by_default: !settings.bool("discovery-insecure-transport"),
+            tls: Some(Arc::new(tls.with_server_name(text("discovery-server-name")))),
+            has_tls_by_default,
             dial_timeout: span("discovery-dial-timeout"),
             call_timeout: Some(span("discovery-request-timeout")),
             keepalive_time: span("discovery-keepalive-time"),
             keepalive_timeout: span("discovery-keepalive-timeout"),
-            credentials: discovery_user(text("discovery-user"), text("discovery-password")),
-            ..client::Config::default()
+            credentials,
+            send_bytes_max: bytes("discovery-max-request-bytes").unwrap_or(default.send_bytes_max),
+            receive_bytes_max: bytes("discovery-max-recv-bytes").unwrap_or(default.receive_bytes_max),
+            ..default
         },
         token: text("discovery-token").to_owned(),
     }))
@@ -327,4 +341,20 @@ fn address(url: &Url) -> Result<Address, String> {
     };
     let address = SocketAddr::new(ip, port);
     Ok(if url.scheme() == Scheme::Https { Address::TcpTls(address) } else { Address::Tcp(address) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_discovery_client_gets_the_settings_of_the_file() {
+        let file = "discovery-config: {token: t, client: {endpoints: ['127.0.0.1:1'], max-request-bytes: 5, \
+                    max-recv-bytes: 6, auth: {token: x}, secure: {insecure-skip-tls-verify: true}}}";
+        let parsed = config::parse(&["--config-file=f".to_owned()], &[], &|_| Ok(file.to_owned()));
+        let Ok((config::Action::Run(config), _)) = parsed else { panic!("{parsed:?}") };
+        let service = discovery(&config).unwrap().unwrap().service;
+        assert!(service.has_tls_by_default && service.credentials.is_some());
+        assert_eq!((service.send_bytes_max, service.receive_bytes_max), (5, 6));
+    }
 }

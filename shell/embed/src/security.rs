@@ -22,6 +22,8 @@ impl Security {
     /// # Errors
     /// In words: files that cannot be used, flags that do not go together.
     pub(crate) fn new(config: &Config) -> Result<(Self, Option<Arc<tls::Client>>), String> {
+        Flags::clients(config).check_conflicts()?;
+        Flags::peers(config).check_conflicts()?;
         Self::read(config).map_err(|error| error.to_string())
     }
 
@@ -30,12 +32,22 @@ impl Security {
             [&config.listen_client_urls, &config.listen_client_http_urls, &config.listen_metrics_urls];
         let of_clients = Flags::clients(config).files(clients.into_iter().flatten())?;
         let of_peers = Flags::peers(config).files(config.listen_peer_urls.iter())?;
-        let server = |options| tls::Server::new(options).map(Arc::new);
+        let settings = &config.settings;
+        if let Some(identity) =
+            Identity::from_flags(settings.text("peer-cert-file"), settings.text("peer-key-file"))?
+            && settings.bool("peer-empty-cn")
+        {
+            identity.expect_nameless()?;
+        }
         let to_peers = of_peers.as_ref().map(|files| tls::Client::new(files.client.clone())).transpose()?;
-        let security = Self {
-            clients: of_clients.and_then(|files| files.server).map(server).transpose()?,
-            peers: of_peers.and_then(|files| files.server).map(server).transpose()?,
-        };
+        let to_peers = to_peers.map(|client| client.with_server_name(settings.text("peer-server-name")));
+        let server =
+            |files: Option<Files>| files.and_then(|files| files.server).map(tls::Server::new).transpose();
+        let mut clients = server(of_clients)?;
+        if !settings.bool("client-skip-client-san-verification") {
+            clients = clients.map(tls::Server::with_address_check_for_metrics);
+        }
+        let security = Self { clients: clients.map(Arc::new), peers: server(of_peers)?.map(Arc::new) };
         Ok((security, to_peers.map(Arc::new)))
     }
 }
@@ -77,7 +89,7 @@ impl<'a> Flags<'a> {
             authorities: settings.text("trusted-ca-file"),
             demands_certificate: settings.bool("client-cert-auth"),
             revoked: settings.text("client-crl-file"),
-            common_names: &[],
+            common_names: settings.list("client-cert-allowed-cn"),
             host_names: settings.list("client-cert-allowed-hostname"),
             is_automatic: settings.bool("auto-tls"),
         }
@@ -107,7 +119,7 @@ impl<'a> Flags<'a> {
         let parameters = Parameters::new(
             settings.text("tls-min-version"),
             settings.text("tls-max-version"),
-            settings.list("cipher-suites"),
+            &self.cipher_suites(),
         )?;
         let given = Identity::from_flags(self.certificate, self.key)?;
         let is_given = given.is_some();
@@ -119,9 +131,17 @@ impl<'a> Flags<'a> {
             tracing::warn!("ignoring {} auto TLS since certs given", self.name());
         }
         let own = Identity::from_flags(self.own_certificate, self.own_key)?.or_else(|| identity.clone());
-        let allowed = Allowed::from_flags(self.common_names, self.host_names)?;
+        let allowed = self.allowed()?;
         let authorities = some_path(self.authorities);
-        if identity.is_none() && own.is_none() && authorities.is_none() {
+        let is_restricted = allowed != Allowed::All || !self.revoked.is_empty();
+        if is_restricted && authorities.is_none() && !self.demands_certificate {
+            tracing::warn!(
+                "allowed names and CRL do not restrict incoming {} connections: set a trusted CA file to require certificates",
+                self.name()
+            );
+        }
+        let skips_verification = self.role != Role::Clients && settings.bool("peer-insecure-skip-verify");
+        if identity.is_none() && own.is_none() && authorities.is_none() && !skips_verification {
             return Ok(None);
         }
         for url in urls.clone().filter(|url| is_given && !url.scheme().is_tls()) {
@@ -136,7 +156,7 @@ impl<'a> Flags<'a> {
         let client = tls::ClientOptions {
             identity: own,
             trust: match &authorities {
-                _ if self.is_automatic && !is_given => Trust::Anybody,
+                _ if skips_verification || (self.is_automatic && !is_given) => Trust::Anybody,
                 Some(path) => Trust::File(path.clone()),
                 None => Trust::System,
             },
@@ -159,6 +179,51 @@ impl<'a> Flags<'a> {
             parameters,
         });
         Ok(Some(Files { server, client }))
+    }
+
+    /// `AllowedCN` or `AllowedHostname` of Go's `TLSInfo`, which predate the lists; none or one.
+    fn single_allowed(&self, kind: &str) -> Vec<String> {
+        let name = self.config.settings.text(&format!("{}-single-allowed-{kind}", self.name()));
+        if name.is_empty() { Vec::new() } else { vec![name.to_owned()] }
+    }
+
+    /// As in Go, a list takes precedence over a single name of the other kind.
+    fn allowed(&self) -> Result<Allowed, tls::Error> {
+        let single = Allowed::from_flags(&self.single_allowed("cn"), &self.single_allowed("hostname"))?;
+        let listed = Allowed::from_flags(self.common_names, self.host_names)?;
+        Ok(if listed == Allowed::All { single } else { listed })
+    }
+
+    fn cipher_suite_ids(&self) -> &[String] {
+        self.config.settings.list(&format!("{}-cipher-suite-ids", self.name()))
+    }
+
+    fn cipher_suites(&self) -> Vec<String> {
+        let name =
+            |id: &String| id.parse().ok().and_then(Parameters::suite_name).unwrap_or_else(|| id.clone());
+        let named = self.config.settings.list("cipher-suites").iter().cloned();
+        named.chain(self.cipher_suite_ids().iter().map(name)).collect()
+    }
+
+    /// Rejects a configuration file that spells one restriction in both of its ways.
+    fn check_conflicts(&self) -> Result<(), String> {
+        for (keys, one, other) in [
+            ("AllowedCN and allowed-cn", &self.single_allowed("cn")[..], self.common_names),
+            ("AllowedHostname and allowed-hostname", &self.single_allowed("hostname"), self.host_names),
+            (
+                "CipherSuites and cipher-suites",
+                self.cipher_suite_ids(),
+                self.config.settings.list("cipher-suites"),
+            ),
+        ] {
+            if !one.is_empty() && !other.is_empty() {
+                return Err(format!(
+                    "{keys} are mutually exclusive for {} TLS: remove the former",
+                    self.name()
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// The settings as etcd's log shows them.

@@ -21,8 +21,9 @@ pub(super) fn findings(args: &[Vec<u8>]) -> Vec<Finding> {
     if let Some(refusal) = refusal {
         return vec![Finding::new(Grade::Obstacle, format!("oxetcd refuses the flags: {refusal}"))];
     }
-    let odd =
-        notices.iter().filter(|notice| notice.level >= Level::Warn && notice.message.starts_with("flag "));
+    let is_about_input =
+        |message: &str| ["flag ", "configuration file "].iter().any(|it| message.starts_with(it));
+    let odd = notices.iter().filter(|notice| notice.level >= Level::Warn && is_about_input(&notice.message));
     let odd: Vec<Finding> = odd.map(|notice| Finding::new(Grade::Remark, shown(notice))).collect();
     if odd.is_empty() { vec![Finding::new(Grade::Fine, "oxetcd takes the flags")] } else { odd }
 }
