@@ -127,7 +127,7 @@ impl Segment {
 }
 
 /// Takes the lock that keeps other processes from the log.
-async fn lock(cx: &Cx, file: &Arc<dyn File>) -> Result<()> {
+pub(crate) async fn lock(cx: &Cx, file: &Arc<dyn File>) -> Result<()> {
     cx.lock(file, LockKind::OpenFileDescription).await.map_err(|error| match error.kind {
         ErrorKind::Locked => Error::InUse { path: error.path },
         _ => Error::Disk(error),

@@ -57,7 +57,8 @@ pub struct Wal {
 impl Wal {
     /// Makes a log in `dir`, which must not hold one. Its parent must exist, and be durable.
     ///
-    /// The log is built in `<dir>.tmp` and renamed when it is durable, so a crash leaves it whole or not at all.
+    /// `dir` may exist, as a mount point or with other files, which stay. The first segment gets its name when it is
+    /// durable, so a crash leaves the log whole or not at all.
     /// `metadata` is written as its encoding.
     ///
     /// # Errors
@@ -97,16 +98,7 @@ impl Wal {
         let mut state = raftpb::HardState::default();
         let last_index = push_log(&mut batch, &mut state, LogIndex(0), hard_state, entries);
 
-        let building = sibling(dir, ".tmp")?;
-        remove_dir_if_present(&**disk, &building)?;
-        if let Err(error) = build(cx, &**disk, &building, &batch, options).await {
-            // It may be the disk that is full. What cannot be removed now is removed by the next attempt.
-            let _ = disk.remove_dir_all(&building);
-            return Err(error.into());
-        }
-        remove_dir_if_present(&**disk, dir)?;
-        cx.rename(&building, dir).await?;
-        cx.sync_dir(parent(dir)).await?;
+        create_first_segment(cx, &**disk, dir, &batch, options).await?;
 
         let offset = batch.bytes().len() as u64;
         batch.clear();
@@ -155,11 +147,7 @@ impl Wal {
         erase_tail(cx, tail, &end, options).await?;
         // A process killed between a rename and its sync leaves names that a power loss would take away again.
         cx.sync_dir(dir).await?;
-        match cx.sync_dir(parent(dir)).await {
-            // Whoever made the log there could.
-            Err(error) if error.kind == ErrorKind::PermissionDenied => {}
-            synced => synced?,
-        }
+        sync_parent(cx, dir).await?;
         for unfinished in ["0.tmp", "1.tmp"] {
             remove_if_present(&**disk, &dir.join(unfinished))?;
         }
@@ -408,15 +396,44 @@ fn push_log(
     last_index
 }
 
-/// Makes the directory with the first segment, durable under that name.
-async fn build(cx: &Cx, disk: &dyn Disk, dir: &Path, batch: &Batch, options: Options) -> vfs::Result<()> {
+async fn create_first_segment(
+    cx: &Cx,
+    disk: &dyn Disk,
+    dir: &Path,
+    batch: &Batch,
+    options: Options,
+) -> Result<()> {
     disk.create_dir_all(dir, 0o700)?;
-    let path = dir.join(SegmentName::FIRST.to_string());
-    let file = disk.open(&path, OpenMode::Truncate { mode: 0o600 })?;
-    file.allocate(options.segment_size_bytes)?;
-    file.write_at(0, batch.bytes())?;
-    cx.sync_data(&file).await?;
-    cx.sync_dir(dir).await
+    sync_parent(cx, dir).await?;
+    let unfinished = dir.join("0.tmp");
+    let file = disk.open(&unfinished, OpenMode::Create { mode: 0o600 })?;
+    let written = async {
+        // Two members that were given the same directory must not replace each other's log.
+        segment::lock(cx, &file).await?;
+        if segment::exists(disk, dir)? {
+            return Err(Error::AlreadyExists { dir: dir.to_owned() });
+        }
+        file.set_len(0)?;
+        file.allocate(options.segment_size_bytes)?;
+        file.write_at(0, batch.bytes())?;
+        cx.sync_data(&file).await?;
+        Ok(cx.rename(&unfinished, &dir.join(SegmentName::FIRST.to_string())).await?)
+    }
+    .await;
+    if matches!(written, Err(Error::Disk(_))) {
+        // The disk may be full. What cannot be removed now is reused by the next attempt.
+        let _ = disk.remove_file(&unfinished);
+    }
+    written?;
+    Ok(cx.sync_dir(dir).await?)
+}
+
+async fn sync_parent(cx: &Cx, dir: &Path) -> vfs::Result<()> {
+    match cx.sync_dir(parent(dir)).await {
+        // Then it was the operator who made `dir`.
+        Err(error) if error.kind == ErrorKind::PermissionDenied => Ok(()),
+        synced => synced,
+    }
 }
 
 /// Erases what follows the last whole frame, and makes that and the frames durable.
@@ -433,20 +450,6 @@ fn remove_if_present(disk: &dyn Disk, path: &Path) -> vfs::Result<()> {
         Err(error) if error.kind != ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
-}
-
-fn remove_dir_if_present(disk: &dyn Disk, path: &Path) -> vfs::Result<()> {
-    if disk.exists(path)? { disk.remove_dir_all(path) } else { Ok(()) }
-}
-
-/// The path of `dir` with `suffix` at the end of its name.
-fn sibling(dir: &Path, suffix: &str) -> vfs::Result<PathBuf> {
-    let Some(name) = dir.file_name() else {
-        return Err(vfs::Error::new("create", dir, ErrorKind::Other, "not the name of a directory"));
-    };
-    let mut name = name.to_owned();
-    name.push(suffix);
-    Ok(dir.with_file_name(name))
 }
 
 fn parent(dir: &Path) -> &Path {

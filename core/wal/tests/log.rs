@@ -345,3 +345,29 @@ fn a_failed_creation_leaves_no_log() {
         }
     }
 }
+
+#[test]
+fn other_files_in_and_next_to_the_directory_stay() {
+    let disk = new_disk();
+    let others = ["/data/member/wal/backups/a.db", "/data/member/wal/notes", "/data/member/wal.tmp/notes"]
+        .map(Path::new);
+    for other in others {
+        disk.create_dir_all(other.parent().unwrap(), 0o700).unwrap();
+        put_file(&disk, other, b"precious");
+    }
+    drop(Log::create(&disk, SMALL).unwrap());
+    drop(Log::open(&disk, SMALL).unwrap());
+    assert_eq!(others.map(|other| disk.exists(other).unwrap()), [true; 3]);
+}
+
+#[test]
+fn a_log_that_another_process_is_creating_is_left_alone() {
+    let disk = new_disk();
+    disk.create_dir_all(dir(), 0o700).unwrap();
+    let path = dir().join("0.tmp");
+    put_file(&disk, &path, b"theirs");
+    let theirs = disk.open(&path, OpenMode::ReadWrite).unwrap();
+    theirs.try_lock(LockKind::OpenFileDescription).unwrap();
+    assert_eq!(Log::create(&disk, SMALL).err(), Some(Error::InUse { path }));
+    assert_eq!((theirs.len().unwrap(), disk.list(dir()).unwrap()), (6, vec!["0.tmp".to_owned()]));
+}
