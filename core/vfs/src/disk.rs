@@ -17,7 +17,7 @@ pub enum OpenMode {
         /// Unix permission bits, as in `0o600`.
         mode: u32,
     },
-    /// Created; any earlier content is dropped.
+    /// Created; any earlier content is dropped. The real disk replaces the file, so its links and readers keep theirs.
     Truncate {
         /// Unix permission bits, as in `0o600`.
         mode: u32,
@@ -126,6 +126,10 @@ pub trait Disk: Send + Sync {
     fn remove_file(&self, path: &Path) -> Result<()>;
     /// Removes a directory with everything in it.
     fn remove_dir_all(&self, path: &Path) -> Result<()>;
+    /// Removes a directory unless something is in it.
+    fn remove_dir_if_empty(&self, path: &Path) -> Result<()> {
+        if self.list(path)?.is_empty() { self.remove_dir_all(path) } else { Ok(()) }
+    }
     /// Makes the names in `dir` durable. **For drivers only** (contract C1): core asks through [`crate::Cx`].
     fn sync_dir(&self, dir: &Path) -> Result<()>;
 }

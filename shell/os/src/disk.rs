@@ -1,9 +1,10 @@
 //! The real disk.
 
-use crate::deferred_close::free_aside;
+use crate::deferred_close::{free_aside, is_unlinked};
 use crate::errno::error;
 use crate::lock;
 use crate::map::MappedView;
+use crate::path_check::PathCheck;
 use crate::write_back::{Unsynced, begin_write_back, write_back};
 use rustix::fs::{FallocateFlags, Mode, OFlags};
 use rustix::io::{Errno, retry_on_intr};
@@ -12,8 +13,8 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use vfs::{Disk, Error, ErrorKind, File, FileName, LockKind, OpenMode, Result, View};
 
 /// Files and directories of the operating system.
@@ -21,6 +22,7 @@ use vfs::{Disk, Error, ErrorKind, File, FileName, LockKind, OpenMode, Result, Vi
 pub struct RealDisk {
     syncs: bool,
     locks_pages: bool,
+    checks_paths: bool,
 }
 
 impl Default for RealDisk {
@@ -32,7 +34,7 @@ impl Default for RealDisk {
 impl RealDisk {
     /// The disk as it is.
     pub fn new() -> Self {
-        Self { syncs: true, locks_pages: false }
+        Self { syncs: true, locks_pages: false, checks_paths: false }
     }
 
     /// A disk whose syncs do nothing, for `--unsafe-no-fsync`: what was acknowledged is lost with the power.
@@ -46,16 +48,29 @@ impl RealDisk {
         Self { locks_pages: true, ..self }
     }
 
+    /// The same disk, where the fsync of a locked file (a WAL segment, the database) fails once that file has been removed,
+    /// moved or replaced: no restart would find what is written to it.
+    pub fn with_path_checks(self) -> Self {
+        Self { checks_paths: true, ..self }
+    }
+
     pub(crate) fn open_file(&self, path: &Path, mode: OpenMode) -> Result<RealFile> {
         let (flags, bits) = match mode {
             OpenMode::Read => (OFlags::RDONLY, 0),
             OpenMode::ReadWrite => (OFlags::RDWR, 0),
             OpenMode::Create { mode } => (OFlags::RDWR | OFlags::CREATE, mode),
-            OpenMode::Truncate { mode } => (OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC, mode),
+            OpenMode::Truncate { mode } => (OFlags::RDWR | OFlags::CREATE | OFlags::EXCL, mode),
         };
         let flags = flags | OFlags::CLOEXEC;
-        let fd = retry_on_intr(|| rustix::fs::open(path, flags, Mode::from_raw_mode(bits)))
-            .map_err(|cause| error("open", path, cause))?;
+        let try_open = || retry_on_intr(|| rustix::fs::open(path, flags, Mode::from_raw_mode(bits)));
+        let opened = match try_open() {
+            // Only the name is ours: the file may be a link into a backup.
+            Err(Errno::EXIST) if flags.contains(OFlags::EXCL) => {
+                rustix::fs::unlink(path).and_then(|()| try_open())
+            }
+            opened => opened,
+        };
+        let fd = opened.map_err(|cause| error("open", path, cause))?;
         let open = OpenFile {
             fd: Some(fd),
             name: FileName::new(path),
@@ -66,7 +81,12 @@ impl RealDisk {
         if rustix::fs::fstat(open.fd()).is_ok_and(|stat| is_directory(&stat)) {
             return Err(error("open", path, Errno::ISDIR));
         }
-        Ok(RealFile { open: Arc::new(open), unsynced: Unsynced::default(), syncs: self.syncs })
+        Ok(RealFile {
+            open: Arc::new(open),
+            unsynced: Unsynced::default(),
+            syncs: self.syncs,
+            path_check: self.checks_paths.then(OnceLock::new),
+        })
     }
 }
 
@@ -107,14 +127,20 @@ impl Disk for RealDisk {
     }
 
     fn remove_file(&self, path: &Path) -> Result<()> {
-        // Held open over the removal, a large file is freed piece by piece when it is closed here. So nothing in this process may
-        // still read it: the log reads old segments only between two purges.
+        // Held open over the removal, a large file is freed piece by piece when it is closed here.
         let _open = self.open_file(path, OpenMode::ReadWrite);
         fs::remove_file(path).map_err(|cause| error("remove", path, cause))
     }
 
     fn remove_dir_all(&self, path: &Path) -> Result<()> {
         fs::remove_dir_all(path).map_err(|cause| error("remove", path, cause))
+    }
+
+    fn remove_dir_if_empty(&self, path: &Path) -> Result<()> {
+        match rustix::fs::rmdir(path) {
+            Ok(()) | Err(Errno::NOTEMPTY | Errno::EXIST) => Ok(()),
+            Err(cause) => Err(error("remove", path, cause)),
+        }
     }
 
     fn free_bytes(&self, dir: &Path) -> Result<u64> {
@@ -169,7 +195,7 @@ impl OpenFile {
     pub(crate) fn long_to_close(&self) -> Option<u64> {
         let stat = rustix::fs::fstat(self.fd()).ok()?;
         let len = u64::try_from(stat.st_size).unwrap_or(0);
-        (stat.st_nlink == 0 && len > SMALL_BYTES).then_some(len)
+        (stat.st_nlink == 0 && len > SMALL_BYTES && is_unlinked(self.fd())).then_some(len)
     }
 
     /// Reads exactly `len` bytes; `None` if the file ends before, or cannot be read.
@@ -217,6 +243,8 @@ pub(crate) struct RealFile {
     open: Arc<OpenFile>,
     unsynced: Unsynced,
     syncs: bool,
+    /// Begins when the file is locked.
+    path_check: Option<OnceLock<PathCheck>>,
 }
 
 impl RealFile {
@@ -282,7 +310,11 @@ impl File for RealFile {
     }
 
     fn try_lock(&self, kind: LockKind) -> Result<()> {
-        lock::try_lock(self.open.fd(), kind).map_err(|cause| self.open.error("lock", cause))
+        lock::try_lock(self.open.fd(), kind).map_err(|cause| self.open.error("lock", cause))?;
+        if let Some(check) = &self.path_check {
+            check.get_or_init(|| PathCheck::new(self.open.fd(), self.path()));
+        }
+        Ok(())
     }
 
     fn unlock(&self) {
@@ -296,6 +328,9 @@ impl File for RealFile {
 
     fn sync_data(&self) -> Result<()> {
         self.unsynced.take();
+        if let Some(check) = self.path_check.as_ref().and_then(OnceLock::get) {
+            check.run_if_due(self.open.fd(), self.path(), crate::clock::monotonic_ns())?;
+        }
         if !self.syncs {
             return Ok(());
         }
@@ -322,16 +357,37 @@ impl File for RealFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::deferred_close::is_on_local_disk;
     use std::time::Duration;
+
+    /// A handle that shows the length without having the file open.
+    fn observer(path: &Path) -> fs::File {
+        rustix::fs::open(path, OFlags::PATH, Mode::empty()).unwrap().into()
+    }
+
+    #[test]
+    fn truncating_a_link_spares_its_target() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-link-test-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let [backup, hard, soft] = ["backup", "hard", "soft"].map(|name| dir.join(name));
+        fs::write(&backup, "precious").unwrap();
+        fs::hard_link(&backup, &hard).unwrap();
+        std::os::unix::fs::symlink(&backup, &soft).unwrap();
+        for link in [hard, soft] {
+            assert_eq!(RealDisk::new().open(&link, OpenMode::Truncate { mode: 0o600 }).unwrap().len(), Ok(0));
+        }
+        assert_eq!(fs::read(&backup).unwrap(), b"precious");
+        fs::remove_dir_all(&dir).unwrap();
+    }
 
     #[test]
     fn removed_large_file_is_freed_in_pieces() {
         let path = std::env::temp_dir().join(format!("oxetcd-remove-test-{}", std::process::id()));
-        let file = fs::File::create(&path).unwrap();
-        file.set_len(2 * SMALL_BYTES).unwrap();
+        fs::File::create(&path).unwrap().set_len(2 * SMALL_BYTES).unwrap();
+        let file = observer(&path);
         RealDisk::new().remove_file(&path).unwrap();
         assert!(!path.exists());
-        while file.metadata().unwrap().len() > SMALL_BYTES {
+        while is_on_local_disk(file.as_fd()) && file.metadata().unwrap().len() > SMALL_BYTES {
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -343,13 +399,13 @@ mod tests {
         let path = dir.join("db");
         let file = RealDisk::new().open_file(&path, OpenMode::Create { mode: 0o600 }).unwrap();
         file.set_len(2 * SMALL_BYTES).unwrap();
-        let other = fs::File::open(&path).unwrap();
+        let other = observer(&path);
         let view = file.view().unwrap();
         fs::remove_file(&path).unwrap();
         drop(file);
         assert_eq!(other.metadata().unwrap().len(), 2 * SMALL_BYTES, "a view may be read to its end");
         drop(view);
-        while other.metadata().unwrap().len() > SMALL_BYTES {
+        while is_on_local_disk(other.as_fd()) && other.metadata().unwrap().len() > SMALL_BYTES {
             std::thread::sleep(Duration::from_millis(1));
         }
         drop(fs::remove_dir_all(&dir));

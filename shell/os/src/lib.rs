@@ -15,6 +15,7 @@ mod lock;
 mod map;
 mod names;
 pub mod notify;
+mod path_check;
 pub mod process;
 mod sampler;
 mod sigbus;

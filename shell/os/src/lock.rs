@@ -1,5 +1,5 @@
 //! The locks of a data directory.
-#![allow(unsafe_code, reason = "open-file-description locks have no safe wrapper")]
+#![allow(unsafe_code, reason = "open-file-description locks and leases have no safe wrapper")]
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -36,4 +36,16 @@ fn lock_description(fd: BorrowedFd<'_>) -> Result<(), Errno> {
         return Ok(());
     }
     Err(Errno::from_io_error(&std::io::Error::last_os_error()).unwrap_or(Errno::INVAL))
+}
+
+/// Runs `work` if no other open file description or mapping of the file exists on this machine, which is what the kernel
+/// requires for a write lease. Nothing can open the file meanwhile.
+pub(crate) fn if_sole_user<T>(fd: BorrowedFd<'_>, work: impl FnOnce() -> T) -> Option<T> {
+    /// `libc` lacks it for glibc targets.
+    const F_SETSIG: libc::c_int = 10;
+    // SAFETY: the descriptor is open for the length of the call, and both commands take a plain integer.
+    let set = |command, value: libc::c_int| unsafe { libc::fcntl(fd.as_raw_fd(), command, value) == 0 };
+    // An open during the lease sends a signal. The default, SIGIO, would end the process; SIGURG is ignored.
+    let outcome = (set(F_SETSIG, libc::SIGURG) && set(libc::F_SETLEASE, libc::F_WRLCK)).then(work)?;
+    set(libc::F_SETLEASE, libc::F_UNLCK).then_some(outcome)
 }
