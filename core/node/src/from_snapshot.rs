@@ -135,14 +135,15 @@ pub async fn restore_snapshot(
     check_free(&*disk, &config, &paths)?;
     let source = Source::open(&*disk, &config)?;
 
-    // Outermost last.
-    let new_dirs = [missing_dirs(&*disk, &paths.snap)?, missing_dirs(&*disk, &paths.wal)?];
-    let made = make(cx, &disk, &config, &paths, &identity, source, report).await;
+    let mut new_dirs = [missing_dirs(&*disk, &paths.snap)?, missing_dirs(&*disk, &paths.wal)?].concat();
+    let mut new_files = Vec::new();
+    let made = make(cx, &disk, &config, &identity, source, report, &mut new_files).await;
     if made.is_err() {
-        for outermost in new_dirs.iter().filter_map(|dirs| dirs.last()) {
-            // The first error is the one to report; the second directory may have been inside the first.
-            let _ = disk.remove_dir_all(outermost);
-        }
+        // Meanwhile another restore or a starting member may have put files into these directories. The first error is the
+        // one to report.
+        new_files.iter().rev().for_each(|file| drop(disk.remove_file(file)));
+        new_dirs.sort();
+        new_dirs.iter().rev().for_each(|dir| drop(disk.remove_dir_if_empty(dir)));
     }
     let revision = made?;
     Ok(Restored { member: identity.member, cluster: identity.cluster, members: identity.founders, revision })
@@ -159,19 +160,31 @@ fn check_free(disk: &dyn Disk, config: &RestoreConfig, paths: &Paths) -> Result<
     Ok(())
 }
 
-/// Makes everything; returns the newest revision.
+/// Checks again that there is no member: one may have been started since [`check_free`], by systemd or the kubelet.
+fn check_unused(disk: &dyn Disk, paths: &Paths, own: &[PathBuf]) -> Result<(), RestoreError> {
+    let has_others = disk.list(&paths.snap)?.iter().any(|name| !own.contains(&paths.snap.join(name)));
+    if has_others || wal::exists(disk, &paths.wal).map_err(BootError::from)? {
+        return Err(RestoreError::DataDirInUse(paths.data.clone()));
+    }
+    Ok(())
+}
+
+/// Makes everything, and notes its files in `new_files`; returns the newest revision.
 async fn make(
     cx: &Cx,
     disk: &Arc<dyn Disk>,
     config: &RestoreConfig,
-    paths: &Paths,
     identity: &Identity,
     source: Source,
     report: impl FnMut(Copied) + Send,
+    new_files: &mut Vec<PathBuf>,
 ) -> Result<i64, RestoreError> {
+    let paths = &Paths::new(&config.data_dir, config.wal_dir.as_deref());
     let mut made = make_dirs(&**disk, &paths.snap)?;
     made.extend(make_dirs(&**disk, paths.above_wal())?);
     let unfinished = paths.snap.join(TEMPORARY_NAME);
+    check_unused(&**disk, paths, new_files)?;
+    new_files.push(unfinished.clone());
     source.copy(cx, &**disk, &unfinished, report).await?;
 
     let unusable = |reason: String| RestoreError::Unusable { path: config.snapshot.clone(), reason };
@@ -200,10 +213,21 @@ async fn make(
     let metadata = raftpb::SnapshotMetadata { conf_state: cluster.conf_state(), index, term: FIRST_TERM };
     let data = Some(membership::v2_snapshot(&cluster).into());
     let snapshot = raftpb::Snapshot { data, metadata };
+    check_unused(&**disk, paths, new_files)?;
+    let name = snap::SnapshotName { term: types::Term(FIRST_TERM), index: types::LogIndex(index) };
+    new_files.push(paths.snap.join(name.to_string()));
     snap::save(cx, &**disk, &paths.snap, &snapshot).await.map_err(BootError::from)?;
+    check_unused(&**disk, paths, new_files)?;
+    // From here on the lock of the database keeps members out.
     db.rename(cx, &paths.db).await.map_err(BootError::from)?;
+    new_files.push(paths.db.clone());
     paths.sync_dirs(cx, &made).await?;
-    make_log(cx, disk, config, paths, identity, &cluster).await?;
+    let logged = make_log(cx, disk, config, paths, identity, &cluster).await;
+    if matches!(logged, Err(BootError::Log(wal::Error::Disk(_)))) {
+        let segments = wal::segments(&**disk, &paths.wal).unwrap_or_default();
+        new_files.extend(segments.iter().map(|name| paths.wal.join(name.to_string())));
+    }
+    logged?;
     Ok(revision)
 }
 

@@ -193,3 +193,17 @@ fn a_damaged_snapshot_is_refused() {
     garbage.extend_from_slice(digest(&SHA256, &[7; 8192]).as_ref());
     assert!(matches!(check(&garbage, true), Err(RestoreError::Unusable { .. })));
 }
+
+#[test]
+fn files_that_appear_during_a_restore_are_neither_replaced_nor_removed() {
+    let disk = disk_with(&snapshot());
+    let others = ["/new/other-member", "/new/data/member/snap/db"].map(Path::new);
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    let job = Job::new(move |cx| async move {
+        let create = |path| drop(shared.open(path, OpenMode::Create { mode: 0o600 }).unwrap());
+        restore_snapshot(&cx, shared.clone(), restore_config(), |_| others.into_iter().for_each(create)).await
+    });
+    assert!(matches!(drive(&disk, job), Err(RestoreError::DataDirInUse(_))));
+    assert_eq!(others.map(|path| disk.open(path, OpenMode::Read).unwrap().len().unwrap()), [0, 0]);
+    assert_eq!(disk.list(Path::new("/new/data/member/snap")).unwrap(), ["db"]);
+}

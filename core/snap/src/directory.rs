@@ -94,7 +94,14 @@ pub fn remove_above(disk: &dyn Disk, dir: &Path, index: LogIndex) -> Result<Vec<
 /// [`crate::Error::Disk`].
 pub fn remove_temporaries(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>> {
     let names = disk.list(dir)?;
-    remove(disk, dir, names.iter().filter(|name| name.starts_with("tmp") || name.starts_with("db.tmp")))
+    remove(disk, dir, names.iter().filter(|name| is_temporary(name)))
+}
+
+/// Only the names that Go etcd and oxetcd make, most with a number at the end: `db.tmp.bak` is an operator's.
+fn is_temporary(name: &str) -> bool {
+    let stem = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    (stem != name && matches!(stem, "tmp" | "db.tmp." | "tmp-received-"))
+        || matches!(name, "db.tmp" | "db.tmp.defragment" | "db.tmp.restore" | "tmp-received")
 }
 
 fn remove<'a>(disk: &dyn Disk, dir: &Path, names: impl Iterator<Item = &'a String>) -> Result<Vec<String>> {
@@ -113,6 +120,12 @@ fn remove<'a>(disk: &dyn Disk, dir: &Path, names: impl Iterator<Item = &'a Strin
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_operators_files_are_not_temporaries() {
+        assert!(["tmp123", "db.tmp.4", "tmp-received-7", "db.tmp.defragment"].into_iter().all(is_temporary));
+        assert!(!["tmp", "tmp-backup.db", "db.tmp.bak", "db.tmp.old2", "db"].into_iter().any(is_temporary));
+    }
 
     #[test]
     fn names_read_back_and_others_are_refused() {

@@ -115,17 +115,24 @@ fn info(message: &str, fields: &[(&str, &str)]) {
 struct Part {
     file: File,
     path: PathBuf,
+    is_whole: bool,
 }
+
+const IN_USE: &str = "another snapshot is being saved to this path: wait for it or name another file";
 
 impl Part {
     fn create(whole: &Path) -> Result<Self, Failure> {
         let mut path = whole.as_os_str().to_owned();
         path.push(".part");
         let path = PathBuf::from(path);
-        // A database may hold secrets.
-        let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
-        match opened {
-            Ok(file) => Ok(Self { file, path }),
+        if whole.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+            let shown = whole.display();
+            return Err(interrupted(format!(
+                "{shown} is a device, pipe or socket and would be replaced: name a file"
+            )));
+        }
+        match Self::open(&path) {
+            Ok(file) => Ok(Self { file, path, is_whole: false }),
             Err(error) => {
                 let cause = words_at("open", &path, &error);
                 Err(interrupted(format!("could not open {} ({cause})", path.display())))
@@ -133,9 +140,28 @@ impl Part {
         }
     }
 
+    /// Replaces what an interrupted download left, without writing through a link, unless that download is still running.
+    fn open(path: &Path) -> io::Result<File> {
+        // A file system without locks can still hold a snapshot.
+        let lock = |file: File| match file.try_lock() {
+            Err(std::fs::TryLockError::WouldBlock) => Err(io::Error::other(IN_USE)),
+            _ => Ok(file),
+        };
+        if let Ok(found) = path.symlink_metadata() {
+            let _locked = found
+                .is_file()
+                .then(|| OpenOptions::new().write(true).open(path).and_then(lock))
+                .transpose()?;
+            std::fs::remove_file(path)?;
+        }
+        // A database may hold secrets.
+        OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).and_then(lock)
+    }
+
     /// Takes its final name, durably.
-    fn become_whole(self, whole: &Path) -> Result<(), Failure> {
+    fn become_whole(mut self, whole: &Path) -> Result<(), Failure> {
         let renamed = std::fs::rename(&self.path, whole).and_then(|()| {
+            self.is_whole = true;
             let directory = whole.parent().filter(|directory| !directory.as_os_str().is_empty());
             File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
         });
@@ -149,11 +175,36 @@ impl Part {
 
 impl Drop for Part {
     fn drop(&mut self) {
-        // Once it has its final name there is nothing to remove.
-        let _ = std::fs::remove_file(&self.path);
+        // Once it has its final name, the temporary one may be the next download's.
+        if !self.is_whole {
+            let _ = std::fs::remove_file(&self.path);
+        }
     }
 }
 
 fn words_at(operation: &str, path: &Path, error: &io::Error) -> String {
     format!("{operation} {}: {}", path.display(), os::words(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn a_download_harms_no_other_download_link_target_or_socket() {
+        let dir = std::env::temp_dir().join(format!("oxetcd-part-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let [whole, other, socket] = ["a.db", "other", "socket"].map(|name| dir.join(name));
+        fs::write(&other, "precious").unwrap();
+        std::os::unix::fs::symlink(&other, dir.join("a.db.part")).unwrap();
+        let first = Part::create(&whole).unwrap();
+        (&first.file).write_all(b"first").unwrap();
+        assert!(Part::create(&whole).is_err_and(|failure| failure.message.contains(IN_USE)));
+        first.become_whole(&whole).unwrap();
+        assert_eq!([&whole, &other].map(|path| fs::read_to_string(path).unwrap()), ["first", "precious"]);
+        let _listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+        assert!(Part::create(&socket).is_err());
+        fs::remove_dir_all(&dir).unwrap();
+    }
 }

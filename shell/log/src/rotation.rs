@@ -57,7 +57,12 @@ impl RotatingFile {
 
     fn put_aside(&mut self) -> io::Result<()> {
         let name = Names::of(&self.path).put_aside_at(&self.clock.name_part(Duration::ZERO));
-        match fs::rename(&self.path, self.path.with_file_name(name)) {
+        let aside = self.path.with_file_name(name);
+        // Neither replace an earlier backup, nor rename a device or pipe.
+        if aside.exists() || !self.file.metadata()?.is_file() {
+            return Ok(());
+        }
+        match fs::rename(&self.path, aside) {
             // It was put aside, and the next one could not be made.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed?,
@@ -158,6 +163,10 @@ fn tidy_up(path: &Path, rotation: Rotation, clock: Clock) -> io::Result<()> {
 /// Leaves `file` until the compressed one is whole.
 fn compress(file: &Path, compressed: &Path) -> io::Result<()> {
     let unfinished = compressed.with_extension("gz.tmp");
+    // Appending to what an interrupted attempt left would make an unreadable archive.
+    if unfinished.symlink_metadata().is_ok() {
+        fs::remove_file(&unfinished)?;
+    }
     let mut encoder = GzEncoder::new(open(&unfinished)?, Compression::default());
     io::copy(&mut File::open(file)?, &mut encoder)?;
     encoder.finish()?.sync_all()?;
@@ -169,3 +178,20 @@ fn compress(file: &Path, compressed: &Path) -> io::Result<()> {
 const FILE_MODE: u32 = 0o600;
 const GZIP: &str = ".gz";
 const TIME_SHAPE: &str = "0000-00-00T00-00-00.000";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_compression_starts_over() {
+        let file = std::env::temp_dir().join(format!("oxetcd-compress-{}", std::process::id()));
+        let compressed = file.with_extension("gz");
+        fs::write(&file, "lines").unwrap();
+        fs::write(file.with_extension("gz.tmp"), "half").unwrap();
+        compress(&file, &compressed).unwrap();
+        let decoder = flate2::read::GzDecoder::new(File::open(&compressed).unwrap());
+        assert_eq!(io::read_to_string(decoder).unwrap(), "lines");
+        fs::remove_file(&compressed).unwrap();
+    }
+}
