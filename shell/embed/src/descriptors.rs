@@ -1,6 +1,29 @@
-//! A warning while there is still time to act on it.
+//! File descriptors: each listener's share, and a warning while there is still time to act on it.
 
+use grpc::{ConnectionLimit, Reserve};
 use std::time::Duration;
+
+/// What clients leave to the member. Source: etcd's `embed`, `reservedInternalFDNum`.
+const NOT_FOR_CLIENTS: u64 = 150;
+
+/// One limit for all listeners of a kind, so that a leak on one kind locks out no other. Together they exceed what there
+/// is; the reserves cover a leak on several at once.
+pub(crate) struct Budget {
+    pub clients: ConnectionLimit,
+    pub metrics: ConnectionLimit,
+    pub peers: ConnectionLimit,
+}
+
+impl Budget {
+    pub fn new(descriptors: u64) -> Self {
+        let clients = descriptors.saturating_sub(NOT_FOR_CLIENTS).max(descriptors / 2);
+        Self {
+            clients: ConnectionLimit::new(clients, Reserve::FilesAndPeers),
+            metrics: ConnectionLimit::new(descriptors / 4, Reserve::FilesAndPeers),
+            peers: ConnectionLimit::new(descriptors / 2, Reserve::Files),
+        }
+    }
+}
 
 /// Between two looks, which cost time when there are many; as in etcd.
 const PAUSE: Duration = Duration::from_secs(600);

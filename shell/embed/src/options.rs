@@ -96,20 +96,3 @@ pub struct Options {
     /// Keep the pages of the database in memory once they were read.
     pub locks_pages: bool,
 }
-
-impl Options {
-    /// The files of all unix sockets.
-    pub(crate) fn socket_files(&self) -> Vec<PathBuf> {
-        let all = [
-            &self.client_addresses,
-            &self.client_http_addresses,
-            &self.monitoring_addresses,
-            &self.peer_addresses,
-        ];
-        let path = |address: &Address| match address {
-            Address::Unix(path) | Address::UnixTls(path) => Some(path.clone()),
-            Address::Tcp(_) | Address::TcpTls(_) => None,
-        };
-        all.into_iter().flatten().filter_map(path).collect()
-    }
-}

@@ -20,7 +20,6 @@ use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -88,7 +87,7 @@ pub struct Running {
     clients: Mutex<Vec<Server>>,
     client_addresses: Vec<SocketAddr>,
     /// Files of unix sockets.
-    socket_files: Vec<PathBuf>,
+    socket_files: Vec<grpc::SocketFile>,
     /// Drives the member.
     thread: Mutex<Option<JoinHandle<()>>>,
     _peers: NetPool,
@@ -123,15 +122,19 @@ pub fn start(options: Options) -> Result<Running, StartError> {
     // Before anything listens: members that begin together would wait for each other's answers.
     let introduction = joining::introduce(&options)?;
     let tls = options.security.clients.as_ref();
-    let clients = listen(&options.client_addresses, tls, &options)?;
-    let http_clients = listen(&options.client_http_addresses, tls, &options)?;
-    let monitoring = listen(&options.monitoring_addresses, tls, &options)?;
-    let peer_listeners = listen(&options.peer_addresses, options.security.peers.as_ref(), &options)?;
-    let socket_files = options.socket_files();
+    let budget = descriptors::Budget::new(os::process::fd_limit());
+    let clients = listen(&options.client_addresses, tls, &budget.clients, &options)?;
+    let http_clients = listen(&options.client_http_addresses, tls, &budget.clients, &options)?;
+    let metrics_tls = tls.map(|tls| Arc::new(tls.for_metrics()));
+    let monitoring = listen(&options.monitoring_addresses, metrics_tls.as_ref(), &budget.metrics, &options)?;
+    let peer_listeners =
+        listen(&options.peer_addresses, options.security.peers.as_ref(), &budget.peers, &options)?;
+    let listeners = [&clients, &http_clients, &monitoring, &peer_listeners].into_iter().flatten();
+    let socket_files = listeners.filter_map(Listener::socket_file).collect();
     let disk = if options.never_sync { RealDisk::without_syncs() } else { RealDisk::new() };
     let disk = if options.locks_pages { disk.with_locked_pages() } else { disk };
     let log_stats = Arc::new(LogStats::default());
-    let disk = Arc::new(MeasuredDisk::new(Arc::new(disk), log_stats.clone()));
+    let disk = Arc::new(MeasuredDisk::new(Arc::new(disk.with_path_checks()), log_stats.clone()));
     let factory = NodeFactory {
         config: node::BootConfig { joining: introduction.joining, ..options.boot.clone() },
         disk: disk.clone(),
@@ -181,7 +184,6 @@ pub fn start(options: Options) -> Result<Running, StartError> {
         message_received_max: options.limits.request_bytes_max + MESSAGE_OVERHEAD_BYTES,
         concurrent_streams_max: options.concurrent_streams_max,
         ping_interval_min: options.ping_interval_min,
-        connections_max: connections_max(),
         ..grpc::Limits::default()
     };
     Ok(Running {
@@ -308,12 +310,12 @@ impl Running {
     /// Stops in order: clients first, whose calls in flight get up to `grace`, then log and backend. Returns once the
     /// clients are gone; [`Running::wait_ended`] sees the end.
     pub fn shut_down(&self, grace: Duration) {
+        // As in etcd; after a crash the next start replaces them.
+        self.socket_files.iter().for_each(grpc::SocketFile::remove);
         let clients = std::mem::take(&mut *self.clients.lock());
         // All are told before anybody is waited for.
         let ending: Vec<Draining> = clients.iter().map(|server| server.shutdown(grace)).collect();
         ending.into_iter().for_each(Draining::wait);
-        // As in etcd; after a crash the next start replaces them.
-        self.socket_files.iter().for_each(|path| drop(std::fs::remove_file(path)));
         self.member.proposer.push(ToNode::Stop);
     }
 
@@ -372,6 +374,7 @@ fn open_mailboxes(net: &NetPool, member: &Arc<Member>, first: usize) -> Vec<Mail
 fn listen(
     addresses: &[Address],
     tls: Option<&Arc<tls::Server>>,
+    limit: &grpc::ConnectionLimit,
     options: &Options,
 ) -> Result<Vec<Listener>, StartError> {
     let socket = SocketOptions { reuse_port: options.reuse_port };
@@ -396,7 +399,9 @@ fn listen(
             Some(tls) => Security::Tls(tls.clone()),
             None => return Err(listen("there is no certificate".into())),
         };
-        listeners.push(listener.map_err(|error| listen(os::words(&error)))?.secured(security));
+        listeners.push(
+            listener.map_err(|error| listen(os::words(&error)))?.secured(security).limited(limit.clone()),
+        );
     }
     Ok(listeners)
 }
@@ -436,11 +441,3 @@ static CALL_BOUNDS_NS: [u64; 11] = [
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// What a message may be longer than the largest proposal, as in etcd.
 const MESSAGE_OVERHEAD_BYTES: usize = 512 << 10;
-
-/// Connections of clients at which no more are accepted: the member needs file descriptors for its files and for the others.
-///
-/// Source: etcd's `embed`, `reservedInternalFDNum`.
-fn connections_max() -> u64 {
-    let limit = os::process::fd_limit();
-    limit.saturating_sub(150).max(limit / 2)
-}

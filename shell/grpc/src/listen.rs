@@ -9,11 +9,16 @@ use std::sync::Arc;
 use rustix::io::Errno;
 use rustix::net::{self as sys, AddressFamily, SocketFlags, SocketType, sockopt};
 
+use crate::connection_limit::ConnectionLimit;
+use crate::socket_file::SocketFile;
+
 /// A bound socket that nobody accepts from yet.
 #[derive(Debug)]
 pub struct Listener {
     pub(crate) socket: Bound,
     pub(crate) security: Security,
+    pub(crate) limit: Option<ConnectionLimit>,
+    file: Option<SocketFile>,
 }
 
 #[derive(Debug)]
@@ -43,13 +48,24 @@ pub struct SocketOptions {
 
 impl Listener {
     fn new(socket: Bound) -> Listener {
-        Listener { socket, security: Security::Plain }
+        Listener { socket, security: Security::Plain, limit: None, file: None }
     }
 
     /// The same socket, with connections that are encrypted or not. Without this call none is.
     #[must_use]
     pub fn secured(self, security: Security) -> Listener {
         Listener { security, ..self }
+    }
+
+    /// The same socket, whose connections count towards `limit` instead of its server's `connections_max`.
+    #[must_use]
+    pub fn limited(self, limit: ConnectionLimit) -> Listener {
+        Listener { limit: Some(limit), ..self }
+    }
+
+    /// The file of a unix socket.
+    pub fn socket_file(&self) -> Option<SocketFile> {
+        self.file.clone()
     }
 
     /// Binds a TCP address; port 0 picks a free one. An unspecified address, be it `0.0.0.0` or `::`, takes IPv6 and IPv4, as in
@@ -90,13 +106,9 @@ impl Listener {
     /// # Errors
     /// What the system says.
     pub fn unix(path: &Path) -> io::Result<Listener> {
-        match std::fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let listener = std::os::unix::net::UnixListener::bind(path)?;
+        let (listener, file) = SocketFile::bind(path)?;
         listener.set_nonblocking(true)?;
-        Ok(Listener::new(Bound::Unix(listener)))
+        Ok(Listener { file: Some(file), ..Listener::new(Bound::Unix(listener)) })
     }
 
     /// The TCP address it is bound to.

@@ -7,6 +7,7 @@ use std::num::NonZeroUsize;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::task::{Context, Poll, ready};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::task::AbortHandle;
 
 use crate::connection::{Limits, serve_counted};
+use crate::connection_limit::{ConnectionLimit, Permit, Reserve};
 use crate::drain::{Drain, Phase};
 use crate::error::Error;
 use crate::handshake_limit::HandshakeLimit;
@@ -79,7 +81,7 @@ impl NetPool {
 
     fn open(&self, listeners: Vec<Listener>, offer: Arc<Offer>) -> Result<Server, Error> {
         let id = ServerId(self.next_server.fetch_add(1, Ordering::Relaxed));
-        let connections_max = offer.limits.connections_max;
+        let limit = ConnectionLimit::new(offer.limits.connections_max, Reserve::Files);
         let counters = Arc::new(Counters::default());
         for (index, listener) in listeners.iter().enumerate() {
             check_nonblocking(listener).map_err(|source| Error::Listen {
@@ -97,8 +99,7 @@ impl NetPool {
                 id,
                 mailboxes: mailboxes.clone(),
                 turn: self.turn.clone(),
-                counters: counters.clone(),
-                connections_max,
+                limit: listener.limit.clone().unwrap_or_else(|| limit.clone()),
             };
             self.send(index % self.threads(), Command::Accept { acceptor, listener });
         }
@@ -211,6 +212,7 @@ enum Command {
         id: ServerId,
         socket: Socket,
         security: Security,
+        permit: Permit,
     },
     Drain {
         id: ServerId,
@@ -321,9 +323,9 @@ fn obey(command: Command, index: usize, servers: &mut BTreeMap<ServerId, LocalSe
             }
         }
         // A connection that arrives after the end is dropped with its socket.
-        Command::Connection { id, socket, security } => {
+        Command::Connection { id, socket, security, permit } => {
             if let Some(server) = servers.get(&id) {
-                server.connect(socket, security);
+                server.connect(socket, security, permit);
             }
         }
         Command::Drain { id, grace, done } => {
@@ -336,7 +338,7 @@ fn obey(command: Command, index: usize, servers: &mut BTreeMap<ServerId, LocalSe
 }
 
 impl LocalServer {
-    fn connect(&self, socket: Socket, security: Security) {
+    fn connect(&self, socket: Socket, security: Security, permit: Permit) {
         self.counters.accepted.fetch_add(1, Ordering::Relaxed);
         let prepared = match socket {
             Socket::Tcp(socket) => {
@@ -347,10 +349,10 @@ impl LocalServer {
                 let peer = Peer { address, ..Peer::default() };
                 prepare_connection(&socket)
                     .and_then(|()| tokio::net::TcpStream::from_std(socket))
-                    .map(|socket| self.spawn(socket, peer, security))
+                    .map(|socket| self.spawn(socket, peer, security, permit))
             }
             Socket::Unix(socket) => tokio::net::UnixStream::from_std(socket)
-                .map(|socket| self.spawn(socket, Peer::default(), security)),
+                .map(|socket| self.spawn(socket, Peer::default(), security, permit)),
         };
         if let Err(error) = prepared {
             tracing::debug!(%error, "accepted connection is gone");
@@ -362,6 +364,7 @@ impl LocalServer {
         io: IO,
         mut peer: Peer,
         security: Security,
+        permit: Permit,
     ) {
         let (services, offer) = (self.services.clone(), self.offer.clone());
         let open = CountedOpen::new(self.counters.clone());
@@ -374,7 +377,7 @@ impl LocalServer {
             } else if let Some(io) = settle(io, &security, &mut peer, limits, &follower, &counters).await {
                 serve_counted(io, services, limits, Rc::new(peer), follower, counters, undecided).await;
             }
-            drop(open);
+            drop((open, permit));
         };
         let start = |undecided| tokio::task::spawn_local(serve(undecided)).abort_handle();
         if self.undecided.join(self.offer.limits.undecided_max, start) {
@@ -416,8 +419,7 @@ struct Acceptor {
     id: ServerId,
     mailboxes: Arc<[Mailbox<Command>]>,
     turn: Arc<AtomicUsize>,
-    counters: Arc<Counters>,
-    connections_max: u64,
+    limit: ConnectionLimit,
 }
 
 impl Acceptor {
@@ -429,17 +431,19 @@ impl Acceptor {
         };
         let mut pause = ACCEPT_PAUSE_MIN;
         loop {
-            while self.counters.open.load(Ordering::Relaxed) >= self.connections_max {
-                tokio::time::sleep(ACCEPT_PAUSE_MIN).await;
-            }
-            match listener.accept().await {
-                Ok(socket) => {
+            match std::future::poll_fn(|cx| listener.poll_accept(cx, &self.limit)).await {
+                Ok(None) => tokio::time::sleep(ACCEPT_PAUSE_MIN).await,
+                Ok(Some((socket, permit))) => {
                     pause = ACCEPT_PAUSE_MIN;
                     let thread = self.turn.fetch_add(1, Ordering::Relaxed) % self.mailboxes.len();
                     // A thread that is gone drops the socket, which closes it.
                     let security = security.clone();
-                    let _gone =
-                        self.mailboxes[thread].push(Command::Connection { id: self.id, socket, security });
+                    let _gone = self.mailboxes[thread].push(Command::Connection {
+                        id: self.id,
+                        socket,
+                        security,
+                        permit,
+                    });
                 }
                 // Out of file descriptors, most likely: as in Go, wait for some to be closed.
                 Err(error) => {
@@ -466,11 +470,22 @@ impl Accepting {
         })
     }
 
-    async fn accept(&self) -> io::Result<Socket> {
-        Ok(match self {
-            Accepting::Tcp(listener) => Socket::Tcp(listener.accept().await?.0.into_std()?),
-            Accepting::Unix(listener) => Socket::Unix(listener.accept().await?.0.into_std()?),
-        })
+    /// The next connection, or `None` at the limit. An idle listener holds no permit, which another one could use.
+    fn poll_accept(
+        &self,
+        cx: &mut Context<'_>,
+        limit: &ConnectionLimit,
+    ) -> Poll<io::Result<Option<(Socket, Permit)>>> {
+        let Some(permit) = limit.try_acquire() else { return Poll::Ready(Ok(None)) };
+        let socket = match self {
+            Accepting::Tcp(listener) => Socket::Tcp(ready!(listener.poll_accept(cx))?.0.into_std()?),
+            Accepting::Unix(listener) => Socket::Unix(ready!(listener.poll_accept(cx))?.0.into_std()?),
+        };
+        match &socket {
+            Socket::Tcp(socket) => limit.reserve.check(socket)?,
+            Socket::Unix(socket) => limit.reserve.check(socket)?,
+        }
+        Poll::Ready(Ok(Some((socket, permit))))
     }
 }
 

@@ -210,3 +210,26 @@ fn port_in_use_is_known_before_anything_is_served() {
     assert_eq!(second.unwrap_err().kind(), ErrorKind::AddrInUse);
     drop(listener);
 }
+
+#[test]
+fn a_burst_on_several_listeners_stays_within_the_connection_limit() {
+    let pool = grpc::NetPool::start(std::num::NonZeroUsize::MIN, "net").unwrap();
+    let (listeners, addresses): (Vec<_>, Vec<_>) = (0..3).map(|_| listen()).unzip();
+    // They wait in the backlogs of two listeners. The third stays idle, and must not keep the only permit.
+    let mut waiting: Vec<_> =
+        (0..10).map(|number| TcpStream::connect(addresses[1 + number % 2]).unwrap()).collect();
+    for socket in &mut waiting {
+        socket.write_all(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+    }
+    let limits = Limits { connections_max: 1, ..Limits::default() };
+    let server = &pool.serve(listeners, limits, |_| crate::common::services()).unwrap();
+    std::thread::scope(|scope| {
+        for mut socket in waiting {
+            scope.spawn(move || {
+                socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+                socket.read_exact(&mut [0]).unwrap();
+                assert_eq!(server.counters().open.load(Ordering::Relaxed), 1);
+            });
+        }
+    });
+}
