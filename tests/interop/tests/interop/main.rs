@@ -2,8 +2,11 @@
 
 mod access;
 mod backend_file;
+mod certificate_chains;
 mod clusters;
 mod command_line;
+mod config_file;
+mod data_files;
 mod differ;
 mod directories;
 mod dns;
