@@ -16,7 +16,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream, UnixSocket, lookup_host};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -249,14 +249,15 @@ async fn dial(url: &str, dialing: &Dialing) -> io::Result<Box<dyn ByteStream>> {
     let (scheme, address) = url.split_once("://").unwrap_or(("", url));
     let (io, host): (Box<dyn ByteStream>, _) = match scheme {
         "http" | "https" => {
-            let stream = match dialing.source {
-                Some(source) => connect_from(source, address).await?,
-                None => TcpStream::connect(address).await?,
-            };
+            let stream = connect_from(dialing.source, address).await?;
             grpc::prepare_connection(&stream)?;
             (Box::new(stream), address.rsplit_once(':').map_or(address, |(host, _)| host))
         }
-        "unix" | "unixs" => (Box::new(UnixStream::connect(address).await?), "localhost"),
+        "unix" | "unixs" => {
+            let socket = UnixSocket::new_stream()?;
+            grpc::Reserve::Files.check(&socket)?;
+            (Box::new(socket.connect(address).await?), "localhost")
+        }
         _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("unknown scheme {scheme:?}"))),
     };
     if matches!(scheme, "http" | "unix") {
@@ -270,13 +271,22 @@ async fn dial(url: &str, dialing: &Dialing) -> io::Result<Box<dyn ByteStream>> {
 }
 
 /// Connects to the first address of `to`, `host:port`, that can be reached from `source`.
-async fn connect_from(source: IpAddr, to: &str) -> io::Result<TcpStream> {
-    let mut failed =
-        io::Error::new(io::ErrorKind::NotFound, format!("no address to be reached from {source}"));
-    for address in lookup_host(to).await?.filter(|address| address.is_ipv4() == source.is_ipv4()) {
-        let socket = if source.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        socket.bind(SocketAddr::new(source, 0))?;
-        match socket.connect(address).await {
+async fn connect_from(source: Option<IpAddr>, to: &str) -> io::Result<TcpStream> {
+    let from = source.map(|source| format!(" from {source}")).unwrap_or_default();
+    let mut failed = io::Error::new(io::ErrorKind::NotFound, format!("no address to be reached{from}"));
+    for address in
+        lookup_host(to).await?.filter(|to| source.is_none_or(|from| from.is_ipv4() == to.is_ipv4()))
+    {
+        let connect = async {
+            let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+            // Each request that is forwarded to a hung leader holds a connection.
+            grpc::Reserve::Files.check(&socket)?;
+            if let Some(source) = source {
+                socket.bind(SocketAddr::new(source, 0))?;
+            }
+            socket.connect(address).await
+        };
+        match connect.await {
             Ok(stream) => return Ok(stream),
             Err(error) => failed = error,
         }
