@@ -31,7 +31,6 @@ pub(crate) struct InProgress {
     response: Response,
 }
 
-#[expect(clippy::large_enum_variant, reason = "it lives in a box, one at a time")]
 pub(crate) enum Work {
     DeleteRange(RangeDeletion),
     RevokeLease(LeaseDeletion),

@@ -27,6 +27,7 @@ pub(crate) struct Txn {
     verdict: Verdict,
 }
 
+#[expect(clippy::large_enum_variant, reason = "there is one, inside the boxed entry in progress")]
 enum Pass {
     Authorize(Identity),
     /// `reads` is for the metrics.
@@ -201,7 +202,7 @@ struct Execution {
 /// An operation that may take several steps.
 enum Running {
     Range(Box<RangeRead>),
-    Delete(RangeDeletion),
+    Delete(Box<RangeDeletion>),
 }
 
 impl Execution {
@@ -225,7 +226,9 @@ impl Execution {
             }
             Op::Range { .. } => put_operation(1, &[], 0, step.response.tail()),
             Op::Put(request) => put(request, step)?,
-            Op::Delete(request) => self.running = Some(Running::Delete(RangeDeletion::in_txn(request))),
+            Op::Delete(request) => {
+                self.running = Some(Running::Delete(Box::new(RangeDeletion::in_txn(request))))
+            }
             Op::Empty => put_bytes(3, &[], step.response.tail()),
         }
         Ok(())
@@ -243,7 +246,8 @@ impl Execution {
                 step.response.put_range(range);
             }
             Some(Running::Delete(deletion)) => {
-                if !deletion.advance(step)? {
+                let is_done = deletion.advance(step)?;
+                if !is_done {
                     return Ok(false);
                 }
             }
