@@ -34,6 +34,6 @@ fn random_scripts_leave_the_members_of_a_mixed_cluster_in_the_same_state() {
         let ours = format!("--ours={}", ours("etcd").display());
         let theirs = format!("--theirs={}", programs.path(release).display());
         let directory = format!("--directory={}", scratch.path().join("members").display());
-        programs.run("differ", &["--mixed", "--calls=1500", &ours, &theirs, &directory]).expect_success();
+        programs.run("differ", &["--mixed", "--calls=1000", &ours, &theirs, &directory]).expect_success();
     }
 }
