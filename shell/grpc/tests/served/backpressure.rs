@@ -28,15 +28,14 @@ fn a_handler_that_never_pauses_releases_a_shared_permit_although_its_client_does
     };
     let _server = pool.serve(vec![listener], Limits::default(), make).unwrap();
     connected(address, async |client| {
-        let start = async |request: http::request::Builder, body| {
-            let mut client = client.clone().ready().await.unwrap();
+        let start = |request: http::request::Builder, body| {
+            let mut client = client.clone();
             let (response, mut stream) = client.send_request(request.body(()).unwrap(), false).unwrap();
             stream.send_data(body, true).unwrap();
             response
         };
-        let _queued =
-            start(request("").uri("http://localhost/Shared/Queue"), encode(&PutRequest::default())).await;
-        let _unread = start(request("Range"), range("later", 100 << 20)).await.await.unwrap();
+        let _queued = start(request("").uri("http://localhost/Shared/Queue"), encode(&PutRequest::default()));
+        let _unread = start(request("Range"), range("later", 100 << 20)).await.unwrap();
         // The semaphore is fair: the permit goes to the handler first.
         permits.add_permits(1);
         drop(permits.acquire().await.unwrap());
