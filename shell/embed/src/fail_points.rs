@@ -4,6 +4,7 @@
 //! `failpoints` every function here is empty.
 
 mod control;
+mod raft_loop;
 mod terms;
 mod writer;
 
@@ -16,6 +17,7 @@ use proto::raftpb::{Message, MessageType};
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use terms::{Act, Terms};
 use v3rpc::Member;
@@ -103,6 +105,10 @@ fn perform(point: &str, act: Act) -> Option<String> {
     match act {
         Act::Nothing => None,
         Act::Return(value) => Some(value),
+        Act::Sleep(span) if matches!(point, "raftBeforeSave" | "raftAfterSave") => {
+            raft_loop::sleep(span);
+            None
+        }
         Act::Sleep(span) => {
             std::thread::sleep(span);
             None
@@ -142,13 +148,18 @@ pub(crate) fn sends(messages: &[Message]) {
 }
 
 /// Readers are about to see `view` in place of the one before.
-pub(crate) fn shows(member: &Member, view: &View) {
+pub(crate) fn shows(member: &Arc<Member>, view: &View) {
     if !ARE_BUILT {
         return;
     }
+    raft_loop::drives(member);
     let before = member.view().map(|view| (view.state.applied, view.state.store.revision()));
     let (applied, revision) = before.unwrap_or_default();
     if view.state.applied > applied {
+        // A sole voter sends nothing, but etcd reaches the point with every batch.
+        if view.serves_linearizable {
+            reach("raftBeforeLeaderSend");
+        }
         reach("beforeApplyOneEntryNormal");
     }
     if view.state.store.revision() > revision {

@@ -18,7 +18,8 @@ const PROGRAM: &str = "etcd-failpoints";
 const ENDED: Option<i32> = Some(2);
 
 /// Those that puts lead to.
-const UNDER_LOAD: [&str; 11] = [
+const UNDER_LOAD: [&str; 12] = [
+    "raftBeforeLeaderSend",
     "raftBeforeSave",
     "walBeforeSync",
     "walAfterSync",
@@ -229,4 +230,22 @@ fn a_member_whose_backend_commit_hangs_is_not_live() {
     assert_eq!(get(&place.endpoint(), "/livez").status, "200");
     ask(&programs, &place.endpoint(), &["put", "k", "v"]);
     wait_until("the liveness probe fails", || get(&place.endpoint(), "/livez").status == "503");
+}
+
+#[test]
+fn a_sleep_in_the_raft_loop_blocks_only_the_linearizable_reads_of_a_sole_voter() {
+    let Some(programs) = Programs::find(&[PROGRAM, "etcdctl-3.7"]) else { return };
+    let place = Place::new("failpoints-reads");
+    let address = format!("127.0.0.1:{}", free_ports::<1>()[0]);
+    let _server = start(&programs, &place, &address);
+    tell(&address, "PUT /raftBeforeSave", "sleep(\"1h\")", "204");
+    let endpoint = format!("--endpoints={}", place.endpoint());
+    let run = |words: &[&str]| {
+        programs.run("etcdctl-3.7", &[&[&*endpoint, "--command-timeout=500ms"], words].concat())
+    };
+    while tell(&address, "GET /raftBeforeSave/count", "", "200") == "0" {
+        run(&["put", "k", "v"]);
+    }
+    assert_ne!(run(&["get", "k"]).code(), 0);
+    ask(&programs, &place.endpoint(), &["get", "k", "--consistency=s"]);
 }
