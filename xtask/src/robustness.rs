@@ -16,8 +16,6 @@ const REGRESSIONS: [u32; 10] = [13766, 14370, 14685, 15220, 15271, 17529, 17780,
 /// The traffic profiles of the exploratory scenarios; each runs on one member and on three.
 const TRAFFIC: [&str; 4] =
     ["EtcdHighTraffic", "EtcdTrafficDeleteLeases", "KubernetesHighTraffic", "KubernetesLowTraffic"];
-/// The suite allows two minutes for a fault and five for the linearizability check.
-const LIMIT: Duration = Duration::from_secs(480);
 
 /// What is run.
 #[derive(clap::Args)]
@@ -30,6 +28,12 @@ pub struct Options {
     /// Rounds that run at once. Each needs a network namespace; without root they run one by one.
     #[arg(long, default_value = "1")]
     jobs: NonZeroUsize,
+    /// Fails a round after this long. The suite allows two minutes for a fault and five for the linearizability check.
+    #[arg(long, value_name = "SECONDS", default_value_t = 480)]
+    timeout: u32,
+    /// Adds Go etcd 3.6: some rounds then run mixed clusters, and some downgrade.
+    #[arg(long)]
+    mixed: bool,
     /// Tests this etcd, built with `--features etcd/failpoints`, instead of building one.
     #[arg(long, value_name = "FILE")]
     etcd: Option<PathBuf>,
@@ -48,7 +52,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let outcomes = suite.run_all(&plan, options.jobs.get(), |(number, name)| {
         let log = suite.logs().join(format!("{number:03}-{}.log", name.replace('/', "-")));
         let began = Instant::now();
-        let outcome = suite.run(SUITE, name, &log, LIMIT)?;
+        let outcome = suite.run(SUITE, name, &log, Duration::from_secs(options.timeout.into()))?;
         let output = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
         let outcome = validated(outcome, &output);
         // The name of the innermost test includes the fault that was drawn.
@@ -62,6 +66,10 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         if output.contains("Requiring minimal") {
             println!("    traffic was below the suite's minimum QPS: lower --jobs or use an idle machine");
         }
+        let has_verdict = output.contains("Linearization success") || output.contains("Linearization illegal");
+        if output.contains("Validating linearizable") && !has_verdict {
+            println!("    the linearizability check timed out without a verdict: lower --jobs or use an idle machine");
+        }
         Ok(outcome)
     })?;
     let passed = outcomes.iter().filter(|(_, outcome)| *outcome == Outcome::Passed).count();
@@ -74,12 +82,14 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 
 fn build(options: &Options) -> anyhow::Result<GoTests> {
     ensure!(process::is_installed("go"), "`go` is not installed");
-    let binaries = [
+    let mut binaries = vec![
         ("etcd", options.etcd.clone().map_or_else(tools::build_with_fail_points, Ok)?),
         ("etcdctl", tools::go_program("etcdctl-3.7")?),
         ("etcdutl", tools::go_program("etcdutl-3.7")?),
-        ("etcd-last-release", tools::go_program("etcd-last-release")?),
     ];
+    if options.mixed {
+        binaries.push(("etcd-last-release", tools::go_program("etcd-last-release")?));
+    }
     let root = process::root().join("target/robustness");
     let _missing = std::fs::remove_dir_all(root.join("logs"));
     GoTests::build(&root, &[SUITE], &binaries)
