@@ -1,7 +1,8 @@
 //! What a member has that is not in its directory, for the one that takes its place in the same process (decision 7).
 
 use crate::auto_compaction::AutoCompaction;
-use crate::member::Member;
+use crate::internal_proposals::InternalProposals;
+use crate::replica::Replica;
 use auth::Tokens;
 use std::sync::Arc;
 use types::RequestIds;
@@ -18,28 +19,21 @@ pub struct CarryOver {
     auth_revision: u64,
 }
 
-impl Member {
-    /// Alias of [`Self::into_carry_over`].
-    pub fn into_heritage(self) -> CarryOver {
-        self.into_carry_over()
-    }
-
-    /// Ends the member, whose files are closed then.
-    pub fn into_carry_over(mut self) -> CarryOver {
-        CarryOver {
-            auto_compaction: self.internal.auto_compaction.take(),
-            tokens: self.tokens().clone(),
-            auth_revision: self.apply.applier().auth().revision(),
-            ids: self.ids,
+impl CarryOver {
+    pub(crate) fn take(replica: Replica, internal: InternalProposals) -> Self {
+        Self {
+            auto_compaction: internal.auto_compaction,
+            tokens: replica.apply.tokens().clone(),
+            auth_revision: replica.apply.applier().auth().revision(),
+            ids: replica.ids,
         }
     }
 
-    /// Takes over from the one before. Tokens count as long as nobody has changed users since.
-    pub(crate) fn inherit(&mut self, carry_over: CarryOver) {
-        let CarryOver { ids, auto_compaction, tokens, auth_revision } = carry_over;
-        (self.ids, self.internal.auto_compaction) = (ids, auto_compaction);
-        if auth_revision == self.apply.applier().auth().revision() {
-            self.apply.replace_tokens(tokens);
+    /// Tokens stay valid unless the snapshot has changed the auth store.
+    pub(crate) fn restore(self, replica: &mut Replica, internal: &mut InternalProposals) {
+        (replica.ids, internal.auto_compaction) = (self.ids, self.auto_compaction);
+        if self.auth_revision == replica.apply.applier().auth().revision() {
+            replica.apply.replace_tokens(self.tokens);
         }
     }
 }

@@ -3,14 +3,12 @@
 
 use crate::auto_compaction::AutoCompaction;
 use crate::io::{Failure, Note, Output, Policy, Reply};
-use crate::member::{Member, Phase};
+use crate::leases::PrimaryLessor;
+use crate::replica::Replica;
 use apply::Refusal;
-use bytes::Bytes;
 use membership::V2Request;
 use prost::Message;
-use proto::etcdserverpb::{
-    AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest, RequestHeader, alarm_request,
-};
+use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest, alarm_request};
 use proto::membershippb;
 use raft::{Role, Status};
 use types::{Dialect, LogIndex, RequestId, Version};
@@ -78,273 +76,244 @@ impl InternalProposals {
         };
         self.publish_again_at().into_iter().chain(compaction).chain(self.lower_at).min()
     }
-}
 
-impl Member {
     /// Proposes what is due, through the log as everything.
-    pub(crate) fn propose_internal(&mut self, now: u64) {
-        let status = self.raft.status();
-        if matches!(self.phase, Phase::Stopping | Phase::Closing) {
+    pub fn propose_due(&mut self, replica: &mut Replica, lessor: &mut PrimaryLessor, now: u64) {
+        let status = replica.raft.status();
+        if replica.is_stopping() {
             return;
         }
-        self.internal.is_published |= self.internal.published_at.is_some() && self.knows_itself();
-        let is_due = self.internal.published_at.is_none()
-            || self.internal.publish_again_at().is_some_and(|at| at <= now);
+        self.is_published |= self.published_at.is_some() && knows_itself(replica);
+        let is_due = self.published_at.is_none() || self.publish_again_at().is_some_and(|at| at <= now);
         // At the own place in the log: the proposal may rest on everything before. What is committed later must not hold it up,
         // as under load there is always something.
         if status.leader.is_some() && (status.role != Role::Leader || status.has_committed_in_term) {
-            self.internal.publish_behind.get_or_insert(status.commit);
+            self.publish_behind.get_or_insert(status.commit);
         }
-        let applied = self.apply.applier().applied().0;
-        if !self.internal.is_published
+        let applied = replica.applied();
+        if !self.is_published
             && is_due
-            && self.internal.publish_behind.is_some_and(|index| applied >= index)
-            && self.knows_dialect()
-            && self.propose_attributes().is_ok()
+            && self.publish_behind.is_some_and(|index| applied >= index)
+            && self.knows_dialect(replica)
+            && self.propose_attributes(replica).is_ok()
         {
-            self.internal.published_at = Some(now);
+            self.published_at = Some(now);
         }
-        self.propose_alarm();
-        self.forget_old_releases(&status);
-        if self.rules(&status) {
-            match self.apply.applier().cluster().downgrade().target {
-                Some(target) => self.see_to_downgrade(now, &status, target),
-                None => self.propose_version(&status),
+        propose_alarm(replica);
+        self.forget_old_releases(replica, &status);
+        if replica.is_established_leader(&status) {
+            match replica.cluster().downgrade().target {
+                Some(target) => self.see_to_downgrade(replica, now, &status, target),
+                None => self.propose_version(replica, &status),
             }
-            self.propose_ends_of_leases(&status, now);
+            lessor.propose_expiries(replica, &status, now);
         }
-        self.compact_if_due(now, &status);
+        self.compact_if_due(replica, now, &status);
     }
 
-    /// Only who leads a settled cluster asks the others for their releases. What it knows from an earlier reign, or from
+    /// Only who leads a settled cluster asks the others for their releases. What it knows from an earlier term, or from
     /// before a downgrade, may be of members that are gone; those in their place end when the cluster version is above them.
-    fn forget_old_releases(&mut self, status: &Status) {
-        let has_downgrade = self.apply.applier().cluster().downgrade_is_enabled();
-        let is_over = std::mem::replace(&mut self.internal.had_downgrade, has_downgrade) && !has_downgrade;
-        if is_over || (status.role != Role::Leader && self.settled_version().is_some()) {
-            self.internal.releases = None;
+    fn forget_old_releases(&mut self, replica: &Replica, status: &Status) {
+        let has_downgrade = replica.cluster().downgrade_is_enabled();
+        let is_over = std::mem::replace(&mut self.had_downgrade, has_downgrade) && !has_downgrade;
+        if is_over || (status.role != Role::Leader && settled_version(replica).is_some()) {
+            self.releases = None;
         }
     }
 
     /// Compacts the history by itself, where that is wanted; one compaction at a time.
-    fn compact_if_due(&mut self, now: u64, status: &Status) {
-        if let Some(own) = self.internal.own_compaction {
+    fn compact_if_due(&mut self, replica: &mut Replica, now: u64, status: &Status) {
+        if let Some(own) = self.own_compaction {
             if now >= own.began_at + REQUEST_NS {
-                self.compaction_ended(now, own, Some(Failure::LeaderChanged));
+                self.compaction_ended(replica, now, own, Some(Failure::LeaderChanged));
             }
             return;
         }
-        let is_leader = self.rules(status);
-        let revision = self.apply.applier().revision();
-        let due = self.internal.auto_compaction.as_mut().and_then(|auto| auto.look(now, revision, is_leader));
+        let is_leader = replica.is_established_leader(status);
+        let revision = replica.apply.applier().revision();
+        let due = self.auto_compaction.as_mut().and_then(|auto| auto.look(now, revision, is_leader));
         let Some(revision) = due else { return };
-        self.outputs.push_back(Output::Note(Note::CompactionBegins(revision)));
-        let own = OwnCompaction { id: self.ids.next_id(), revision, began_at: now };
+        replica.outbox.push(Output::Note(Note::CompactionBegins(revision)));
+        let own = OwnCompaction { id: replica.ids.next_id(), revision, began_at: now };
         let compaction = Some(CompactionRequest { revision, physical: false });
         let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
-        match self.propose_as_leader(status, own.id, request) {
-            Ok(()) => self.internal.own_compaction = Some(own),
-            Err(failure) => self.compaction_ended(now, own, Some(failure)),
+        match replica.propose_as_leader(status, own.id, request) {
+            Ok(()) => self.own_compaction = Some(own),
+            Err(failure) => self.compaction_ended(replica, now, own, Some(failure)),
         }
     }
 
     /// Keeps the answer to an own compaction, which nobody else waits for.
-    pub(crate) fn take_own_reply(&mut self, now: u64, replies: &mut Vec<Reply>) {
-        let Some(own) = self.internal.own_compaction else { return };
+    pub fn take_own_reply(&mut self, replica: &mut Replica, now: u64, replies: &mut Vec<Reply>) {
+        let Some(own) = self.own_compaction else { return };
         let Some(position) = replies.iter().position(|reply| reply.id == own.id) else { return };
         let reply = replies.remove(position);
         // That a client was faster is as good.
         let failure = reply.result.err().filter(|failure| *failure != Failure::Refused(Refusal::Compacted));
-        self.compaction_ended(now, own, failure);
+        self.compaction_ended(replica, now, own, failure);
     }
 
-    fn compaction_ended(&mut self, now: u64, own: OwnCompaction, failure: Option<Failure>) {
-        self.internal.own_compaction = None;
+    fn compaction_ended(
+        &mut self,
+        replica: &mut Replica,
+        now: u64,
+        own: OwnCompaction,
+        failure: Option<Failure>,
+    ) {
+        self.own_compaction = None;
         let OwnCompaction { revision, began_at, .. } = own;
-        let current = self.apply.applier().revision();
-        if let Some(auto) = &mut self.internal.auto_compaction {
+        let current = replica.apply.applier().revision();
+        if let Some(auto) = &mut self.auto_compaction {
             auto.finished(now, current, failure.is_none().then_some(revision));
         }
         let note = Note::CompactionEnded { revision, took_ns: now - began_at, failure };
-        self.outputs.push_back(Output::Note(note));
-    }
-
-    /// Whether this member leads, can commit, and has applied what the leaders before it have left. Something newer is nearly
-    /// always committed and not applied yet under load, and is no reason to wait.
-    pub(crate) fn rules(&self, status: &Status) -> bool {
-        status.role == Role::Leader && self.apply.applier().applied().0 >= status.own_term_start
-    }
-
-    /// Whether the cluster knows this member as it is configured.
-    pub(crate) fn knows_itself(&self) -> bool {
-        self.apply.applier().cluster().member(self.settings.own).is_some_and(|member| {
-            member.name == self.settings.name && member.client_urls == self.settings.client_urls
-        })
+        replica.outbox.push(Output::Note(note));
     }
 
     /// Whether everything is there that clients may ask for.
-    pub(crate) fn is_published(&self) -> bool {
-        let version = self.apply.applier().cluster().version();
+    pub fn is_published(&self, replica: &Replica) -> bool {
+        let version = replica.cluster().version();
         // With others it may take a while until all of them are there.
-        let is_enough = |version| !self.is_alone() || Some(version) >= self.target_version();
-        self.internal.is_published && version.is_some_and(is_enough)
+        let is_enough = |version| !is_alone(replica) || Some(version) >= self.target_version(replica);
+        self.is_published && version.is_some_and(is_enough)
     }
 
     /// The version to bring the cluster to, as far as it is known. While a downgrade is under way nothing is raised.
-    fn target_version(&self) -> Option<Version> {
-        let cluster = self.apply.applier().cluster();
-        cluster.version().filter(|_| cluster.downgrade_is_enabled()).or_else(|| self.lowest_release())
+    fn target_version(&self, replica: &Replica) -> Option<Version> {
+        let cluster = replica.cluster();
+        cluster.version().filter(|_| cluster.downgrade_is_enabled()).or_else(|| self.lowest_release(replica))
     }
 
     /// How far all members let the cluster version rise, learners included.
-    fn lowest_release(&self) -> Option<Version> {
-        let own = self.settings.target_version();
-        match self.internal.releases {
-            _ if self.is_alone() => Some(own),
+    fn lowest_release(&self, replica: &Replica) -> Option<Version> {
+        let own = replica.settings.target_version();
+        match self.releases {
+            _ if is_alone(replica) => Some(own),
             Some((lowest, true)) => Some(lowest.min(own)),
             _ => None,
         }
     }
 
-    fn is_alone(&self) -> bool {
-        self.raft.is_sole_voter() && self.apply.applier().cluster().members().len() <= 1
-    }
-
-    /// The version that the cluster has settled on.
-    fn settled_version(&self) -> Option<Version> {
-        self.apply.applier().cluster().version().filter(|version| *version > UNSETTLED)
-    }
-
-    fn propose_attributes(&mut self) -> Result<(), Failure> {
+    fn propose_attributes(&mut self, replica: &mut Replica) -> Result<(), Failure> {
         let attributes = membershippb::Attributes {
-            name: self.settings.name.clone(),
-            client_urls: self.settings.client_urls.clone(),
+            name: replica.settings.name.clone(),
+            client_urls: replica.settings.client_urls.clone(),
         };
-        if self.dialect().proposes_v2_requests() {
+        if self.dialect(replica).proposes_v2_requests() {
             let membershippb::Attributes { name, client_urls } = attributes;
-            let id = self.settings.own;
-            return self.propose_v2(&V2Request::MemberAttributes { id, name, client_urls });
+            let id = replica.settings.own;
+            return propose_v2(replica, &V2Request::MemberAttributes { id, name, client_urls });
         }
-        self.propose_own(InternalRaftRequest {
+        replica.propose_own(InternalRaftRequest {
             cluster_member_attr_set: Some(membershippb::ClusterMemberAttrSetRequest {
-                member_id: self.settings.own.0,
+                member_id: replica.settings.own.0,
                 member_attributes: Some(attributes),
             }),
             ..InternalRaftRequest::default()
         })
     }
 
-    fn propose_version(&mut self, status: &Status) {
-        self.internal.lower_at = None;
-        self.internal.ends_downgrade = false;
+    fn propose_version(&mut self, replica: &mut Replica, status: &Status) {
+        self.lower_at = None;
+        self.ends_downgrade = false;
         // Those who do not answer may be of any release.
-        let unsettled = self.internal.releases.map(|_| UNSETTLED);
-        let Some(target) = self.target_version().or(unsettled) else { return };
-        if self.apply.applier().cluster().version().is_none_or(|version| version < target) {
-            self.propose_version_of(status, target);
+        let unsettled = self.releases.map(|_| UNSETTLED);
+        let Some(target) = self.target_version(replica).or(unsettled) else { return };
+        if replica.cluster().version().is_none_or(|version| version < target) {
+            self.propose_version_of(replica, status, target);
         }
     }
 
-    fn propose_version_of(&mut self, status: &Status, target: Version) {
+    fn propose_version_of(&mut self, replica: &mut Replica, status: &Status, target: Version) {
         let attempt = Some((status.term.0, target));
-        if self.internal.proposed_version == attempt {
+        if self.proposed_version == attempt {
             return;
         }
-        let id = self.ids.next_id();
-        let data = if self.dialect().proposes_v2_requests() {
+        let id = replica.ids.next_id();
+        let data = if self.dialect(replica).proposes_v2_requests() {
             V2Request::ClusterVersion(target).to_message(id).encode_to_vec().into()
         } else {
             let set = membershippb::ClusterVersionSetRequest { ver: target.to_string() };
-            self.encode(
+            replica.encode(
                 id,
                 InternalRaftRequest { cluster_version_set: Some(set), ..InternalRaftRequest::default() },
             )
         };
-        let proposed = self.raft.propose_as_leader(status.term, data);
+        let proposed = replica.raft.propose_as_leader(status.term, data);
         if proposed.is_ok() {
-            self.internal.proposed_version = attempt;
+            self.proposed_version = attempt;
         }
     }
 
     /// Lowers the cluster version by one level when a downgrade asks for it, and ends a downgrade that has arrived.
     ///
     /// Source: etcd's server, which looks every few seconds: who changes his mind before that finds nothing changed.
-    fn see_to_downgrade(&mut self, now: u64, status: &Status, target: Version) {
+    fn see_to_downgrade(&mut self, replica: &mut Replica, now: u64, status: &Status, target: Version) {
         let level = types::ETCD_VERSION.level();
-        if self.lowest_release() != Some(level) || self.apply.applier().cluster().version() != Some(level) {
+        if self.lowest_release(replica) != Some(level) || replica.cluster().version() != Some(level) {
             return;
         }
         if target == level {
-            if !self.internal.ends_downgrade {
+            if !self.ends_downgrade {
                 let set = membershippb::DowngradeInfoSetRequest::default();
                 let request =
                     InternalRaftRequest { downgrade_info_set: Some(set), ..InternalRaftRequest::default() };
-                let id = self.ids.next_id();
-                self.internal.ends_downgrade = self.propose_as_leader(status, id, request).is_ok();
+                let id = replica.ids.next_id();
+                self.ends_downgrade = replica.propose_as_leader(status, id, request).is_ok();
             }
         } else if target.one_above() == level {
-            let at = *self.internal.lower_at.get_or_insert(now + LOWER_NS);
+            let at = *self.lower_at.get_or_insert(now + LOWER_NS);
             if at <= now {
-                self.propose_version_of(status, target);
+                self.propose_version_of(replica, status, target);
             }
         }
-    }
-
-    /// Every member looks at its own file, as in etcd.
-    fn propose_alarm(&mut self) {
-        if !self.apply.take_no_space_alarm() || self.apply.applier().has_no_space_alarm() {
-            return;
-        }
-        // Nobody waits for it; the next write that finds no space asks again.
-        let _ = self.propose_own(InternalRaftRequest {
-            alarm: Some(AlarmRequest {
-                action: alarm_request::AlarmAction::Activate as i32,
-                member_id: self.settings.own.0,
-                alarm: AlarmType::Nospace as i32,
-            }),
-            ..InternalRaftRequest::default()
-        });
-    }
-
-    fn propose_v2(&mut self, request: &V2Request) -> Result<(), Failure> {
-        let id = self.ids.next_id();
-        self.propose_data(request.to_message(id).encode_to_vec().into())
     }
 
     /// The forms to propose in: those of the version that the cluster is brought to, which no older one reads any more.
-    fn dialect(&self) -> Dialect {
-        let answering = self.internal.releases.map(|(lowest, _)| lowest.min(self.settings.target_version()));
-        Dialect::new(self.target_version().or(self.settled_version()).or(answering))
+    fn dialect(&self, replica: &Replica) -> Dialect {
+        let answering = self.releases.map(|(lowest, _)| lowest.min(replica.settings.target_version()));
+        Dialect::new(self.target_version(replica).or(settled_version(replica)).or(answering))
     }
 
     /// Whether it is known what the others understand.
-    fn knows_dialect(&self) -> bool {
-        self.is_alone() || self.settled_version().is_some() || self.internal.releases.is_some()
+    fn knows_dialect(&self, replica: &Replica) -> bool {
+        is_alone(replica) || settled_version(replica).is_some() || self.releases.is_some()
     }
+}
 
-    fn propose_own(&mut self, request: InternalRaftRequest) -> Result<(), Failure> {
-        let id = self.ids.next_id();
-        self.propose_data(self.encode(id, request))
-    }
+/// Whether the cluster knows this member as it is configured.
+fn knows_itself(replica: &Replica) -> bool {
+    replica.cluster().member(replica.settings.own).is_some_and(|member| {
+        member.name == replica.settings.name && member.client_urls == replica.settings.client_urls
+    })
+}
 
-    /// Proposes what only the leader of this term may decide (contract C15).
-    pub(crate) fn propose_as_leader(
-        &mut self,
-        status: &Status,
-        id: RequestId,
-        request: InternalRaftRequest,
-    ) -> Result<(), Failure> {
-        let proposed = self.raft.propose_as_leader(status.term, self.encode(id, request));
-        proposed.map_err(|error| Failure::from(&error))
-    }
+fn is_alone(replica: &Replica) -> bool {
+    replica.raft.is_sole_voter() && replica.cluster().members().len() <= 1
+}
 
-    /// An entry of the member's own. Whoever may do everything does it, as in etcd: a lease that has run out ends whatever
-    /// keys it has.
-    fn encode(&self, id: RequestId, request: InternalRaftRequest) -> Bytes {
-        let auth = self.apply.applier().auth();
-        let (username, auth_revision) =
-            if auth.is_enabled() { (auth::ROOT.to_owned(), auth.revision()) } else { Default::default() };
-        let header = RequestHeader { id: id.0, username, auth_revision };
-        InternalRaftRequest { header: Some(header), ..request }.encode_to_vec().into()
+/// The version that the cluster has settled on.
+fn settled_version(replica: &Replica) -> Option<Version> {
+    replica.cluster().version().filter(|version| *version > UNSETTLED)
+}
+
+/// Every member looks at its own file, as in etcd.
+fn propose_alarm(replica: &mut Replica) {
+    if !replica.apply.take_no_space_alarm() || replica.apply.applier().has_no_space_alarm() {
+        return;
     }
+    // Nobody waits for it; the next write that finds no space asks again.
+    let _ = replica.propose_own(InternalRaftRequest {
+        alarm: Some(AlarmRequest {
+            action: alarm_request::AlarmAction::Activate as i32,
+            member_id: replica.settings.own.0,
+            alarm: AlarmType::Nospace as i32,
+        }),
+        ..InternalRaftRequest::default()
+    });
+}
+
+fn propose_v2(replica: &mut Replica, request: &V2Request) -> Result<(), Failure> {
+    let id = replica.ids.next_id();
+    replica.propose_data(request.to_message(id).encode_to_vec().into())
 }

@@ -178,7 +178,7 @@ pub enum Failure {
     Refused(Refusal),
     /// Nobody leads.
     NoLeader,
-    /// Another member leads now: whether the request was done is not known.
+    /// The leader changed or a snapshot was installed. The outcome is unknown: a read may be repeated, a write must not.
     LeaderChanged,
     /// Too much waits already.
     TooManyRequests,

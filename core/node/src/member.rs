@@ -1,82 +1,49 @@
-//! The three stages together.
+//! One member: routes inputs to its jobs, and runs them in order.
 
 use crate::apply_stage::ApplyStage;
-use crate::changes::PendingConfChange;
-use crate::failover::{FastFailover, PassedOn};
+use crate::carry_over::CarryOver;
+use crate::changes::ConfChanges;
+use crate::failover::FastFailover;
 use crate::internal_proposals::InternalProposals;
-use crate::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings, View};
+use crate::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings};
 use crate::leases::PrimaryLessor;
-use crate::log::{LogEvent, LogStage, LogStep, LogTask};
-use crate::parked::Parked;
+use crate::log::{LogStage, LogTask};
+use crate::persistence::Persistence;
+use crate::proposals::Proposals;
+use crate::publisher::Publisher;
 use crate::reads::Reads;
+use crate::replica::{Phase, Replica};
 use crate::shutdown::Shutdown;
+use crate::ticker::Ticker;
 use crate::transfer::Transfers;
+use auth::Tokens;
 use backend::Event;
-use bytes::Bytes;
-use proto::raftpb::{Message, MessageType, Snapshot};
-use raft::{Raft, Role};
-use std::collections::VecDeque;
-use types::{LogIndex, MemberId, RequestId, RequestIds};
-use vfs::Effect;
+use lease::Lessor;
+use proto::raftpb::MessageType;
+use raft::{Raft, Role, Status};
+use std::sync::Arc;
+use types::{LogIndex, RequestIds};
 
-/// Entries committed and not applied at which proposals are refused, as in etcd.
-const BACKLOG_ENTRIES_MAX: u64 = 5000;
-/// Bytes proposed and not yet applied at which proposals are refused (contract C7).
+/// Bytes proposed and not yet applied at which proposals are rejected (contract C7).
 pub(crate) const UNAPPLIED_BYTES_MAX: u64 = 256 << 20;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
-    Starting,
-    Running,
-    Stopping,
-    /// Everything is applied and in the file; the log is being closed.
-    Closing,
-    Ended,
-}
-
-/// What the log waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wait {
-    /// A sync: if it fails, nothing is known about the log.
-    Sync,
-    /// A rename or a lock: if it fails, it has not happened.
-    Other,
-}
-
 /// One member.
+///
+/// Each job owns its state and borrows the replica while it runs. Their invariants are asserted before anything is
+/// published or acknowledged.
 pub struct Member {
-    pub(crate) settings: Settings,
-    pub(crate) ids: RequestIds,
-    pub(crate) raft: Raft,
-    log: LogStage,
-    pub(crate) apply: ApplyStage,
-    pub(crate) outputs: VecDeque<Output>,
-    pub(crate) replies: Vec<Reply>,
-    /// Changes of the membership that wait for the one before.
-    pub(crate) changes: VecDeque<PendingConfChange>,
+    replica: Replica,
+    ticker: Ticker,
+    persistence: Persistence,
+    proposals: Proposals,
+    changes: ConfChanges,
+    internal: InternalProposals,
     reads: Reads,
-    pub(crate) transfers: Transfers,
-    pub(crate) internal: InternalProposals,
-    pub(crate) primary_lessor: PrimaryLessor,
-    pub(crate) phase: Phase,
-    log_waits: Option<Wait>,
-    /// What it waits for, if nobody was asked yet.
-    log_effect: Option<Effect>,
-    has_asked_to_continue: bool,
-    published: Option<(LogIndex, u64, Option<MemberId>)>,
-    last_leader: Option<MemberId>,
-    /// Whether most of the wait for the first election is still to be skipped.
-    skips_wait: bool,
-    tick_at: Option<u64>,
-    wake_at: Option<u64>,
-    /// Who is connected, and since when.
-    pub(crate) connections: Vec<(MemberId, u64)>,
-    pub(crate) parked: Parked,
-    pub(crate) shutdown: Shutdown,
-    pub(crate) failover: Option<FastFailover>,
-    pub(crate) passed_on: PassedOn,
-    /// Why the member cannot go on; told by the next output.
-    failure: Option<String>,
+    primary_lessor: PrimaryLessor,
+    transfers: Transfers,
+    publisher: Publisher,
+    failover: FastFailover,
+    shutdown: Shutdown,
 }
 
 impl Member {
@@ -87,115 +54,105 @@ impl Member {
         log: LogStage,
         apply: ApplyStage,
     ) -> Self {
-        let (internal, skips_wait) =
-            (InternalProposals::new(&settings.policy), settings.timing.skips_first_wait);
         Self {
-            settings,
-            ids,
-            raft,
-            log,
-            apply,
-            outputs: VecDeque::new(),
-            replies: Vec::new(),
-            changes: VecDeque::new(),
+            ticker: Ticker::new(&settings.timing),
+            internal: InternalProposals::new(&settings.policy),
+            replica: Replica::new(settings, ids, raft, apply),
+            persistence: Persistence::new(log),
+            proposals: Proposals::default(),
+            changes: ConfChanges::default(),
             reads: Reads::default(),
-            transfers: Transfers::default(),
-            internal,
             primary_lessor: PrimaryLessor::default(),
-            phase: Phase::Starting,
-            log_waits: None,
-            log_effect: None,
-            has_asked_to_continue: false,
-            published: None,
-            last_leader: None,
-            skips_wait,
-            tick_at: None,
-            wake_at: None,
-            connections: Vec::new(),
-            parked: Parked::default(),
+            transfers: Transfers::default(),
+            publisher: Publisher::default(),
+            failover: FastFailover::default(),
             shutdown: Shutdown::default(),
-            failover: None,
-            passed_on: PassedOn::default(),
-            failure: None,
         }
     }
 
-    /// The source of request identities; the shell takes its own share by cloning ranges, the simulator draws here.
-    pub fn request_ids(&mut self) -> &mut RequestIds {
-        &mut self.ids
+    /// Makes the member ignore [`Input::Gone`] and wait for the election timeout, as Go etcd does
+    /// (`--fast-failover=false`). Call it after each boot.
+    pub fn disable_fast_failover(&mut self) {
+        self.failover.is_disabled = true;
     }
 
     /// Takes an input. Several inputs may be handed over before the outputs are polled: they become one batch.
     pub fn handle(&mut self, input: Input) {
-        if self.phase == Phase::Ended {
+        let replica = &mut self.replica;
+        if replica.phase() == Phase::Ended {
             return;
         }
-        self.has_asked_to_continue = false;
+        replica.outbox.input_arrived();
         match input {
             Input::Wake => {}
-            Input::Propose { id, data } => self.propose(id, data),
-            Input::ProposeChange { id, change } => self.take_change(id, *change),
+            Input::Propose { id, data } => self.proposals.propose(replica, id, data),
+            Input::ProposeChange { id, change } => self.changes.take_change(replica, id, *change),
             Input::ReadIndex(id) => self.reads.push(id),
             Input::LeaseKeys { id, lease } => {
-                let result = self.apply.lease_keys(lease).map_err(Failure::Refused);
-                self.replies.push(Reply { id, result });
+                let result = replica.apply.lease_keys(lease).map_err(Failure::Refused);
+                replica.outbox.reply([Reply { id, result }]);
             }
-            Input::Flush(id) | Input::Defragment(id) if self.is_stopping() => {
-                self.replies.push(Reply { id, result: Err(Failure::Stopped) });
+            Input::Flush(id) | Input::Defragment(id) if replica.is_stopping() => {
+                replica.outbox.fail(id, Failure::Stopped);
             }
-            Input::Flush(id) => {
-                let replies = self.apply.flush(id);
-                self.replies.extend(replies);
-            }
-            Input::Defragment(id) => self.apply.defragment(id),
-            // A snapshot without its database would leave a log that begins behind the backend.
+            Input::Flush(id) => replica.outbox.reply(replica.apply.flush(id)),
+            Input::Defragment(id) => replica.apply.defragment(id),
+            // A snapshot without its database would leave a gap between the backend and the Raft log.
             Input::Message(message) if message.r#type() == MessageType::MsgSnap => {}
             Input::Message(message) if message.r#type() == MessageType::MsgProp => {
-                self.take_proposal(*message)
+                self.proposals.take_from_peer(replica, *message);
             }
-            Input::Message(_) | Input::Snapshot(_) if self.shutdown.ignores_peers => {}
-            Input::Message(message) | Input::Snapshot(message) => self.step(*message),
+            Input::Message(_) | Input::Snapshot(_) if replica.ignores_peers() => {}
+            Input::Message(message) | Input::Snapshot(message) => replica.step(*message),
             Input::Connections(connections) => {
-                self.connections = connections;
-                self.skip_wait();
+                replica.connections = connections;
+                self.ticker.connections_changed(replica);
             }
-            Input::Removed => self.was_removed(),
-            Input::SnapshotSent { to, is_delivered } => self.snapshot_sent(to, is_delivered),
-            Input::Undelivered(message) => self.park_undelivered(*message),
-            Input::Unreachable(id) => self.raft.report_unreachable(id),
-            Input::Gone(id) => self.process_ended(id),
-            Input::TransferLeader(to) => self.raft.transfer_leader(to),
+            Input::Removed => self.shutdown.was_removed(),
+            Input::SnapshotSent { to, is_delivered } => {
+                self.transfers.snapshot_sent(replica, to, is_delivered)
+            }
+            Input::Undelivered(message) => self.proposals.park_undelivered(*message),
+            Input::Unreachable(id) => replica.raft.report_unreachable(id),
+            Input::Gone(id) => {
+                if let Some(term) = self.failover.process_ended(replica, id) {
+                    self.proposals.forwarded.leader_lost(term);
+                }
+            }
+            Input::TransferLeader(to) => replica.raft.transfer_leader(to),
             Input::Releases { lowest, is_complete } => self.internal.releases = Some((lowest, is_complete)),
-            Input::LogPerformed(result) => self.log_performed(result),
+            Input::LogPerformed(result) => self.persistence.performed(replica, &mut self.transfers, result),
             Input::Backend(BackendEvent(event)) => {
                 if let Event::Compacted { revision, hash, .. } = &event {
-                    self.outputs.push_back(Output::Note(Note::Compacted(*revision, *hash)));
+                    replica.outbox.push(Output::Note(Note::Compacted(*revision, *hash)));
                 }
-                let replies = self.apply.backend_event(event);
-                self.replies.extend(replies);
-                // The file behind the views changed.
-                self.published = None;
+                replica.outbox.reply(replica.apply.backend_event(event));
+                self.publisher.backend_changed();
             }
-            Input::Stop if self.phase != Phase::Closing => self.phase = Phase::Stopping,
-            Input::Stop => {}
+            Input::Stop => replica.enter(replica.phase().max(Phase::Stopping)),
         }
     }
 
     /// Works until nothing more can be done without an input, then returns the outputs one by one. `now` is in
     /// nanoseconds of the caller's monotonic clock.
     pub fn poll_output(&mut self, now: u64) -> Option<Output> {
-        if self.outputs.is_empty() && self.phase != Phase::Ended {
-            if self.failure.is_none() {
-                self.tick_if_due(now);
+        if self.replica.outbox.is_empty() && self.replica.phase() != Phase::Ended {
+            if !self.replica.outbox.is_halting() {
+                self.ticker.tick_if_due(&mut self.replica, now);
                 self.work(now);
             }
-            if let Some(reason) = self.failure.take() {
-                self.phase = Phase::Ended;
+            if let Some(reason) = self.replica.outbox.take_halt() {
+                self.replica.enter(Phase::Ended);
                 self.lessor().demote();
-                self.outputs.push_back(Output::Halt(reason));
+                self.replica.outbox.push(Output::Halt(reason));
             }
         }
-        self.outputs.pop_front()
+        self.replica.outbox.pop()
+    }
+
+    /// The source of request identities; the shell takes its own share by cloning ranges, the simulator draws here.
+    pub fn request_ids(&mut self) -> &mut RequestIds {
+        &mut self.replica.ids
     }
 
     /// Whether other members are being asked if reads may look. Reads that come meanwhile go with the next question.
@@ -204,350 +161,175 @@ impl Member {
     }
 
     /// Where consensus stands.
-    pub fn status(&self) -> raft::Status {
-        self.raft.status()
+    pub fn status(&self) -> Status {
+        self.replica.raft.status()
     }
 
     /// Consensus, for checks.
     pub fn raft(&self) -> &Raft {
-        &self.raft
+        &self.replica.raft
     }
 
     /// The state machine, for checks.
     pub fn applier(&self) -> &apply::Applier {
-        self.apply.applier()
+        self.replica.apply.applier()
     }
 
-    fn propose(&mut self, id: RequestId, data: Bytes) {
-        let data = match self.apply.applier().admit(data) {
-            Ok(data) => data,
-            Err(refusal) => return self.replies.push(Reply { id, result: Err(Failure::Refused(refusal)) }),
-        };
-        match self.may_propose().and_then(|()| self.propose_data(data.clone())) {
-            Ok(()) => self.remember(id),
-            Err(Failure::NoLeader) => self.park(id, data),
-            Err(failure) => self.replies.push(Reply { id, result: Err(failure) }),
-        }
+    /// The deadlines of leases, for the threads that serve keep-alives.
+    pub fn lessor(&self) -> &Arc<Lessor> {
+        self.replica.apply.lessor()
     }
 
-    pub(crate) fn may_propose(&self) -> Result<(), Failure> {
-        let backlog = self.raft.status().commit.0 - self.apply.applier().applied().0.0;
-        if self.is_stopping() {
-            Err(Failure::Stopped)
-        } else if backlog > BACKLOG_ENTRIES_MAX {
-            Err(Failure::TooManyRequests)
-        } else {
-            Ok(())
-        }
+    /// The simple tokens, for the threads that authenticate requests.
+    pub fn tokens(&self) -> &Arc<Tokens> {
+        self.replica.apply.tokens()
     }
 
-    fn is_stopping(&self) -> bool {
-        matches!(self.phase, Phase::Stopping | Phase::Closing)
+    /// Ends the member and closes its files.
+    pub fn into_carry_over(self) -> CarryOver {
+        CarryOver::take(self.replica, self.internal)
     }
 
-    pub(crate) fn propose_data(&mut self, data: Bytes) -> Result<(), Failure> {
-        self.raft.propose(data).map_err(|error| Failure::from(&error))
+    /// Alias of [`Self::into_carry_over`].
+    pub fn into_heritage(self) -> CarryOver {
+        self.into_carry_over()
     }
 
-    /// Takes what another member has proposed. While nobody leads, or the leadership is being handed over, it waits; and a
-    /// member that stops passes it on.
-    fn take_proposal(&mut self, message: Message) {
-        let status = self.raft.status();
-        if status.leader.is_none() || status.transferee.is_some() {
-            self.park_undelivered(message);
-        } else {
-            self.step(message);
-        }
+    pub(crate) fn apply_stage(&self) -> &ApplyStage {
+        &self.replica.apply
     }
 
-    fn step(&mut self, message: Message) {
-        // Whatever else is wrong with it concerns the message alone, which is dropped.
-        if let Err(error) = self.raft.step(message)
-            && error.is_fatal()
-        {
-            self.halt(error.to_string());
-        }
+    pub(crate) fn inherit(&mut self, carry_over: CarryOver) {
+        carry_over.restore(&mut self.replica, &mut self.internal);
     }
 
-    /// Gives consensus its tick: at most one, however late the look is, and only behind the messages that came before
-    /// (contract C13). A member without others needs none.
-    fn tick_if_due(&mut self, now: u64) {
-        if self.shutdown.ignores_peers || (self.raft.is_sole_voter() && self.raft.progress().len() == 1) {
-            self.tick_at = None;
-            return;
-        }
-        match self.tick_at {
-            Some(at) if at > now => return,
-            Some(_) => self.raft.tick(),
-            None => {}
-        }
-        self.tick_at = Some(now + self.settings.timing.tick_ns);
-    }
-
-    /// Shortens the wait for the first election by all but two ticks of the election timeout, once two others are connected
-    /// and no leader has been heard of; as in etcd. The only time that one look brings several ticks (contract C13).
-    fn skip_wait(&mut self) {
-        let is_without_leader = self.last_leader.is_none() && self.raft.status().leader.is_none();
-        let is_due = self.connections.len() > 1 && is_without_leader && !self.shutdown.ignores_peers;
-        if is_due && std::mem::take(&mut self.skips_wait) {
-            (2..self.settings.timing.election_ticks).for_each(|_| self.raft.tick());
-        }
-    }
-
-    fn log_performed(&mut self, result: vfs::Result<()>) {
-        match (self.log_waits.take(), result) {
-            (Some(Wait::Sync), Err(error)) => self.halt(format!("cannot make the log durable: {error}")),
-            // What a failed rename or lock means, the job knows.
-            (_, result) => drop(self.step_log(result)),
-        }
-    }
-
-    /// Goes on with the log; `resume` is the result of what it waited for. What it waits for next is asked for at the end of
-    /// the next pass, behind messages and ticks: a leader must not fall silent for all the syncs of a snapshot.
-    ///
-    /// Returns whether the log had news for consensus.
-    fn step_log(&mut self, resume: vfs::Result<()>) -> bool {
-        let mut resume = resume;
-        let mut has_news = false;
-        while self.log_waits.is_none() && self.failure.is_none() && self.phase != Phase::Ended {
-            let step = self.log.step(std::mem::replace(&mut resume, Ok(())));
-            has_news |= matches!(step, LogStep::Event(_));
-            match step {
-                LogStep::Perform(effect) => {
-                    let is_sync = matches!(effect, Effect::SyncData(_) | Effect::SyncDir(_));
-                    self.log_waits = Some(if is_sync { Wait::Sync } else { Wait::Other });
-                    self.log_effect = Some(effect);
-                }
-                LogStep::Continue => {
-                    if !std::mem::replace(&mut self.has_asked_to_continue, true) {
-                        self.outputs.push_back(Output::Continue);
-                    }
-                    break;
-                }
-                LogStep::Event(LogEvent::Persisted(completion)) => self.persisted(completion),
-                LogStep::Event(LogEvent::Read(entries)) => {
-                    if let Err(error) = self.raft.entries_read(&entries) {
-                        self.halt(error.to_string());
-                    }
-                }
-                LogStep::Event(LogEvent::SnapshotSaved { metadata, until }) => {
-                    self.outputs.push_back(Output::Note(Note::SnapshotSaved(LogIndex(metadata.index))));
-                    self.raft.compact(Snapshot { data: None, metadata }, until);
-                }
-                LogStep::Event(LogEvent::Closed) => {
-                    self.phase = Phase::Ended;
-                    self.outputs.push_back(Output::Stopped);
-                }
-                LogStep::Idle => break,
-                LogStep::Failed(error) => self.halt(format!("cannot write the log: {error}")),
-            }
-        }
-        has_news
-    }
-
-    fn persisted(&mut self, completion: raft::Completion) {
-        let has_snapshot = completion.snapshot().is_some();
-        match self.raft.persisted(completion) {
-            Ok(messages) => self.send(messages),
-            Err(error) => return self.halt(error.to_string()),
-        }
-        if has_snapshot {
-            // Whoever is to stop need not begin anew: the next start finds the snapshot.
-            let end = if self.is_stopping() { Output::Stopped } else { Output::Restart };
-            self.phase = Phase::Ended;
-            self.outputs.push_back(end);
-        }
-    }
-
-    /// Passes over the stages until an output or quiet. Replies go out before the next sync is asked for, so that a
-    /// shell that blocks in the sync does not hold them up.
+    /// Runs the jobs until there is an output or nothing to do. Replies go out before the next fsync is requested, so
+    /// that a driver that blocks in it does not delay them.
     fn work(&mut self, now: u64) {
         loop {
-            self.stand_if_sole();
-            self.propose_parked(now);
-            self.propose_changes(now);
-            self.propose_internal(now);
-            self.ask_for_reads(now);
+            self.feed_raft(now);
             let has_news = self.take_from_raft();
-            // Others learn first what is committed: applying it may take long, and they can do so at the same time.
-            if !self.outputs.is_empty() && self.apply.has_entries() {
+            // Followers learn the commit index first, so that all members apply at the same time.
+            if !self.replica.outbox.is_empty() && self.replica.apply.has_entries() {
                 return;
             }
             if let Err(reason) = self.run_apply(now) {
-                return self.halt(reason);
+                return self.replica.outbox.halt(reason);
             }
-            self.hand_over(now);
+            self.shutdown.transfer_leadership(&mut self.replica, now);
             self.finish_pass(now);
-            if self.leave_if_removed(now) {
+            if self.shutdown.leave_if_removed(&mut self.replica, now) {
                 return;
             }
-            let has_news = self.step_log(Ok(())) || has_news;
-            self.outputs.extend(self.log_effect.take().map(Output::PerformLog));
-            let is_ended = self.phase == Phase::Ended || self.failure.is_some();
-            if is_ended || !has_news || !self.outputs.is_empty() {
+            let has_news = self.persistence.advance(&mut self.replica, &mut self.transfers) || has_news;
+            if self.replica.is_over() || !has_news || !self.replica.outbox.is_empty() {
                 return;
             }
         }
     }
 
-    /// Nobody could answer a sole voter, so it need not wait for anybody.
-    fn stand_if_sole(&mut self) {
-        if self.raft.is_sole_voter() && self.raft.status().role == Role::Follower {
-            self.raft.campaign();
+    fn feed_raft(&mut self, now: u64) {
+        let replica = &mut self.replica;
+        // A sole voter needs no election timeout.
+        if replica.raft.is_sole_voter() && replica.raft.status().role == Role::Follower {
+            replica.raft.campaign();
         }
+        self.proposals.propose_parked(replica, now);
+        self.changes.propose_changes(replica, now);
+        self.internal.propose_due(replica, &mut self.primary_lessor, now);
+        self.reads.request_index(replica, now);
     }
 
-    fn ask_for_reads(&mut self, now: u64) {
-        let leader = self.raft.status().leader;
-        let given_up = self.reads.give_up(now, self.settings.timing.election_ns());
-        self.replies.extend(given_up.into_iter().map(|id| Reply { id, result: Err(Failure::NoLeader) }));
-        if leader.is_some() && leader != self.last_leader {
-            if self.last_leader.is_some() {
-                let failed = self.reads.take_round().into_iter();
-                self.replies.extend(failed.map(|id| Reply { id, result: Err(Failure::LeaderChanged) }));
-            }
-            self.last_leader = leader;
-        }
-        // The answers would not be heard; and a leader that asks keeps the others from electing one that hears them.
-        if !self.shutdown.ignores_peers && self.reads.wants_to_ask(now) {
-            let context = self.reads.ask(now, self.ids.next_id());
-            self.raft.read_index(context);
-        }
-    }
-
-    /// Takes what is new from consensus; false if nothing is.
+    /// Takes what is new from Raft; false if nothing is.
     fn take_from_raft(&mut self) -> bool {
-        let messages = self.raft.take_messages();
+        let replica = &mut self.replica;
+        let messages = replica.raft.take_messages();
         let mut has_news = !messages.is_empty();
-        self.send(messages);
-        // One batch at a time: what comes meanwhile becomes the next one.
-        if self.log.is_idle()
-            && self.raft.needs_persist()
-            && let Some(persist) = self.raft.take_persist()
-        {
-            has_news = true;
-            // A commit index alone is written and not waited for: with the next sync it is durable.
-            if persist.must_sync || persist.hard_state.is_some() {
-                self.log.submit(LogTask::Persist(Box::new(persist)));
-            } else {
-                // Answers alone, which rest on what is durable already.
-                self.persisted(persist.completion);
-            }
-        }
-        // Behind the batch: if new ones never end, neither must others wait for ever.
-        if let Some(read) = self.raft.take_disk_read() {
-            has_news = true;
-            self.log.submit(LogTask::Read(read));
-        }
-        for state in self.raft.take_reads() {
+        self.transfers.send(replica, messages);
+        has_news |= self.persistence.take_from_raft(replica, &mut self.transfers);
+        for state in replica.raft.take_reads() {
             has_news = true;
             if let Some(begun_at) = self.reads.answered(&state) {
-                self.reads_confirmed(begun_at);
+                self.primary_lessor.reads_confirmed(replica, begun_at);
             }
         }
-        let committed = self.raft.take_committed();
+        let committed = replica.raft.take_committed();
         has_news |= !committed.is_empty();
-        self.apply.take(committed);
+        replica.apply.take(committed);
         has_news
     }
 
     fn run_apply(&mut self, now: u64) -> Result<(), String> {
-        let mut replies = self.apply.run(now).map_err(|error| error.to_string())?;
-        self.take_own_reply(now, &mut replies);
-        self.replies.extend(replies);
-        for change in self.apply.take_changes() {
-            self.raft.apply_conf_change(&change).map_err(|error| error.to_string())?;
+        let replica = &mut self.replica;
+        let mut replies = replica.apply.run(now).map_err(|error| error.to_string())?;
+        self.internal.take_own_reply(replica, now, &mut replies);
+        replica.outbox.reply(replies);
+        for change in replica.apply.take_changes() {
+            replica.raft.apply_conf_change(&change).map_err(|error| error.to_string())?;
         }
-        self.raft.applied(self.apply.applier().applied().0);
-        self.answer_what_is_lost();
-        self.rule_leases(now);
-        self.apply.tick(now);
-        self.send_snapshots(now);
-        // One step between two inputs: they must not wait for the whole index, nor for entries that change very much.
-        let has_more = self.apply.has_entries() && !self.apply.is_held_up();
-        if !self.has_asked_to_continue && (self.apply.step_compaction() || has_more) {
-            self.has_asked_to_continue = true;
-            self.outputs.push_back(Output::Continue);
+        replica.raft.applied(replica.applied());
+        self.proposals.forwarded.fail_lost(replica);
+        self.primary_lessor.follow_leadership(replica, now);
+        replica.apply.tick(now);
+        self.transfers.send_snapshots(replica, now);
+        // One step between two inputs: they must not wait for a whole compaction, nor for a very large entry.
+        let has_more = replica.apply.has_entries() && !replica.apply.is_held_up();
+        if !replica.outbox.has_yielded() && (replica.apply.step_compaction() || has_more) {
+            replica.outbox.yield_to_inputs();
         }
-        if self.phase == Phase::Stopping {
-            self.apply.cut_rest();
+        if matches!(replica.phase(), Phase::Stopping | Phase::Draining) {
+            replica.apply.cut_rest();
         }
-        self.outputs.extend(self.apply.take_tasks().into_iter().map(Output::Backend));
-        if let Some(snapshot) = self.apply.take_snapshot() {
-            let mut hard_state = self.raft.hard_state_of_log();
+        for task in replica.apply.take_tasks() {
+            replica.outbox.push(Output::Backend(task));
+        }
+        if let Some(snapshot) = replica.apply.take_snapshot() {
+            let mut hard_state = replica.raft.hard_state_of_log();
             hard_state.commit = hard_state.commit.max(snapshot.metadata.index);
-            let until = self.superfluous_until(LogIndex(snapshot.metadata.index), now);
-            self.log.submit(LogTask::Snapshot { hard_state, snapshot: Box::new(snapshot), until });
+            let until = self.transfers.superfluous_until(replica, LogIndex(snapshot.metadata.index), now);
+            self.persistence.submit(LogTask::Snapshot { hard_state, snapshot: Box::new(snapshot), until });
         }
         Ok(())
     }
 
     /// Publication before replies, then the rest (contract C5).
     fn finish_pass(&mut self, now: u64) {
-        self.publish_if_changed();
-        if !self.replies.is_empty() {
-            self.outputs.push_back(Output::Replies(std::mem::take(&mut self.replies)));
-        }
-        let ready = self.reads.take_ready(self.apply.applier().applied().0);
+        let replica = &mut self.replica;
+        let status = replica.raft.status();
+        replica.assert_invariants(&status);
+        self.primary_lessor.assert_invariants(&status);
+        self.publisher.publish_if_changed(replica, &status);
+        replica.outbox.release_replies();
+        let ready = self.reads.take_ready(replica.applied());
         if !ready.is_empty() {
-            self.outputs.push_back(Output::ReadsReady(ready));
+            replica.outbox.push(Output::ReadsReady(ready));
         }
-        if self.phase == Phase::Starting && self.is_published() {
-            self.phase = Phase::Running;
-            self.outputs.push_back(Output::Ready);
+        if replica.phase() == Phase::Starting && self.internal.is_published(replica) {
+            replica.enter(Phase::Running);
+            replica.outbox.push(Output::Ready);
         }
-        // What was due already could not be done yet: something else will show when it can.
         let times = [
-            self.apply.wake_at(),
-            self.tick_at,
+            replica.apply.wake_at(),
+            self.ticker.wake_at(),
             self.reads.retry_at(),
             self.internal.wake_at(),
-            self.leases_due_at(now),
+            self.primary_lessor.wake_at(replica, now),
             self.shutdown.wake_at(),
         ];
-        let wake_at = times.into_iter().flatten().filter(|at| *at > now).min();
-        if wake_at != self.wake_at {
-            self.wake_at = wake_at;
-            self.outputs.extend(wake_at.map(Output::WakeAt));
-        }
-        if self.phase == Phase::Stopping && self.shutdown.ignores_peers && self.is_quiet() {
-            self.phase = Phase::Closing;
-            self.log.submit(LogTask::Close(self.raft.hard_state_of_log()));
+        // What is overdue waits for an input, not for a timer.
+        replica.outbox.wake_at(times.into_iter().flatten().filter(|at| *at > now).min());
+        if replica.phase() == Phase::Draining && self.is_drained(&status) {
+            self.replica.enter(Phase::Closing);
+            self.persistence.submit(LogTask::Close(self.replica.raft.hard_state_of_log()));
         }
     }
 
-    /// Whether everything proposed is durable, applied, and in the file.
-    fn is_quiet(&self) -> bool {
-        let status = self.raft.status();
-        let applied = self.apply.applier().applied().0;
-        // Whether the end of the log is ever committed is not for this member alone to say.
-        let is_complete = status.last == status.commit || !self.raft.is_sole_voter();
-        let is_applied = is_complete && status.commit == applied && !self.has_parked();
-        is_applied && self.apply.is_settled() && self.log.is_idle() && self.log_waits.is_none()
-    }
-
-    fn publish_if_changed(&mut self) {
-        let status = self.raft.status();
-        let applied = self.apply.applier().applied().0;
-        let now_published = (applied, status.term.0, status.leader);
-        if self.published == Some(now_published) {
-            return;
-        }
-        self.published = Some(now_published);
-        let own = self.apply.applier().cluster().member(self.settings.own);
-        let view = View {
-            is_learner: own.is_some_and(|member| member.is_learner),
-            state: self.apply.publish(),
-            term: status.term,
-            leader: status.leader,
-            commit: status.commit,
-            serves_linearizable: self.rules(&status) && self.raft.is_sole_voter(),
-            compaction_hashes: self.apply.compaction_hashes().clone(),
-        };
-        self.outputs.push_back(Output::Publish(Box::new(view)));
-    }
-
-    fn halt(&mut self, reason: String) {
-        self.failure.get_or_insert(reason);
+    /// Whether everything proposed is durable, applied, and in the backend.
+    fn is_drained(&self, status: &Status) -> bool {
+        // With other voters the end of the Raft log may never be committed.
+        let is_complete = status.last == status.commit || !self.replica.raft.is_sole_voter();
+        let is_applied =
+            is_complete && status.commit == self.replica.applied() && !self.proposals.has_parked();
+        is_applied && self.replica.apply.is_settled() && self.persistence.is_idle()
     }
 }

@@ -1,8 +1,10 @@
 //! Linearizable reads: all that wait share one round of consensus, which is asked for again until it answers.
 
+use crate::io::Failure;
+use crate::replica::Replica;
 use bytes::Bytes;
 use raft::ReadState;
-use types::{LogIndex, RequestId};
+use types::{LogIndex, MemberId, RequestId};
 
 /// Nanoseconds after which a round is asked for again, by a new name: the question or the answer may have been lost.
 ///
@@ -27,6 +29,7 @@ pub(crate) struct Reads {
     round: Option<Round>,
     /// With the index that must be applied first.
     confirmed: Vec<(LogIndex, RequestId)>,
+    last_leader: Option<MemberId>,
 }
 
 impl Reads {
@@ -34,15 +37,34 @@ impl Reads {
         self.waiting.push(id);
     }
 
+    /// Fails the reads that will get no read index, and requests one for the others.
+    pub fn request_index(&mut self, replica: &mut Replica, now: u64) {
+        for id in self.give_up(now, replica.settings.timing.election_ns()) {
+            replica.outbox.fail(id, Failure::NoLeader);
+        }
+        if let Some(leader) = replica.raft.status().leader
+            && self.last_leader.replace(leader).is_some_and(|last| last != leader)
+        {
+            for id in self.take_round() {
+                replica.outbox.fail(id, Failure::LeaderChanged);
+            }
+        }
+        // A draining leader would ignore the responses, and its heartbeats would delay the next election.
+        if !replica.ignores_peers() && self.wants_to_ask(now) {
+            let context = self.ask(now, replica.ids.next_id());
+            replica.raft.read_index(context);
+        }
+    }
+
     /// Takes all reads if the round under way has had no answer for longer than anybody waits, as without a leader.
-    pub fn give_up(&mut self, now: u64, election_ns: u64) -> Vec<RequestId> {
+    fn give_up(&mut self, now: u64, election_ns: u64) -> Vec<RequestId> {
         let is_hopeless = |round: &mut Round| round.begun_at + PATIENCE_NS + 4 * election_ns <= now;
         let Some(round) = self.round.take_if(is_hopeless) else { return Vec::new() };
         round.reads.into_iter().chain(std::mem::take(&mut self.waiting)).collect()
     }
 
     /// Whether [`Reads::ask`] is due at `now`.
-    pub fn wants_to_ask(&self, now: u64) -> bool {
+    fn wants_to_ask(&self, now: u64) -> bool {
         match &self.round {
             Some(_) => self.retry_at().is_some_and(|at| at <= now),
             None => !self.waiting.is_empty(),
@@ -60,7 +82,7 @@ impl Reads {
     }
 
     /// Begins a round with all reads that wait, or names the one under way anew. Returns what to ask consensus for.
-    pub fn ask(&mut self, now: u64, name: RequestId) -> Bytes {
+    fn ask(&mut self, now: u64, name: RequestId) -> Bytes {
         let name = Bytes::copy_from_slice(&name.0.to_be_bytes());
         let waiting = &mut self.waiting;
         let round = self.round.get_or_insert_with(|| Round {
@@ -87,7 +109,7 @@ impl Reads {
     }
 
     /// Takes the reads of the round under way, which a change of the leader has made void.
-    pub fn take_round(&mut self) -> Vec<RequestId> {
+    fn take_round(&mut self) -> Vec<RequestId> {
         self.round.take().map_or_else(Vec::new, |round| round.reads)
     }
 }

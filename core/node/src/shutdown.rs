@@ -1,7 +1,7 @@
 //! How a member leaves: it hands the leadership over before it stops, and ends by itself when it was removed.
 
 use crate::io::Output;
-use crate::member::{Member, Phase};
+use crate::replica::{Phase, Replica};
 use raft::Role;
 use types::MemberId;
 
@@ -14,9 +14,7 @@ const LEAVE_NS: u64 = 1_000_000_000;
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
     /// Until when it waits for another leader.
-    hands_over_until: Option<u64>,
-    /// It has told the others all it had to say, and hears them no more: what they go on with does not concern it.
-    pub ignores_peers: bool,
+    transfer_deadline: Option<u64>,
     /// When a member that was removed ends: first it lets the others learn of it.
     leaves_at: Option<u64>,
 }
@@ -24,62 +22,63 @@ pub(crate) struct Shutdown {
 impl Shutdown {
     /// When something is to be done.
     pub fn wake_at(&self) -> Option<u64> {
-        self.leaves_at.into_iter().chain(self.hands_over_until.filter(|_| !self.ignores_peers)).min()
+        self.leaves_at.into_iter().chain(self.transfer_deadline).min()
     }
-}
 
-impl Member {
     /// A member that stops and leads lets another one lead first, so that nobody waits for an election.
-    pub(crate) fn hand_over(&mut self, now: u64) {
-        if self.phase != Phase::Stopping || self.shutdown.ignores_peers {
+    pub fn transfer_leadership(&mut self, replica: &mut Replica, now: u64) {
+        if replica.phase() != Phase::Stopping {
             return;
         }
-        let status = self.raft.status();
-        let leads_others = status.role == Role::Leader && !self.raft.is_sole_voter();
-        let until = match self.shutdown.hands_over_until {
-            None if leads_others => self.successor().map(|to| {
-                self.raft.transfer_leader(to);
+        let status = replica.raft.status();
+        let leads_others = status.role == Role::Leader && !replica.raft.is_sole_voter();
+        let until = match self.transfer_deadline {
+            None if leads_others => successor(replica).map(|to| {
+                replica.raft.transfer_leader(to);
                 // It is given up after one.
-                now + self.settings.timing.election_ns()
+                now + replica.settings.timing.election_ns()
             }),
             until => until,
         };
-        self.shutdown.hands_over_until = until;
+        self.transfer_deadline = until;
         // What is still proposed to it has to be passed on to somebody.
-        let is_led = status.leader.is_some_and(|leader| leader != self.settings.own);
-        self.shutdown.ignores_peers = until.is_none_or(|until| is_led || until <= now);
-    }
-
-    /// The voter that has been connected for the longest time.
-    fn successor(&self) -> Option<MemberId> {
-        let cluster = self.apply.applier().cluster();
-        let is_voter = |id: MemberId| cluster.member(id).is_some_and(|member| !member.is_learner);
-        let voters = self.connections.iter().filter(|(id, _)| is_voter(*id));
-        voters.min_by_key(|(_, since)| *since).map(|(id, _)| *id)
+        let is_led = status.leader.is_some_and(|leader| leader != replica.settings.own);
+        if until.is_none_or(|until| is_led || until <= now) {
+            self.transfer_deadline = None;
+            replica.enter(Phase::Draining);
+        }
     }
 
     /// Another member says that this one was removed; it need not wait to tell anybody.
-    pub(crate) fn was_removed(&mut self) {
-        self.shutdown.leaves_at = Some(0);
+    pub fn was_removed(&mut self) {
+        self.leaves_at = Some(0);
     }
 
     /// Ends a member that was removed, after a while; returns whether it has ended.
-    pub(crate) fn leave_if_removed(&mut self, now: u64) -> bool {
-        if self.shutdown.leaves_at.is_none() && self.apply.applier().cluster().is_removed(self.settings.own) {
-            self.shutdown.leaves_at = Some(now + LEAVE_NS);
+    pub fn leave_if_removed(&mut self, replica: &mut Replica, now: u64) -> bool {
+        if self.leaves_at.is_none() && replica.cluster().is_removed(replica.settings.own) {
+            self.leaves_at = Some(now + LEAVE_NS);
             // The others need not find out that nobody leads them any more.
-            if self.raft.status().role == Role::Leader
-                && let Some(to) = self.successor()
+            if replica.raft.status().role == Role::Leader
+                && let Some(to) = successor(replica)
             {
-                self.raft.transfer_leader(to);
+                replica.raft.transfer_leader(to);
             }
         }
-        let leaves = self.phase != Phase::Ended && self.shutdown.leaves_at.is_some_and(|at| at <= now);
+        let leaves = replica.phase() != Phase::Ended && self.leaves_at.is_some_and(|at| at <= now);
         if leaves {
-            self.phase = Phase::Ended;
-            self.lessor().demote();
-            self.outputs.push_back(Output::Removed);
+            replica.enter(Phase::Ended);
+            replica.apply.lessor().demote();
+            replica.outbox.push(Output::Removed);
         }
         leaves
     }
+}
+
+/// The voter that has been connected for the longest time.
+fn successor(replica: &Replica) -> Option<MemberId> {
+    let cluster = replica.cluster();
+    let is_voter = |id: MemberId| cluster.member(id).is_some_and(|member| !member.is_learner);
+    let voters = replica.connections.iter().filter(|(id, _)| is_voter(*id));
+    voters.min_by_key(|(_, since)| *since).map(|(id, _)| *id)
 }

@@ -1,7 +1,7 @@
 //! Snapshots for other members: which are asked for, made, and on their way.
 
 use crate::io::{OutgoingSnapshot, Output};
-use crate::member::Member;
+use crate::replica::Replica;
 use proto::raftpb::{Message, MessageType};
 use raft::Role;
 use types::{LogIndex, MemberId};
@@ -37,73 +37,73 @@ impl Delivered {
     }
 }
 
-impl Member {
+impl Transfers {
     /// Sends messages; a snapshot among them waits for an image of the state as it is now, which is newer than what
     /// consensus knows of.
-    pub(crate) fn send(&mut self, messages: Vec<Message>) {
+    pub fn send(&mut self, replica: &mut Replica, messages: Vec<Message>) {
         let is_snapshot = |message: &Message| message.r#type() == MessageType::MsgSnap;
         let (snapshots, messages): (Vec<Message>, Vec<Message>) = messages.into_iter().partition(is_snapshot);
         if !messages.is_empty() {
-            self.outputs.push_back(Output::Send(messages));
+            replica.outbox.push(Output::Send(messages));
         }
         for snapshot in snapshots {
-            self.transfers.waiting.retain(|other| other.to != snapshot.to);
-            self.transfers.waiting.push(snapshot);
+            self.waiting.retain(|other| other.to != snapshot.to);
+            self.waiting.push(snapshot);
         }
     }
 
     /// Asks for an image if somebody waits for one, and sends the one that is ready (contract C8).
-    pub(crate) fn send_snapshots(&mut self, now: u64) {
-        for delivered in &mut self.transfers.delivered {
+    pub fn send_snapshots(&mut self, replica: &mut Replica, now: u64) {
+        for delivered in &mut self.delivered {
             delivered.at.get_or_insert(now);
         }
-        if self.transfers.waiting.is_empty() {
+        if self.waiting.is_empty() {
             return;
         }
-        let Some((snapshot, file)) = self.apply.take_image() else { return self.apply.begin_image() };
-        let status = self.raft.status();
-        for message in std::mem::take(&mut self.transfers.waiting) {
+        let Some((snapshot, file)) = replica.apply.take_image() else { return replica.apply.begin_image() };
+        let status = replica.raft.status();
+        for message in std::mem::take(&mut self.waiting) {
             // Whoever follows another leader by now gets what it needs from that one.
             if status.role == Role::Leader && status.term.0 == message.term {
                 // Consensus goes on behind the snapshot that it knows of, which is older than the image.
                 let known = message.snapshot.as_ref().map_or(0, |known| known.metadata.index);
-                self.transfers.under_way.push((MemberId(message.to), LogIndex(known)));
+                self.under_way.push((MemberId(message.to), LogIndex(known)));
                 let message = Message { snapshot: Some(snapshot.clone()), ..message };
                 let outgoing = OutgoingSnapshot { message, file: file.clone() };
-                self.outputs.push_back(Output::SendSnapshot(Box::new(outgoing)));
+                replica.outbox.push(Output::SendSnapshot(Box::new(outgoing)));
             }
         }
     }
 
-    pub(crate) fn snapshot_sent(&mut self, to: MemberId, is_delivered: bool) {
-        if let Some(position) = self.transfers.under_way.iter().position(|(other, _)| *other == to) {
-            let (_, index) = self.transfers.under_way.swap_remove(position);
+    pub fn snapshot_sent(&mut self, replica: &mut Replica, to: MemberId, is_delivered: bool) {
+        if let Some(position) = self.under_way.iter().position(|(other, _)| *other == to) {
+            let (_, index) = self.under_way.swap_remove(position);
             if is_delivered {
-                let log_end = self.raft.status().last;
-                self.transfers.delivered.retain(|before| before.to != to);
-                self.transfers.delivered.push(Delivered { to, index, log_end, at: None });
+                let log_end = replica.raft.status().last;
+                self.delivered.retain(|before| before.to != to);
+                self.delivered.push(Delivered { to, index, log_end, at: None });
             }
         }
-        self.raft.report_snapshot(to, is_delivered);
+        replica.raft.report_snapshot(to, is_delivered);
     }
 
     /// The last entry that need not be kept when there is a snapshot at `index`: slow members catch up from the log, and those
     /// that are sent a snapshot go on from there when they have started on it. Whoever does not lead sends nobody anything.
-    pub(crate) fn superfluous_until(&mut self, index: LogIndex, now: u64) -> LogIndex {
-        if self.raft.progress().len() <= 1 {
+    pub fn superfluous_until(&mut self, replica: &Replica, index: LogIndex, now: u64) -> LogIndex {
+        if replica.raft.progress().len() <= 1 {
             return index;
         }
-        let members = self.raft.progress();
-        self.transfers.delivered.retain(|delivered| {
+        let members = replica.raft.progress();
+        self.delivered.retain(|delivered| {
             let receiver = members.iter().find(|member| member.id == delivered.to.0);
             receiver.is_some_and(|receiver| delivered.needs_log(now, receiver.matched))
         });
-        let Transfers { waiting, under_way, delivered } = &self.transfers;
+        let Transfers { waiting, under_way, delivered } = &*self;
         if !waiting.is_empty() {
             return LogIndex(0);
         }
-        let caught_up = LogIndex(index.0.saturating_sub(self.settings.catch_up_entries));
-        if self.raft.status().role != Role::Leader {
+        let caught_up = LogIndex(index.0.saturating_sub(replica.settings.catch_up_entries));
+        if replica.raft.status().role != Role::Leader {
             return caught_up;
         }
         let of_sent = under_way

@@ -23,6 +23,6 @@ pub(crate) fn are_in_wal(log: &LogContent) -> bool {
 impl Booted {
     /// Whether the data directory has keys of the v2 store, which the member's next snapshot will not have.
     pub fn drops_v2_keys(&self) -> bool {
-        self.member.apply.drops_v2_keys
+        self.member.apply_stage().drops_v2_keys
     }
 }

@@ -387,6 +387,20 @@ fn a_leader_whose_process_has_ended_is_followed_by_another_one_at_once() {
 }
 
 #[test]
+fn without_fast_failover_a_member_waits_for_the_election_timeout() {
+    let mut one = One::boot();
+    one.member.disable_fast_failover();
+    one.member.handle(Input::Message(Box::new(heartbeat())));
+    for _ in 0..10 {
+        one.member.handle(Input::Gone(member_id("m2")));
+        one.run();
+    }
+    assert_eq!((one.member.status().leader, one.count(MessageType::MsgPreVote)), (Some(member_id("m2")), 0));
+    one.pass_to(2 * SECOND);
+    assert!(one.count(MessageType::MsgPreVote) > 0);
+}
+
+#[test]
 fn what_a_leader_took_with_it_is_answered_when_the_next_one_leads() {
     let [m2, m3] = ["m2", "m3"].map(member_id);
     let mut one = One::boot();

@@ -1,0 +1,39 @@
+//! When readers get a new view (contract C5).
+
+use crate::io::{Output, View};
+use crate::replica::Replica;
+use raft::Status;
+use types::{LogIndex, MemberId, Term};
+
+/// Invariant: neither the applied index nor the term of the published views decreases.
+#[derive(Debug, Default)]
+pub(crate) struct Publisher {
+    last: (LogIndex, Term, Option<MemberId>),
+    /// The last view shows the present backend file.
+    has_current_file: bool,
+}
+
+impl Publisher {
+    pub fn backend_changed(&mut self) {
+        self.has_current_file = false;
+    }
+
+    pub fn publish_if_changed(&mut self, replica: &mut Replica, status: &Status) {
+        let next = (replica.applied(), status.term, status.leader);
+        if self.has_current_file && self.last == next {
+            return;
+        }
+        assert!(next.0 >= self.last.0 && next.1 >= self.last.1, "readers never go back in time");
+        (self.last, self.has_current_file) = (next, true);
+        let view = View {
+            is_learner: replica.cluster().member(replica.settings.own).is_some_and(|own| own.is_learner),
+            state: replica.apply.publish(),
+            term: status.term,
+            leader: status.leader,
+            commit: status.commit,
+            serves_linearizable: replica.is_established_leader(status) && replica.raft.is_sole_voter(),
+            compaction_hashes: replica.apply.compaction_hashes().clone(),
+        };
+        replica.outbox.push(Output::Publish(Box::new(view)));
+    }
+}
