@@ -70,13 +70,13 @@ struct Timer {
     ttl: i64,
     /// Seconds left at the last checkpoint; 0 without one.
     remaining_ttl: i64,
-    /// When it ends, as of reign number `primary`; under a later one it is never sooner.
+    /// When it ends, as of promotion number `primary`; under a later one it is never sooner.
     deadline: u64,
     primary: u64,
-    /// The reign in which it was found to have run out; it cannot be renewed in that one any more.
+    /// The promotion in which it was found to have run out; it cannot be renewed in that one any more.
     ended_in: u64,
     checkpoint_at: u64,
-    /// The reign in which a checkpoint was handed out: a renewal has to clear it, applied or not.
+    /// The promotion in which a checkpoint was handed out: a renewal has to clear it, applied or not.
     checkpointed_in: u64,
     /// Its place in the order; none while it is being revoked.
     queued_at: Option<u64>,
@@ -125,7 +125,7 @@ struct State {
     timers: BTreeMap<LeaseId, Timer>,
     order: BTreeSet<(u64, LeaseId)>,
     revoking: BTreeSet<LeaseId>,
-    reigns: u64,
+    promotions: u64,
     leads: Option<Primary>,
     makes_checkpoints: bool,
     /// Leases that were found to have run out.
@@ -150,7 +150,7 @@ impl State {
     }
 
     /// Takes back what was handed out: who leads next decides anew.
-    fn end_reign(&mut self) {
+    fn step_down(&mut self) {
         self.leads = None;
         for id in std::mem::take(&mut self.revoking) {
             if let Some(timer) = self.timers.get(&id).copied() {
@@ -270,9 +270,9 @@ impl Lessor {
     /// [`Lessor::confirm`].
     pub fn promote(&self, now: u64, extension_ns: u64) {
         let mut state = self.state.lock();
-        state.end_reign();
-        state.reigns += 1;
-        let number = state.reigns;
+        state.step_down();
+        state.promotions += 1;
+        let number = state.promotions;
         state.leads = Some(Primary { number, began_at: now, extension_ns, confirmed_until: 0 });
     }
 
@@ -285,7 +285,7 @@ impl Lessor {
 
     /// The member does not lead any more.
     pub fn demote(&self) {
-        self.state.lock().end_reign();
+        self.state.lock().step_down();
     }
 
     /// Begins the time of a lease anew.
@@ -310,6 +310,17 @@ impl Lessor {
         // Another thread's time may be newer, or the leader before gave it more.
         timer.deadline = timer.deadline.max(after(now.min(primary.confirmed_until), timer.ttl));
         Renewal::Renewed { ttl: timer.ttl }
+    }
+
+    /// A renewal has arrived that cannot be acknowledged yet: the lease must not expire while it waits for a quorum. This
+    /// promises nothing, and does not revive an expired lease.
+    pub fn postpone(&self, id: LeaseId, now: u64) {
+        let mut state = self.state.lock();
+        let (Some(primary), Some(timer)) = (state.leads, state.timers.get_mut(&id)) else { return };
+        timer.enter(&primary);
+        if timer.ended_in != primary.number && timer.deadline > now {
+            timer.deadline = timer.deadline.max(after(now, timer.ttl));
+        }
     }
 
     /// How long a lease lives; none if there is no such lease.

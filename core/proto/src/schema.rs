@@ -15,6 +15,11 @@ pub struct Method {
 }
 
 impl Method {
+    /// Every method of the client API.
+    pub fn all() -> &'static [Method] {
+        METHODS
+    }
+
     /// The method that gRPC calls `path`.
     pub fn of_path(path: &str) -> Option<&'static Method> {
         METHODS.iter().find(|method| method.path == path)

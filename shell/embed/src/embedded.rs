@@ -31,19 +31,27 @@ pub struct Builder {
 /// Adds methods to the services of each network thread.
 type Extension = Arc<dyn Fn(&mut Services) + Send + Sync>;
 
-/// gRPC services of the program that a member is part of.
+/// What goes beyond etcd: gRPC services of the program that a member is part of, and oxetcd-only flags.
 #[derive(Clone, Default)]
-pub struct Extensions(Vec<Extension>);
+pub struct Extensions {
+    services: Vec<Extension>,
+    /// `--fast-failover=false`.
+    pub(crate) disables_fast_failover: bool,
+}
 
 impl Extensions {
+    pub(crate) fn of(config: &Config) -> Self {
+        Self { services: Vec::new(), disables_fast_failover: !config.settings.bool("fast-failover") }
+    }
+
     pub(crate) fn register(&self, services: &mut Services) {
-        self.0.iter().for_each(|extension| extension(services));
+        self.services.iter().for_each(|extension| extension(services));
     }
 }
 
 impl fmt::Debug for Extensions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} extensions", self.0.len())
+        write!(f, "{} extensions", self.services.len())
     }
 }
 
@@ -61,7 +69,7 @@ impl Builder {
                 for notice in notices.iter().filter(|notice| notice.level >= config::Level::Warn) {
                     tracing::warn!("{}", notice.message);
                 }
-                Ok(Self { config, pages: Pages::default(), extensions: Extensions::default() })
+                Ok(Self { extensions: Extensions::of(&config), config, pages: Pages::default() })
             }
             Ok((Action::PrintHelp | Action::PrintVersion, _)) => {
                 Err(StartError::Flags("they ask for a text and not for a member".to_owned()))
@@ -82,7 +90,7 @@ impl Builder {
 
     /// Adds gRPC methods to the client listeners: `register` is called for each network thread. They too must not block.
     pub fn services(mut self, register: impl Fn(&mut Services) + Send + Sync + 'static) -> Self {
-        self.extensions.0.push(Arc::new(register));
+        self.extensions.services.push(Arc::new(register));
         self
     }
 

@@ -16,6 +16,8 @@ pub(crate) struct NodeFactory {
     pub disk: Arc<dyn Disk>,
     /// Rest between two batches of a compaction.
     pub compaction_pause: Duration,
+    /// `--fast-failover=false`.
+    pub disables_fast_failover: bool,
 }
 
 impl NodeFactory {
@@ -36,12 +38,15 @@ impl NodeFactory {
     ///
     /// # Errors
     /// There can be no thread.
-    pub fn begin(&self, booted: Booted, member: &Arc<Member>) -> io::Result<RunningNode> {
+    pub fn begin(&self, mut booted: Booted, member: &Arc<Member>) -> io::Result<RunningNode> {
         if booted.drops_v2_keys() {
             tracing::warn!(
                 "the data directory has keys of the v2 store, which oxetcd does not serve and its next snapshot drops; \
                  copy them to the v3 API from a Go etcd member or a backup"
             );
+        }
+        if self.disables_fast_failover {
+            booted.member.disable_fast_failover();
         }
         let backend = Arc::new(BackendQueue::default());
         let writer = backend_thread::spawn(

@@ -70,7 +70,7 @@ pub struct Options {
     pub logins: v3rpc::LoginSettings,
     /// Who may use the client listeners, and what they tell.
     pub site: etcdhttp::SiteSettings,
-    /// Further gRPC services.
+    /// Further gRPC services, and oxetcd-only flags.
     pub extensions: Extensions,
     /// Silence after which a client is asked whether it is there (`--grpc-keepalive-interval`), and how long its answer may
     /// take (`--grpc-keepalive-timeout`); none never asks.

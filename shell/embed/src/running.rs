@@ -139,6 +139,7 @@ pub fn start(options: Options) -> Result<Running, StartError> {
         config: node::BootConfig { joining: introduction.joining, ..options.boot.clone() },
         disk: disk.clone(),
         compaction_pause: options.compaction_pause,
+        disables_fast_failover: options.extensions.disables_fast_failover,
     };
     let booted = factory.boot()?;
     let info = booted.info.clone();

@@ -3,16 +3,12 @@
 //! Source: etcd's `etcdhttp` and `leasehttp`; other members match status codes and parts of these texts.
 
 use crate::reply::{CLUSTER_ID, JSON, TEXT, not_allowed, not_get, reply, version};
-use api::error;
 use bytes::Bytes;
-use grpc::{HttpRequest, HttpResponse, Status, text_error};
+use grpc::{HttpRequest, HttpResponse, text_error};
 use http::{HeaderValue, Method};
 use http_body_util::{BodyExt, Limited};
-use membership::Change;
-use prost::Message;
-use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use serde::Deserialize;
+use service::peer::{PeerResponse, Route, members_json, serve};
 use std::fmt::Write as _;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -25,10 +21,11 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// Answers a request of another member that is not about consensus itself.
 pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
     let (member, path) = (local.member(), request.uri().path());
-    let view = member.view();
     match path {
-        "/version" => not_get(&request).unwrap_or_else(|| version(view.as_deref())),
-        "/members" => not_get(&request).unwrap_or_else(|| members(member)),
+        "/version" => not_get(&request).unwrap_or_else(|| version(member.view().as_deref())),
+        "/members" => {
+            not_get(&request).unwrap_or_else(|| signed(member, reply(200, JSON, members_json(local))))
+        }
         // Asked by other members to see whether this one is reachable; the body is not looked at.
         "/raft/probing" => reply(200, TEXT, probing()),
         "/members/hashkv" => match not_get(&request) {
@@ -39,28 +36,15 @@ pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
             Some(refusal) => refusal,
             None => downgrade_is_enabled(local).await,
         },
-        "/leases" | "/leases/internal" if request.method() != Method::POST => not_allowed("POST"),
-        "/leases" => renew(request, local).await,
-        "/leases/internal" => lifetime(request, local).await,
+        "/leases" => lease(Route::Renew, request, local).await,
+        "/leases/confirmed" => lease(Route::RenewIfLeader, request, local).await,
+        "/leases/internal" => lease(Route::TimeToLive, request, local).await,
         _ => match path.strip_prefix("/members/promote/") {
             Some(_) if request.method() != Method::POST => not_allowed("POST"),
             Some(id) => promote(id, local).await,
             None => text_error(404, "404 page not found"),
         },
     }
-}
-
-fn members(member: &Member) -> HttpResponse {
-    let mut body = String::from("[");
-    let view = member.view();
-    for (position, known) in view.iter().flat_map(|view| view.state.cluster.members()).enumerate() {
-        if position > 0 {
-            body.push(',');
-        }
-        body.push_str(&known.to_json());
-    }
-    body.push_str("]\n");
-    signed(member, reply(200, JSON, body))
 }
 
 /// Adds which cluster answers.
@@ -139,73 +123,24 @@ async fn promote(id: &str, local: &Local) -> HttpResponse {
     let Ok(id) = id.parse() else {
         return signed(member, text_error(404, &format!("member {id} not found in cluster")));
     };
-    let response = match local.change(Change::Promote(MemberId(id))).await {
-        Ok(()) => return members(member),
-        Err(refused) if is(&refused, error::MEMBER_NOT_FOUND) => text_error(404, "membership: ID not found"),
-        Err(refused) if is(&refused, error::NOT_A_LEARNER) => {
-            text_error(412, "membership: can only promote a learner member")
-        }
-        Err(refused) if is(&refused, error::LEARNER_NOT_READY) => {
-            text_error(412, error::LEARNER_NOT_READY.text)
-        }
-        Err(refused) => text_error(500, &refused.message),
-    };
-    signed(member, response)
+    signed(member, encode(serve(local, Route::Promote(MemberId(id)), Bytes::new()).await, JSON))
 }
 
-fn is(refused: &Status, error: api::ApiError) -> bool {
-    refused.message == error.text
-}
-
-/// Whoever asks may know of a lease that is not applied here yet.
-async fn caught_up(local: &Local) -> Result<(), HttpResponse> {
-    let text = "waiting for node to catch up its applied index has timed out";
-    local.catch_up().await.map_err(|_| text_error(408, text))
-}
-
-/// Begins the time of a lease anew for a client of another member.
-async fn renew(request: HttpRequest, local: &Local) -> HttpResponse {
-    let body = match body(request).await {
-        Ok(body) => body,
-        Err(refusal) => return refusal,
-    };
-    let Ok(LeaseKeepAliveRequest { id }) = LeaseKeepAliveRequest::decode(body) else {
-        return text_error(400, "error unmarshalling request");
-    };
-    if let Err(refusal) = caught_up(local).await {
-        return refusal;
+/// A request about a lease, for a client of another member.
+async fn lease(route: Route, request: HttpRequest, local: &Local) -> HttpResponse {
+    if request.method() != Method::POST {
+        return not_allowed("POST");
     }
-    v3rpc::fail_points::reach("beforeServeHTTPLeaseRenew").await;
-    match v3rpc::renew_lease(id, local).await {
-        Ok(0) => text_error(404, "lease not found"),
-        Ok(ttl) => {
-            let renewed = LeaseKeepAliveResponse { header: None, id, ttl };
-            reply(200, PROTOBUF, renewed.encode_to_vec())
-        }
-        Err(refused) => text_error(400, &refused.message),
+    match body(request).await {
+        Ok(body) => encode(serve(local, route, body).await, PROTOBUF),
+        Err(rejection) => rejection,
     }
 }
 
-/// How long a lease lives, for a client of another member.
-async fn lifetime(request: HttpRequest, local: &Local) -> HttpResponse {
-    let body = match body(request).await {
-        Ok(body) => body,
-        Err(refusal) => return refusal,
-    };
-    let asked = LeaseInternalRequest::decode(body).ok().and_then(|asked| asked.lease_time_to_live_request);
-    let Some(asked) = asked else { return text_error(400, "error unmarshalling request") };
-    if let Err(refusal) = caught_up(local).await {
-        return refusal;
-    }
-    v3rpc::fail_points::reach("beforeLookupWhenForwardLeaseTimeToLive").await;
-    match v3rpc::lease_lifetime(asked, local).await {
-        Ok(found) if found.ttl < 0 => text_error(404, "lease not found"),
-        Ok(mut found) => {
-            found.header = Some(proto::etcdserverpb::ResponseHeader::default());
-            let answer = LeaseInternalResponse { lease_time_to_live_response: Some(found) };
-            reply(200, PROTOBUF, answer.encode_to_vec())
-        }
-        Err(refused) => text_error(500, &refused.message),
+fn encode(response: PeerResponse, content_type: &'static str) -> HttpResponse {
+    match response.status {
+        200 => reply(200, content_type, response.body),
+        status => text_error(status, &String::from_utf8_lossy(&response.body)),
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) const DENIED: &str = "etcdserver: permission denied";
 #[tokio::test(start_paused = true)]
 async fn cve_2026_33413_upkeep_is_for_users_and_changes_for_administrators() {
     let mut harness = guarded().await;
-    let (nobody, alice) = (harness.caller.clone(), harness.caller.named("alice"));
+    let (nobody, alice) = (harness.caller.clone(), harness.user("alice"));
     macro_rules! check {
         ($handler:path, $request:expr, $alice:expr) => {
             for (caller, expected) in [(&nobody, NOBODY), (&alice, $alice)] {
@@ -78,7 +78,7 @@ async fn cve_2023_32082_the_keys_of_a_lease_are_told_to_who_may_read_them() {
     for (user, keys, expected) in
         [("alice", true, DENIED), ("alice", false, "an answer"), ("root", true, "an answer")]
     {
-        let caller = harness.caller.named(user);
+        let caller = harness.user(user);
         let request = LeaseTimeToLiveRequest { id: 7, keys };
         assert_eq!(
             outcome(harness.run(lease::time_to_live(request, caller)).await),

@@ -1,25 +1,29 @@
 //! Election: whoever has the oldest key under a name leads, and the key's value is what it proclaims.
 
 use crate::caller::Caller;
-use crate::local::read_status;
-use crate::queue::{Place, behind, first, is_of, new_lease, op, plain, prefix_of, txn};
+use crate::handlers::messages;
+use crate::local::status;
 use crate::watches::Stream;
-use apply::Access;
 use bytes::Bytes;
 use grpc::{Code, Replies, Requests, Status};
 use mvcc::KeyRange;
 use prost::Message;
-use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{
-    DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader, TxnRequest, TxnResponse, WatchResponse,
-};
+use proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use proto::mvccpb::KeyValue;
 use proto::mvccpb::event::EventType;
 use proto::v3electionpb::{
-    CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
-    ProclaimResponse, ResignRequest, ResignResponse,
+    CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse, ProclaimRequest, ProclaimResponse,
+    ResignRequest, ResignResponse,
 };
+use service::election::permit_read;
+use service::queue::{first, plain, prefix_end, prefix_of};
 use watch::Wants;
+
+messages! { election:
+    proclaim(ProclaimRequest) -> ProclaimResponse;
+    resign(ResignRequest) -> ResignResponse;
+    leader(LeaderRequest) -> LeaderResponse;
+}
 
 /// A stream of one message, as [`crate::lock::lock`].
 pub(crate) async fn campaign(
@@ -32,38 +36,7 @@ pub(crate) async fn campaign(
 }
 
 async fn win(request: CampaignRequest, caller: Caller) -> Result<CampaignResponse, Status> {
-    let CampaignRequest { name, lease, value } = request;
-    let place = Place::take(&caller, &name, lease, value.clone()).await.map_err(plain)?;
-    let leader = LeaderKey { name, key: place.key.clone(), rev: place.revision, lease: place.lease };
-    if place.value != value {
-        put(&caller, &leader, value).await?;
-    }
-    if !place.is_first {
-        place.wait_for_turn().await.map_err(plain)?;
-    }
-    let header = place.header;
-    place.keep();
-    Ok(CampaignResponse { header, leader: Some(leader) })
-}
-
-pub(crate) async fn proclaim(request: ProclaimRequest, caller: Caller) -> Result<ProclaimResponse, Status> {
-    let leader = request.leader.ok_or_else(no_leader_field)?;
-    Ok(ProclaimResponse { header: put(&caller, &leader, request.value).await?.header })
-}
-
-pub(crate) async fn resign(request: ResignRequest, caller: Caller) -> Result<ResignResponse, Status> {
-    let leader = request.leader.ok_or_else(no_leader_field)?;
-    let delete = DeleteRangeRequest { key: leader.key.clone(), ..DeleteRangeRequest::default() };
-    let response = guarded(&caller, &leader, Request::RequestDeleteRange(delete)).await?;
-    // Who does not lead any more has resigned.
-    Ok(ResignResponse { header: response.header })
-}
-
-pub(crate) async fn leader(request: LeaderRequest, caller: Caller) -> Result<LeaderResponse, Status> {
-    match first(&caller, &prefix_of(&request.name)).await.map_err(plain)? {
-        (header, kv @ Some(_)) => Ok(LeaderResponse { header, kv }),
-        _ => Err(Status::new(Code::Unknown, "election: no leader")),
-    }
+    service::election::campaign(&caller, request).await.map_err(status)
 }
 
 /// Tells what the leader proclaims, then what the next one does, and so on.
@@ -75,14 +48,14 @@ pub(crate) async fn observe(
     let request = requests.next().await?.unwrap_or_default();
     let prefix = prefix_of(&request.name);
     loop {
-        let (header, kv) = match first(&caller, &prefix).await.map_err(plain)? {
+        let (header, kv) = match first(&caller, &prefix).await.map_err(plain).map_err(status)? {
             (header, Some(kv)) => (header, kv),
             (header, None) => match wait_for_put(&caller, &prefix, revision_of(header)).await? {
                 Some(kv) => (Some(caller.header().at(kv.mod_revision)), kv),
                 None => continue,
             },
         };
-        permit_read(&caller, &kv).await?;
+        permit_read(&caller, &kv).await.map_err(status)?;
         let (key, next) = (kv.key.clone(), revision_of(header) + 1);
         replies.send(LeaderResponse { header, kv: Some(kv) })?;
         follow(&caller, key, next, &replies).await?;
@@ -100,22 +73,16 @@ async fn follow(caller: &Caller, key: Bytes, revision: i64, replies: &Replies) -
                 return Ok(());
             }
             replies.ready().await;
-            permit_read(caller, &kv).await?;
+            permit_read(caller, &kv).await.map_err(status)?;
             replies.send(LeaderResponse { header: Some(caller.header().at(revision)), kv: Some(kv) })?;
         }
     }
 }
 
-/// The caller may have lost the right since the call began.
-async fn permit_read(caller: &Caller, kv: &KeyValue) -> Result<(), Status> {
-    let read = RangeRequest { key: kv.key.clone(), ..RangeRequest::default() };
-    caller.permit(&*caller.view()?, Access::Range(&read)).await.map_err(plain)
-}
-
 /// The first pair that is put under `prefix` from `revision` on; `None` if that is compacted.
 async fn wait_for_put(caller: &Caller, prefix: &Bytes, revision: i64) -> Result<Option<KeyValue>, Status> {
     let stream = Stream::to_handler(caller)?;
-    let range = KeyRange::Span { start: prefix.clone(), end: behind(prefix) };
+    let range = KeyRange::Span { start: prefix.clone(), end: prefix_end(prefix) };
     stream.watch(range, revision, Wants { no_deletes: true, ..Wants::default() });
     let changes = next_changes(&stream).await?;
     Ok(changes.and_then(|(_, changes)| changes.into_iter().next()).map(|(_, kv)| kv))
@@ -123,45 +90,23 @@ async fn wait_for_put(caller: &Caller, prefix: &Bytes, revision: i64) -> Result<
 
 /// The next changes that a stream is told of, with the revision they go up to; `None` once history is gone.
 async fn next_changes(stream: &Stream) -> Result<Option<(i64, Vec<(EventType, KeyValue)>)>, Status> {
-    let message = stream.next().await.map_err(plain)?;
-    let Some(events) = message.content.all_events().map_err(read_status)? else { return Ok(None) };
+    let message = stream.next().await.map_err(|error| Status { code: Code::Unknown, ..error })?;
+    let Some(events) = message.content.all_events().map_err(status)? else { return Ok(None) };
     let response = WatchResponse::decode(events)
         .map_err(|error| Status::new(Code::Internal, format!("etcdserver: {error}")))?;
     let changes = response.events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?)));
     Ok(Some((message.revision, changes.collect())))
 }
 
-/// Puts the leader's value, if it still leads.
-async fn put(caller: &Caller, leader: &LeaderKey, value: Bytes) -> Result<TxnResponse, Status> {
-    // Without a lease the key would stay for ever, and keep everybody else from leading.
-    let lease = if leader.lease == 0 { new_lease(caller).await? } else { leader.lease };
-    let put = PutRequest { key: leader.key.clone(), value, lease, ..PutRequest::default() };
-    let response = guarded(caller, leader, Request::RequestPut(put)).await?;
-    if response.succeeded { Ok(response) } else { Err(Status::new(Code::Unknown, "election: not leader")) }
-}
-
-/// Does `request` if the leader's key is still the one that it made.
-async fn guarded(caller: &Caller, leader: &LeaderKey, request: Request) -> Result<TxnResponse, Status> {
-    let request = TxnRequest {
-        compare: vec![is_of(&leader.key, leader.rev)],
-        success: vec![op(request)],
-        failure: Vec::new(),
-    };
-    txn(caller, request).await.map_err(plain)
-}
-
 fn revision_of(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
-}
-
-fn no_leader_field() -> Status {
-    Status::new(Code::Unknown, "\"leader\" field must be provided")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::harness::Harness;
+    use proto::v3electionpb::LeaderKey;
     use std::pin::pin;
     use std::time::Duration;
     use tokio::task::LocalSet;

@@ -8,6 +8,7 @@ use apply::Answer;
 use backend::{Limits as BufferLimits, Task, WriterStep};
 use grpc::{Status, Ticket};
 use node::{BackendEvent, BootConfig, Booted, Failure, Input, Output, Retention, boot};
+use service::Credentials;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
@@ -100,7 +101,7 @@ impl Harness {
             (Memory::of(&node), virtual_ns),
         ));
         let mut harness = Self {
-            caller: Caller::nobody(Rc::new(Local::new(member, 0))),
+            caller: Caller::new(&Rc::new(Local::new(member, 0)), Credentials::None),
             holds_compactions: false,
             disk,
             node,
@@ -111,6 +112,11 @@ impl Harness {
         };
         while harness.pump() {}
         harness
+    }
+
+    /// The user `name`, authenticated by its certificate.
+    pub fn user(&self, name: &str) -> Caller {
+        Caller::new(&self.caller, Credentials::Certificate(name.into()))
     }
 
     /// Runs a handler to its end, with the member beside it.
@@ -134,6 +140,19 @@ impl Harness {
             }
         })
         .await
+    }
+
+    /// Fails the queued proposals and reads, as a snapshot install or the end of the member does.
+    pub fn fail_queued(&self, failure: &Failure) {
+        for message in self.caller.member().proposer.take_if(|_| true) {
+            let (ToNode::Propose { ticket, .. }
+            | ToNode::Change { ticket, .. }
+            | ToNode::ReadIndex { ticket, .. }) = message
+            else {
+                panic!("{message:?} is neither");
+            };
+            self.caller.deliver(ToNet::Completed(ticket, Err(failure.clone())));
+        }
     }
 
     /// Lets the member look at the time.

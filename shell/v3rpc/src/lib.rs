@@ -1,8 +1,6 @@
-//! The gRPC services: each method is a thin `async fn` over `api`.
+//! The gRPC services: each method decodes, waits for the function of [`service`] that decides, and encodes.
 //!
-//! Layer: shell, above `grpc`, `api` and `node`. A handler decodes nothing itself and decides nothing: it asks
-//! [`api::check`], proposes through its `Caller`, or reads the newest [`node::View`], and encodes the answer. Reads go on in
-//! bounded steps and give way to others in between (contract C9).
+//! Layer: shell, above `grpc` and `service`.
 //!
 //! [`Member`] is what all threads share; [`Local`] is one net thread's access to it.
 
@@ -13,13 +11,15 @@ mod caller;
 mod cluster;
 mod downgrade;
 mod election;
+mod events;
 pub mod fail_points;
+mod handlers;
 #[cfg(test)]
 mod harness;
 mod health;
+mod host;
 mod interceptor;
 mod kv;
-mod leader;
 mod lease;
 mod local;
 mod lock;
@@ -28,18 +28,18 @@ mod long_range;
 mod long_watch;
 mod maintenance;
 mod member;
-mod queue;
 mod range_stream;
-mod reading;
+#[cfg(test)]
+mod reading_test;
 mod register;
 mod snapshot;
 pub mod stats;
 mod watch;
 mod watches;
 
-pub use kv::ReadKind;
 pub use lease::{lifetime as lease_lifetime, renew as renew_lease};
 pub use local::{Local, ToNet, error_of};
 pub use logins::{LoginSettings, Logins, TokenKind};
 pub use member::{Clock, Limits, Member, Memory, Proposer, ToNode};
 pub use register::register;
+pub use service::kv::ReadKind;

@@ -1,23 +1,24 @@
 //! One net thread's access to the member.
 
-use crate::caller::WebTokens;
-use crate::member::{Member, ToNode};
-use crate::stats::{RequestKind, ThreadStats};
+use crate::caller::JwtCache;
+use crate::logins::TokenKind;
+use crate::member::Member;
+use crate::stats::ThreadStats;
 use crate::watches::Watches;
-use api::{ApiError, Command, Header, Identity, error};
-use apply::{Alarm, Answer, Refusal};
+use api::{Command, Header};
+use apply::Answer;
 use bytes::BytesMut;
 use grpc::{Code, Frame, Status, Ticket, Waiters};
-use membership::{Change, StrictRefusal};
+use membership::Change;
+use mvcc::HashAnswer;
 use node::{Failure, View};
 use prost::Message;
-use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use rafthttp::Client;
-use std::cell::{RefCell, RefMut};
+use service::kv::ReadKind;
+use service::{Host, Settings, kv, maintenance, propose, read};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
 use types::LeaseId;
 
 /// What the member tells a net thread.
@@ -33,11 +34,12 @@ pub enum ToNet {
 pub struct Local {
     member: Arc<Member>,
     thread: usize,
-    waiters: Waiters<Result<Answer, Failure>>,
+    pub(crate) waiters: Waiters<Result<Answer, Failure>>,
     watches: Rc<Watches>,
     stats: Arc<ThreadStats>,
     client: Rc<Client>,
-    web_tokens: RefCell<WebTokens>,
+    pub(crate) jwt_cache: RefCell<JwtCache>,
+    pub(crate) settings: Settings,
 }
 
 impl Local {
@@ -46,13 +48,14 @@ impl Local {
         let stats = member.stats.add_thread();
         let client = Client::new(member.limits.dialing.clone());
         Self {
+            settings: settings_of(&member),
             member,
             thread,
             waiters: Waiters::new(),
             watches: Rc::default(),
             stats,
             client,
-            web_tokens: RefCell::default(),
+            jwt_cache: RefCell::default(),
         }
     }
 
@@ -75,11 +78,6 @@ impl Local {
         &self.watches
     }
 
-    /// Web tokens that were looked at.
-    pub(crate) fn web_tokens(&self) -> RefMut<'_, WebTokens> {
-        self.web_tokens.borrow_mut()
-    }
-
     /// The counters of the thread.
     pub(crate) fn stats(&self) -> &ThreadStats {
         &self.stats
@@ -100,164 +98,72 @@ impl Local {
     /// # Errors
     /// UNAVAILABLE before the member has started.
     pub fn view(&self) -> Result<Arc<View>, Status> {
-        self.member.view().ok_or_else(|| status(error::NO_LEADER))
+        Host::view(self).map_err(status)
     }
 
-    /// The newest view that a linearizable read may use.
-    ///
-    /// # Errors
-    /// UNAVAILABLE when no leader confirms in time.
+    /// [`read::linearizable_view`], with its errors as gRPC statuses.
     pub async fn linearizable_view(&self) -> Result<Arc<View>, Status> {
-        let view = self.view()?;
-        if view.serves_linearizable { Ok(view) } else { self.confirmed_view().await }
+        read::linearizable_view(self).await.map_err(status)
     }
 
-    /// The same by way of the member's own thread, which tells whether that still works: a disk that hangs holds it up.
-    ///
-    /// # Errors
-    /// As [`Local::linearizable_view`].
+    /// [`read::confirmed_view`], with its errors as gRPC statuses.
     pub async fn confirmed_view(&self) -> Result<Arc<View>, Status> {
-        let (ticket, waiting) = self.waiters.register();
-        let id = self.member.next_id();
-        self.member.proposer.push(ToNode::ReadIndex { thread: self.thread, ticket, id });
-        match tokio::time::timeout(self.member.limits.request_timeout, waiting).await {
-            Ok(Ok(_)) => self.view(),
-            Ok(Err(failure)) => {
-                self.stats.failed_read_indexes.add(1);
-                Err(error_of(failure))
-            }
-            Err(_) => {
-                self.stats.slow_read_indexes.add(1);
-                Err(status(error::TIMEOUT))
-            }
-        }
+        read::confirmed_view(self).await.map_err(status)
     }
 
-    /// The keys attached to a lease, as the fields of an answer; `None` if there is no such lease.
-    ///
-    /// # Errors
-    /// UNAVAILABLE when the member does not answer in time.
+    /// [`read::lease_keys`], with its errors as gRPC statuses.
     pub async fn lease_keys(&self, lease: LeaseId) -> Result<Option<Answer>, Status> {
-        let (ticket, waiting) = self.waiters.register();
-        let id = self.member.next_id();
-        self.member.proposer.push(ToNode::LeaseKeys { thread: self.thread, ticket, id, lease });
-        match tokio::time::timeout(self.member.limits.request_timeout, waiting).await {
-            Ok(Ok(answer)) => Ok(Some(answer)),
-            Ok(Err(Failure::Refused(Refusal::LeaseNotFound))) => Ok(None),
-            Ok(Err(failure)) => Err(error_of(failure)),
-            Err(_) => Err(status(error::TIMEOUT)),
-        }
+        read::lease_keys(self, lease).await.map_err(status)
     }
 
-    /// Waits until the newest view shows a file that holds everything applied so far.
-    ///
-    /// # Errors
-    /// UNAVAILABLE when that takes too long.
+    /// [`read::flush`], with its errors as gRPC statuses.
     pub async fn flush(&self) -> Result<(), Status> {
-        let (ticket, waiting) = self.waiters.register();
-        let id = self.member.next_id();
-        self.member.proposer.push(ToNode::Flush { thread: self.thread, ticket, id });
-        match tokio::time::timeout(self.member.limits.request_timeout, waiting).await {
-            Ok(outcome) => outcome.map(drop).map_err(error_of),
-            Err(_) => Err(status(error::TIMEOUT)),
-        }
+        read::flush(self).await.map_err(status)
     }
 
-    /// Has the backend file made anew, however long that takes. It goes on when the caller leaves.
-    ///
-    /// # Errors
-    /// UNKNOWN with what went wrong, as in etcd; the file is as it was then.
+    /// [`maintenance::defragment_backend`], with its errors as gRPC statuses.
     pub async fn defragment(&self) -> Result<(), Status> {
-        let (ticket, waiting) = self.waiters.register();
-        let id = self.member.next_id();
-        self.member.proposer.push(ToNode::Defragment { thread: self.thread, ticket, id });
-        waiting.await.map(drop).map_err(error_of)
+        maintenance::defragment_backend(self).await.map_err(status)
     }
 
-    /// Puts a request of the member's own into the log, for which nobody is asked who he is, and waits for its outcome.
-    ///
-    /// # Errors
-    /// Refused, or not answered in time.
+    /// [`propose::internal`], with its errors as gRPC statuses.
     pub async fn propose_own(&self, command: Command, request: &impl Message) -> Result<Answer, Status> {
-        self.propose_until(Identity::default(), command, request, |_| false).await
+        propose::internal(self, command, request).await.map_err(status)
     }
 
-    /// Puts a checked request of `identity` into the log and waits for its outcome. When time is up and `is_under_way`
-    /// says so of the newest view, it waits without limit: then the call ends with the outcome, or when the client leaves.
-    ///
-    /// # Errors
-    /// Too large, refused, or not answered in time.
-    pub(crate) async fn propose_until(
-        &self,
-        identity: Identity,
-        command: Command,
-        request: &impl Message,
-        is_under_way: impl FnOnce(&View) -> bool,
-    ) -> Result<Answer, Status> {
-        let id = self.member.next_id();
-        let limits = &self.member.limits;
-        let data = api::proposal(id, identity, command, request, limits.request_bytes_max).map_err(status)?;
-        let (ticket, mut waiting) = self.waiters.register();
-        let pending = PendingProposal::begin(&self.stats, command);
-        self.member.proposer.push(ToNode::Propose { thread: self.thread, ticket, id, data });
-        let outcome = match tokio::time::timeout(limits.request_timeout, &mut waiting).await {
-            Ok(outcome) => outcome,
-            Err(_) if is_under_way(&*self.view()?) => waiting.await,
-            Err(_) => {
-                self.stats.failed_proposals.add(1);
-                return Err(status(error::TIMEOUT));
-            }
-        };
-        pending.ended(&outcome);
-        outcome.map_err(error_of)
-    }
-
-    /// Changes the membership. Once it is proposed, only the caller's patience limits the time.
-    ///
-    /// # Errors
-    /// Not even proposed, or refused when it was applied.
+    /// [`propose::change`], with its errors as gRPC statuses.
     pub async fn change(&self, change: Change) -> Result<(), Status> {
-        let id = self.member.next_id();
-        let (ticket, waiting) = self.waiters.register();
-        self.member.proposer.push(ToNode::Change {
-            thread: self.thread,
-            ticket,
-            id,
-            change: Box::new(change),
-        });
-        waiting.await.map(drop).map_err(error_of)
+        propose::change(self, change).await.map_err(status)
     }
 
-    /// Refuses a write of `cost` bytes that the quota has no room for, once the alarm is raised.
-    ///
-    /// # Errors
-    /// RESOURCE_EXHAUSTED.
+    /// [`propose::check_quota`], with its errors as gRPC statuses.
     pub async fn check_quota(&self, cost: u64) -> Result<(), Status> {
-        let view = self.view()?;
-        let used = view.state.store.data().file().size_bytes() + view.state.buffered_bytes;
-        if self.member.limits.quota.allows(used, cost) {
-            return Ok(());
-        }
-        let alarm = Alarm { member: self.member.id.0, kind: AlarmType::Nospace as i32 };
-        let is_active = view.state.alarms.contains(&alarm);
-        // No pages are held while it waits.
-        drop(view);
-        if !is_active {
-            let request = AlarmRequest {
-                action: AlarmAction::Activate as i32,
-                member_id: alarm.member,
-                alarm: alarm.kind,
-            };
-            // As in etcd the write is refused whatever becomes of the alarm; the next one tries again.
-            let _unimportant = self.propose_own(Command::Alarm, &request).await;
-        }
-        Err(status(error::NO_SPACE))
+        propose::check_quota(self, cost).await.map_err(status)
     }
 
-    /// The header of an answer given now.
+    /// [`read::catch_up`], with its errors as gRPC statuses.
+    pub async fn catch_up(&self) -> Result<(), Status> {
+        read::catch_up(self).await.map_err(status)
+    }
+
+    /// [`kv::try_read`], with its errors as gRPC statuses.
+    pub async fn try_read(&self, kind: ReadKind) -> Result<(), Status> {
+        kv::try_read(self, kind).await.map_err(status)
+    }
+
+    /// [`maintenance::hash_at`], with its errors as gRPC statuses.
+    pub async fn hash_at(&self, revision: i64) -> Result<HashAnswer, Status> {
+        maintenance::hash_at(self, revision).await.map_err(status)
+    }
+
+    /// Whether this member leads, as of `view`.
+    pub fn leads(&self, view: &View) -> bool {
+        view.leader == Some(self.member.id)
+    }
+
+    /// The header of a response sent now.
     pub fn header(&self) -> Header {
-        let term = self.member.view().map(|view| view.term).unwrap_or_default();
-        Header { cluster: self.member.cluster, member: self.member.id, term }
+        Host::header(self)
     }
 
     /// The response to an outcome: header, then the fields as apply encoded them.
@@ -283,64 +189,37 @@ impl Local {
     }
 }
 
-/// A proposal without an outcome; counted as long as it lives.
-struct PendingProposal<'a> {
-    stats: &'a ThreadStats,
-    command: Command,
-    began: Instant,
-}
-
-impl<'a> PendingProposal<'a> {
-    fn begin(stats: &'a ThreadStats, command: Command) -> Self {
-        stats.pending_proposals.add(1);
-        Self { stats, command, began: Instant::now() }
-    }
-
-    /// As in etcd only those have failed that never came into the log.
-    fn ended(self, outcome: &Result<Answer, Failure>) {
-        let is_taken = matches!(outcome, Ok(_) | Err(Failure::Refused(_)));
-        self.stats.failed_proposals.add(u64::from(!is_taken));
-        self.stats.count_request(RequestKind::Proposal(self.command), is_taken, self.began.elapsed());
+fn settings_of(member: &Member) -> Settings {
+    let limits = &member.limits;
+    Settings {
+        id: member.id,
+        cluster: member.cluster,
+        request_bytes_max: limits.request_bytes_max,
+        txn_ops_max: limits.txn_ops_max,
+        request_timeout: limits.request_timeout,
+        election_timeout: limits.election_timeout,
+        view: limits.view,
+        quota: limits.quota,
+        tokens: match member.logins.settings.tokens {
+            TokenKind::Simple => service::TokenKind::Simple,
+            TokenKind::Jwt(_) => service::TokenKind::Jwt,
+            TokenKind::None => service::TokenKind::None,
+        },
     }
 }
 
-impl Drop for PendingProposal<'_> {
-    fn drop(&mut self) {
-        let pending = &self.stats.pending_proposals;
-        pending.set(pending.get() - 1);
-    }
+/// An error of the request path as a gRPC status.
+pub(crate) fn status(error: impl Into<service::Error>) -> Status {
+    let service::Error { code, message } = error.into();
+    Status::new(Code::from_number(code as u32), message)
 }
 
-/// An error of the API's table as a gRPC status.
-pub(crate) fn status(error: ApiError) -> Status {
-    Status::new(Code::from_number(error.code as u32), error.text)
-}
-
-/// What a client is told about a request without an answer.
+/// What a client is told about a failed request that changes nothing. For writes see [`propose`].
 pub fn error_of(failure: Failure) -> Status {
-    status(match failure {
-        Failure::Refused(refusal) => refusal.into(),
-        Failure::NoLeader => error::NO_LEADER,
-        Failure::LeaderChanged => error::LEADER_CHANGED,
-        Failure::TooManyRequests => error::TOO_MANY_REQUESTS,
-        Failure::Stopped => error::STOPPED,
-        Failure::NotLeader => error::NOT_LEADER,
-        Failure::LearnerNotReady => error::LEARNER_NOT_READY,
-        Failure::Unsafe(StrictRefusal::NotEnoughStarted) => error::NOT_ENOUGH_STARTED,
-        Failure::Unsafe(StrictRefusal::Unhealthy) => error::UNHEALTHY,
-        Failure::NotDefragmented(why) => return Status::new(Code::Unknown, why.to_string()),
-    })
+    status(failure)
 }
 
 /// An error of a read as a gRPC status.
 pub(crate) fn read_status(error: mvcc::Error) -> Status {
-    match error {
-        mvcc::Error::Compacted => status(error::COMPACTED),
-        mvcc::Error::FutureRevision => status(error::FUTURE_REVISION),
-        mvcc::Error::KeyNotFound => status(error::KEY_NOT_FOUND),
-        // Begun anew it took as long again.
-        mvcc::Error::Outlived => status(error::TIMEOUT),
-        // The rest is damage of this member's file.
-        error => Status::new(Code::Internal, format!("etcdserver: {error}")),
-    }
+    status(error)
 }

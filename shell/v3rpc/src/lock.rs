@@ -1,10 +1,14 @@
 //! Lock: whoever has the oldest key under a name holds the lock.
 
 use crate::caller::Caller;
-use crate::queue::{Place, delete, plain, range};
-use grpc::{Code, Replies, Requests, Status};
-use proto::etcdserverpb::{RangeRequest, RangeResponse};
+use crate::handlers::messages;
+use crate::local::status;
+use grpc::{Replies, Requests, Status};
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
+
+messages! { lock:
+    unlock(UnlockRequest) -> UnlockResponse;
+}
 
 /// A stream of one message, though the method is unary: it may wait for ever, and a server that stops waits for those.
 pub(crate) async fn lock(
@@ -17,33 +21,16 @@ pub(crate) async fn lock(
 }
 
 async fn take(request: LockRequest, caller: Caller) -> Result<LockResponse, Status> {
-    let place =
-        Place::take(&caller, &request.name, request.lease, Default::default()).await.map_err(plain)?;
-    let (key, mut header) = (place.key.clone(), place.header);
-    if !place.is_first {
-        place.wait_for_turn().await.map_err(plain)?;
-        // Its lease may have ended meanwhile.
-        let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-        let RangeResponse { header: newest, kvs, .. } = range(&caller, own).await.map_err(plain)?;
-        if kvs.is_empty() {
-            return Err(Status::new(Code::Unknown, "mutex: session is expired"));
-        }
-        header = newest;
-    }
-    place.keep();
-    Ok(LockResponse { header, key })
-}
-
-pub(crate) async fn unlock(request: UnlockRequest, caller: Caller) -> Result<UnlockResponse, Status> {
-    let deleted = delete(&caller, request.key).await.map_err(plain)?;
-    Ok(UnlockResponse { header: deleted.header })
+    service::lock::lock(&caller, request).await.map_err(status)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::harness::Harness;
-    use crate::queue::{oldest, prefix_of};
+    use grpc::Code;
+    use proto::etcdserverpb::RangeRequest;
+    use service::queue::{oldest, prefix_of, range};
     use std::pin::pin;
     use std::time::Duration;
     use tokio::task::LocalSet;
@@ -58,7 +45,7 @@ mod tests {
     async fn waiting(harness: &mut Harness) -> usize {
         let everybody = RangeRequest { limit: 0, ..oldest(&prefix_of(b"mutex")) };
         let caller = harness.caller.clone();
-        harness.run(async { range(&caller, everybody).await }).await.unwrap().kvs.len()
+        harness.run(async { range(&caller, everybody).await.map_err(status) }).await.unwrap().kvs.len()
     }
 
     #[tokio::test(start_paused = true)]

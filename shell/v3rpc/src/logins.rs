@@ -1,11 +1,10 @@
 //! Logins: passwords, which take long to check, and what clients show afterwards.
 
-use crate::local::status;
 use api::error;
 use aws_lc_rs::hmac;
 use bytes::Bytes;
-use grpc::Status;
 use parking_lot::Mutex;
+use service::Error;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -95,7 +94,7 @@ impl Logins {
         of: Option<IpAddr>,
         password: String,
         stored: Bytes,
-    ) -> Result<bool, Status> {
+    ) -> Result<bool, Error> {
         let mut digest = hmac::Context::with_key(&self.checks.key);
         for part in [&(stored.len() as u64).to_be_bytes(), &stored[..], password.as_bytes()] {
             digest.update(part);
@@ -125,11 +124,11 @@ impl Logins {
     ///
     /// # Errors
     /// It is too long.
-    pub(crate) async fn stored_form(&self, password: String, salt: [u8; 16]) -> Result<String, Status> {
+    pub(crate) async fn stored_form(&self, password: String, salt: [u8; 16]) -> Result<String, Error> {
         let cost = self.settings.cost;
         let turn = self.checks.turn_of_new.clone().acquire_owned().await.expect("it is never closed");
         let hashed = aside(turn, move || auth::hash(password.as_bytes(), cost, salt)).await;
-        hashed.map_err(|auth::TooLong| status(error::PASSWORD_TOO_LONG))
+        hashed.map_err(|auth::TooLong| error::PASSWORD_TOO_LONG.into())
     }
 }
 
@@ -156,11 +155,11 @@ struct Place<'a> {
 }
 
 impl<'a> Place<'a> {
-    fn take(waiting: &'a Waiting, login: (Option<IpAddr>, Vec<u8>)) -> Result<Self, Status> {
+    fn take(waiting: &'a Waiting, login: (Option<IpAddr>, Vec<u8>)) -> Result<Self, Error> {
         let mut known = waiting.lock();
         let of_one = known.keys().filter(|(of, _)| *of == login.0).count();
         if !known.contains_key(&login) && (known.len() >= WAITING_MAX || of_one >= WAITING_OF_ONE_MAX) {
-            return Err(status(error::TOO_MANY_REQUESTS));
+            return Err(error::TOO_MANY_REQUESTS.into());
         }
         *known.entry(login.clone()).or_default() += 1;
         drop(known);

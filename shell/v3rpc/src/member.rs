@@ -6,13 +6,13 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use auth::Tokens;
 use bytes::Bytes;
 use grpc::Ticket;
-use lease::{Lessor, Lifetime, NotPrimary, Renewal};
+use lease::Lessor;
 use membership::Change;
 use node::View;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use types::{ClusterId, LeaseId, MemberId, RequestId, RequestIds};
 
 /// Settings that requests are checked against.
@@ -204,6 +204,7 @@ pub struct Member {
     /// What it counts for its operators.
     pub stats: Stats,
     view: ArcSwapOption<View>,
+    leader_changed: Notify,
     ids: Mutex<RequestIds>,
     memory: ArcSwap<Memory>,
     clock: Clock,
@@ -227,6 +228,7 @@ impl Member {
             proposer: Proposer::default(),
             stats: Stats::default(),
             view: ArcSwapOption::empty(),
+            leader_changed: Notify::new(),
             ids: Mutex::new(ids),
             memory: ArcSwap::from_pointee(memory.0),
             clock: memory.1,
@@ -241,7 +243,9 @@ impl Member {
     /// Shows a new view to readers, and returns it.
     pub fn publish(&self, view: Box<View>) -> Arc<View> {
         let view: Arc<View> = Arc::from(view);
-        self.view.store(Some(view.clone()));
+        if self.view.swap(Some(view.clone())).and_then(|old| old.leader) != view.leader {
+            self.leader_changed.notify_waiters();
+        }
         view
     }
 
@@ -265,15 +269,21 @@ impl Member {
         self.memory().lessor.expired()
     }
 
-    /// Begins the time of a lease anew, without passing the member's queue (contract C24).
-    /// See [`Lessor::renew`].
-    pub(crate) fn renew(&self, lease: i64, is_confirmed: bool) -> Renewal {
-        self.memory().lessor.renew(LeaseId(lease), (self.clock)(), is_confirmed)
+    /// Nanoseconds on the clock that drives the member.
+    pub(crate) fn now(&self) -> u64 {
+        (self.clock)()
     }
 
-    /// How long a lease lives, as [`Lessor::lifetime`].
-    pub(crate) fn lifetime(&self, lease: i64) -> Result<Option<Lifetime>, NotPrimary> {
-        self.memory().lessor.lifetime(LeaseId(lease), (self.clock)())
+    /// Completes once the published leader is not `known`.
+    pub(crate) async fn leader_change(&self, known: Option<MemberId>) {
+        loop {
+            // Created before the check, so that a change in between is not missed.
+            let changed = self.leader_changed.notified();
+            if self.view().and_then(|view| view.leader) != known {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// A fresh request identity.

@@ -1,6 +1,6 @@
 //! Which method is served by which function.
 
-use crate::caller::Caller;
+use crate::caller::caller_of;
 use crate::local::Local;
 use crate::range_stream::range_stream;
 use crate::stats::CallKind;
@@ -25,7 +25,7 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
                     (interceptor::pass(&context, &local, CallKind::Unary, $method), local.clone());
                 let call = interceptor::Call::begin(concat!("/", $service, "/", $method), &context);
                 let (caller, needs_leader) =
-                    (Caller::new(&local, &context), interceptor::needs_leader(&context));
+                    (caller_of(&local, &context), interceptor::needs_leader(&context));
                 async move {
                     passed?;
                     if needs_leader {
@@ -44,7 +44,7 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
             services.$kind($service, $method, move |requests, replies, context| {
                 let passed = interceptor::pass(&context, &local, kind_of($method), $method);
                 // Boxed, because the block below would hold it three times.
-                let answering = Box::pin($handler(requests, replies, Caller::new(&local, &context)));
+                let answering = Box::pin($handler(requests, replies, caller_of(&local, &context)));
                 let (local, needs_leader) = (local.clone(), interceptor::needs_leader(&context));
                 async move {
                     passed?;

@@ -4,7 +4,7 @@
 //! takes its time makes the file grow: it may do so up to a budget.
 
 use crate::caller::Caller;
-use crate::local::read_status;
+use crate::local::{read_status, status};
 use crate::stats::nanoseconds;
 use aws_lc_rs::digest::{Context, Digest, SHA256};
 use bolt::Image;
@@ -25,9 +25,7 @@ pub(crate) async fn snapshot(
     if requests.next().await?.is_none() {
         return Err(Status::new(Code::Internal, "a snapshot without a request"));
     }
-    caller.permit_administration().await?;
-    caller.flush().await?;
-    let view = caller.view()?;
+    let view = service::maintenance::snapshot(&caller).await.map_err(status)?;
     let version = view.state.storage_version.map(|version| version.to_string()).unwrap_or_default();
     let image = view.state.store.data().file().root.image();
     drop(view);

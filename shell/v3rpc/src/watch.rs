@@ -1,12 +1,11 @@
 //! Watch: one stream carries many watchers. What they are told is decided in the crate `watch`.
 
-use crate::caller::{Caller, refusal};
+use crate::caller::Caller;
+use crate::local::status;
 use crate::watches::Stream;
-use apply::{Access, authorise};
-use bytes::Bytes;
 use grpc::{Replies, Requests, Status};
 use proto::etcdserverpb::watch_request::RequestUnion;
-use proto::etcdserverpb::{RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
@@ -86,17 +85,8 @@ async fn create(
     caller: &Caller,
 ) -> Result<(i64, i64), String> {
     let range = api::watch::range(request)?;
-    // The range as it was asked for: etcd up to 3.6 took one without an end for a single key here (CVE-2026-73499).
-    let reads = RangeRequest {
-        key: if request.key.is_empty() { Bytes::from_static(b"\0") } else { request.key.clone() },
-        range_end: request.range_end.clone(),
-        ..RangeRequest::default()
-    };
-    let view = caller.view().map_err(|status| status.message.into_owned())?;
     let denied = |status: Status| api::watch::denied(status.code, &status.message);
-    let who = caller.identity(&view).await.map_err(denied)?;
-    authorise(&view.state.auth, &who, Access::Range(&reads)).map_err(|refused| denied(refusal(refused)))?;
-    stream.is_for(&who.user);
+    stream.is_for(&caller.permit_watch(request).await.map_err(status).map_err(denied)?);
     stream.create(api::watch::spec(request, range)?).map_err(api::watch::refused)
 }
 
@@ -116,7 +106,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn cve_2026_73499_who_reads_one_key_watches_one_key() {
-        let caller = guarded().await.caller.named("alice");
+        let caller = guarded().await.user("alice");
         let watch = async |range_end: &'static [u8]| {
             let stream = Stream::to_handler(&caller).unwrap();
             let request = WatchCreateRequest {

@@ -21,6 +21,7 @@ const CORE: &[&str] = &[
     "lease",
     "node",
     "api",
+    "service",
     "config",
 ];
 

@@ -89,4 +89,11 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "Keep the cluster version at X.Y, so that etcd of that release opens the directory again.",
     ),
+    Flag::new(
+        Section::Own,
+        "fast-failover",
+        Kind::Bool,
+        "true",
+        "Campaign at once when the leader's peer port refuses connections; false waits for the election timeout.",
+    ),
 ];

@@ -119,7 +119,7 @@ fn change(programs: &Programs, endpoints: &str, arguments: &[&str]) {
 const CHANGE_ATTEMPTS: u32 = 300;
 
 /// The id of the member `name`.
-fn id_of(programs: &Programs, endpoints: &str, name: &str) -> String {
+pub(crate) fn id_of(programs: &Programs, endpoints: &str, name: &str) -> String {
     let members = ask(programs, endpoints, &["member", "list"]);
     let member = members.lines().find(|line| line.split(", ").nth(2) == Some(name));
     member.and_then(|line| line.split(',').next()).expect("it is a member").to_owned()

@@ -13,6 +13,7 @@ mod dns;
 mod encrypted;
 mod examples;
 mod fail_points;
+mod forwarding;
 mod gateway;
 mod go_client;
 mod grpc_proxy;

@@ -1,15 +1,10 @@
-//! What Lock and Election are made of: everybody who waits has a key under one name, and the oldest key has it.
+//! The queue under Lock and Election: each waiter has a key under one name, and the oldest key wins.
 //!
-//! These calls are clients inside the server, as in etcd: they use the other services' functions, and every error
-//! leaves them as UNKNOWN with its text.
+//! As in etcd these services are clients of KV and Lease inside the server, and report every error as UNKNOWN.
 
-use crate::caller::Caller;
-use crate::watches::Stream;
-use crate::{kv, lease};
-use api::TxnMessage;
+use crate::{Caller, Error, Host, Result, kv, lease};
+use api::{Code, TxnMessage};
 use bytes::Bytes;
-use grpc::{Code, Status};
-use mvcc::KeyRange;
 use prost::Message;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -20,14 +15,13 @@ use proto::etcdserverpb::{
     RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
 };
 use proto::mvccpb::KeyValue;
-use watch::Wants;
 
 /// Seconds that a place lasts whose caller brings no lease; nobody renews it.
 const LEASE_TTL: i64 = 60;
 
 /// A place in the queue. Dropping it gives it up, unless it is kept.
-pub(crate) struct Place {
-    caller: Caller,
+pub(crate) struct Place<H: Host> {
+    caller: Caller<H>,
     prefix: Bytes,
     /// Its key: the name, a slash, and the lease in hexadecimal.
     pub key: Bytes,
@@ -44,12 +38,12 @@ pub(crate) struct Place {
     is_kept: bool,
 }
 
-impl Place {
+impl<H: Host> Place<H> {
     /// Takes a place under `name` for `lease` (0: a new one), or finds the one that this lease has.
     ///
     /// # Errors
     /// Those of a put.
-    pub async fn take(caller: &Caller, name: &[u8], lease: i64, value: Bytes) -> Result<Self, Status> {
+    pub async fn take(caller: &Caller<H>, name: &[u8], lease: i64, value: Bytes) -> Result<Self> {
         let lease = if lease == 0 { new_lease(caller).await? } else { lease };
         let prefix = prefix_of(name);
         let key = Bytes::from([&prefix[..], hex(lease).as_bytes()].concat());
@@ -89,7 +83,7 @@ impl Place {
     ///
     /// # Errors
     /// Those of a read.
-    pub async fn wait_for_turn(&self) -> Result<(), Status> {
+    pub async fn wait_for_turn(&self) -> Result<()> {
         loop {
             let before = RangeRequest {
                 sort_order: SortOrder::Descend as i32,
@@ -98,7 +92,7 @@ impl Place {
             };
             let RangeResponse { header, kvs, .. } = range(&self.caller, before).await?;
             let Some(before) = kvs.into_iter().next() else { return Ok(()) };
-            wait_for_delete(&self.caller, before.key, header.map_or(0, |header| header.revision)).await?;
+            self.caller.deletion(before.key, header.map_or(0, |header| header.revision)).await?;
         }
     }
 
@@ -108,14 +102,13 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl<H: Host> Drop for Place<H> {
     fn drop(&mut self) {
-        // Without a runtime the process is ending, and the lease will take the key.
-        if self.is_kept || tokio::runtime::Handle::try_current().is_err() {
+        if self.is_kept {
             return;
         }
         let (caller, key) = (self.caller.clone(), self.key.clone());
-        tokio::task::spawn_local(async move {
+        self.caller.spawn(async move {
             // As in etcd: if this fails, the key stays until its lease ends.
             let _ = delete(&caller, key).await;
         });
@@ -123,15 +116,15 @@ impl Drop for Place {
 }
 
 /// Where the keys under `name` begin.
-pub(crate) fn prefix_of(name: &[u8]) -> Bytes {
+pub fn prefix_of(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
 
 /// Asks for the oldest key that begins with `prefix`, which ends with a slash.
-pub(crate) fn oldest(prefix: &Bytes) -> RangeRequest {
+pub fn oldest(prefix: &Bytes) -> RangeRequest {
     RangeRequest {
         key: prefix.clone(),
-        range_end: behind(prefix),
+        range_end: prefix_end(prefix),
         limit: 1,
         sort_target: SortTarget::Create as i32,
         sort_order: SortOrder::Ascend as i32,
@@ -139,8 +132,8 @@ pub(crate) fn oldest(prefix: &Bytes) -> RangeRequest {
     }
 }
 
-/// The first key behind all that begin with `prefix`, which ends with a slash.
-pub(crate) fn behind(prefix: &[u8]) -> Bytes {
+/// The range end of `prefix`, which ends with a slash.
+pub fn prefix_end(prefix: &[u8]) -> Bytes {
     let name = prefix.strip_suffix(b"/").unwrap_or(prefix);
     [name, &[b'/' + 1]].concat().into()
 }
@@ -160,52 +153,48 @@ pub(crate) fn op(request: Request) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-pub(crate) async fn range(caller: &Caller, request: RangeRequest) -> Result<RangeResponse, Status> {
-    let (view, answer) = kv::find_whole(&request, caller).await?;
-    decode(&kv::respond_whole(caller, &view, &answer)?.message())
+/// A linearizable range, decoded.
+pub async fn range(caller: &Caller<impl Host>, request: RangeRequest) -> Result<RangeResponse> {
+    let (view, answer) = kv::find_whole(caller, &request).await?;
+    let mut body = Vec::with_capacity(answer.encoded_len());
+    answer.encode_body(&mut body);
+    Ok(RangeResponse { header: Some(caller.header().at(view.state.store.revision())), ..decode(&body)? })
 }
 
-pub(crate) async fn txn(caller: &Caller, request: TxnRequest) -> Result<TxnResponse, Status> {
-    decode(&kv::txn(TxnMessage::from(request), caller.clone()).await?.message())
+pub(crate) async fn txn(caller: &Caller<impl Host>, request: TxnRequest) -> Result<TxnResponse> {
+    let answer = kv::txn(caller, &TxnMessage::from(request)).await?;
+    Ok(TxnResponse { header: Some(caller.header().at(answer.revision)), ..decode(&answer.body)? })
 }
 
-pub(crate) async fn delete(caller: &Caller, key: Bytes) -> Result<DeleteRangeResponse, Status> {
+pub(crate) async fn delete(caller: &Caller<impl Host>, key: Bytes) -> Result<DeleteRangeResponse> {
     let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
-    decode(&kv::delete_range(request, caller.clone()).await?.message())
+    let answer = kv::delete_range(caller, &request).await?;
+    Ok(DeleteRangeResponse { header: Some(caller.header().at(answer.revision)), ..decode(&answer.body)? })
 }
 
 /// `error` as these services let it out.
-pub(crate) fn plain(error: Status) -> Status {
-    Status { code: Code::Unknown, ..error }
+pub fn plain(error: Error) -> Error {
+    Error { code: Code::Unknown, ..error }
 }
 
 /// The oldest pair under `prefix`, with the header of the answer.
-pub(crate) async fn first(
-    caller: &Caller,
+pub async fn first(
+    caller: &Caller<impl Host>,
     prefix: &Bytes,
-) -> Result<(Option<ResponseHeader>, Option<KeyValue>), Status> {
+) -> Result<(Option<ResponseHeader>, Option<KeyValue>)> {
     let RangeResponse { header, kvs, .. } = range(caller, oldest(prefix)).await?;
     Ok((header, kvs.into_iter().next()))
 }
 
-/// Grants a lease for whoever brings none.
-pub(crate) async fn new_lease(caller: &Caller) -> Result<i64, Status> {
+/// Grants a lease for a caller that brings none.
+pub(crate) async fn new_lease(caller: &Caller<impl Host>) -> Result<i64> {
     let request = LeaseGrantRequest { ttl: LEASE_TTL, id: 0 };
-    let response: LeaseGrantResponse = decode(&lease::grant(request, caller.clone()).await?.message())?;
+    let response: LeaseGrantResponse = decode(&lease::grant(caller, request).await?.body)?;
     Ok(response.id)
 }
 
-/// Waits for a deletion of `key` at `revision` or later.
-async fn wait_for_delete(caller: &Caller, key: Bytes, revision: i64) -> Result<(), Status> {
-    let stream = Stream::to_handler(caller)?;
-    let wants = Wants { no_puts: true, ..Wants::default() };
-    stream.watch(KeyRange::Single(key), revision, wants);
-    // Also if it is compacted by now: whoever waits looks again.
-    stream.next().await.map(drop)
-}
-
-fn decode<M: Message + Default>(message: &[u8]) -> Result<M, Status> {
-    M::decode(message).map_err(|error| Status::new(Code::Internal, format!("etcdserver: {error}")))
+fn decode<M: Message + Default>(message: &[u8]) -> Result<M> {
+    M::decode(message).map_err(Error::internal)
 }
 
 /// A lease as Go prints it in hexadecimal: a sign, and no leading zeros.
@@ -223,6 +212,6 @@ mod tests {
         assert_eq!(hex(0x4d), "4d");
         assert_eq!(hex(-0x4d), "-4d");
         assert_eq!(hex(i64::MIN), "-8000000000000000");
-        assert_eq!(behind(&prefix_of(b"a/b")), "a/b0");
+        assert_eq!(prefix_end(&prefix_of(b"a/b")), "a/b0");
     }
 }

@@ -1,0 +1,166 @@
+//! Auth: logins, users, roles and permissions.
+//!
+//! Changes are authorized by apply. Queries are linearizable reads and need no entry in the Raft log.
+
+use crate::{Caller, Event, Host, Result, TokenKind, propose, read};
+use api::{Command, Identity, error};
+use apply::Answer;
+use auth::{Auth, Refusal};
+use bytes::Bytes;
+use node::View;
+use prost::Message;
+use proto::authpb::Permission;
+use proto::authpb::permission::Type;
+use proto::etcdserverpb::{
+    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest,
+    AuthRoleGetResponse, AuthRoleGrantPermissionRequest, AuthRoleListRequest, AuthRoleListResponse,
+    AuthRoleRevokePermissionRequest, AuthStatusRequest, AuthStatusResponse, AuthUserAddRequest,
+    AuthUserChangePasswordRequest, AuthUserDeleteRequest, AuthUserGetRequest, AuthUserGetResponse,
+    AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserListResponse, AuthUserRevokeRoleRequest,
+    AuthenticateRequest, AuthenticateResponse, InternalAuthenticateRequest, ResponseHeader,
+};
+use std::sync::Arc;
+
+/// Handlers of requests that go into the log as they are.
+macro_rules! changes {
+    ($($name:ident($request:ident) as $command:ident;)*) => {
+        $(#[doc = concat!("Proposes an [`", stringify!($request), "`].")]
+        pub async fn $name(caller: &Caller<impl Host>, request: $request) -> Result<Answer> {
+            caller.propose(Command::$command, &request).await
+        })*
+    };
+}
+
+changes! {
+    enable(AuthEnableRequest) as AuthEnable;
+    disable(AuthDisableRequest) as AuthDisable;
+    user_delete(AuthUserDeleteRequest) as AuthUserDelete;
+    user_grant_role(AuthUserGrantRoleRequest) as AuthUserGrantRole;
+    user_revoke_role(AuthUserRevokeRoleRequest) as AuthUserRevokeRole;
+    role_add(AuthRoleAddRequest) as AuthRoleAdd;
+    role_delete(AuthRoleDeleteRequest) as AuthRoleDelete;
+    role_grant_permission(AuthRoleGrantPermissionRequest) as AuthRoleGrantPermission;
+    role_revoke_permission(AuthRoleRevokePermissionRequest) as AuthRoleRevokePermission;
+}
+
+/// Exchanges a password for a token. The password never enters the Raft log.
+pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateRequest) -> Result<Answer> {
+    let AuthenticateRequest { name, password } = request;
+    loop {
+        let auth = read::linearizable_view(caller.host()).await?.state.auth.clone();
+        let stored = auth.stored_password(&name)?.clone();
+        if !caller.verify_password(&name, caller.address, password.clone(), stored).await? {
+            caller.record(Event::WrongPassword(&name));
+            return Err(error::AUTHENTICATION_FAILED.into());
+        }
+        let answer = match caller.settings().tokens {
+            TokenKind::Jwt => {
+                let token =
+                    caller.sign_jwt(&Identity { user: name.clone(), auth_revision: auth.revision() })?;
+                let body = AuthenticateResponse { header: None, token }.encode_to_vec().into();
+                Answer { revision: caller.view()?.state.store.revision(), body }
+            }
+            TokenKind::None => return Err(error::AUTHENTICATION_FAILED.into()),
+            TokenKind::Simple => {
+                let simple_token = caller.new_token_prefix()?;
+                let login =
+                    InternalAuthenticateRequest { name: name.clone(), password: String::new(), simple_token };
+                propose::internal(caller.host(), Command::Authenticate, &login).await?
+            }
+        };
+        // Otherwise the password may have changed meanwhile.
+        if caller.view()?.state.auth.revision() == auth.revision() {
+            return Ok(answer);
+        }
+    }
+}
+
+/// Adds a user; only the hash of the password is proposed.
+pub async fn user_add(caller: &Caller<impl Host>, request: AuthUserAddRequest) -> Result<Answer> {
+    caller.permit_administration().await?;
+    let needs_password = request.options.is_none_or(|options| !options.no_password);
+    let hashed_password =
+        if needs_password { caller.hash_password(request.password).await? } else { String::new() };
+    let request = AuthUserAddRequest { password: String::new(), hashed_password, ..request };
+    caller.propose(Command::AuthUserAdd, &request).await
+}
+
+/// Changes a password; only its hash is proposed.
+pub async fn user_change_password(
+    caller: &Caller<impl Host>,
+    request: AuthUserChangePasswordRequest,
+) -> Result<Answer> {
+    caller.permit_administration().await?;
+    let AuthUserChangePasswordRequest { name, password, mut hashed_password } = request;
+    // As in etcd: without a password the stored form counts that the client has made.
+    if !password.is_empty() {
+        hashed_password = caller.hash_password(password).await?;
+    }
+    let request = AuthUserChangePasswordRequest { name, password: String::new(), hashed_password };
+    caller.propose(Command::AuthUserChangePassword, &request).await
+}
+
+/// A linearizable view in which `may` permits the caller.
+async fn authorized_view(
+    caller: &Caller<impl Host>,
+    may: impl FnOnce(&Auth, &Identity) -> std::result::Result<(), Refusal>,
+) -> Result<(Option<ResponseHeader>, Arc<View>)> {
+    let view = read::linearizable_view(caller.host()).await?;
+    let identity = caller.identity(&view).await?;
+    may(&view.state.auth, &identity)?;
+    Ok((Some(caller.header().at(view.state.store.revision())), view))
+}
+
+/// Whether auth is enabled; needs no user.
+pub async fn auth_status(caller: &Caller<impl Host>, _: AuthStatusRequest) -> Result<AuthStatusResponse> {
+    let (header, view) = authorized_view(caller, |_, _| Ok(())).await?;
+    let auth = &view.state.auth;
+    Ok(AuthStatusResponse { header, enabled: auth.is_enabled(), auth_revision: auth.revision() })
+}
+
+/// The roles of a user, who may ask too.
+pub async fn user_get(
+    caller: &Caller<impl Host>,
+    request: AuthUserGetRequest,
+) -> Result<AuthUserGetResponse> {
+    let may = |auth: &Auth, who: &Identity| match auth.permit_administration(who) {
+        Err(_) if who.user == request.name => Ok(()),
+        outcome => outcome,
+    };
+    let (header, view) = authorized_view(caller, may).await?;
+    let user = view.state.auth.user(&request.name).ok_or(Refusal::UserNotFound)?;
+    Ok(AuthUserGetResponse { header, roles: user.roles.clone() })
+}
+
+/// The names of all users.
+pub async fn user_list(caller: &Caller<impl Host>, _: AuthUserListRequest) -> Result<AuthUserListResponse> {
+    let (header, view) = authorized_view(caller, Auth::permit_administration).await?;
+    Ok(AuthUserListResponse { header, users: view.state.auth.users().map(str::to_owned).collect() })
+}
+
+/// The permissions of a role, for root and for users with that role.
+pub async fn role_get(
+    caller: &Caller<impl Host>,
+    request: AuthRoleGetRequest,
+) -> Result<AuthRoleGetResponse> {
+    let name = &request.role;
+    let may = |auth: &Auth, who: &Identity| match auth.permit_administration(who) {
+        Err(_) if auth.user(&who.user).is_some_and(|user| user.roles.contains(name)) => Ok(()),
+        outcome => outcome,
+    };
+    let (header, view) = authorized_view(caller, may).await?;
+    let role = view.state.auth.role(name).ok_or(Refusal::RoleNotFound)?;
+    let everything = || Permission {
+        perm_type: Type::Readwrite as i32,
+        key: Bytes::new(),
+        range_end: Bytes::from_static(b"\0"),
+    };
+    let perm = if name == auth::ROOT { vec![everything()] } else { role.key_permission.clone() };
+    Ok(AuthRoleGetResponse { header, perm })
+}
+
+/// The names of all roles.
+pub async fn role_list(caller: &Caller<impl Host>, _: AuthRoleListRequest) -> Result<AuthRoleListResponse> {
+    let (header, view) = authorized_view(caller, Auth::permit_administration).await?;
+    Ok(AuthRoleListResponse { header, roles: view.state.auth.roles().map(str::to_owned).collect() })
+}

@@ -1,0 +1,199 @@
+//! Who sends a request, and what that client may do (contract C14).
+//!
+//! A write carries the caller's identity and is authorized by apply; a read is authorized inside the view that it reads.
+
+use crate::wait::timeout;
+use crate::{Event, Host, Result, TokenKind, lease, propose};
+use api::{Command, Identity, error};
+use apply::{Access, Answer, authorise};
+use auth::{Auth, Kind};
+use bytes::Bytes;
+use node::View;
+use prost::Message;
+use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
+use std::net::IpAddr;
+use std::ops::Deref;
+use std::rc::Rc;
+use std::time::Duration;
+use types::LeaseId;
+
+/// The first pause while a member waits for the login of a token. It doubles, since a client can invent tokens.
+const TOKEN_POLL: Duration = Duration::from_millis(5);
+
+/// What a request says about its sender.
+#[derive(Clone, Debug)]
+pub enum Credentials {
+    /// Nothing.
+    None,
+    /// A simple token or a JWT.
+    Token(Rc<str>),
+    /// The CN of a verified client certificate.
+    Certificate(Rc<str>),
+}
+
+/// The sender of a request, with the host that received it.
+pub struct Caller<H> {
+    /// The receiving thread.
+    pub host: Rc<H>,
+    /// What the request carries.
+    pub credentials: Credentials,
+    /// Where it comes from; `None` over a unix socket.
+    pub address: Option<IpAddr>,
+}
+
+impl<H> Clone for Caller<H> {
+    fn clone(&self) -> Self {
+        Self { host: self.host.clone(), credentials: self.credentials.clone(), address: self.address }
+    }
+}
+
+impl<H> Deref for Caller<H> {
+    type Target = Rc<H>;
+
+    fn deref(&self) -> &Rc<H> {
+        &self.host
+    }
+}
+
+impl<H: Host> Caller<H> {
+    /// A caller without an address.
+    pub fn new(host: &Rc<H>, credentials: Credentials) -> Self {
+        Self { host: host.clone(), credentials, address: None }
+    }
+
+    /// The receiving thread.
+    pub fn host(&self) -> &H {
+        &self.host
+    }
+
+    /// The caller's user as of `view`; empty without credentials, or while auth is disabled.
+    pub(crate) async fn identity(&self, view: &View) -> Result<Identity> {
+        let auth = &view.state.auth;
+        if !auth.is_enabled() {
+            return Ok(Identity::default());
+        }
+        let current = |user: String| Identity { user, auth_revision: auth.revision() };
+        let found = match (&self.credentials, self.settings().tokens) {
+            (Credentials::None, _) => Some(Identity::default()),
+            (Credentials::Certificate(name), _) => Some(current(name.to_string())),
+            (Credentials::Token(_), TokenKind::None) => None,
+            (Credentials::Token(token), TokenKind::Simple) => self.user_of(token).await.map(current),
+            // A JWT names the auth revision of its login: after any change the client logs in again, as in etcd.
+            (Credentials::Token(token), TokenKind::Jwt) => self.verify_jwt(token),
+        };
+        found.ok_or_else(|| {
+            self.record(Event::InvalidToken);
+            error::INVALID_AUTH_TOKEN.into()
+        })
+    }
+
+    /// The user of a simple token. It ends with the index of its login or of the entry before; a lagging member waits.
+    async fn user_of(&self, token: &str) -> Option<String> {
+        let (prefix, index) = token.split_once('.')?;
+        let index = Some(index).filter(|index| index.bytes().all(|digit| digit.is_ascii_digit()))?;
+        let index = index.parse::<u64>().ok()?;
+        if let Some(user) = self.token_user(prefix) {
+            return Some(user);
+        }
+        // Boxed, so that every request does not reserve room for this rare wait.
+        Box::pin(timeout(self.host(), self.settings().request_timeout, self.await_login(prefix, index)))
+            .await?
+    }
+
+    async fn await_login(&self, prefix: &str, index: u64) -> Option<String> {
+        let mut pause = TOKEN_POLL;
+        loop {
+            let is_applied = self.published().is_some_and(|view| view.state.applied.0 > index);
+            let user = self.token_user(prefix);
+            if user.is_some() || is_applied {
+                return user;
+            }
+            self.sleep(pause).await;
+            pause *= 2;
+        }
+    }
+
+    /// Checks that the caller may read these keys of `view`.
+    ///
+    /// # Errors
+    /// Its token is invalid, or it lacks the permission.
+    pub async fn permit(&self, view: &View, access: Access<'_>) -> Result<()> {
+        if !view.state.auth.is_enabled() {
+            return Ok(());
+        }
+        let (identity, auth) = (self.identity(view).await?, &view.state.auth);
+        authorise(auth, &identity, access)?;
+        // Also for an empty transaction, which needs no permission.
+        let is_old = identity.auth_revision != 0 && identity.auth_revision < auth.revision();
+        if is_old { Err(error::OLD_AUTH_REVISION.into()) } else { Ok(()) }
+    }
+
+    /// Checks that the caller may create this watcher, and returns its user.
+    ///
+    /// # Errors
+    /// As [`Caller::permit`].
+    pub async fn permit_watch(&self, request: &WatchCreateRequest) -> Result<String> {
+        // The range as requested: etcd up to 3.6 took an open-ended one for a single key here (CVE-2026-73499).
+        let reads = RangeRequest {
+            key: if request.key.is_empty() { Bytes::from_static(b"\0") } else { request.key.clone() },
+            range_end: request.range_end.clone(),
+            ..RangeRequest::default()
+        };
+        let view = self.view()?;
+        let identity = self.identity(&view).await?;
+        authorise(&view.state.auth, &identity, Access::Range(&reads))?;
+        Ok(identity.user)
+    }
+
+    /// Requires the root role, if auth is enabled.
+    pub(crate) async fn permit_administration(&self) -> Result<()> {
+        self.check(Auth::permit_administration).await
+    }
+
+    /// Requires a user, if auth is enabled.
+    pub(crate) async fn permit_any_user(&self) -> Result<()> {
+        self.check(Auth::permit_any_user).await
+    }
+
+    async fn check(
+        &self,
+        check: impl FnOnce(&Auth, &Identity) -> std::result::Result<(), auth::Refusal>,
+    ) -> Result<()> {
+        let view = self.view()?;
+        if !view.state.auth.is_enabled() {
+            return Ok(());
+        }
+        let identity = self.identity(&view).await?;
+        Ok(check(&view.state.auth, &identity)?)
+    }
+
+    /// Requires a permission for every key of a lease, if auth is enabled.
+    pub(crate) async fn permit_lease(&self, id: LeaseId, kind: Kind) -> Result<()> {
+        self.permit_any_user().await?;
+        if self.permit_administration().await.is_ok() {
+            return Ok(());
+        }
+        let keys = lease::attached_keys(self.host(), id).await?.unwrap_or_default();
+        self.check(|auth, who| keys.iter().try_for_each(|key| auth.permit(who, kind, key, &[]))).await
+    }
+
+    /// Proposes a checked request in the caller's name, and waits for its result.
+    pub(crate) fn propose(
+        &self,
+        command: Command,
+        request: &impl Message,
+    ) -> impl Future<Output = Result<Answer>> {
+        self.propose_until(command, request, |_| false)
+    }
+
+    /// As [`propose::propose`].
+    pub(crate) async fn propose_until(
+        &self,
+        command: Command,
+        request: &impl Message,
+        is_in_progress: impl FnOnce(&View) -> bool,
+    ) -> Result<Answer> {
+        let identity = self.identity(&*self.view()?).await?;
+        propose::propose(self.host(), identity, command, request, is_in_progress).await
+    }
+}

@@ -1,0 +1,49 @@
+//! Maintenance: Downgrade.
+
+use crate::{Caller, Host, Result, read};
+use api::{Command, downgrade, error};
+use proto::etcdserverpb::downgrade_request::DowngradeAction;
+use proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
+use proto::membershippb::DowngradeInfoSetRequest;
+use types::{Dialect, Version};
+
+/// Validates, enables or cancels a downgrade by one minor version.
+pub async fn downgrade(caller: &Caller<impl Host>, request: DowngradeRequest) -> Result<DowngradeResponse> {
+    caller.permit_administration().await?;
+    match DowngradeAction::try_from(request.action) {
+        Ok(DowngradeAction::Validate) => drop(check(&request.version, caller).await?),
+        Ok(DowngradeAction::Enable) => {
+            let target = check(&request.version, caller).await?;
+            let set = DowngradeInfoSetRequest { enabled: true, ver: target.to_string() };
+            caller.propose(Command::DowngradeInfoSet, &set).await?;
+        }
+        Ok(DowngradeAction::Cancel) => {
+            // Whatever comes of it, the answer is no error, as in etcd.
+            let view = read::linearizable_view(caller.host()).await;
+            if view.is_ok_and(|view| view.state.cluster.downgrade_is_enabled()) {
+                let none = DowngradeInfoSetRequest::default();
+                let _unimportant = caller.propose(Command::DowngradeInfoSet, &none).await;
+            }
+        }
+        Err(_) => return Err(error::UNKNOWN_METHOD.into()),
+    }
+    let view = caller.view()?;
+    let version = view.state.cluster.version();
+    Ok(DowngradeResponse {
+        header: Some(caller.header().at(view.state.store.revision())),
+        version: version.map(|version| format!("{}.{}", version.major, version.minor)).unwrap_or_default(),
+    })
+}
+
+/// The target that `text` names, if the cluster may go there.
+async fn check(text: &str, caller: &Caller<impl Host>) -> Result<Version> {
+    let target = downgrade::parse_target(text)?;
+    let view = read::linearizable_view(caller.host()).await?;
+    let cluster = &view.state.cluster;
+    downgrade::check(target, cluster.version(), cluster.downgrade_is_enabled())?;
+    // Members of 3.4 panic on such an entry.
+    if !Dialect::new(cluster.version()).knows_downgrades() {
+        return Err(error::NOT_CAPABLE.into());
+    }
+    Ok(target)
+}

@@ -1,0 +1,82 @@
+//! Election: the client with the oldest key under a name leads, and the key's value is what it proclaims.
+
+use crate::queue::{Place, first, is_of, new_lease, op, plain, prefix_of, txn};
+use crate::{Caller, Error, Host, Result};
+use api::Code;
+use apply::Access;
+use bytes::Bytes;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, TxnResponse};
+use proto::mvccpb::KeyValue;
+use proto::v3electionpb::{
+    CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
+    ProclaimResponse, ResignRequest, ResignResponse,
+};
+
+/// Waits until the caller leads. Dropping the future leaves the queue.
+pub async fn campaign(caller: &Caller<impl Host>, request: CampaignRequest) -> Result<CampaignResponse> {
+    let CampaignRequest { name, lease, value } = request;
+    let place = Place::take(caller, &name, lease, value.clone()).await.map_err(plain)?;
+    let leader = LeaderKey { name, key: place.key.clone(), rev: place.revision, lease: place.lease };
+    if place.value != value {
+        put(caller, &leader, value).await?;
+    }
+    if !place.is_first {
+        place.wait_for_turn().await.map_err(plain)?;
+    }
+    let header = place.header;
+    place.keep();
+    Ok(CampaignResponse { header, leader: Some(leader) })
+}
+
+/// Changes the leader's value without an election.
+pub async fn proclaim(caller: &Caller<impl Host>, request: ProclaimRequest) -> Result<ProclaimResponse> {
+    let leader = request.leader.ok_or_else(no_leader_field)?;
+    Ok(ProclaimResponse { header: put(caller, &leader, request.value).await?.header })
+}
+
+/// Gives up the leadership.
+pub async fn resign(caller: &Caller<impl Host>, request: ResignRequest) -> Result<ResignResponse> {
+    let leader = request.leader.ok_or_else(no_leader_field)?;
+    let delete = DeleteRangeRequest { key: leader.key.clone(), ..DeleteRangeRequest::default() };
+    let response = guarded(caller, &leader, Request::RequestDeleteRange(delete)).await?;
+    // Who does not lead any more has resigned.
+    Ok(ResignResponse { header: response.header })
+}
+
+/// The leader's key and value.
+pub async fn leader(caller: &Caller<impl Host>, request: LeaderRequest) -> Result<LeaderResponse> {
+    match first(caller, &prefix_of(&request.name)).await.map_err(plain)? {
+        (header, kv @ Some(_)) => Ok(LeaderResponse { header, kv }),
+        _ => Err(Error::new(Code::Unknown, "election: no leader")),
+    }
+}
+
+/// Checks that an observer may still read a proclamation.
+pub async fn permit_read(caller: &Caller<impl Host>, kv: &KeyValue) -> Result<()> {
+    let read = RangeRequest { key: kv.key.clone(), ..RangeRequest::default() };
+    caller.permit(&*caller.view()?, Access::Range(&read)).await.map_err(plain)
+}
+
+/// Puts the leader's value, if it still leads.
+async fn put(caller: &Caller<impl Host>, leader: &LeaderKey, value: Bytes) -> Result<TxnResponse> {
+    // Without a lease the key would stay for ever, and keep everybody else from leading.
+    let lease = if leader.lease == 0 { new_lease(caller).await? } else { leader.lease };
+    let put = PutRequest { key: leader.key.clone(), value, lease, ..PutRequest::default() };
+    let response = guarded(caller, leader, Request::RequestPut(put)).await?;
+    if response.succeeded { Ok(response) } else { Err(Error::new(Code::Unknown, "election: not leader")) }
+}
+
+/// Does `request` if the leader's key is still the one that it made.
+async fn guarded(caller: &Caller<impl Host>, leader: &LeaderKey, request: Request) -> Result<TxnResponse> {
+    let request = TxnRequest {
+        compare: vec![is_of(&leader.key, leader.rev)],
+        success: vec![op(request)],
+        failure: Vec::new(),
+    };
+    txn(caller, request).await.map_err(plain)
+}
+
+fn no_leader_field() -> Error {
+    Error::new(Code::Unknown, "\"leader\" field must be provided")
+}

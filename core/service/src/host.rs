@@ -1,0 +1,191 @@
+//! What the request path needs from the world: implemented by a network thread, and by the simulator.
+
+use crate::peer::{PeerError, PeerRequest, PeerResponse};
+use crate::{Event, Result};
+use api::{Header, Identity, error};
+use apply::Answer;
+use bytes::Bytes;
+use lease::Lessor;
+use membership::{Change, Member};
+use node::{Failure, PeerHash, View};
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use types::{ClusterId, LeaseId, MemberId, RequestId};
+
+/// A member's identity and the limits of its requests.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// This member.
+    pub id: MemberId,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// `--max-request-bytes`.
+    pub request_bytes_max: usize,
+    /// `--max-txn-ops`.
+    pub txn_ops_max: usize,
+    /// How long a proposal, a read index or a forwarded request may take.
+    pub request_timeout: Duration,
+    /// `--election-timeout`.
+    pub election_timeout: Duration,
+    /// How long a read may keep its view.
+    pub view: mvcc::ViewBudget,
+    /// `--quota-backend-bytes`.
+    pub quota: apply::Quota,
+    /// `--auth-token`.
+    pub tokens: TokenKind,
+}
+
+/// What a login returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenKind {
+    /// A random token, replicated through the Raft log.
+    Simple,
+    /// A JWT.
+    Jwt,
+    /// Logins fail; client certificates work.
+    None,
+}
+
+/// Work for the [`node::Member`], which replies once. Each is the [`node::Input`] of the same name.
+#[derive(Clone, Debug)]
+pub enum Submission {
+    /// An encoded entry.
+    Propose(Bytes),
+    /// A membership change.
+    ProposeChange(Box<Change>),
+    /// A read index; the reply is empty.
+    ReadIndex,
+    /// The keys attached to a lease.
+    LeaseKeys(LeaseId),
+    /// A backend commit of everything applied.
+    Flush,
+    /// A defragmentation.
+    Defragment,
+}
+
+/// Monotonic time.
+pub trait Clock {
+    /// Nanoseconds on the clock that drives the member.
+    fn now(&self) -> u64;
+
+    /// Completes after `duration`.
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()>;
+
+    /// The time since an earlier [`Clock::now`].
+    fn since(&self, earlier: u64) -> Duration {
+        Duration::from_nanos(self.now().saturating_sub(earlier))
+    }
+}
+
+/// Passwords and tokens: the parts of authentication that need randomness, keys or another thread.
+pub trait Authenticator {
+    /// Whether `password`, sent from `address`, matches the `stored` hash of `user`. Fails if too many logins wait.
+    fn verify_password(
+        &self,
+        user: &str,
+        address: Option<IpAddr>,
+        password: String,
+        stored: Bytes,
+    ) -> impl Future<Output = Result<bool>>;
+
+    /// The salted hash of a new password, in base64. Fails if the password is too long.
+    fn hash_password(&self, password: String) -> impl Future<Output = Result<String>>;
+
+    /// The random part of a new simple token.
+    fn new_token_prefix(&self) -> Result<String>;
+
+    /// The user of the simple token with this prefix, whose TTL restarts.
+    fn token_user(&self, prefix: &str) -> Option<String>;
+
+    /// A JWT for `identity`. Fails without a signing key.
+    fn sign_jwt(&self, identity: &Identity) -> Result<String>;
+
+    /// The claims of a valid JWT.
+    fn verify_jwt(&self, token: &str) -> Option<Identity>;
+}
+
+/// One thread's access to a member. An implementation performs and waits; it never retries or times out.
+///
+/// Dropping a future abandons the wait, not the work.
+pub trait Host: Clock + Authenticator + Sized + 'static {
+    /// Identity and limits.
+    fn settings(&self) -> &Settings;
+
+    /// The newest published view; `None` before the first.
+    fn published(&self) -> Option<Arc<View>>;
+
+    /// Completes once the published leader is not `known`.
+    fn leader_change(&self, known: Option<MemberId>) -> impl Future<Output = ()>;
+
+    /// Completes once `key` was deleted at `revision` or later, or that history is compacted.
+    fn deletion(self: &Rc<Self>, key: Bytes, revision: i64) -> impl Future<Output = Result<()>>;
+
+    /// A fresh request ID.
+    fn next_id(&self) -> RequestId;
+
+    /// Queues work for the member and waits for its reply. A snapshot install fails everything in flight with
+    /// [`Failure::LeaderChanged`], the end of the member with [`Failure::Stopped`].
+    fn submit(
+        &self,
+        id: RequestId,
+        submission: Submission,
+    ) -> impl Future<Output = std::result::Result<Answer, Failure>>;
+
+    /// Asks Raft for a leadership transfer.
+    fn transfer_leader(&self, to: MemberId);
+
+    /// Uses the lessor without passing the member's queue (contract C24).
+    fn with_lessor<T>(&self, action: impl FnOnce(&Lessor) -> T) -> T;
+
+    /// Sends one POST request to a peer URL.
+    fn post(
+        &self,
+        url: &str,
+        request: &PeerRequest,
+    ) -> impl Future<Output = std::result::Result<PeerResponse, PeerError>>;
+
+    /// The hash of a peer's history up to `revision`, or why there is none.
+    fn peer_hash(
+        &self,
+        peer: &Member,
+        revision: i64,
+    ) -> impl Future<Output = std::result::Result<PeerHash, String>>;
+
+    /// Lets the thread's other requests run.
+    fn yield_now(&self) -> impl Future<Output = ()>;
+
+    /// Runs `task` on this thread, beyond the end of the request.
+    fn spawn(&self, task: impl Future<Output = ()> + 'static);
+
+    /// Seconds since 1970.
+    fn unix_time(&self) -> u64;
+
+    /// Counts or logs an event.
+    fn record(&self, event: Event<'_>);
+
+    /// One of etcd's failpoints, at which tests delay a request (docs/failpoints.md).
+    fn fail_point(&self, _name: &'static str) -> impl Future<Output = ()> {
+        std::future::ready(())
+    }
+
+    /// The newest view.
+    ///
+    /// # Errors
+    /// UNAVAILABLE before the member has started.
+    fn view(&self) -> Result<Arc<View>> {
+        self.published().ok_or_else(|| error::NO_LEADER.into())
+    }
+
+    /// The leader, as far as this member knows.
+    fn leader(&self) -> Option<MemberId> {
+        self.published()?.leader
+    }
+
+    /// The header of a response sent now.
+    fn header(&self) -> Header {
+        let term = self.published().map(|view| view.term).unwrap_or_default();
+        Header { cluster: self.settings().cluster, member: self.settings().id, term }
+    }
+}

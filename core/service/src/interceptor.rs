@@ -1,0 +1,49 @@
+//! Checks around every RPC: what a learner serves, and the `hasleader` metadata.
+
+use crate::wait::timeout;
+use crate::{Error, Host, Result};
+use api::error;
+
+/// What a learner serves; of the ranges only serializable ones.
+const FOR_LEARNERS: [&str; 3] = ["Status", "Range", "Snapshot"];
+/// Election timeouts without a leader after which a stream that requires one ends, as in etcd.
+const LEADERLESS_CHECKS_MAX: u32 = 3;
+
+/// Checks that this member serves `method`.
+///
+/// # Errors
+/// It is a learner.
+pub fn admit(host: &impl Host, method: &str) -> Result<()> {
+    if FOR_LEARNERS.contains(&method) { Ok(()) } else { reject_learner(host) }
+}
+
+pub(crate) fn reject_learner(host: &impl Host) -> Result<()> {
+    if host.published().is_some_and(|view| view.is_learner) {
+        return Err(error::NOT_FOR_LEARNERS.into());
+    }
+    Ok(())
+}
+
+/// Waits an election timeout for a leader. Clients take the error as final, and Go etcd keeps naming a dead leader for
+/// that long, whereas fast failover forgets it at once.
+///
+/// # Errors
+/// UNAVAILABLE if there is still none.
+pub async fn require_leader(host: &impl Host) -> Result<()> {
+    if host.view()?.leader.is_none() {
+        timeout(host, host.settings().election_timeout, host.leader_change(None))
+            .await
+            .ok_or(error::NO_LEADER)?;
+    }
+    Ok(())
+}
+
+/// Completes, with the error for streams that require a leader, when there has been none for too long.
+pub async fn leader_lost(host: &impl Host) -> Error {
+    let mut checks = 0;
+    while checks < LEADERLESS_CHECKS_MAX {
+        host.sleep(host.settings().election_timeout).await;
+        checks = if host.leader().is_some() { 0 } else { checks + 1 };
+    }
+    error::NO_LEADER.into()
+}

@@ -1,0 +1,277 @@
+//! What a member without data checks with its peers before it bootstraps or joins a cluster.
+
+use crate::Clock;
+use crate::wait::{all, timeout};
+use membership::Member;
+use node::Joining;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+use types::{ClusterId, MemberId, Version};
+
+/// Source: etcd's server, `BootstrapTimeout`.
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the new member is started with.
+#[derive(Clone, Copy, Debug)]
+pub struct Flags<'a> {
+    /// `--name`.
+    pub name: &'a str,
+    /// `--initial-cluster`: names and peer URLs.
+    pub initial_cluster: &'a [(String, Vec<String>)],
+    /// `--initial-cluster-token`.
+    pub token: &'a str,
+}
+
+/// The peers of a member that does not run yet. `None` stands for no usable response.
+pub trait Peers: Clock {
+    /// The cluster ID and the members, as the peer at `url` knows them.
+    fn members(&self, url: &str) -> impl Future<Output = Option<(ClusterId, Vec<Member>)>>;
+
+    /// Whether a downgrade is in progress.
+    fn downgrade_is_enabled(&self, url: &str) -> impl Future<Output = Option<bool>>;
+
+    /// The cluster version, as `peer` knows it.
+    fn cluster_version(&self, peer: &Member) -> impl Future<Output = Option<Version>>;
+
+    /// `url` with an address in place of its host name, if that resolves.
+    fn resolve(&self, url: &str) -> String;
+}
+
+/// Why a new member must not start, in etcd's words.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// No peer responds.
+    #[error(
+        "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
+    )]
+    Unreachable,
+    /// `--initial-cluster` does not name the cluster's members.
+    #[error("error validating peerURLs {found}: {reason}")]
+    Mismatch {
+        /// The cluster that responded.
+        found: String,
+        /// What differs.
+        reason: String,
+    },
+    /// This release cannot serve the cluster version.
+    #[error("incompatible with current running cluster")]
+    Incompatible {
+        /// The peer and the version that it reported; `None` if no peer reported one.
+        found: Option<(MemberId, Version)>,
+        /// What would do.
+        supported: RangeInclusive<Version>,
+    },
+    /// A member with this ID has run before: its data is lost, or elsewhere.
+    #[error("member {0} has already been bootstrapped")]
+    Bootstrapped(MemberId),
+}
+
+/// Checks `--initial-cluster-state=new`. A member that starts again without its WAL could vote twice in a term.
+///
+/// # Errors
+/// [`Rejection::Bootstrapped`].
+pub async fn check_new(peers: &impl Peers, flags: &Flags<'_>) -> Result<(), Rejection> {
+    let Some((_, urls)) = flags.initial_cluster.iter().find(|(name, _)| *name == flags.name) else {
+        return Ok(());
+    };
+    let own = membership::member_id(urls, flags.token, None);
+    let requests =
+        other_urls(flags).into_iter().map(|url| timeout(peers, BOOTSTRAP_TIMEOUT, peers.members(url)));
+    let mut known = all(requests).await.into_iter().flatten().flatten().flat_map(|(_, members)| members);
+    if known.any(|member| member.id == own && !member.client_urls.is_empty()) {
+        return Err(Rejection::Bootstrapped(own));
+    }
+    Ok(())
+}
+
+/// Checks `--initial-cluster-state=existing`; returns this member's identity, and the other members.
+///
+/// # Errors
+/// [`Rejection`].
+pub async fn join(peers: &impl Peers, flags: &Flags<'_>) -> Result<(Joining, Vec<Member>), Rejection> {
+    let mut found = None;
+    for url in other_urls(flags) {
+        found = peers.members(url).await;
+        if found.is_some() {
+            break;
+        }
+    }
+    let (cluster, mut members) =
+        found.filter(|(_, members)| !members.is_empty()).ok_or(Rejection::Unreachable)?;
+    let own = find_own(peers, flags, &members)
+        .map_err(|reason| Rejection::Mismatch { found: shown(cluster, &members), reason })?;
+    members.retain(|member| member.id != own);
+    check_versions(peers, &members).await?;
+    Ok((Joining { cluster, member: own }, members))
+}
+
+/// The peer URLs of the other members, in the order in which etcd asks them.
+fn other_urls<'a>(flags: &Flags<'a>) -> Vec<&'a str> {
+    let others = flags.initial_cluster.iter().filter(|(name, _)| *name != flags.name);
+    let mut urls: Vec<&str> = others.flat_map(|(_, urls)| urls.iter().map(String::as_str)).collect();
+    urls.sort_unstable();
+    urls
+}
+
+/// Whether two lists of URLs name the same addresses.
+fn are_equal(peers: &impl Peers, one: &[String], other: &[String]) -> bool {
+    let sorted = |mut urls: Vec<String>| {
+        urls.sort_unstable();
+        urls
+    };
+    let resolved = |urls: &[String]| sorted(urls.iter().map(|url| peers.resolve(url)).collect());
+    sorted(one.to_vec()) == sorted(other.to_vec()) || resolved(one) == resolved(other)
+}
+
+/// At least one peer must report a cluster version that this release can serve, and none another one.
+async fn check_versions(peers: &impl Peers, others: &[Member]) -> Result<(), Rejection> {
+    let own = types::ETCD_VERSION.level();
+    let mut supported = Version::new(3, 0, 0)..=own;
+    for url in others.iter().flat_map(|member| &member.peer_urls) {
+        if let Some(is_enabled) = peers.downgrade_is_enabled(url).await {
+            if is_enabled {
+                supported = own.one_above()..=own.one_above();
+            }
+            break;
+        }
+    }
+    let mut has_found_one = false;
+    for member in others {
+        let Some(version) = peers.cluster_version(member).await else { continue };
+        if !supported.contains(&version) {
+            return Err(Rejection::Incompatible { found: Some((member.id, version)), supported });
+        }
+        has_found_one = true;
+    }
+    if has_found_one { Ok(()) } else { Err(Rejection::Incompatible { found: None, supported }) }
+}
+
+/// Finds each member of the cluster in `--initial-cluster` by its peer URLs; returns the identity of this one.
+fn find_own(peers: &impl Peers, flags: &Flags<'_>, members: &[Member]) -> Result<MemberId, String> {
+    if members.len() != flags.initial_cluster.len() {
+        return Err("member count is unequal".into());
+    }
+    let mut own = None;
+    for member in members {
+        let known = flags.initial_cluster.iter().find(|(_, urls)| are_equal(peers, urls, &member.peer_urls));
+        let Some((name, _)) = known else {
+            let (id, urls) = (member.id, member.peer_urls.join(" "));
+            let text = format!(
+                "PeerURLs: no match found for existing member ({id}, [{urls}]), last resolver error (<nil>)"
+            );
+            return Err(text);
+        };
+        if *name == flags.name {
+            own = Some(member.id);
+        }
+    }
+    own.ok_or_else(|| {
+        format!("couldn't find local name {:?} in the initial cluster configuration", flags.name)
+    })
+}
+
+/// The cluster as Go prints it.
+fn shown(cluster: ClusterId, members: &[Member]) -> String {
+    let member = |member: &Member| {
+        format!(
+            "&{{ID:{} RaftAttributes:{{PeerURLs:[{}] IsLearner:{}}} Attributes:{{Name:{} ClientURLs:[{}]}}}}",
+            member.id,
+            member.peer_urls.join(" "),
+            member.is_learner,
+            member.name,
+            member.client_urls.join(" ")
+        )
+    };
+    let members: Vec<String> = members.iter().map(member).collect();
+    format!("{{ClusterID:{cluster} Members:[{}] RemovedMemberIDs:[]}}", members.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::task::{Context, Poll, Waker};
+
+    /// A cluster of which only `b` responds.
+    struct Scripted {
+        members: Vec<Member>,
+        version: Option<Version>,
+        is_downgrading: bool,
+    }
+
+    impl Clock for Scripted {
+        fn now(&self) -> u64 {
+            0
+        }
+
+        async fn sleep(&self, _: Duration) {}
+    }
+
+    impl Peers for Scripted {
+        async fn members(&self, url: &str) -> Option<(ClusterId, Vec<Member>)> {
+            (url == "http://b:1").then(|| (ClusterId(9), self.members.clone()))
+        }
+
+        async fn downgrade_is_enabled(&self, _: &str) -> Option<bool> {
+            Some(self.is_downgrading)
+        }
+
+        async fn cluster_version(&self, _: &Member) -> Option<Version> {
+            self.version
+        }
+
+        fn resolve(&self, url: &str) -> String {
+            url.replace("alias", "a")
+        }
+    }
+
+    fn listed(names: &[&str]) -> Vec<(String, Vec<String>)> {
+        names.iter().map(|name| (name.to_string(), vec![format!("http://{name}:1")])).collect()
+    }
+
+    fn cluster() -> Scripted {
+        let member = |(_, peer_urls): (String, Vec<String>)| Member {
+            id: membership::member_id(&peer_urls, "t", None),
+            peer_urls,
+            ..Member::default()
+        };
+        let members = listed(&["a", "b", "c"]).into_iter().map(member).collect();
+        Scripted { members, version: Some(Version::new(3, 5, 0)), is_downgrading: false }
+    }
+
+    fn ready<T>(future: impl Future<Output = T>) -> T {
+        match std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(output) => output,
+            Poll::Pending => panic!("scripted peers respond at once"),
+        }
+    }
+
+    #[test]
+    fn a_member_that_has_run_is_not_bootstrapped_again() {
+        let (mut peers, initial_cluster) = (cluster(), &listed(&["a", "b", "c"]));
+        let flags = Flags { name: "c", initial_cluster, token: "t" };
+        peers.members[1].client_urls = vec!["http://b:2".into()];
+        assert_eq!(ready(check_new(&peers, &flags)), Ok(()));
+        peers.members[2].client_urls = vec!["http://c:2".into()];
+        assert_eq!(ready(check_new(&peers, &flags)), Err(Rejection::Bootstrapped(peers.members[2].id)));
+    }
+
+    #[test]
+    fn a_member_joins_only_the_cluster_of_its_flags_at_a_version_that_it_serves() {
+        let joins = |peers: Scripted, names: &[&str]| {
+            let flags = Flags { name: "c", initial_cluster: &listed(names), token: "" };
+            ready(join(&peers, &flags)).map(|(joining, others)| (joining.member, others.len()))
+        };
+        assert_eq!(joins(cluster(), &["alias", "b", "c"]), Ok((cluster().members[2].id, 2)));
+        assert_eq!(joins(cluster(), &["a", "x", "c"]), Err(Rejection::Unreachable));
+        for names in [&["b", "c"][..], &["x", "b", "c"]] {
+            assert!(matches!(joins(cluster(), names), Err(Rejection::Mismatch { .. })), "{names:?}");
+        }
+        let next = Some(types::ETCD_VERSION.level().one_above());
+        for (version, is_downgrading, is_ok) in
+            [(None, false, false), (next, false, false), (next, true, true), (cluster().version, true, false)]
+        {
+            let joined = joins(Scripted { version, is_downgrading, ..cluster() }, &["a", "b", "c"]);
+            assert_eq!(joined.is_ok(), is_ok, "{version:?} {is_downgrading}");
+        }
+    }
+}

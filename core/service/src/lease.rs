@@ -1,0 +1,163 @@
+//! LeaseGrant, LeaseRevoke, LeaseTimeToLive and LeaseLeases.
+
+use crate::forward::{Leader, to_leader};
+use crate::peer::{PeerRequest, PeerResponse, Route};
+use crate::{Caller, Error, Event, Host, Result, propose, read};
+use api::{Command, error};
+use apply::{Access, Answer, LEASE_GRANT_COST};
+use auth::Kind;
+use bytes::Bytes;
+use prost::Message;
+use proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
+    LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, ResponseHeader,
+};
+use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
+use types::LeaseId;
+
+/// Leases listed before yielding to other requests.
+const STEP_LEASES: usize = 1000;
+
+/// Grants a lease, with a fresh positive ID if the request has none.
+pub async fn grant(caller: &Caller<impl Host>, mut request: LeaseGrantRequest) -> Result<Answer> {
+    propose::check_quota(caller.host(), LEASE_GRANT_COST).await?;
+    caller.permit_any_user().await?;
+    while request.id == 0 {
+        request.id = (caller.next_id().0 & i64::MAX.cast_unsigned()).cast_signed();
+    }
+    let answer = caller.propose(Command::LeaseGrant, &request).await?;
+    let granted = LeaseGrantResponse::decode(answer.body.clone()).unwrap_or_default();
+    caller.record(Event::LeaseGranted(granted.ttl));
+    Ok(answer)
+}
+
+/// Revokes a lease; apply checks the permissions for its keys.
+pub async fn revoke(caller: &Caller<impl Host>, request: LeaseRevokeRequest) -> Result<Answer> {
+    caller.permit_any_user().await?;
+    caller.propose(Command::LeaseRevoke, &request).await
+}
+
+/// The remaining TTL of a lease, from the leader; -1 if there is no such lease.
+pub async fn time_to_live(
+    caller: &Caller<impl Host>,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse> {
+    caller.permit_any_user().await?;
+    if request.keys {
+        caller.permit_lease(LeaseId(request.id), Kind::Read).await?;
+    }
+    let host = caller.host();
+    let response = to_leader(host, async |leader| match leader {
+        Leader::Local => match confirmed_time_to_live(host, request, "beforeLookupWhenLeaseTimeToLive").await
+        {
+            Err(error) if error == error::LEADER_CHANGED => None,
+            result => Some(result),
+        },
+        Leader::At(url) => {
+            let body = LeaseInternalRequest { lease_time_to_live_request: Some(request) };
+            let response = host.post(&url, &PeerRequest::new(Route::TimeToLive, &body)).await.ok()?;
+            if response.is_lease_not_found() {
+                return Some(Ok(not_found(request)));
+            }
+            response.decode::<LeaseInternalResponse>()?.lease_time_to_live_response.map(Ok)
+        }
+    })
+    .await?;
+    let view = caller.view()?;
+    if view.state.auth.is_enabled() {
+        // The leader may know of more keys than this member did.
+        for key in &response.keys {
+            let read = RangeRequest { key: key.clone(), ..RangeRequest::default() };
+            caller.permit(&view, Access::Range(&read)).await?;
+        }
+    }
+    Ok(LeaseTimeToLiveResponse { header: Some(caller.header().at(view.state.store.revision())), ..response })
+}
+
+/// A deposed leader knows neither the newest leases nor their renewals, hence the read index.
+async fn confirmed_time_to_live(
+    host: &impl Host,
+    request: LeaseTimeToLiveRequest,
+    fail_point: &'static str,
+) -> Result<LeaseTimeToLiveResponse> {
+    if host.leader() != Some(host.settings().id) {
+        return Err(error::LEADER_CHANGED.into());
+    }
+    read::linearizable_view(host).await?;
+    host.fail_point(fail_point).await;
+    local_time_to_live(host, request).await
+}
+
+/// What this member's lessor says about a lease, without a header.
+///
+/// # Errors
+/// This member does not lead.
+pub async fn local_time_to_live(
+    host: &impl Host,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse> {
+    let id = LeaseId(request.id);
+    let lifetime = host.with_lessor(|lessor| lessor.lifetime(id, host.now()));
+    let Some(lifetime) = lifetime.map_err(|_| error::LEADER_CHANGED)? else { return Ok(not_found(request)) };
+    let keys = if request.keys { attached_keys(host, id).await? } else { Some(Vec::new()) };
+    let Some(keys) = keys else { return Ok(not_found(request)) };
+    Ok(LeaseTimeToLiveResponse {
+        header: None,
+        id: id.0,
+        ttl: lifetime.left,
+        granted_ttl: lifetime.granted,
+        keys,
+    })
+}
+
+fn not_found(request: LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse {
+    LeaseTimeToLiveResponse { id: request.id, ttl: -1, ..LeaseTimeToLiveResponse::default() }
+}
+
+/// The keys of a lease as applied here; `None` if there is no such lease.
+pub(crate) async fn attached_keys(host: &impl Host, id: LeaseId) -> Result<Option<Vec<Bytes>>> {
+    let Some(answer) = read::lease_keys(host, id).await? else { return Ok(None) };
+    Ok(Some(LeaseTimeToLiveResponse::decode(answer.body).map_err(Error::internal)?.keys))
+}
+
+/// Serves [`Route::TimeToLive`].
+pub(crate) async fn serve_time_to_live(host: &impl Host, body: Bytes) -> PeerResponse {
+    let Ok(LeaseInternalRequest { lease_time_to_live_request: Some(request) }) = Message::decode(body) else {
+        return PeerResponse::malformed();
+    };
+    match confirmed_time_to_live(host, request, "beforeLookupWhenForwardLeaseTimeToLive").await {
+        Ok(found) if found.ttl < 0 => PeerResponse::lease_not_found(),
+        Ok(found) => {
+            let found = LeaseTimeToLiveResponse { header: Some(ResponseHeader::default()), ..found };
+            PeerResponse::ok(&LeaseInternalResponse { lease_time_to_live_response: Some(found) })
+        }
+        Err(error) => PeerResponse::text(500, &error.message),
+    }
+}
+
+/// All leases, those that expire first in front.
+pub async fn leases(caller: &Caller<impl Host>, _: LeaseLeasesRequest) -> Result<LeaseLeasesResponse> {
+    let mut listed: Vec<(u64, LeaseId)> = Vec::new();
+    loop {
+        let last = listed.last().map(|(_, id)| *id);
+        let part = caller.with_lessor(|lessor| lessor.list(last, STEP_LEASES));
+        let is_last = part.len() < STEP_LEASES;
+        listed.extend(part);
+        if is_last {
+            break;
+        }
+        caller.yield_now().await;
+    }
+    // As in etcd: all or none.
+    if caller.permit_administration().await.is_err() {
+        caller.permit_any_user().await?;
+        for (_, id) in &listed {
+            caller.permit_lease(*id, Kind::Read).await?;
+        }
+    }
+    listed.sort_unstable();
+    Ok(LeaseLeasesResponse {
+        header: Some(caller.header().at(caller.view()?.state.store.revision())),
+        leases: listed.into_iter().map(|(_, id)| LeaseStatus { id: id.0 }).collect(),
+    })
+}

@@ -1,0 +1,38 @@
+//! The request path: what happens to a decoded request until its response can be encoded.
+//!
+//! Layer: core, above `node` and `api`. Each RPC is an `async fn` that decides on authorization, quota, read index,
+//! forwarding, retries and timeouts. It reaches clock, Raft and peers only through a [`Host`], which the server implements
+//! on its network threads and the simulator in virtual time (decision 11).
+//!
+//! A write whose outcome is unknown fails with one of etcd's timeout errors. Every error that invites a retry, such as
+//! `no leader` or `too many requests`, means that the write is not in the Raft log (contract C26).
+
+pub mod auth;
+mod caller;
+pub mod cluster;
+pub mod corruption;
+pub mod downgrade;
+pub mod election;
+mod error;
+mod event;
+mod forward;
+mod host;
+pub mod interceptor;
+pub mod join;
+pub mod keep_alive;
+pub mod kv;
+pub mod lease;
+pub mod lock;
+pub mod maintenance;
+pub mod peer;
+mod promote;
+pub mod propose;
+pub mod queue;
+pub mod range_stream;
+pub mod read;
+pub mod wait;
+
+pub use caller::{Caller, Credentials};
+pub use error::{Error, Result};
+pub use event::Event;
+pub use host::{Authenticator, Clock, Host, Settings, Submission, TokenKind};

@@ -1,0 +1,201 @@
+//! Maintenance: Status, Hash, HashKV, Alarm, Defragment, Snapshot, MoveLeader.
+
+use crate::read::{self, Restarts, in_steps};
+use crate::{Caller, Event, Host, Result, Submission};
+use api::{Command, error};
+use apply::{Alarm, Answer};
+use backend::CompactionHash;
+use mvcc::{FileHashRead, HashAnswer, HashRead};
+use node::View;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{
+    AlarmRequest, AlarmType, DefragmentRequest, DefragmentResponse, DowngradeInfo, HashKvRequest,
+    HashKvResponse, HashRequest, HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest,
+    StatusResponse,
+};
+use std::sync::Arc;
+use types::MemberId;
+
+/// Records that a hash handles before it gives way to other requests of its thread.
+const STEP_RECORDS: usize = 1000;
+
+/// This member's Raft state, backend size and alarms.
+pub async fn status(caller: &Caller<impl Host>, _: StatusRequest) -> Result<StatusResponse> {
+    caller.permit_any_user().await?;
+    let view = caller.view()?;
+    let file = view.state.store.data().file();
+    let size = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    let cluster = &view.state.cluster;
+    let mut errors = Vec::new();
+    if view.leader.is_none() {
+        errors.push(error::NO_LEADER.text.to_owned());
+    }
+    errors.extend(view.state.alarms.iter().map(alarm_text));
+    Ok(StatusResponse {
+        header: Some(caller.header().at(view.state.store.revision())),
+        version: types::ETCD_VERSION.to_string(),
+        db_size: size(file.size_bytes()),
+        db_size_in_use: size(file.in_use_bytes),
+        leader: view.leader.map_or(0, |leader| leader.0),
+        raft_index: view.commit.0,
+        raft_term: view.term.0,
+        raft_applied_index: view.state.applied.0,
+        errors,
+        is_learner: view.is_learner,
+        storage_version: view.state.storage_version.map(|version| version.to_string()).unwrap_or_default(),
+        db_size_quota: caller.settings().quota.reported(),
+        downgrade_info: Some(DowngradeInfo {
+            enabled: cluster.downgrade_is_enabled(),
+            target_version: cluster.downgrade().target.map(|target| target.to_string()).unwrap_or_default(),
+        }),
+    })
+}
+
+/// An `AlarmMember` as Go prints it: fields that are zero are left out.
+fn alarm_text(alarm: &Alarm) -> String {
+    let member = if alarm.member == 0 { String::new() } else { format!("memberID:{}", alarm.member) };
+    let kind = match AlarmType::try_from(alarm.kind) {
+        Ok(AlarmType::None) => String::new(),
+        Ok(kind) => format!("alarm:{}", kind.as_str_name()),
+        Err(_) => format!("alarm:{}", alarm.kind),
+    };
+    let separator = if member.is_empty() || kind.is_empty() { "" } else { " " };
+    format!("{member}{separator}{kind}")
+}
+
+/// The hash of the backend file, brought up to date before.
+pub async fn hash(caller: &Caller<impl Host>, _: HashRequest) -> Result<HashResponse> {
+    caller.permit_administration().await?;
+    let began = caller.now();
+    read::flush(caller.host()).await?;
+    let mut restarts = Restarts::default();
+    loop {
+        let view = caller.view()?;
+        let mut read = FileHashRead::new(view.state.store.data().file().root.clone());
+        match in_steps(caller.host(), &view, || read.step(STEP_RECORDS)).await {
+            Ok(hash) => {
+                caller.record(Event::FileHashed(caller.since(began)));
+                let revision = caller.view()?.state.store.revision();
+                return Ok(HashResponse { header: Some(caller.header().at(revision)), hash });
+            }
+            Err(error) => restarts.after(caller.host(), error).await?,
+        }
+    }
+}
+
+/// Defragments the backend while reads and writes go on.
+pub async fn defragment(caller: &Caller<impl Host>, _: DefragmentRequest) -> Result<DefragmentResponse> {
+    caller.permit_administration().await?;
+    defragment_backend(caller.host()).await?;
+    Ok(DefragmentResponse::default())
+}
+
+/// The hash of the history up to a revision.
+pub async fn hash_kv(caller: &Caller<impl Host>, request: HashKvRequest) -> Result<HashKvResponse> {
+    caller.permit_administration().await?;
+    let answer = hash_at(caller.host(), request.revision).await?;
+    Ok(HashKvResponse {
+        header: Some(caller.header().at(caller.view()?.state.store.revision())),
+        hash: answer.hash,
+        compact_revision: answer.compact_revision,
+        hash_revision: answer.hash_revision,
+    })
+}
+
+/// The hash of the history up to `revision`, 0 being the newest. That of a recent compaction is returned as it was then,
+/// so that members can compare it at any time.
+///
+/// # Errors
+/// The revision is compacted or in the future, or the backend is corrupt.
+pub async fn hash_at(host: &impl Host, revision: i64) -> Result<HashAnswer> {
+    let mut restarts = Restarts::default();
+    loop {
+        let view = host.view()?;
+        if let Some(kept) = view.compaction_hashes.iter().find(|kept| kept.revision == revision) {
+            let CompactionHash { revision, compact_revision, hash } = *kept;
+            return Ok(HashAnswer { hash, compact_revision, hash_revision: revision });
+        }
+        let began = host.now();
+        match run_hash(host, &view, revision).await {
+            Ok(answer) => {
+                host.record(Event::HistoryHashed(host.since(began)));
+                return Ok(answer);
+            }
+            Err(error) => restarts.after(host, error).await?,
+        }
+    }
+}
+
+async fn run_hash(host: &impl Host, view: &View, revision: i64) -> mvcc::Result<HashAnswer> {
+    let mut read = HashRead::new(view.state.store.clone(), revision)?;
+    in_steps(host, view, || read.step(STEP_RECORDS)).await
+}
+
+/// Defragments the backend, without a timeout.
+///
+/// # Errors
+/// UNKNOWN with the cause, as in etcd; the file is unchanged then.
+pub async fn defragment_backend(host: &impl Host) -> Result<()> {
+    read::submit_idempotent(host, &Submission::Defragment).await?;
+    Ok(())
+}
+
+/// The view whose backend file is sent as a snapshot: it holds everything applied before the request (contract C8).
+pub async fn snapshot(caller: &Caller<impl Host>) -> Result<Arc<View>> {
+    caller.permit_administration().await?;
+    read::flush(caller.host()).await?;
+    caller.view()
+}
+
+/// Lists, raises or disarms alarms.
+pub async fn alarm(caller: &Caller<impl Host>, request: AlarmRequest) -> Result<Answer> {
+    if request.action() == AlarmAction::Get {
+        caller.permit_any_user().await?;
+    } else {
+        caller.permit_administration().await?;
+    }
+    caller.propose(Command::Alarm, &request).await
+}
+
+/// Transfers the leadership and waits until the target leads; only the client's deadline limits the wait.
+pub async fn move_leader(
+    caller: &Caller<impl Host>,
+    request: MoveLeaderRequest,
+) -> Result<MoveLeaderResponse> {
+    caller.permit_administration().await?;
+    let view = caller.view()?;
+    if view.leader != Some(caller.settings().id) {
+        return Err(error::NOT_LEADER.into());
+    }
+    let target = view.state.cluster.member(MemberId(request.target_id));
+    if target.is_none_or(|member| member.is_learner) {
+        return Err(error::BAD_TRANSFEREE.into());
+    }
+    let target = MemberId(request.target_id);
+    if target != caller.settings().id {
+        drop(view);
+        caller.record(Event::TransferStarted(target));
+        caller.transfer_leader(target);
+        let mut leader = caller.leader();
+        while leader != Some(target) {
+            caller.leader_change(leader).await;
+            leader = caller.leader();
+        }
+        caller.record(Event::TransferFinished(target));
+    }
+    // The answer has no header.
+    Ok(MoveLeaderResponse::default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn alarms_are_printed_as_go_prints_messages() {
+        let check = |member, kind, text: &str| assert_eq!(alarm_text(&Alarm { member, kind }), text);
+        check(7, 1, "memberID:7 alarm:NOSPACE");
+        check(0, 2, "alarm:CORRUPT");
+        check(7, 5, "memberID:7 alarm:5");
+    }
+}

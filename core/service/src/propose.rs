@@ -1,0 +1,118 @@
+//! Writes: quota admission, proposals and membership changes, and what a client is told when their outcome is unknown.
+
+use crate::wait::{timeout, unless};
+use crate::{Error, Event, Host, Result, Submission};
+use api::{Command, Identity, error};
+use apply::{Alarm, Answer};
+use membership::Change;
+use node::{Failure, View};
+use prost::Message;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use proto::etcdserverpb::{AlarmRequest, AlarmType};
+use std::pin::pin;
+use types::MemberId;
+
+/// Proposes a request of the member's own, without a user, and waits for its result.
+///
+/// # Errors
+/// It was rejected, or timed out.
+pub async fn internal(host: &impl Host, command: Command, request: &impl Message) -> Result<Answer> {
+    propose(host, Identity::default(), command, request, |_| false).await
+}
+
+/// Proposes a checked request, once. If at the timeout `is_in_progress` holds for the newest view, it waits without limit.
+pub(crate) async fn propose(
+    host: &impl Host,
+    identity: Identity,
+    command: Command,
+    request: &impl Message,
+    is_in_progress: impl FnOnce(&View) -> bool,
+) -> Result<Answer> {
+    let (id, settings) = (host.next_id(), host.settings());
+    let data = api::proposal(id, identity, command, request, settings.request_bytes_max)?;
+    let (_pending, began) = (Pending::new(host), host.now());
+    let mut reply = pin!(host.submit(id, Submission::Propose(data)));
+    let result = match timeout(host, settings.request_timeout, &mut reply).await {
+        Some(result) => result,
+        None if is_in_progress(&*host.view()?) => reply.await,
+        None => {
+            host.record(Event::ProposalTimedOut);
+            return Err(error::TIMEOUT.into());
+        }
+    };
+    let is_applied = matches!(result, Ok(_) | Err(Failure::Refused(_)));
+    host.record(Event::Proposal { command, is_applied, took: host.since(began) });
+    result.map_err(write_error)
+}
+
+/// Changes the membership. As in etcd there is no timeout, until a leader change makes it likely that the proposal is lost.
+///
+/// # Errors
+/// It was rejected before the proposal or by apply, or timed out.
+pub async fn change(host: &impl Host, change: Change) -> Result<()> {
+    let removes_itself = matches!(change, Change::Remove(id) if id == host.settings().id);
+    let leader = host.leader();
+    let reply = host.submit(host.next_id(), Submission::ProposeChange(Box::new(change)));
+    let lost = async {
+        host.leader_change(leader).await;
+        host.sleep(host.settings().request_timeout).await;
+    };
+    match unless(reply, lost).await.ok_or(error::TIMEOUT_LEADER_FAILED)? {
+        Ok(_) => Ok(()),
+        // Tools take this error for the success that it usually is.
+        Err(Failure::Stopped) if removes_itself => Err(error::STOPPED.into()),
+        Err(failure) => Err(write_error(failure)),
+    }
+}
+
+/// Contract C26: a write that may still be applied must not look safe to retry.
+fn write_error(failure: Failure) -> Error {
+    match failure {
+        Failure::LeaderChanged => error::TIMEOUT_LEADER_FAILED.into(),
+        Failure::Stopped => error::TIMEOUT.into(),
+        failure => failure.into(),
+    }
+}
+
+/// Admits a write of `cost` bytes, or raises NOSPACE and rejects it.
+///
+/// # Errors
+/// RESOURCE_EXHAUSTED.
+pub async fn check_quota(host: &impl Host, cost: u64) -> Result<()> {
+    let (view, settings) = (host.view()?, host.settings());
+    let used = view.state.store.data().file().size_bytes() + view.state.buffered_bytes;
+    if settings.quota.allows(used, cost) {
+        return Ok(());
+    }
+    let is_active =
+        view.state.alarms.contains(&Alarm { member: settings.id.0, kind: AlarmType::Nospace as i32 });
+    // Waiting must not pin pages.
+    drop(view);
+    if !is_active {
+        // As in etcd the write is rejected whatever becomes of the alarm; the next one tries again.
+        let _unimportant = Box::pin(raise_alarm(host, settings.id, AlarmType::Nospace)).await;
+    }
+    Err(error::NO_SPACE.into())
+}
+
+pub(crate) async fn raise_alarm(host: &impl Host, member: MemberId, alarm: AlarmType) -> Result<()> {
+    let request =
+        AlarmRequest { action: AlarmAction::Activate as i32, member_id: member.0, alarm: alarm as i32 };
+    internal(host, Command::Alarm, &request).await.map(drop)
+}
+
+/// Counts a proposal as pending for as long as it lives.
+struct Pending<'a, H: Host>(&'a H);
+
+impl<'a, H: Host> Pending<'a, H> {
+    fn new(host: &'a H) -> Self {
+        host.record(Event::ProposalPending);
+        Self(host)
+    }
+}
+
+impl<H: Host> Drop for Pending<'_, H> {
+    fn drop(&mut self) {
+        self.0.record(Event::ProposalDone);
+    }
+}

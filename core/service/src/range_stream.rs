@@ -1,0 +1,86 @@
+//! RangeStream: a range in chunks, each read from the newest view, so that a slow client pins nothing.
+
+use crate::read::{Restarts, STEP_KEYS, linearizable_view};
+use crate::{Caller, Event, Host, Result, kv};
+use api::check;
+use apply::Access;
+use mvcc::{Budget, ChunkLimits, RangeAnswer, RangeChunk, RangeChunks};
+use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::range_request::SortTarget;
+
+/// As in etcd.
+const FIRST_CHUNK_KEYS: usize = 10;
+
+/// Hands the chunks of a range to `send`, the last one with the revision for its header. The next chunk is read when
+/// `send` returns; the first error of `send` ends the stream and is the inner result.
+pub async fn range_stream<E>(
+    caller: &Caller<impl Host>,
+    request: &RangeRequest,
+    mut send: impl AsyncFnMut(RangeAnswer, Option<i64>) -> std::result::Result<(), E>,
+) -> Result<std::result::Result<(), E>> {
+    check::range(request)?;
+    check::range_stream(request)?;
+    if request.sort_target() != SortTarget::Key {
+        // Go sorts each chunk by itself and skips or repeats keys (docs/compat.md).
+        let (view, answer) = kv::find_whole(caller, request).await?;
+        return Ok(send(answer, Some(view.state.store.revision())).await);
+    }
+    let message_bytes = caller.settings().request_bytes_max;
+    let mut limits = ChunkLimits { keys: FIRST_CHUNK_KEYS, bytes: 2 * message_bytes };
+    let mut restarts = Restarts::default();
+    let (mut read, mut revision) = begin(caller, request).await?;
+    loop {
+        caller.fail_point("beforeRangeStreamChunk").await;
+        let began = caller.now();
+        let chunk = next_chunk(caller, request, &mut read, limits).await?;
+        caller.record(Event::Read { is_ok: chunk.is_ok(), took: caller.since(began) });
+        match chunk {
+            Ok(RangeChunk::Pairs(answer)) => {
+                // As etcd adapts them.
+                if answer.encoded_len() < message_bytes / 2 {
+                    limits.keys = limits.keys.saturating_mul(2);
+                } else if answer.encoded_len() > 2 * message_bytes {
+                    limits.keys = (limits.keys / 2).max(1);
+                }
+                if let Err(error) = send(answer, None).await {
+                    return Ok(Err(error));
+                }
+            }
+            Ok(RangeChunk::Last(answer)) => {
+                // etcd reads once more to count the keys beyond the limit.
+                caller.record(Event::TxnReads(usize::from(answer.more)));
+                return Ok(send(answer, Some(revision)).await);
+            }
+            // Errors that restart a read occur only before the first chunk.
+            Err(error) => {
+                restarts.after(caller.host(), error).await?;
+                (read, revision) = begin(caller, request).await?;
+            }
+        }
+    }
+}
+
+/// Starts the read on a fresh view; returns the store's revision too.
+async fn begin(caller: &Caller<impl Host>, request: &RangeRequest) -> Result<(RangeChunks, i64)> {
+    let view = if request.serializable { caller.view()? } else { linearizable_view(caller.host()).await? };
+    caller.permit(&view, Access::Range(request)).await?;
+    let store = &view.state.store;
+    let read = RangeChunks::new(store, request.clone()).inspect_err(|_| caller.record(Event::TxnReads(1)))?;
+    Ok((read, store.revision()))
+}
+
+async fn next_chunk(
+    caller: &Caller<impl Host>,
+    request: &RangeRequest,
+    read: &mut RangeChunks,
+    limits: ChunkLimits,
+) -> Result<mvcc::Result<RangeChunk>> {
+    loop {
+        let view = caller.view()?;
+        caller.permit(&view, Access::Range(request)).await?;
+        match read.advance(&view.state.store, limits, &mut Budget::new(STEP_KEYS)).transpose() {
+            None => caller.yield_now().await,
+            Some(chunk) => return Ok(chunk),
+        }
+    }
+}

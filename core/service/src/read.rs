@@ -1,0 +1,146 @@
+//! Reads: which view they may use, and for how long.
+
+use crate::wait::timeout;
+use crate::{Event, Host, Result, Submission};
+use api::error;
+use apply::{Answer, Refusal};
+use node::{Failure, View};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use types::LeaseId;
+
+/// Keys that a read handles before it yields to other requests.
+pub(crate) const STEP_KEYS: usize = 500;
+/// Source: etcd's server, `applyTimeout`.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The newest view that a linearizable read may use.
+///
+/// # Errors
+/// UNAVAILABLE if no leader confirms in time.
+pub async fn linearizable_view(host: &impl Host) -> Result<Arc<View>> {
+    match Some(host.view()?).filter(|view| view.serves_linearizable) {
+        Some(view) => Ok(view),
+        None => confirmed_view(host).await,
+    }
+}
+
+/// The same, always by a read index, which also shows that the member makes progress.
+///
+/// # Errors
+/// As [`linearizable_view`].
+pub async fn confirmed_view(host: &impl Host) -> Result<Arc<View>> {
+    let reply = pin!(submit_idempotent(host, &Submission::ReadIndex));
+    let Some(result) = timeout(host, host.settings().request_timeout, reply).await else {
+        host.record(Event::ReadIndexTimedOut);
+        return Err(error::TIMEOUT.into());
+    };
+    result?;
+    host.view()
+}
+
+/// Submits work that is safe to repeat, again after a leader change or a snapshot install.
+pub(crate) async fn submit_idempotent(
+    host: &impl Host,
+    submission: &Submission,
+) -> std::result::Result<Answer, Failure> {
+    loop {
+        let result = host.submit(host.next_id(), submission.clone()).await;
+        if result.is_err() && matches!(submission, Submission::ReadIndex) {
+            host.record(Event::ReadIndexFailed);
+        }
+        if !matches!(result, Err(Failure::LeaderChanged)) {
+            return result;
+        }
+    }
+}
+
+/// The keys attached to a lease, encoded as in a `LeaseTimeToLiveResponse`; `None` if there is no such lease.
+///
+/// # Errors
+/// UNAVAILABLE if the member does not reply in time.
+pub async fn lease_keys(host: &impl Host, lease: LeaseId) -> Result<Option<Answer>> {
+    let submission = Submission::LeaseKeys(lease);
+    let reply = submit_idempotent(host, &submission);
+    match timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)? {
+        Err(Failure::Refused(Refusal::LeaseNotFound)) => Ok(None),
+        result => Ok(Some(result?)),
+    }
+}
+
+/// Waits until the backend file of the newest view holds everything applied so far.
+///
+/// # Errors
+/// UNAVAILABLE if that takes too long.
+pub async fn flush(host: &impl Host) -> Result<()> {
+    let reply = submit_idempotent(host, &Submission::Flush);
+    timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)??;
+    Ok(())
+}
+
+/// Waits briefly until the applied index has reached the present commit index.
+///
+/// # Errors
+/// UNAVAILABLE if that takes too long.
+pub async fn catch_up(host: &impl Host) -> Result<()> {
+    let (committed, began) = (host.view()?.commit, host.now());
+    while host.view()?.state.applied < committed {
+        if host.since(began) >= CATCH_UP_TIMEOUT {
+            return Err(error::TIMEOUT_APPLIED_INDEX.into());
+        }
+        host.sleep(Duration::from_millis(1)).await;
+    }
+    Ok(())
+}
+
+/// Runs a read step by step, yielding in between (contract C9), until its view outlives its budget (contract C4).
+///
+/// # Errors
+/// Those of a step, and [`mvcc::Error::Outlived`].
+pub async fn in_steps<T, E: From<mvcc::Error>>(
+    host: &impl Host,
+    view: &View,
+    mut step: impl FnMut() -> std::result::Result<Option<T>, E>,
+) -> std::result::Result<T, E> {
+    // Most reads end with their first step and need no clock.
+    let mut began = None;
+    loop {
+        if let Some(answer) = step()? {
+            return Ok(answer);
+        }
+        let began = *began.get_or_insert_with(|| host.now());
+        host.yield_now().await;
+        if let Some(newest) = host.published() {
+            let age_ns = host.now().saturating_sub(began);
+            host.settings().view.check(age_ns, &view.state.store, &newest.state.store)?;
+        }
+    }
+}
+
+/// How often a read was restarted.
+#[derive(Debug, Default)]
+pub struct Restarts {
+    has_outlived: bool,
+}
+
+impl Restarts {
+    /// Decides whether a failed read restarts on a fresh view: after every compaction that overtook it, but only once
+    /// after it outlived its view, or it might never end.
+    ///
+    /// # Errors
+    /// How the request ends if it does not restart.
+    pub async fn after(&mut self, host: &impl Host, error: mvcc::Error) -> Result<()> {
+        let restarts = match error {
+            mvcc::Error::Overtaken => true,
+            mvcc::Error::Outlived => !std::mem::replace(&mut self.has_outlived, true),
+            _ => false,
+        };
+        if !restarts {
+            return Err(error.into());
+        }
+        // The next view comes from another thread.
+        host.yield_now().await;
+        Ok(())
+    }
+}

@@ -1,0 +1,182 @@
+//! A network thread as the [`Host`] of the request path: timers, queues, sockets and keys.
+
+use crate::caller::since_epoch;
+use crate::events;
+use crate::local::Local;
+use crate::logins::TokenKind;
+use crate::member::ToNode;
+use crate::watches::Stream;
+use api::{Code, Identity, error};
+use apply::Answer;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use http::header::AUTHORIZATION;
+use http::{HeaderValue, Method, Request};
+use lease::Lessor;
+use mvcc::KeyRange;
+use node::{Failure, PeerHash, View};
+use service::peer::{PeerError, PeerRequest, PeerResponse};
+use service::{Authenticator, Clock, Error, Event, Host, Settings, Submission};
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use types::{MemberId, RequestId};
+use watch::Wants;
+
+/// A lease can have many keys.
+const PEER_RESPONSE_BYTES_MAX: usize = 100 << 20;
+
+impl Clock for Local {
+    fn now(&self) -> u64 {
+        self.member().now()
+    }
+
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> {
+        tokio::time::sleep(duration)
+    }
+}
+
+impl Host for Local {
+    fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    fn published(&self) -> Option<Arc<View>> {
+        self.member().view()
+    }
+
+    fn leader_change(&self, known: Option<MemberId>) -> impl Future<Output = ()> {
+        self.member().leader_change(known)
+    }
+
+    async fn deletion(self: &Rc<Self>, key: Bytes, revision: i64) -> service::Result<()> {
+        let failed = |status: grpc::Status| Error::new(Code::Unknown, status.message);
+        let stream = Stream::to_handler(self).map_err(failed)?;
+        stream.watch(KeyRange::Single(key), revision, Wants { no_puts: true, ..Wants::default() });
+        stream.next().await.map(drop).map_err(failed)
+    }
+
+    fn next_id(&self) -> RequestId {
+        self.member().next_id()
+    }
+
+    fn submit(&self, id: RequestId, submission: Submission) -> impl Future<Output = Result<Answer, Failure>> {
+        let (thread, (ticket, waiting)) = (self.thread(), self.waiters.register());
+        self.member().proposer.push(match submission {
+            Submission::Propose(data) => ToNode::Propose { thread, ticket, id, data },
+            Submission::ProposeChange(change) => ToNode::Change { thread, ticket, id, change },
+            Submission::ReadIndex => ToNode::ReadIndex { thread, ticket, id },
+            Submission::LeaseKeys(lease) => ToNode::LeaseKeys { thread, ticket, id, lease },
+            Submission::Flush => ToNode::Flush { thread, ticket, id },
+            Submission::Defragment => ToNode::Defragment { thread, ticket, id },
+        });
+        waiting
+    }
+
+    fn transfer_leader(&self, to: MemberId) {
+        self.member().proposer.push(ToNode::TransferLeader(to));
+    }
+
+    fn with_lessor<T>(&self, action: impl FnOnce(&Lessor) -> T) -> T {
+        action(&self.member().memory().lessor)
+    }
+
+    async fn post(&self, url: &str, request: &PeerRequest) -> Result<PeerResponse, PeerError> {
+        let mut post = Request::new(request.body.clone());
+        *post.method_mut() = Method::POST;
+        *post.uri_mut() = request.route.path().parse().unwrap_or_default();
+        let token = request.token.as_ref().and_then(|token| HeaderValue::from_str(token).ok());
+        post.headers_mut().extend(token.map(|token| (AUTHORIZATION, token)));
+        // Boxed: with dialling and TLS it would make every future above it large.
+        match Box::pin(self.client().ask(url, post, PEER_RESPONSE_BYTES_MAX)).await {
+            Ok(response) => {
+                Ok(PeerResponse { status: response.status().as_u16(), body: response.into_body() })
+            }
+            Err(rafthttp::Error::Dial { .. }) => Err(PeerError::NotSent),
+            Err(_) => Err(PeerError::Broken),
+        }
+    }
+
+    async fn peer_hash(&self, peer: &membership::Member, revision: i64) -> Result<PeerHash, String> {
+        let hash = self.client().hash(peer.id, &peer.peer_urls, self.member().cluster, revision).await;
+        hash.map_err(|error| error.to_string())
+    }
+
+    fn yield_now(&self) -> impl Future<Output = ()> {
+        tokio::task::yield_now()
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        // Without a runtime the process is exiting.
+        if tokio::runtime::Handle::try_current().is_ok() {
+            tokio::task::spawn_local(task);
+        }
+    }
+
+    fn fail_point(&self, name: &'static str) -> impl Future<Output = ()> {
+        crate::fail_points::reach(name)
+    }
+
+    fn unix_time(&self) -> u64 {
+        since_epoch().as_secs()
+    }
+
+    #[inline]
+    fn record(&self, event: Event<'_>) {
+        events::record(self, event);
+    }
+}
+
+impl Authenticator for Local {
+    async fn verify_password(
+        &self,
+        user: &str,
+        address: Option<IpAddr>,
+        password: String,
+        stored: Bytes,
+    ) -> service::Result<bool> {
+        self.member().logins.is_right(user, address, password, stored).await
+    }
+
+    async fn hash_password(&self, password: String) -> service::Result<String> {
+        Ok(BASE64.encode(self.member().logins.stored_form(password, random_bytes()?).await?))
+    }
+
+    fn new_token_prefix(&self) -> service::Result<String> {
+        const LETTERS: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+        let mut prefix = String::with_capacity(16);
+        while prefix.len() < 16 {
+            // Bytes above the last multiple of 52 would make some letters likelier than others.
+            let unbiased = random_bytes()?.into_iter().filter(|byte| *byte < 208);
+            let letters = unbiased.map(|byte| char::from(LETTERS[usize::from(byte) % 52]));
+            prefix.extend(letters.take(16 - prefix.len()));
+        }
+        Ok(prefix)
+    }
+
+    fn token_user(&self, prefix: &str) -> Option<String> {
+        self.member().user_of(prefix)
+    }
+
+    fn sign_jwt(&self, identity: &Identity) -> service::Result<String> {
+        let TokenKind::Jwt(tokens) = &self.member().logins.settings.tokens else {
+            return Err(error::AUTHENTICATION_FAILED.into());
+        };
+        let signed = tokens.sign(&identity.user, identity.auth_revision, since_epoch());
+        signed.map_err(|error| Error::new(Code::Unknown, error.to_string()))
+    }
+
+    fn verify_jwt(&self, token: &str) -> Option<Identity> {
+        let TokenKind::Jwt(tokens) = &self.member().logins.settings.tokens else { return None };
+        self.jwt_cache.borrow_mut().identity(token, tokens)
+    }
+}
+
+fn random_bytes() -> service::Result<[u8; 16]> {
+    let mut bytes = [0; 16];
+    os::entropy::fill(&mut bytes)
+        .map_err(|error| Error::internal(format_args!("no random numbers: {error}")))?;
+    Ok(bytes)
+}
