@@ -6,6 +6,7 @@
 //! `clients.rs` judges every answer, `leases.rs` the lives of leases. Then the faults end: a leader must come, every
 //! request be answered, all leases end, and all members agree. At last all are lost but one, which goes on alone.
 
+pub mod api;
 mod bugs;
 mod checker;
 mod clients;
@@ -31,6 +32,7 @@ use node::{Failure, Reply};
 use raft::Role;
 use sim_node::SimNode;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use stdx::prng::Prng;
 use types::MemberId;
 use vfs::mem::MemDisk;
@@ -187,10 +189,11 @@ impl From<Panicked> for Text {
 /// What the loop does next.
 enum Event {
     Deliver,
-    SimNode(usize),
+    Node(usize),
     Start(usize),
     Client(usize),
     Holder(usize),
+    Task,
     Fault,
     Connections,
 }
@@ -221,6 +224,8 @@ struct Cluster {
     told: watchers::Told,
     /// The change of the membership under way: who was asked, what, and until when to wait.
     change: Option<faults::ChangeUnderWay>,
+    /// The clients and network threads of [`api`], in its runs.
+    world: Option<Rc<api::World>>,
     summary: Summary,
 }
 
@@ -228,6 +233,10 @@ impl Cluster {
     fn new(seed: u64, bug: Option<Bug>) -> Self {
         let mut rng = Prng::new(seed);
         let plan = Plan::draw(&mut rng);
+        Self::with_plan(seed, rng, plan, bug)
+    }
+
+    fn with_plan(seed: u64, rng: Prng, plan: Plan, bug: Option<Bug>) -> Self {
         let mut shape = Shape::small();
         shape.flags.snapshot_count = plan.snapshots.0;
         let names: Vec<String> = (1..=plan.members).map(|number| format!("m{number}")).collect();
@@ -253,6 +262,7 @@ impl Cluster {
             checker: Checker::default(),
             told: watchers::Told::new(),
             change: None,
+            world: None,
             summary: Summary::default(),
         }
     }
@@ -337,7 +347,8 @@ impl Cluster {
     }
 
     fn explain(&self, Text(text): Text, what: &str) -> Text {
-        let mut lines = format!("{what}{text}");
+        // Without a text the wait has timed out; with one, something else went wrong meanwhile.
+        let mut lines = if text.is_empty() { what.to_owned() } else { text };
         for node in &self.nodes {
             let status = node.machine.as_ref().map(|machine| machine.member().raft().describe().to_string());
             lines += &format!("; {} {}: {}", node.name, node.id, status.unwrap_or("down".into()));
@@ -372,17 +383,19 @@ impl Cluster {
     fn next_event(&self) -> Option<(u64, Event)> {
         let wire = self.wire.first_key_value().map(|((at, _), _)| (*at, Event::Deliver));
         let nodes = self.nodes.iter().enumerate();
-        let due = nodes.clone().filter_map(|(place, node)| Some((node.next_due()?, Event::SimNode(place))));
+        let due = nodes.clone().filter_map(|(place, node)| Some((node.next_due()?, Event::Node(place))));
         let starts = nodes.filter_map(|(place, node)| Some((node.starts_at?, Event::Start(place))));
         let client = self.clients.next_due().map(|(at, client)| (at, Event::Client(client)));
         let holder = self.holders.next_due().map(|(at, holder)| (at, Event::Holder(holder)));
         let fault = self.fault_at.map(|at| (at, Event::Fault));
+        let task = self.world.as_ref().and_then(|world| Some((world.executor.next_due()?, Event::Task)));
         wire.into_iter()
             .chain([(self.connections_at, Event::Connections)])
             .chain(due)
             .chain(starts)
             .chain(client)
             .chain(holder)
+            .chain(task)
             .chain(fault)
             .min_by_key(|(at, _)| *at)
     }
@@ -390,7 +403,7 @@ impl Cluster {
     fn act(&mut self, event: Event) -> Result<(), Text> {
         match event {
             Event::Deliver => self.deliver(),
-            Event::SimNode(place) => {
+            Event::Node(place) => {
                 self.note_late_leader(place);
                 if let Some(machine) = &mut self.nodes[place].machine {
                     machine.pass_to(self.now);
@@ -403,7 +416,9 @@ impl Cluster {
             Event::Holder(holder) => self.let_holder_act(holder),
             Event::Fault => self.disturb(),
             Event::Connections => self.look_at_connections(),
-        }
+            Event::Task => self.run_task(),
+        }?;
+        self.serve_hosts()
     }
 
     /// Lets a member do what it can, and looks at it.
@@ -414,13 +429,16 @@ impl Cluster {
             self.take(place, seen)?;
         }
         self.checker.look(&mut self.nodes[place])?;
-        self.look_at_leases(place)?;
+        if self.world.is_none() {
+            self.look_at_leases(place)?;
+        }
         self.revoke_late(place);
         let end = self.nodes[place].machine.as_ref().and_then(|machine| machine.end().cloned());
         end.map_or(Ok(()), |end| self.ended(place, &end))
     }
 
     fn take(&mut self, place: usize, seen: Seen) -> Result<(), Text> {
+        self.show_host(place, &seen)?;
         match seen {
             Seen::View(view) => {
                 self.checker.compare(self.nodes[place].id, &view)?;
@@ -469,6 +487,9 @@ impl Cluster {
                 node.end(disk, Some(self.now));
                 node.watcher = watcher;
                 self.repeat_events(place);
+                if let Some(host) = self.host(place) {
+                    host.begin_install();
+                }
                 self.summary.installs += 1;
                 self.clients.node_ended(place, self.now);
                 Ok(())
@@ -665,8 +686,8 @@ impl Cluster {
         })
     }
 
-    /// Whether all members and all clients agree about what has happened.
-    fn verify(&mut self) -> Result<(), Text> {
+    /// The state that all members must agree on.
+    fn agreed_state(&self) -> Result<crate::state::State, Text> {
         let mut first: Option<crate::state::State> = None;
         for node in self.members() {
             node.compare_voters()?;
@@ -680,7 +701,12 @@ impl Cluster {
                 None => first = Some(state),
             }
         }
-        let first = first.ok_or_else(|| "nobody is left".to_owned())?;
+        Ok(first.ok_or_else(|| "no member is left".to_owned())?)
+    }
+
+    /// Whether all members and all clients agree about what has happened.
+    fn verify(&mut self) -> Result<(), Text> {
+        let first = self.agreed_state()?;
         self.clients.verify(&first.view)?;
         self.holders.verify(&first.view)?;
         let digest = format!("{:?} {} {}", first, self.now, self.wire_count);

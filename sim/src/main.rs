@@ -4,7 +4,7 @@
 //! the seed alone, and is printed with the one command that finds it again.
 
 use clap::Parser;
-use sim::cluster::Bug;
+use sim::cluster::{Bug, api};
 use sim::crash::{Crash, FaultPlan, FaultPoint, Plan, Point, Report, enumerate, enumerate_faults};
 use sim::lives::{Summary, live};
 use sim::machine::Planted;
@@ -27,7 +27,7 @@ struct Arguments {
     /// Goes on with further seeds for so many minutes.
     #[arg(long, conflicts_with = "count")]
     minutes: Option<u64>,
-    /// Plants a bug, which must be found; with --cluster other ones too. A name that is none gets the list.
+    /// Plants a bug, which must be found; with --cluster or --api other ones too. A name that is none gets the list.
     #[arg(long, value_parser = parse_plant)]
     plant: Option<String>,
     /// Crashes one workload after each of its disk operations, in every way.
@@ -39,6 +39,9 @@ struct Arguments {
     /// Runs clusters of several members instead of single ones.
     #[arg(long, group = "mode")]
     cluster: bool,
+    /// Runs clusters whose clients use the whole API through the request path, with auth enabled.
+    #[arg(long, group = "mode")]
+    api: bool,
     /// Requests of the workload.
     #[arg(long, default_value_t = 300)]
     requests: u64,
@@ -62,6 +65,7 @@ struct Arguments {
 fn parse_plant(name: &str) -> Result<String, String> {
     let mut names = Bug::ALL.map(Bug::name).to_vec();
     names.extend(Planted::ALL.map(Planted::name).into_iter().filter(|name| bug(name).is_none()));
+    names.extend(api::Bug::ALL.iter().map(|bug| bug.name()));
     let is_known = names.contains(&name);
     if is_known { Ok(name.to_owned()) } else { Err(format!("expected one of {}", names.join(", "))) }
 }
@@ -74,8 +78,7 @@ fn bug(name: &str) -> Option<Bug> {
 fn planted(arguments: &Arguments) -> Result<Option<Planted>, Found> {
     let Some(name) = &arguments.plant else { return Ok(None) };
     let found = Planted::ALL.into_iter().find(|planted| planted.name() == name);
-    let unknown = || Found { what: format!("{name} is a bug of clusters"), replay: "with --cluster".into() };
-    found.map(Some).ok_or_else(unknown)
+    found.map(Some).ok_or_else(|| wrong_mode(name))
 }
 
 fn parse_crash(name: &str) -> Result<Crash, String> {
@@ -94,6 +97,8 @@ fn main() -> ExitCode {
     let mut progress = Progress::new();
     let outcome = if arguments.crash_points || arguments.faults {
         enumerations(&arguments, &mut progress)
+    } else if arguments.api {
+        api_clusters(&arguments, &mut progress)
     } else if arguments.cluster {
         clusters(&arguments, &mut progress)
     } else {
@@ -160,13 +165,7 @@ fn lives(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found
 fn clusters(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {
     let bug = match &arguments.plant {
         None => None,
-        Some(name) => {
-            let unknown = || Found {
-                what: format!("{name} is a bug of single members"),
-                replay: "without --cluster".into(),
-            };
-            Some(bug(name).ok_or_else(unknown)?)
-        }
+        Some(name) => Some(bug(name).ok_or_else(|| wrong_mode(name))?),
     };
     let mut total = sim::cluster::Summary::default();
     let mut count = 0u64;
@@ -177,6 +176,32 @@ fn clusters(arguments: &Arguments, progress: &mut Progress) -> Result<String, Fo
         total.add(&summary);
         progress
             .show(|| format!("seed {seed}: {} requests answered, {} crashes", total.answers, total.crashes));
+    }
+    Ok(format!("{count} clusters: {total}"))
+}
+
+fn api_bug(name: &str) -> Option<api::Bug> {
+    api::Bug::ALL.iter().copied().find(|bug| bug.name() == name)
+}
+
+fn wrong_mode(name: &str) -> Found {
+    let mode = api_bug(name).map(|_| " --api").or(bug(name).map(|_| " --cluster")).unwrap_or_default();
+    Found {
+        what: format!("{name} is a bug of another mode"),
+        replay: format!("cargo xtask sim{mode} --plant {name}"),
+    }
+}
+
+fn api_clusters(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {
+    let bug =
+        arguments.plant.as_deref().map(|name| api_bug(name).ok_or_else(|| wrong_mode(name))).transpose()?;
+    let plant = bug.map_or_else(String::new, |bug| format!(" --plant {}", bug.name()));
+    let (mut total, mut count) = (api::Summary::default(), 0u64);
+    for seed in seeds(arguments) {
+        let replay = format!("cargo xtask sim --api --seed {seed}{plant}");
+        total.add(api::run(seed, bug).map_err(|what| Found { what, replay })?);
+        count += 1;
+        progress.show(|| format!("seed {seed}: {total}"));
     }
     Ok(format!("{count} clusters: {total}"))
 }

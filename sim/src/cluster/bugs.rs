@@ -117,7 +117,7 @@ impl Bug {
 }
 
 /// The node whose member differs.
-const ODD_SEAT: usize = 1;
+const ODD_NODE: usize = 1;
 
 impl Cluster {
     /// What leaves a member that has the bug.
@@ -130,10 +130,10 @@ impl Cluster {
 
     /// What a member that has the bug makes of a message.
     pub(super) fn spoil_received(&mut self, place: usize, message: &mut Message) {
-        if place == ODD_SEAT {
+        if place == ODD_NODE {
             message.entries.iter_mut().for_each(|entry| self.forget(entry));
         }
-        if self.bug != Some(Bug::MemberDiffers) || place != ODD_SEAT || !self.rng.chance(1, 20) {
+        if self.bug != Some(Bug::MemberDiffers) || place != ODD_NODE || !self.rng.chance(1, 20) {
             return;
         }
         for entry in &mut message.entries {

@@ -45,6 +45,11 @@ impl Checker {
         self.committed.last_key_value().map_or(0, |(index, _)| *index)
     }
 
+    /// Whether that entry was committed anywhere.
+    pub fn is_committed(&self, index: LogIndex, term: Term) -> bool {
+        self.committed.get(&index.0).is_some_and(|committed| committed.term == term)
+    }
+
     /// Looks at a member after it has done something.
     ///
     /// # Errors

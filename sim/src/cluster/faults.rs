@@ -72,8 +72,8 @@ pub struct ChangeUnderWay {
 
 /// Entries that a learner may lack when it becomes a voter.
 const PROMOTION_LAG: u64 = 20;
-/// Seats at most, the empty ones included.
-const SEATS_MAX: usize = 9;
+/// Nodes at most, the empty ones included.
+const NODES_MAX: usize = 9;
 
 impl Cluster {
     /// Does something bad, or something that an operator does.
@@ -208,7 +208,7 @@ impl Cluster {
                 let id = learner.unwrap_or(any);
                 Change::Update { id, peer_urls: vec![format!("http://moved{}:2380", self.now)] }
             }
-            _ if number <= SEATS_MAX => {
+            _ if number <= NODES_MAX => {
                 let peer_urls = vec![format!("http://m{number}:2380")];
                 let id = membership::member_id(&peer_urls, "", Some(self.now / SECOND_NS));
                 Change::Add(Member { id, peer_urls, is_learner: true, ..Member::default() })
@@ -253,7 +253,7 @@ impl Cluster {
         }
     }
 
-    fn cluster_id(&self) -> types::ClusterId {
+    pub(super) fn cluster_id(&self) -> types::ClusterId {
         let mut founders: Vec<MemberId> = self
             .nodes
             .iter()

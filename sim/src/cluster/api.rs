@@ -1,0 +1,136 @@
+//! A cluster whose clients use the whole API through any member, with auth enabled: the request path of the server
+//! ([`service`]) runs here in virtual time.
+//!
+//! After the setup, members fail one at a time, mostly the leader. A quorum always exists then, so no renewed lease may
+//! expire and no read at a healthy member may time out. Then come all faults of [`crate::cluster`] at once, and at last
+//! none. Throughout: reads are linearizable, a revoked permission holds at once, locks exclude, no lease expires before
+//! its TTL, corruption checks raise no false alarm, and a write that failed with a retryable error is never applied.
+
+mod bugs;
+mod client;
+mod driver;
+mod executor;
+mod host;
+mod invariants;
+mod kv;
+mod leases;
+mod locks;
+mod operator;
+mod peers;
+mod rbac;
+mod single_faults;
+#[cfg(test)]
+mod tests;
+mod world;
+
+use crate::cluster::faults::Plan;
+use crate::cluster::{Cluster, ELECTION_NS, SECOND_NS, Text};
+use crate::crash::guarded;
+pub use bugs::Bug;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use stdx::prng::Prng;
+use world::Phase;
+pub(super) use world::World;
+
+/// Faults in the phase in which they come one at a time.
+const SINGLE_FAULTS: usize = 3;
+
+/// What happened in a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Summary {
+    /// Successful requests, by RPC method or check.
+    pub succeeded: BTreeMap<&'static str, u64>,
+    /// Failed requests, by error message.
+    pub failed: BTreeMap<String, u64>,
+}
+
+impl Summary {
+    /// Adds another run.
+    pub fn add(&mut self, other: Self) {
+        other
+            .succeeded
+            .into_iter()
+            .for_each(|(name, count)| *self.succeeded.entry(name).or_default() += count);
+        other.failed.into_iter().for_each(|(name, count)| *self.failed.entry(name).or_default() += count);
+    }
+}
+
+impl std::fmt::Display for Summary {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (succeeded, failed): (u64, u64) = (self.succeeded.values().sum(), self.failed.values().sum());
+        write!(f, "{succeeded} requests of {} kinds succeeded, {failed} failed", self.succeeded.len())
+    }
+}
+
+/// Runs the cluster of `seed`, with a planted bug if one is given.
+///
+/// # Errors
+/// The first broken invariant.
+pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
+    let mut rng = Prng::new(seed);
+    // The clients that talk to `node` directly have no users.
+    let plan = Plan { clients: 0, ..Plan::draw(&mut rng) };
+    let mut cluster = Cluster::with_plan(seed, rng, plan.clone(), None);
+    let world = Rc::new(World::new(seed, bug));
+    cluster.world = Some(world.clone());
+    let outcome = guarded(|| cluster.run_api(&world, plan));
+    world.shut_down();
+    outcome.map_err(|Text(what)| format!("API seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
+    Ok(world.summary.take())
+}
+
+impl Cluster {
+    fn run_api(&mut self, world: &Rc<World>, faulty: Plan) -> Result<(), Text> {
+        self.heal();
+        self.plan.has_false_alarms = false;
+        world.executor.spawn(rbac::set_up(world.clone()));
+        self.run_until_done(60 * SECOND_NS, |_| world.phase() == Phase::SingleFaults)
+            .map_err(|text| self.explain(text, "auth cannot be enabled"))?;
+        for number in 0..kv::CLIENTS {
+            world.executor.spawn(kv::run(world.clone(), number));
+            world.executor.spawn(leases::hold(world.clone()));
+            world.executor.spawn(leases::inspect(world.clone()));
+            world.executor.spawn(locks::run(world.clone()));
+            world.executor.spawn(operator::run(world.clone()));
+        }
+        world.executor.spawn(rbac::run(world.clone()));
+        self.run_until(self.now + 2 * SECOND_NS)?;
+        if faulty.members >= 3 {
+            (0..SINGLE_FAULTS).try_for_each(|_| self.single_fault(world))?;
+        }
+
+        world.enter(Phase::Chaos);
+        (self.pace, self.fault_at) = (faulty.pace, Some(self.now));
+        self.nodes
+            .iter_mut()
+            .flat_map(|node| &mut node.machine)
+            .for_each(|machine| machine.set_pace(faulty.pace));
+        self.plan = faulty;
+        self.run_until(self.now + self.plan.lasts_ns)?;
+
+        world.enter(Phase::Recovery);
+        self.heal();
+        // Members with a failing disk were crashed: their hosts end before they restart.
+        self.serve_hosts()?;
+        self.plan.has_false_alarms = false;
+        // Stalled fsyncs and requests in flight end.
+        self.run_until(self.now + 15 * ELECTION_NS)?;
+        if self.leader().is_none() && self.waits_for_unaware_voter() {
+            return Ok(());
+        }
+        world.enter(Phase::Calm);
+        self.run_until(self.now + 3 * SECOND_NS)?;
+        world.has_stopped.set(true);
+        self.run_until_done(self.now + 120 * SECOND_NS, |_| world.executor.is_idle())
+            .map_err(|text| self.explain(text, "requests do not end"))?;
+        world.executor.spawn(rbac::tear_down(world.clone()));
+        self.run_until_done(self.now + 30 * SECOND_NS, |cluster| {
+            world.executor.is_idle() && cluster.is_converged()
+        })
+        .map_err(|text| self.explain(text, "the members do not converge"))?;
+        world.invariants.borrow().verify_retryable(&self.checker)?;
+        Ok(world.history.borrow().verify(&self.agreed_state()?.view)?)
+    }
+}

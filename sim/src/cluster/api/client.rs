@@ -1,0 +1,178 @@
+//! A simulated client: picks a member, logs in, sends an RPC, and judges how it fails.
+
+use super::World;
+use super::executor::Boxed;
+use super::host::SimHost;
+use super::world::{Phase, Rpc};
+use api::{ApiError, Code, error};
+use prost::Message;
+use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use service::wait::unless;
+use service::{Caller, Clock, Credentials, Error, Host, Result, interceptor};
+use std::rc::Rc;
+use std::time::Duration;
+
+pub const PASSWORD: &str = "secret";
+/// Longer than the members' request timeout, so that it hides no stall.
+const DEADLINE_SECONDS: u32 = 10;
+/// Errors after which callers send a write again.
+const RETRYABLE: [ApiError; 6] = [
+    error::NO_LEADER,
+    error::LEADER_CHANGED,
+    error::NOT_LEADER,
+    error::TOO_MANY_REQUESTS,
+    error::UNHEALTHY,
+    error::STOPPED,
+];
+/// RPCs that a healthy member serves across the loss of another.
+const SURVIVE_FAILOVER: [&str; 5] =
+    ["Range", "RangeStream", "LeaseKeepAlive", "LeaseTimeToLive", "MemberPromote"];
+/// RPCs that wait for other clients, and take several proposals.
+const BLOCKING: [&str; 2] = ["Lock", "Campaign"];
+
+/// [`Client::call`] for a handler that takes one request.
+macro_rules! send {
+    ($client:expr, $method:literal, $handler:path, $request:expr) => {
+        $client.call($method, async |caller| $handler(caller, $request).await).await
+    };
+}
+pub(super) use send;
+
+pub struct Client {
+    pub world: Rc<World>,
+    user: &'static str,
+    /// `None` until the next login.
+    credentials: Option<Credentials>,
+}
+
+impl Client {
+    pub fn with_password(world: &Rc<World>, user: &'static str) -> Self {
+        Self { world: world.clone(), user, credentials: None }
+    }
+
+    pub fn with_certificate(world: &Rc<World>, user: &'static str) -> Self {
+        Self { world: world.clone(), user, credentials: Some(Credentials::Certificate(user.into())) }
+    }
+
+    /// Any member that accepts a connection.
+    pub async fn connect(&self) -> Rc<SimHost> {
+        let accepts =
+            |host: &&Rc<SimHost>| host.serves_clients.get() && host.silent_until.get() <= host.now();
+        loop {
+            let host = self.world.pick(self.world.hosts.borrow().values().filter(accepts)).cloned();
+            match host {
+                Some(host) => return host,
+                None => self.world.think(200).await,
+            };
+        }
+    }
+
+    /// Sends an RPC to any member.
+    pub async fn call<T>(
+        &mut self,
+        method: &'static str,
+        handler: impl AsyncFnOnce(&Caller<SimHost>) -> Result<T>,
+    ) -> Result<T> {
+        let host = self.connect().await;
+        self.call_at(&host, method, handler).await
+    }
+
+    pub async fn call_at<T>(
+        &mut self,
+        host: &Rc<SimHost>,
+        method: &'static str,
+        handler: impl AsyncFnOnce(&Caller<SimHost>) -> Result<T>,
+    ) -> Result<T> {
+        let caller = Caller::new(host, self.log_in().await?);
+        let mut response = None;
+        let handler = async { handler(&caller).await.map(|value| response = Some(value)) };
+        self.send(host, method, Box::pin(handler)).await?;
+        Ok(response.expect("a successful handler has a response"))
+    }
+
+    async fn log_in(&mut self) -> Result<Credentials> {
+        if let Some(credentials) = &self.credentials {
+            return Ok(credentials.clone());
+        }
+        let caller = Caller::new(&self.connect().await, Credentials::None);
+        let request = AuthenticateRequest { name: self.user.to_owned(), password: PASSWORD.to_owned() };
+        let mut token = String::new();
+        let login = async {
+            let answer = service::auth::authenticate(&caller, request).await?;
+            token = AuthenticateResponse::decode(answer.body).map_err(Error::internal)?.token;
+            Ok(())
+        };
+        self.send(&caller.host, "Authenticate", Box::pin(login)).await?;
+        Ok(self.credentials.insert(Credentials::Token(token.into())).clone())
+    }
+
+    async fn send(
+        &mut self,
+        host: &SimHost,
+        method: &'static str,
+        handler: Boxed<'_, Result<()>>,
+    ) -> Result<()> {
+        let (world, id) = (&self.world, host.settings().id);
+        let (task, began, phase) = (world.executor.current(), world.now(), world.phase());
+        let at_follower = (host.leader() != Some(id)).then_some(id);
+        world.rpcs.borrow_mut().insert(task, Rpc { method, at_follower, proposed: Vec::new() });
+        let requires_leader = phase != Phase::SingleFaults && world.below(4) == 0;
+        let served = host.run(Box::pin(async {
+            interceptor::admit(host, method)?;
+            if requires_leader {
+                interceptor::require_leader(host).await?;
+            }
+            handler.await
+        }));
+        let result = unless(served, give_up(host)).await.flatten();
+        let rpc = world.rpcs.borrow_mut().remove(&task).expect("a task sends one RPC at a time");
+        let error = match result {
+            Some(Ok(())) => {
+                *world.summary.borrow_mut().succeeded.entry(method).or_default() += 1;
+                return Ok(());
+            }
+            Some(Err(error)) => world.spoil_error(error),
+            None => Error::new(Code::DeadlineExceeded, "no response"),
+        };
+        *world.summary.borrow_mut().failed.entry(error.to_string()).or_default() += 1;
+        let what = format!("{method} at {id} failed with \"{error}\"");
+        let is_blocking = BLOCKING.contains(&method);
+        // Removing the member that serves the request stops it; a login may be repeated in any case.
+        let is_exempt =
+            is_blocking || method == "Authenticate" || (method == "MemberRemove" && error == error::STOPPED);
+        if RETRYABLE.iter().any(|retryable| error == *retryable) && !is_exempt {
+            world.invariants.borrow_mut().retryable.extend(rpc.proposed.iter().map(|id| (*id, what.clone())));
+        }
+        let must_respond = match phase {
+            Phase::SingleFaults => SURVIVE_FAILOVER.contains(&method),
+            Phase::Calm => !is_blocking,
+            Phase::Setup | Phase::Chaos | Phase::Recovery => false,
+        };
+        let is_healthy = world.phase() == phase && host.faulty_until.get() <= began;
+        let is_unavailable = matches!(error.code, Code::Unavailable | Code::DeadlineExceeded);
+        if must_respond && is_healthy && is_unavailable {
+            world.violate(format!("{what}, although the member is healthy and a quorum exists"));
+        } else if error.code == Code::Internal {
+            world.violate(what);
+        }
+        if error == error::INVALID_AUTH_TOKEN || error == error::OLD_AUTH_REVISION {
+            self.credentials.take_if(|credentials| matches!(credentials, Credentials::Token(_)));
+        }
+        Err(error)
+    }
+}
+
+/// The client's deadline, or the keepalive of its transport.
+async fn give_up(host: &SimHost) {
+    for _ in 0..DEADLINE_SECONDS {
+        host.sleep(Duration::from_secs(1)).await;
+        if host.silent_until.get() > host.now() {
+            return;
+        }
+    }
+}
+
+/// Whether a write that failed so may have been applied.
+pub fn is_outcome_unknown(error: &Error) -> bool {
+    error.code == Code::DeadlineExceeded || error.message.starts_with(error::TIMEOUT.text)
+}

@@ -1,0 +1,73 @@
+//! Connects the members of the cluster's loop with their hosts, as the member thread of the server does.
+
+use super::host::SimHost;
+use super::world::Phase;
+use crate::cluster::{Cluster, Text};
+use crate::machine::Seen;
+use apply::Answer;
+use std::rc::Rc;
+
+impl Cluster {
+    pub(in crate::cluster) fn host(&self, place: usize) -> Option<Rc<SimHost>> {
+        self.world.as_ref()?.hosts.borrow().get(&place).cloned()
+    }
+
+    /// Hands an output of a member to its host.
+    pub(in crate::cluster) fn show_host(&self, place: usize, seen: &Seen) -> Result<(), Text> {
+        let node = &self.nodes[place];
+        let (Some(world), Some(machine)) = (&self.world, &node.machine) else { return Ok(()) };
+        let new_host = || Rc::new(SimHost::new(world, node.id, self.cluster_id(), machine.member()));
+        let host = world.hosts.borrow_mut().entry(place).or_insert_with(new_host).clone();
+        match seen {
+            Seen::View(view) => {
+                host.publish(view, machine.member());
+                let has_quorum = world.phase() == Phase::SingleFaults;
+                world.invariants.borrow().check_leases(machine.member().applier(), self.now, has_quorum)?;
+            }
+            Seen::Replies(replies) => {
+                replies.iter().for_each(|reply| host.complete(reply.id, reply.result.clone()))
+            }
+            Seen::ReadsReady(ids) => ids.iter().for_each(|id| host.complete(*id, Ok(Answer::default()))),
+            Seen::Ready => host.serves_clients.set(true),
+            Seen::Sent(messages) => world.invariants.borrow_mut().note_entries(messages),
+            Seen::SentSnapshot(_) | Seen::OwnEntries { .. } => {}
+        }
+        Ok(())
+    }
+
+    /// Polls the client that is due.
+    pub(in crate::cluster) fn run_task(&mut self) -> Result<(), Text> {
+        let Some(world) = self.world.clone() else { return Ok(()) };
+        let mut links = world.links.borrow_mut();
+        links.cut.clone_from(&self.cut);
+        (links.delay, links.lost) = (self.plan.delay, self.plan.lost);
+        drop(links);
+        world.executor.step(self.now);
+        self.follow_membership();
+        Ok(world.check()?)
+    }
+
+    /// After every event: members take what their hosts have queued, and hosts end with their process.
+    pub(in crate::cluster) fn serve_hosts(&mut self) -> Result<(), Text> {
+        for place in 0..self.nodes.len() {
+            let Some(host) = self.host(place) else { continue };
+            let node = &mut self.nodes[place];
+            // As the server, which closes its client listeners first; removed members leave the clients' endpoints.
+            if node.is_stopping || node.is_gone {
+                host.serves_clients.set(false);
+            }
+            if let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= self.now)
+                && !host.queue.borrow().is_empty()
+            {
+                machine.pass_to(self.now);
+                host.queue.take().into_iter().for_each(|input| machine.tell(input));
+                self.poll(place)?;
+            }
+            if self.nodes[place].machine.is_none() && !host.is_installing.get() {
+                host.kill();
+                host.world.hosts.borrow_mut().remove(&place);
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,282 @@
+//! The network threads of one simulated process.
+
+use super::executor::{Boxed, TaskId};
+use super::{Bug, World};
+use api::Identity;
+use apply::Answer;
+use auth::Tokens;
+use bytes::Bytes;
+use lease::Lessor;
+use node::{Failure, Input, PeerHash, View};
+use proto::etcdserverpb::RangeRequest;
+use service::peer::{PeerError, PeerRequest, PeerResponse};
+use service::{Authenticator, Clock, Error, Event, Host, Result, Settings, Submission};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+use types::{ClusterId, MemberId, RequestId};
+
+/// The quota of the request path; no run fills it.
+pub const QUOTA_BYTES: usize = 64 << 20;
+
+type Reply = std::result::Result<Answer, Failure>;
+
+/// Lives as long as the process, so also through a snapshot install.
+pub struct SimHost {
+    pub world: Rc<World>,
+    settings: Settings,
+    view: RefCell<Option<Arc<View>>>,
+    memory: RefCell<(Arc<Lessor>, Arc<Tokens>)>,
+    /// Inputs that the member has not taken yet.
+    pub queue: RefCell<Vec<Input>>,
+    replies: RefCell<BTreeMap<RequestId, Option<Reply>>>,
+    /// The tasks that wait for anything here.
+    waiting: RefCell<BTreeSet<TaskId>>,
+    pub serves_clients: Cell<bool>,
+    pub is_installing: Cell<bool>,
+    /// The whole process is paused, not only the thread of the member.
+    pub frozen_until: Cell<u64>,
+    /// Clients get no packets from it.
+    pub silent_until: Cell<u64>,
+    /// Requests that it received before may fail.
+    pub faulty_until: Cell<u64>,
+    is_dead: Cell<bool>,
+}
+
+impl SimHost {
+    pub fn new(world: &Rc<World>, id: MemberId, cluster: ClusterId, member: &node::Member) -> Self {
+        let settings = Settings {
+            id,
+            cluster,
+            request_bytes_max: 1 << 20,
+            txn_ops_max: 128,
+            request_timeout: Duration::from_secs(7),
+            election_timeout: Duration::from_nanos(crate::cluster::ELECTION_NS),
+            view: mvcc::ViewBudget::default(),
+            quota: apply::Quota::from_flag(QUOTA_BYTES as i64),
+            tokens: world.tokens,
+        };
+        Self {
+            world: world.clone(),
+            settings,
+            view: RefCell::default(),
+            memory: RefCell::new((member.lessor().clone(), member.tokens().clone())),
+            queue: RefCell::default(),
+            replies: RefCell::default(),
+            waiting: RefCell::default(),
+            serves_clients: Cell::default(),
+            is_installing: Cell::default(),
+            frozen_until: Cell::default(),
+            silent_until: Cell::default(),
+            faulty_until: Cell::default(),
+            is_dead: Cell::default(),
+        }
+    }
+
+    pub fn publish(&self, view: &View, member: &node::Member) {
+        if self.is_installing.take() {
+            self.memory.replace((member.lessor().clone(), member.tokens().clone()));
+        }
+        if self.view.replace(Some(Arc::new(view.clone()))).and_then(|old| old.leader) != view.leader {
+            self.wake();
+        }
+    }
+
+    /// The first reply counts.
+    pub fn complete(&self, id: RequestId, reply: Reply) {
+        if let Some(slot) = self.replies.borrow_mut().get_mut(&id) {
+            slot.get_or_insert(reply);
+            self.wake();
+        }
+    }
+
+    /// The member restarts on a snapshot and forgets the requests in flight.
+    pub fn begin_install(&self) {
+        self.is_installing.set(true);
+        for slot in self.replies.borrow_mut().values_mut() {
+            slot.get_or_insert(Err(Failure::LeaderChanged));
+        }
+        self.wake();
+    }
+
+    pub fn kill(&self) {
+        self.is_dead.set(true);
+        self.faulty_until.set(u64::MAX);
+        self.wake();
+    }
+
+    fn wake(&self) {
+        self.waiting.take().into_iter().for_each(|task| self.world.executor.wake_at(self.now(), task));
+    }
+
+    async fn until<T>(&self, mut ready: impl FnMut() -> Option<T>) -> T {
+        poll_fn(|_| {
+            self.waiting.borrow_mut().insert(self.world.executor.current());
+            ready().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
+    /// Runs a handler in this process; `None` if the process ends first.
+    pub async fn run<T>(&self, mut handler: Boxed<'_, T>) -> Option<T> {
+        let executor = &self.world.executor;
+        poll_fn(|cx| {
+            self.waiting.borrow_mut().insert(executor.current());
+            if self.is_dead.get() {
+                Poll::Ready(None)
+            } else if self.frozen_until.get() > self.now() {
+                executor.wake_at(self.frozen_until.get(), executor.current());
+                Poll::Pending
+            } else {
+                handler.as_mut().poll(cx).map(Some)
+            }
+        })
+        .await
+    }
+}
+
+impl Clock for SimHost {
+    fn now(&self) -> u64 {
+        self.world.now()
+    }
+
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> {
+        self.world.executor.sleep(duration)
+    }
+}
+
+impl Host for SimHost {
+    fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    fn published(&self) -> Option<Arc<View>> {
+        self.view.borrow().clone()
+    }
+
+    fn leader(&self) -> Option<MemberId> {
+        let leader = self.published()?.leader?;
+        (leader != self.settings.id || !self.world.hides_election_of(leader)).then_some(leader)
+    }
+
+    async fn leader_change(&self, known: Option<MemberId>) {
+        let is_noticed = self.world.bug != Some(Bug::ForwardOutlivesLeader) || known.is_none();
+        self.until(|| (is_noticed && self.leader() != known).then_some(())).await;
+    }
+
+    async fn deletion(self: &Rc<Self>, key: Bytes, revision: i64) -> Result<()> {
+        let request = RangeRequest { key, max_create_revision: revision, ..RangeRequest::default() };
+        while !crate::state::range(&*self.view()?, &request).map_err(Error::internal)?.kvs.is_empty() {
+            self.sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
+    }
+
+    fn next_id(&self) -> RequestId {
+        RequestId((self.settings.id.0 & 0xffff) << 48 | self.world.serial())
+    }
+
+    async fn submit(&self, id: RequestId, submission: Submission) -> Reply {
+        if matches!(submission, Submission::Propose(_) | Submission::ProposeChange(_))
+            && let Some(rpc) = self.world.rpcs.borrow_mut().get_mut(&self.world.executor.current())
+        {
+            rpc.proposed.push(id);
+        }
+        self.queue.borrow_mut().push(match submission {
+            Submission::Propose(data) => Input::Propose { id, data },
+            Submission::ProposeChange(change) => Input::ProposeChange { id, change },
+            Submission::ReadIndex => Input::ReadIndex(id),
+            Submission::LeaseKeys(lease) => Input::LeaseKeys { id, lease },
+            Submission::Flush => Input::Flush(id),
+            Submission::Defragment => Input::Defragment(id),
+        });
+        self.replies.borrow_mut().insert(id, None);
+        let reply = self.until(|| self.replies.borrow_mut().get_mut(&id)?.take()).await;
+        self.replies.borrow_mut().remove(&id);
+        reply
+    }
+
+    fn transfer_leader(&self, to: MemberId) {
+        self.queue.borrow_mut().push(Input::TransferLeader(to));
+    }
+
+    fn with_lessor<T>(&self, action: impl FnOnce(&Lessor) -> T) -> T {
+        action(&self.memory.borrow().0)
+    }
+
+    async fn post(&self, url: &str, request: &PeerRequest) -> std::result::Result<PeerResponse, PeerError> {
+        self.world.spoil_route(request.route)?;
+        self.ask_peer(url, async |peer| service::peer::serve(peer, request.route, request.body.clone()).await)
+            .await
+    }
+
+    async fn peer_hash(
+        &self,
+        peer: &membership::Member,
+        revision: i64,
+    ) -> std::result::Result<PeerHash, String> {
+        let hash = self.ask_peer(&peer.peer_urls[0], async |host| {
+            let answer = service::maintenance::hash_at(host, revision).await?;
+            Ok::<_, Error>(PeerHash {
+                member: peer.id,
+                revision: host.view()?.state.store.revision(),
+                answer,
+            })
+        });
+        hash.await.map_err(|error| format!("{error:?}"))?.map_err(|error| error.to_string())
+    }
+
+    fn yield_now(&self) -> impl Future<Output = ()> {
+        self.sleep(Duration::from_micros(100))
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.world.executor.spawn(task);
+    }
+
+    fn unix_time(&self) -> u64 {
+        self.now() / crate::cluster::SECOND_NS
+    }
+
+    fn record(&self, _: Event<'_>) {}
+}
+
+/// Without cryptography: a password is its own hash, and a JWT its claims.
+impl Authenticator for SimHost {
+    async fn verify_password(
+        &self,
+        _: &str,
+        _: Option<IpAddr>,
+        password: String,
+        stored: Bytes,
+    ) -> Result<bool> {
+        self.world.think(50).await;
+        Ok(stored == password)
+    }
+
+    async fn hash_password(&self, password: String) -> Result<String> {
+        Ok(base64::Engine::encode(&base64::engine::general_purpose::STANDARD, password))
+    }
+
+    fn new_token_prefix(&self) -> Result<String> {
+        Ok(format!("token{}", self.world.serial()))
+    }
+
+    fn token_user(&self, prefix: &str) -> Option<String> {
+        self.memory.borrow().1.user(prefix, self.now())
+    }
+
+    fn sign_jwt(&self, identity: &Identity) -> Result<String> {
+        Ok(format!("{}@{}", identity.user, identity.auth_revision))
+    }
+
+    fn verify_jwt(&self, token: &str) -> Option<Identity> {
+        let (user, revision) = token.split_once('@')?;
+        Some(Identity { user: user.to_owned(), auth_revision: revision.parse().ok()? })
+    }
+}

@@ -1,0 +1,76 @@
+//! What clients were promised, held against what members do.
+
+use crate::cluster::checker::Checker;
+use apply::Applier;
+use prost::Message as _;
+use proto::etcdserverpb::InternalRaftRequest;
+use proto::raftpb::{ConfChange, EntryType, Message, MessageType};
+use std::collections::{BTreeMap, BTreeSet};
+use types::{LogIndex, RequestId, Term};
+
+/// A lease that its holder has not revoked.
+#[derive(Clone, Copy, Debug)]
+pub struct HeldLease {
+    /// Members that have applied this entry know the lease.
+    pub known_from: LogIndex,
+    /// Its TTL after the start of the last successful grant or renewal.
+    pub lives_until: u64,
+}
+
+#[derive(Default)]
+pub struct Invariants {
+    pub leases: BTreeMap<i64, HeldLease>,
+    /// The names of locks that a client holds.
+    pub locks: BTreeSet<String>,
+    /// Proposals whose client was invited to retry, with method and error.
+    pub retryable: BTreeMap<RequestId, String>,
+    /// The request in each entry that a leader has replicated.
+    entries: BTreeMap<(LogIndex, Term), Option<RequestId>>,
+}
+
+impl Invariants {
+    /// No lease expires within its TTL; and while there is a quorum, none that is being renewed expires at all.
+    pub fn check_leases(&self, applier: &Applier, now: u64, has_quorum: bool) -> Result<(), String> {
+        for (id, lease) in &self.leases {
+            if applier.applied().0 < lease.known_from || applier.leases().keys(*id).is_some() {
+                continue;
+            }
+            if now < lease.lives_until {
+                return Err(format!("lease {id} expired {} ms early", (lease.lives_until - now) / 1_000_000));
+            }
+            if has_quorum {
+                return Err(format!(
+                    "lease {id} expired although it was renewed in time and a quorum exists"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    pub fn note_entries(&mut self, messages: &[Message]) {
+        let appends = messages.iter().filter(|message| message.r#type() == MessageType::MsgApp);
+        for entry in appends.flat_map(|message| &message.entries) {
+            self.entries.entry((LogIndex(entry.index), Term(entry.term))).or_insert_with(|| {
+                let data = entry.data.clone()?;
+                match entry.r#type() {
+                    EntryType::EntryNormal => {
+                        Some(RequestId(InternalRaftRequest::decode(data).ok()?.header?.id))
+                    }
+                    _ => ConfChange::decode(data).ok()?.id.map(RequestId),
+                }
+            });
+        }
+    }
+
+    /// A retryable error means that the write is never committed (contract C26).
+    pub fn verify_retryable(&self, checker: &Checker) -> Result<(), String> {
+        let mut committed =
+            self.entries.iter().filter(|((index, term), _)| checker.is_committed(*index, *term));
+        match committed.find_map(|((index, _), id)| Some((index, self.retryable.get(id.as_ref()?)?))) {
+            Some((index, what)) => {
+                Err(format!("{what}, which is retryable, but was committed as entry {index}"))
+            }
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Clients of the KV service, whose history must be linearizable.
+
+use super::World;
+use super::client::{Client, is_outcome_unknown};
+use api::TxnMessage;
+use bytes::Bytes;
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use service::range_stream::range_stream;
+use service::{Error, kv};
+use std::rc::Rc;
+use types::RequestId;
+
+/// Clients of each kind.
+pub const CLIENTS: usize = 3;
+
+pub async fn run(world: Rc<World>, number: usize) {
+    let mut client = Client::with_password(&world, "app");
+    while world.think(200).await {
+        let (key, value) = world.history.borrow_mut().draw(&mut world.rng.borrow_mut());
+        if world.below(4) == 0 {
+            other(&mut client, key).await;
+            continue;
+        }
+        let id = RequestId(world.serial());
+        world.history.borrow_mut().begin(0, id, (key.clone(), value.clone()), (world.now(), number));
+        let judged = match value {
+            Some(value) => put(&mut client, id, PutRequest { key, value, ..PutRequest::default() }).await,
+            None => match client
+                .call("Range", async |caller| kv::range(caller, &get(key), usize::MAX).await)
+                .await
+            {
+                Ok((view, _)) => world.history.borrow_mut().read(0, id, Some(&view), world.now()),
+                Err(_) => Ok(()),
+            },
+        };
+        world.history.borrow_mut().lost(0, id, world.now());
+        judged.unwrap_or_else(|what| world.violate(what));
+    }
+}
+
+async fn put(client: &mut Client, id: RequestId, request: PutRequest) -> Result<(), String> {
+    let result = if client.world.below(3) == 0 {
+        client.call("Txn", async |caller| kv::txn(caller, &txn(Request::RequestPut(request))).await).await
+    } else {
+        client.call("Put", async |caller| kv::put(caller, &request).await).await
+    };
+    if result.as_ref().is_err_and(is_outcome_unknown) {
+        return Ok(());
+    }
+    let revision = result.ok().map(|answer| answer.revision);
+    client.world.history.borrow_mut().answer(0, id, revision, client.world.now())
+}
+
+/// Requests of which only the revision is judged.
+async fn other(client: &mut Client, key: Bytes) {
+    let floor = client.world.history.borrow().floor();
+    let revision = match client.world.below(3) {
+        0 => {
+            let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
+            client
+                .call("DeleteRange", async |caller| Ok(kv::delete_range(caller, &request).await?.revision))
+                .await
+        }
+        1 => {
+            let request = txn(Request::RequestRange(get(key)));
+            client.call("Txn", async |caller| Ok(kv::txn(caller, &request).await?.revision)).await
+        }
+        _ => {
+            let (request, mut last) = (RangeRequest { range_end: "m".into(), ..get(key) }, 0);
+            let send = async |_, revision: Option<i64>| {
+                last = revision.unwrap_or(0);
+                Ok::<(), Error>(())
+            };
+            client
+                .call("RangeStream", async |caller| range_stream(caller, &request, send).await?)
+                .await
+                .map(|()| last)
+        }
+    };
+    if let Ok(revision) = revision
+        && revision < floor
+    {
+        client.world.violate(format!("a request that began after revision {floor} saw revision {revision}"));
+    }
+}
+
+pub fn get(key: Bytes) -> RangeRequest {
+    RangeRequest { key, ..RangeRequest::default() }
+}
+
+fn txn(request: Request) -> TxnMessage {
+    TxnRequest { success: vec![RequestOp { request: Some(request) }], ..TxnRequest::default() }.into()
+}

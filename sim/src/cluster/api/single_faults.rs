@@ -1,0 +1,45 @@
+//! Faults that leave a quorum, each followed by a full recovery.
+
+use super::World;
+use crate::cluster::{Cluster, SECOND_NS, Text};
+use node::Input;
+
+/// Longer than a lease and a request, so that waiting for the victim is no way out.
+const FAULT_NS: u64 = 8 * SECOND_NS;
+const RECOVERY_NS: u64 = 4 * SECOND_NS;
+
+impl Cluster {
+    pub(super) fn single_fault(&mut self, world: &World) -> Result<(), Text> {
+        let any = world.pick(0..self.nodes.len()).expect("a cluster has members");
+        let place = self.leader().filter(|_| world.below(4) > 0).unwrap_or(any);
+        let Some(host) = self.host(place) else { return Ok(()) };
+        let (victim, until) = (self.nodes[place].id, self.now + FAULT_NS);
+        let kind = world.below(8);
+        if kind < 6 {
+            host.faulty_until.set(until + RECOVERY_NS);
+        }
+        match kind {
+            0 => self.crash(place),
+            1 => self.stop(place)?,
+            // A hung disk blocks the member's thread only.
+            2 | 3 => self.nodes[place].paused_until = until,
+            4 => {
+                self.nodes[place].paused_until = until;
+                host.frozen_until.set(until);
+                host.silent_until.set(until);
+            }
+            5 => {
+                self.cut =
+                    self.nodes.iter().flat_map(|node| [(node.id, victim), (victim, node.id)]).collect();
+                host.silent_until.set(until);
+            }
+            // A proxy in front of its peer port restarts.
+            6 => (0..self.nodes.len()).try_for_each(|other| self.tell(other, Input::Gone(victim)))?,
+            _ => self.tell(place, Input::TransferLeader(self.nodes[any].id))?,
+        }
+        self.serve_hosts()?;
+        self.run_until(until)?;
+        self.cut.clear();
+        self.run_until(until + RECOVERY_NS)
+    }
+}

@@ -1,0 +1,44 @@
+use super::{Bug, Summary, run};
+use api::error;
+
+const SEEDS: u64 = 30;
+
+fn check(seed: u64) -> Summary {
+    run(seed, None).unwrap_or_else(|what| panic!("{what}\nagain: cargo xtask sim --api --seed {seed}"))
+}
+
+#[test]
+fn every_kind_of_request_keeps_its_promises() {
+    let mut total = Summary::default();
+    (1..=SEEDS).for_each(|seed| total.add(check(seed)));
+    // Observe is a watch on a network thread, and Health decides nothing.
+    let methods = proto::schema::Method::all().iter().filter(|method| !method.path.contains("Health"));
+    let names = methods.filter_map(|method| method.path.rsplit('/').next()).filter(|name| *name != "Observe");
+    for name in names.chain(["corruption check", "join check", "quota alarm"]) {
+        assert!(total.succeeded.contains_key(name), "{name} never succeeds: {total:#?}");
+    }
+    for error in [error::TIMEOUT, error::TIMEOUT_LEADER_FAILED, error::NO_LEADER, error::PERMISSION_DENIED] {
+        assert!(total.failed.contains_key(error.text), "{} never occurs: {total:#?}", error.text);
+    }
+}
+
+#[test]
+fn the_same_seed_is_the_same_run() {
+    assert_eq!(check(77), check(77));
+}
+
+#[test]
+fn planted_bugs_are_found_by_their_symptom() {
+    for &bug in Bug::ALL {
+        let symptom = match bug {
+            Bug::KeepAliveAtNewLeader | Bug::HungMemberKeepsRenewals => "although it was renewed in time",
+            Bug::TimeToLiveAtNewLeader => "LeaseTimeToLive at",
+            Bug::PromoteAtNewLeader => "MemberPromote at",
+            Bug::ForwardOutlivesLeader => "although the member is healthy",
+            Bug::LeaderChangedForWrite => "which is retryable, but was committed",
+        };
+        // These seeds are clean without the bug, as the first test shows.
+        let is_found = (1..=SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|what| what.contains(symptom)));
+        assert!(is_found, "{bug:?}");
+    }
+}

@@ -1,0 +1,133 @@
+//! What the simulated clients and hosts share with the cluster's loop.
+
+use super::executor::{Executor, TaskId};
+use super::host::SimHost;
+use super::invariants::Invariants;
+use super::{Bug, Summary, kv};
+use crate::cluster::clients::Clients;
+use crate::cluster::faults::Plan;
+use crate::machine::Delay;
+use service::{Clock, TokenKind};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use stdx::prng::Prng;
+use types::{MemberId, RequestId};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    Setup,
+    /// One member fails at a time; network and disks are good otherwise.
+    SingleFaults,
+    /// All faults at once, and membership changes.
+    Chaos,
+    Recovery,
+    /// No faults: every request gets a response.
+    Calm,
+}
+
+/// The RPC that a client's task is in.
+pub struct Rpc {
+    pub method: &'static str,
+    /// The member that received it, if that did not lead then.
+    pub at_follower: Option<MemberId>,
+    pub proposed: Vec<RequestId>,
+}
+
+/// The network between the peer ports, as the cluster's loop has it now.
+pub struct Links {
+    pub cut: Vec<(MemberId, MemberId)>,
+    pub delay: Delay,
+    /// Of a thousand.
+    pub lost: u64,
+}
+
+pub struct World {
+    pub executor: Executor,
+    pub bug: Option<Bug>,
+    pub tokens: TokenKind,
+    pub rng: RefCell<Prng>,
+    /// The running processes, by their place in the cluster.
+    pub hosts: RefCell<BTreeMap<usize, Rc<SimHost>>>,
+    pub links: RefCell<Links>,
+    pub rpcs: RefCell<BTreeMap<TaskId, Rpc>>,
+    pub history: RefCell<Clients>,
+    pub invariants: RefCell<Invariants>,
+    pub summary: RefCell<Summary>,
+    /// Clients begin nothing new.
+    pub has_stopped: Cell<bool>,
+    phase: Cell<Phase>,
+    serial: Cell<u64>,
+    violation: RefCell<Option<String>>,
+}
+
+impl World {
+    pub fn new(seed: u64, bug: Option<Bug>) -> Self {
+        let mut rng = Prng::new(!seed);
+        Self {
+            executor: Executor::default(),
+            bug,
+            tokens: if rng.chance(1, 3) { TokenKind::Jwt } else { TokenKind::Simple },
+            rng: RefCell::new(rng),
+            hosts: RefCell::default(),
+            links: RefCell::new(Links { cut: Vec::new(), delay: Plan::good_network(), lost: 0 }),
+            rpcs: RefCell::default(),
+            history: RefCell::new(Clients::new(kv::CLIENTS)),
+            invariants: RefCell::default(),
+            summary: RefCell::default(),
+            has_stopped: Cell::new(false),
+            phase: Cell::new(Phase::Setup),
+            serial: Cell::new(1),
+            violation: RefCell::default(),
+        }
+    }
+
+    pub fn phase(&self) -> Phase {
+        self.phase.get()
+    }
+
+    pub fn enter(&self, phase: Phase) {
+        self.phase.set(phase);
+    }
+
+    pub fn now(&self) -> u64 {
+        self.executor.now()
+    }
+
+    pub fn below(&self, bound: u64) -> u64 {
+        self.rng.borrow_mut().below(bound)
+    }
+
+    pub fn pick<T>(&self, choices: impl IntoIterator<Item = T>) -> Option<T> {
+        let choices: Vec<T> = choices.into_iter().collect();
+        let position = self.below(choices.len().max(1) as u64);
+        choices.into_iter().nth(usize::try_from(position).ok()?)
+    }
+
+    /// A number that was not used before.
+    pub fn serial(&self) -> u64 {
+        self.serial.replace(self.serial.get() + 1)
+    }
+
+    /// Sleeps up to `max_ms`; returns whether clients go on.
+    pub async fn think(&self, max_ms: u64) -> bool {
+        self.executor.sleep(Duration::from_millis(1 + self.below(max_ms))).await;
+        !self.has_stopped.get()
+    }
+
+    /// Ends the run at its next step.
+    pub fn violate(&self, what: String) {
+        self.violation.borrow_mut().get_or_insert(what);
+    }
+
+    pub fn check(&self) -> Result<(), String> {
+        self.violation.take().map_or(Ok(()), Err)
+    }
+
+    /// Tasks and hosts refer to the world, so it is not freed without this.
+    pub fn shut_down(&self) {
+        self.executor.clear();
+        self.hosts.take();
+    }
+}
