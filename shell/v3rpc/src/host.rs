@@ -84,6 +84,7 @@ impl Host for Local {
     }
 
     async fn post(&self, url: &str, request: &PeerRequest) -> Result<PeerResponse, PeerError> {
+        let _permit = self.forward_limit.acquire(url).await;
         let mut post = Request::new(request.body.clone());
         *post.method_mut() = Method::POST;
         *post.uri_mut() = request.route.path().parse().unwrap_or_default();

@@ -13,6 +13,7 @@ mod downgrade;
 mod election;
 mod events;
 pub mod fail_points;
+mod forward_limit;
 mod handlers;
 #[cfg(test)]
 mod harness;

@@ -1,6 +1,7 @@
 //! One net thread's access to the member.
 
 use crate::caller::JwtCache;
+use crate::forward_limit::ForwardLimit;
 use crate::logins::TokenKind;
 use crate::member::Member;
 use crate::stats::ThreadStats;
@@ -38,6 +39,7 @@ pub struct Local {
     watches: Rc<Watches>,
     stats: Arc<ThreadStats>,
     client: Rc<Client>,
+    pub(crate) forward_limit: ForwardLimit,
     pub(crate) jwt_cache: RefCell<JwtCache>,
     pub(crate) settings: Settings,
 }
@@ -55,6 +57,7 @@ impl Local {
             watches: Rc::default(),
             stats,
             client,
+            forward_limit: ForwardLimit::new(os::process::fd_limit()),
             jwt_cache: RefCell::default(),
         }
     }
