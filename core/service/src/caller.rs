@@ -2,8 +2,7 @@
 //!
 //! A write carries the caller's identity and is authorized by apply; a read is authorized inside the view that it reads.
 
-use crate::wait::timeout;
-use crate::{Event, Host, Result, TokenKind, lease, propose};
+use crate::{Credentials, Host, Result, lease, propose};
 use api::{Command, Identity, error};
 use apply::{Access, Answer, authorise};
 use auth::{Auth, Kind};
@@ -14,22 +13,7 @@ use proto::etcdserverpb::{RangeRequest, WatchCreateRequest};
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::rc::Rc;
-use std::time::Duration;
 use types::LeaseId;
-
-/// The first pause while a member waits for the login of a token. It doubles, since a client can invent tokens.
-const TOKEN_POLL: Duration = Duration::from_millis(5);
-
-/// What a request says about its sender.
-#[derive(Clone, Debug)]
-pub enum Credentials {
-    /// Nothing.
-    None,
-    /// A simple token or a JWT.
-    Token(Rc<str>),
-    /// The CN of a verified client certificate.
-    Certificate(Rc<str>),
-}
 
 /// The sender of a request, with the host that received it.
 pub struct Caller<H> {
@@ -66,51 +50,9 @@ impl<H: Host> Caller<H> {
         &self.host
     }
 
-    /// The caller's user as of `view`; empty without credentials, or while auth is disabled.
-    pub(crate) async fn identity(&self, view: &View) -> Result<Identity> {
-        let auth = &view.state.auth;
-        if !auth.is_enabled() {
-            return Ok(Identity::default());
-        }
-        let current = |user: String| Identity { user, auth_revision: auth.revision() };
-        let found = match (&self.credentials, self.settings().tokens) {
-            (Credentials::None, _) => Some(Identity::default()),
-            (Credentials::Certificate(name), _) => Some(current(name.to_string())),
-            (Credentials::Token(_), TokenKind::None) => None,
-            (Credentials::Token(token), TokenKind::Simple) => self.user_of(token).await.map(current),
-            // A JWT names the auth revision of its login: after any change the client logs in again, as in etcd.
-            (Credentials::Token(token), TokenKind::Jwt) => self.verify_jwt(token),
-        };
-        found.ok_or_else(|| {
-            self.record(Event::InvalidToken);
-            error::INVALID_AUTH_TOKEN.into()
-        })
-    }
-
-    /// The user of a simple token. It ends with the index of its login or of the entry before; a lagging member waits.
-    async fn user_of(&self, token: &str) -> Option<String> {
-        let (prefix, index) = token.split_once('.')?;
-        let index = Some(index).filter(|index| index.bytes().all(|digit| digit.is_ascii_digit()))?;
-        let index = index.parse::<u64>().ok()?;
-        if let Some(user) = self.token_user(prefix) {
-            return Some(user);
-        }
-        // Boxed, so that every request does not reserve room for this rare wait.
-        Box::pin(timeout(self.host(), self.settings().request_timeout, self.await_login(prefix, index)))
-            .await?
-    }
-
-    async fn await_login(&self, prefix: &str, index: u64) -> Option<String> {
-        let mut pause = TOKEN_POLL;
-        loop {
-            let is_applied = self.published().is_some_and(|view| view.state.applied.0 > index);
-            let user = self.token_user(prefix);
-            if user.is_some() || is_applied {
-                return user;
-            }
-            self.sleep(pause).await;
-            pause *= 2;
-        }
+    /// See [`Credentials::identity`].
+    pub(crate) fn identity(&self, view: &View) -> impl Future<Output = Result<Identity>> {
+        self.credentials.identity(self.host(), view)
     }
 
     /// Checks that the caller may read these keys of `view`.

@@ -35,6 +35,8 @@ pub struct Settings {
     pub quota: apply::Quota,
     /// `--auth-token`.
     pub tokens: TokenKind,
+    /// `--client-cert-auth`: a client certificate names a user.
+    pub has_certificate_users: bool,
 }
 
 /// What a login returns.

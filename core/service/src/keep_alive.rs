@@ -98,6 +98,10 @@ async fn offer(caller: &Caller<impl Host>, id: LeaseId, only: Option<MemberId>) 
     let (host, settings) = (caller.host(), caller.settings());
     let Ok(view) = host.view() else { return std::future::pending().await };
     let Ok(identity) = caller.identity(&view).await else { return std::future::pending().await };
+    if view.state.auth.permit_any_user(&identity).is_ok() {
+        // On a leader whose disk stalls the permission check waits too, and the lease must not expire meanwhile.
+        host.with_lessor(|lessor| lessor.postpone(id, host.now()));
+    }
     // A learner in a stale view may lead by now.
     let peers = view.state.cluster.members();
     let urls: Vec<(MemberId, String)> = peers

@@ -11,6 +11,7 @@ pub mod auth;
 mod caller;
 pub mod cluster;
 pub mod corruption;
+mod credentials;
 pub mod downgrade;
 pub mod election;
 mod error;
@@ -32,7 +33,8 @@ pub mod range_stream;
 pub mod read;
 pub mod wait;
 
-pub use caller::{Caller, Credentials};
+pub use caller::Caller;
+pub use credentials::Credentials;
 pub use error::{Error, Result};
 pub use event::Event;
 pub use host::{Authenticator, Clock, Host, Settings, Submission, TokenKind};

@@ -39,7 +39,7 @@ impl Route {
 pub struct PeerRequest {
     /// What it asks for.
     pub route: Route,
-    /// The client's token, for the `Authorization` header: Go's leader authorizes promotions again.
+    /// The client's token, for the `Authorization` header: the leader authorizes promotions again.
     pub token: Option<Rc<str>>,
     /// The body.
     pub body: Bytes,
@@ -104,12 +104,13 @@ pub enum PeerError {
 }
 
 /// Serves a forwarded request. It is never forwarded again.
-pub async fn serve(host: &impl Host, route: Route, body: Bytes) -> PeerResponse {
+pub async fn serve(host: &impl Host, request: PeerRequest) -> PeerResponse {
+    let PeerRequest { route, token, body } = request;
     match route {
         Route::Renew => keep_alive::serve(host, body).await,
         Route::RenewIfLeader => keep_alive::serve_if_leader(host, body).await,
         Route::TimeToLive => lease::serve_time_to_live(host, body).await,
-        Route::Promote(id) => promote::serve(host, id).await,
+        Route::Promote(id) => promote::serve(host, id, token).await,
     }
 }
 

@@ -6,13 +6,16 @@ use crate::{Caller, Credentials, Host, Result, propose, read};
 use api::{ApiError, error};
 use bytes::Bytes;
 use membership::{Change, Member};
+use std::rc::Rc;
 use types::MemberId;
 
-/// Definite rejections, with their status and text on the peer port.
-const REJECTIONS: [(ApiError, u16, &str); 7] = [
+/// Definite rejections, with their status and text on the peer port. Go gives no cause with status 500.
+const REJECTIONS: [(ApiError, u16, &str); 9] = [
     (error::LEARNER_NOT_READY, 412, error::LEARNER_NOT_READY.text),
     (error::NOT_A_LEARNER, 412, "membership: can only promote a learner member"),
     (error::MEMBER_NOT_FOUND, 404, "membership: ID not found"),
+    (error::INVALID_AUTH_TOKEN, 500, error::INVALID_AUTH_TOKEN.text),
+    (error::PERMISSION_DENIED, 500, error::PERMISSION_DENIED.text),
     (error::NOT_ENOUGH_STARTED, 500, error::NOT_ENOUGH_STARTED.text),
     (error::TOO_MANY_REQUESTS, 500, error::TOO_MANY_REQUESTS.text),
     (error::NOT_LEADER, 500, error::NOT_LEADER.text),
@@ -49,6 +52,8 @@ pub(crate) async fn promote(caller: &Caller<impl Host>, id: MemberId) -> Result<
     })
     .await;
     match result {
+        // Tools poll until this error ends, and promoting twice does no harm.
+        Err(error) if error == error::LEARNER_NOT_READY => Err(error),
         Err(error) if may_be_proposed && !was_voter && error != error::TIMEOUT => {
             // The retry was rejected, perhaps because an earlier attempt succeeded.
             let view = read::linearizable_view(host).await.map_err(|_| error::TIMEOUT)?;
@@ -92,8 +97,17 @@ async fn attempt_at(caller: &Caller<impl Host>, url: &str, id: MemberId) -> Atte
 }
 
 /// Serves [`Route::Promote`].
-pub(crate) async fn serve(host: &impl Host, id: MemberId) -> PeerResponse {
-    let Err(error) = propose::change(host, Change::Promote(id)).await else {
+pub(crate) async fn serve(host: &impl Host, id: MemberId, token: Option<Rc<str>>) -> PeerResponse {
+    let promotion = async {
+        // A certificate user has no token to forward, and was authorized by the follower.
+        if token.is_some() || !host.settings().has_certificate_users {
+            let view = host.view()?;
+            let identity = token.map_or(Credentials::None, Credentials::Token).identity(host, &view).await?;
+            view.state.auth.permit_administration(&identity)?;
+        }
+        propose::change(host, Change::Promote(id)).await
+    };
+    let Err(error) = promotion.await else {
         return PeerResponse::text(200, &members_json(host));
     };
     match REJECTIONS.iter().find(|(known, ..)| error == *known) {

@@ -11,25 +11,27 @@ use proto::etcdserverpb::range_request::SortTarget;
 /// As in etcd.
 const FIRST_CHUNK_KEYS: usize = 10;
 
-/// Hands the chunks of a range to `send`, the last one with the revision for its header. The next chunk is read when
-/// `send` returns; the first error of `send` ends the stream and is the inner result.
+/// Hands the chunks of a range to `send`, the last one with the revision for its header. Each is read once the client is
+/// `ready`; the first error of `send` ends the stream and is the inner result.
 pub async fn range_stream<E>(
     caller: &Caller<impl Host>,
     request: &RangeRequest,
-    mut send: impl AsyncFnMut(RangeAnswer, Option<i64>) -> std::result::Result<(), E>,
+    ready: impl AsyncFn(),
+    mut send: impl FnMut(RangeAnswer, Option<i64>) -> std::result::Result<(), E>,
 ) -> Result<std::result::Result<(), E>> {
     check::range(request)?;
     check::range_stream(request)?;
     if request.sort_target() != SortTarget::Key {
         // Go sorts each chunk by itself and skips or repeats keys (docs/compat.md).
         let (view, answer) = kv::find_whole(caller, request).await?;
-        return Ok(send(answer, Some(view.state.store.revision())).await);
+        return Ok(send(answer, Some(view.state.store.revision())));
     }
     let message_bytes = caller.settings().request_bytes_max;
     let mut limits = ChunkLimits { keys: FIRST_CHUNK_KEYS, bytes: 2 * message_bytes };
     let mut restarts = Restarts::default();
     let (mut read, mut revision) = begin(caller, request).await?;
     loop {
+        ready().await;
         caller.fail_point("beforeRangeStreamChunk").await;
         let began = caller.now();
         let chunk = next_chunk(caller, request, &mut read, limits).await?;
@@ -42,14 +44,14 @@ pub async fn range_stream<E>(
                 } else if answer.encoded_len() > 2 * message_bytes {
                     limits.keys = (limits.keys / 2).max(1);
                 }
-                if let Err(error) = send(answer, None).await {
+                if let Err(error) = send(answer, None) {
                     return Ok(Err(error));
                 }
             }
             Ok(RangeChunk::Last(answer)) => {
                 // etcd reads once more to count the keys beyond the limit.
                 caller.record(Event::TxnReads(usize::from(answer.more)));
-                return Ok(send(answer, Some(revision)).await);
+                return Ok(send(answer, Some(revision)));
             }
             // Errors that restart a read occur only before the first chunk.
             Err(error) => {

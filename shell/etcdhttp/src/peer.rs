@@ -5,10 +5,11 @@
 use crate::reply::{CLUSTER_ID, JSON, TEXT, not_allowed, not_get, reply, version};
 use bytes::Bytes;
 use grpc::{HttpRequest, HttpResponse, text_error};
+use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method};
 use http_body_util::{BodyExt, Limited};
 use serde::Deserialize;
-use service::peer::{PeerResponse, Route, members_json, serve};
+use service::peer::{PeerRequest, PeerResponse, Route, members_json, serve};
 use std::fmt::Write as _;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -41,7 +42,7 @@ pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
         "/leases/internal" => lease(Route::TimeToLive, request, local).await,
         _ => match path.strip_prefix("/members/promote/") {
             Some(_) if request.method() != Method::POST => not_allowed("POST"),
-            Some(id) => promote(id, local).await,
+            Some(id) => promote(id, &request, local).await,
             None => text_error(404, "404 page not found"),
         },
     }
@@ -118,12 +119,15 @@ async fn downgrade_is_enabled(local: &Local) -> HttpResponse {
     signed(local.member(), response)
 }
 
-async fn promote(id: &str, local: &Local) -> HttpResponse {
+async fn promote(id: &str, request: &HttpRequest, local: &Local) -> HttpResponse {
     let member = local.member();
     let Ok(id) = id.parse() else {
         return signed(member, text_error(404, &format!("member {id} not found in cluster")));
     };
-    signed(member, encode(serve(local, Route::Promote(MemberId(id)), Bytes::new()).await, JSON))
+    let token = request.headers().get(AUTHORIZATION).and_then(|token| token.to_str().ok());
+    let token = token.map(|token| token.strip_prefix("Bearer ").unwrap_or(token).into());
+    let request = PeerRequest { route: Route::Promote(MemberId(id)), token, body: Bytes::new() };
+    signed(member, encode(serve(local, request).await, JSON))
 }
 
 /// A request about a lease, for a client of another member.
@@ -132,7 +136,7 @@ async fn lease(route: Route, request: HttpRequest, local: &Local) -> HttpRespons
         return not_allowed("POST");
     }
     match body(request).await {
-        Ok(body) => encode(serve(local, route, body).await, PROTOBUF),
+        Ok(body) => encode(serve(local, PeerRequest { route, token: None, body }).await, PROTOBUF),
         Err(rejection) => rejection,
     }
 }

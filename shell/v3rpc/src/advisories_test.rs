@@ -113,3 +113,24 @@ async fn a_user_without_a_password_has_none_to_log_in_with() {
         assert_eq!(found, "auth: authentication failed, password was given for no password user");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_peer_port_promotes_and_renews_only_for_permitted_users() {
+    use service::peer::{PeerRequest, Route, serve};
+    let mut harness = guarded().await;
+    let local = harness.caller.clone();
+    let promote = Route::Promote(types::MemberId(9));
+    for (route, token, user, expected) in [
+        (promote, None, "", NOBODY),
+        (promote, Some("invented.1"), "", "etcdserver: invalid auth token"),
+        (Route::RenewIfLeader, None, "", NOBODY),
+        (Route::RenewIfLeader, None, "alice", DENIED),
+    ] {
+        let auth_revision = if user.is_empty() { 0 } else { u64::MAX };
+        let header = proto::etcdserverpb::RequestHeader { id: 7, username: user.into(), auth_revision };
+        let body = prost::Message::encode_to_vec(&header).into();
+        let request = PeerRequest { route, token: token.map(Into::into), body };
+        let response = harness.run(async { Ok(serve(local.host(), request).await) }).await.unwrap();
+        assert_eq!(response.body, expected, "{route:?}");
+    }
+}

@@ -153,4 +153,15 @@ mod tests {
         assert!(timeout(Duration::from_millis(1500), &mut renewal).await.is_err());
         assert_eq!(harness.go_on(&mut renewal).await.unwrap(), 5);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_does_not_expire_while_its_permission_check_waits_for_the_disk() {
+        let mut harness = crate::advisories_test::guarded().await;
+        let (alice, mut stream) = (harness.user("alice"), KeepAlive::default());
+        harness.run(grant(LeaseGrantRequest { id: 8, ttl: 5 }, alice.clone())).await.unwrap();
+        tokio::time::advance(Duration::from_secs(2)).await;
+        let mut renewal = std::pin::pin!(async { stream.renew(&alice, LeaseId(8)).await.map_err(status) });
+        assert!(timeout(Duration::from_secs(4), &mut renewal).await.is_err());
+        assert_eq!(harness.go_on(&mut renewal).await.unwrap().ttl, 5);
+    }
 }

@@ -203,6 +203,7 @@ fn settings_of(member: &Member) -> Settings {
         election_timeout: limits.election_timeout,
         view: limits.view,
         quota: limits.quota,
+        has_certificate_users: member.logins.are_by_certificate(),
         tokens: match member.logins.settings.tokens {
             TokenKind::Simple => service::TokenKind::Simple,
             TokenKind::Jwt(_) => service::TokenKind::Jwt,

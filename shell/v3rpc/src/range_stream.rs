@@ -13,16 +13,10 @@ pub(crate) async fn range_stream(
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.only().await?;
-    let send = async |answer: RangeAnswer, revision: Option<i64>| {
-        replies.send(frame(&answer, revision, &caller)?)?;
-        drop(answer);
-        if revision.is_none() {
-            replies.turn().await;
-        }
-        Ok(())
-    };
-    replies.turn().await;
-    service::range_stream::range_stream(&caller, &request, send).await.map_err(status)?
+    let send = |answer, revision| replies.send(frame(&answer, revision, &caller)?);
+    service::range_stream::range_stream(&caller, &request, async || replies.turn().await, send)
+        .await
+        .map_err(status)?
 }
 
 /// A `RangeStreamResponse`, with a header at `revision` if there is one.

@@ -60,6 +60,7 @@ impl SimHost {
             view: mvcc::ViewBudget::default(),
             quota: apply::Quota::from_flag(QUOTA_BYTES as i64),
             tokens: world.tokens,
+            has_certificate_users: true,
         };
         Self {
             world: world.clone(),
@@ -211,8 +212,7 @@ impl Host for SimHost {
 
     async fn post(&self, url: &str, request: &PeerRequest) -> std::result::Result<PeerResponse, PeerError> {
         self.world.spoil_route(request.route)?;
-        self.ask_peer(url, async |peer| service::peer::serve(peer, request.route, request.body.clone()).await)
-            .await
+        self.ask_peer(url, async |peer| service::peer::serve(peer, request.clone()).await).await
     }
 
     async fn peer_hash(

@@ -68,12 +68,12 @@ async fn other(client: &mut Client, key: Bytes) {
         }
         _ => {
             let (request, mut last) = (RangeRequest { range_end: "m".into(), ..get(key) }, 0);
-            let send = async |_, revision: Option<i64>| {
+            let send = |_, revision: Option<i64>| {
                 last = revision.unwrap_or(0);
                 Ok::<(), Error>(())
             };
             client
-                .call("RangeStream", async |caller| range_stream(caller, &request, send).await?)
+                .call("RangeStream", async |caller| range_stream(caller, &request, async || {}, send).await?)
                 .await
                 .map(|()| last)
         }

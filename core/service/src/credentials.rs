@@ -1,0 +1,70 @@
+//! Authentication of a request: from a token or a client certificate to a user.
+
+use crate::wait::timeout;
+use crate::{Event, Host, Result, TokenKind};
+use api::{Identity, error};
+use node::View;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The first pause while a member waits for the login of a token. It doubles, since a client can invent tokens.
+const TOKEN_POLL: Duration = Duration::from_millis(5);
+
+/// What a request says about its sender.
+#[derive(Clone, Debug)]
+pub enum Credentials {
+    /// Nothing.
+    None,
+    /// A simple token or a JWT.
+    Token(Rc<str>),
+    /// The CN of a verified client certificate.
+    Certificate(Rc<str>),
+}
+
+impl Credentials {
+    /// The caller's user as of `view`; empty without credentials, or while auth is disabled.
+    pub(crate) async fn identity(&self, host: &impl Host, view: &View) -> Result<Identity> {
+        let auth = &view.state.auth;
+        if !auth.is_enabled() {
+            return Ok(Identity::default());
+        }
+        let current = |user: String| Identity { user, auth_revision: auth.revision() };
+        let found = match (self, host.settings().tokens) {
+            (Self::None, _) => Some(Identity::default()),
+            (Self::Certificate(name), _) => Some(current(name.to_string())),
+            (Self::Token(_), TokenKind::None) => None,
+            (Self::Token(token), TokenKind::Simple) => user_of(host, token).await.map(current),
+            // A JWT names the auth revision of its login: after any change the client logs in again, as in etcd.
+            (Self::Token(token), TokenKind::Jwt) => host.verify_jwt(token),
+        };
+        found.ok_or_else(|| {
+            host.record(Event::InvalidToken);
+            error::INVALID_AUTH_TOKEN.into()
+        })
+    }
+}
+
+/// The user of a simple token. It ends with the index of its login or of the entry before; a lagging member waits.
+async fn user_of(host: &impl Host, token: &str) -> Option<String> {
+    let (prefix, index) = token.split_once('.')?;
+    let index = Some(index).filter(|index| index.bytes().all(|digit| digit.is_ascii_digit()))?;
+    let index = index.parse::<u64>().ok()?;
+    if let Some(user) = host.token_user(prefix) {
+        return Some(user);
+    }
+    // Boxed, so that every request does not reserve room for this rare wait.
+    Box::pin(timeout(host, host.settings().request_timeout, await_login(host, prefix, index))).await?
+}
+
+async fn await_login(host: &impl Host, prefix: &str, index: u64) -> Option<String> {
+    let mut pause = TOKEN_POLL;
+    loop {
+        let is_applied = host.published().is_some_and(|view| view.state.applied.0 > index);
+        let user = host.token_user(prefix);
+        if user.is_some() || is_applied {
+            return user;
+        }
+        host.sleep(pause).await;
+        pause *= 2;
+    }
+}
