@@ -14,9 +14,8 @@ use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::mvccpb::event::EventType;
 
-/// Transactions and deletes that end in the same state when they are sent twice.
+/// Transactions that end in the same state when they are sent twice.
 const TXN: Method = repeatable("/etcdserverpb.KV/Txn");
-const DELETE_RANGE: Method = repeatable("/etcdserverpb.KV/DeleteRange");
 
 /// The place of one session in a queue.
 #[derive(Debug)]
@@ -122,7 +121,17 @@ impl<'a> Place<'a> {
     /// Leaves the queue, wherever in it the session is.
     pub(crate) async fn leave(&mut self) -> Result<()> {
         let request = pb::DeleteRangeRequest { key: self.key.clone(), ..Default::default() };
-        let _: pb::DeleteRangeResponse = self.session.client().call(DELETE_RANGE, request).await?;
+        if self.create_revision == 0 {
+            // An `enter` without a response may have created the key.
+            return self.session.client().delete_range(request).await.map(drop);
+        }
+        // An attempt that timed out may be applied after the session has entered again under the same key.
+        let request = pb::TxnRequest {
+            compare: vec![self.was_created_at(self.create_revision)],
+            success: vec![op(Request::RequestDeleteRange(request))],
+            failure: Vec::new(),
+        };
+        let _: pb::TxnResponse = self.session.client().call(TXN, request).await?;
         self.create_revision = 0;
         Ok(())
     }

@@ -149,3 +149,26 @@ fn flags_that_etcd_refuses_are_an_error() {
     assert_eq!(refusal(&["--nonsense"]), "flag provided but not defined: -nonsense");
     assert_eq!(refusal(&["--heartbeat-interval=0"]), "--heartbeat-interval must be >0 (set to 0ms)");
 }
+
+#[test]
+fn a_late_release_does_not_end_the_next_hold_of_the_same_session() {
+    let data = new_directory("late-release");
+    let etcd = builder(&data).start().unwrap();
+    run(async {
+        let endpoints = vec![etcd.client_addresses()[0].to_string()];
+        let client = Client::new(Config { endpoints, ..Config::default() }).unwrap();
+        let session = client::Session::open(&client, 60).await.unwrap();
+        // Two handles of one hold send the same release, as a retry does.
+        let [mut lock, mut late] = [(); 2].map(|()| client::Lock::new(&session, b"name"));
+        lock.acquire().await.unwrap();
+        late.acquire().await.unwrap();
+        let held = RangeRequest { key: lock.key().clone(), ..RangeRequest::default() };
+        lock.release().await.unwrap();
+        assert_eq!(client.range(held.clone()).await.unwrap().count, 0);
+        lock.acquire().await.unwrap();
+        late.release().await.unwrap();
+        assert_eq!(client.range(held).await.unwrap().count, 1);
+    });
+    etcd.stop();
+    std::fs::remove_dir_all(data).unwrap();
+}
