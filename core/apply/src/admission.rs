@@ -41,9 +41,9 @@ impl Applier {
                 return Err(Refusal::UnknownAlarmAction);
             }
             // Also without an alarm: one may be raised before this request is applied.
-            if !is_lagging || !self.alarm_gate().checks_auth {
-                self.authorize_what_alarms_allow(&who, &request)?;
-            }
+            // A lagging member may lack the permission: this error makes the client log in and try again.
+            self.authorize_what_alarms_allow(&who, &request)
+                .map_err(|denied| if is_lagging { auth::Refusal::OldRevision.into() } else { denied })?;
         }
         // A range that is permitted now stays so: any change to the auth store rejects all writes of this identity.
         let may_fail = |range: &RangeRequest| {

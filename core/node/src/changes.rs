@@ -7,7 +7,7 @@ use apply::Refusal;
 use membership::{Change, Connections, StrictRefusal};
 use raft::Role;
 use std::collections::VecDeque;
-use types::{MemberId, RequestId};
+use types::{Dialect, MemberId, RequestId};
 
 /// Changes that may wait for the one under way.
 const WAITING_MAX: usize = 100;
@@ -75,6 +75,14 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
     let applier = replica.apply.applier();
     if let Change::Promote(id) = change {
         check_learner(replica, *id)?;
+    }
+    // Go 3.5 has a fixed limit of one. Apply keeps `--max-learners`, under which existing entries were accepted.
+    if let Change::Add(added) = change
+        && added.is_learner
+        && Dialect::new(applier.cluster().version()).applies_as_before(6)
+        && applier.cluster().members().any(|member| member.is_learner && member.peer_urls != added.peer_urls)
+    {
+        return Err(Failure::Refused(Refusal::TooManyLearners));
     }
     let own = replica.settings.own;
     if replica.settings.policy.checks_reconfiguration {

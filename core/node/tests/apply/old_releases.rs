@@ -118,16 +118,35 @@ fn a_hashed_password_is_decoded_as_by_go() {
 }
 
 #[test]
-fn there_is_at_most_one_learner_at_3_5_whatever_the_flag_says() {
-    for (minor, expected) in [(5, 1), (6, 2)] {
+fn a_second_learner_is_not_proposed_at_3_5_but_one_in_the_raft_log_is_kept() {
+    let add = |id: u64| {
+        let (id, peer_urls) = (types::MemberId(id), vec![format!("http://localhost:{id}")]);
+        membership::Change::Add(membership::Member { id, peer_urls, is_learner: true, ..Default::default() })
+    };
+    for (minor, expected) in [(5, Err(node::Failure::Refused(Refusal::TooManyLearners))), (6, Ok(()))] {
         let hold = Some(types::Version::new(3, minor, 0));
         let config = node::BootConfig { hold, max_learners: 2, ..crate::common::config() };
         let mut machine = Machine::boot(MemDisk::new(), config).unwrap();
-        for id in [1, 2] {
-            let (id, peer_urls) = (types::MemberId(id), vec![format!("http://localhost:{id}")]);
-            let learner = membership::Member { id, peer_urls, is_learner: true, ..Default::default() };
-            machine.commit_change(&membership::Change::Add(learner));
-        }
-        assert_eq!(machine.member.applier().cluster().conf_state().learners.len(), expected);
+        assert_eq!(machine.change(add(1)), Ok(()));
+        assert_eq!(machine.change(add(2)), expected);
+        machine.commit_change(&add(2));
+        assert_eq!(machine.member.applier().cluster().conf_state().learners.len(), 2);
     }
+}
+
+#[test]
+fn a_jwt_newer_than_this_member_is_checked_before_the_proposal_at_3_5() {
+    let machine = member(5);
+    let applier = machine.member.applier();
+    let admit = |user: &str| {
+        let header = Some(RequestHeader {
+            id: 1,
+            username: user.into(),
+            auth_revision: applier.auth().revision() + 1,
+        });
+        applier
+            .admit(InternalRaftRequest { header, ..grant_role("user", "root") }.encode_to_vec().into())
+            .err()
+    };
+    assert_eq!((admit("root"), admit("user")), (None, Some(auth::Refusal::OldRevision.into())));
 }
