@@ -28,10 +28,34 @@ pub fn soak(minutes: u64) -> anyhow::Result<()> {
     process::run(test.args(["--", "soak::", "--nocapture"]))
 }
 
+/// Keeps leases alive through so many leader losses, on the release build unless `OXETCD_BIN` names another.
+///
+/// # Errors
+/// As [`run`], and when the machine cannot run the test.
+pub fn leader_losses(losses: u32) -> anyhow::Result<()> {
+    tools::go_program("etcdctl-3.7")?;
+    tools::go_program("leases")?;
+    let bin = if let Some(bin) = std::env::var_os("OXETCD_BIN") {
+        std::path::absolute(bin)?
+    } else {
+        let bin = process::root().join("target/ci-bin");
+        process::run(Command::new(process::root().join("build")).env("BINDIR", &bin))?;
+        bin
+    };
+    let mut test = tests();
+    // With CI set, a skip is a failure.
+    test.env("OXETCD_BIN", bin).env("OXETCD_LEADER_LOSSES", losses.to_string()).env("CI", "true");
+    process::run(test.args(["--", "leader_losses::", "--nocapture"]))
+}
+
+fn tests() -> Command {
+    process::cargo(&["test", "--workspace", "--profile", process::PROFILE, "--test=interop"])
+}
+
 /// The command that runs the tests, once all programs are built.
 fn prepare() -> anyhow::Result<Command> {
     tools::run()?;
-    let mut test = process::cargo(&["test", "--workspace", "--profile", process::PROFILE, "--test=interop"]);
+    let mut test = tests();
     if std::env::var_os("OXETCD_BIN").is_none() {
         // The examples of the client library are tried as well.
         test.env("OXETCD_BIN", process::build(&[&process::PROGRAMS[..], &["--examples"]].concat())?);

@@ -55,6 +55,12 @@ enum Task {
         #[arg(long, default_value_t = 30)]
         minutes: u64,
     },
+    /// Keeps 30 leases of 5 s alive while three members of the release build (or of OXETCD_BIN) lose their leader. Needs root.
+    LeaderLosses {
+        /// How often; the leader is killed, paused and given a hung disk in turn.
+        #[arg(long, default_value_t = 20)]
+        losses: u32,
+    },
     /// Builds and runs the fuzz targets in fuzz/; what they find lands in target/fuzz/findings.
     Fuzz {
         /// Runs only this one: wal, snap, bolt, proto, membership, grpc, gateway, dns, tokens or boot.
@@ -131,6 +137,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::InteropTools => tools::run(),
         Task::Interop { filter } => interop::run(filter.as_deref()),
         Task::Soak { minutes } => interop::soak(minutes),
+        Task::LeaderLosses { losses } => interop::leader_losses(losses),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),
         Task::Fuzz { target, seconds, .. } => {
             fuzz::run(target.as_deref(), &fuzz::Length { seconds, seed: None })

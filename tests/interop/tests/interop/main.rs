@@ -21,6 +21,7 @@ mod hanging_disk;
 mod hops;
 mod kill;
 mod large_answers;
+mod leader_losses;
 mod lifecycle;
 mod lock_command;
 mod mirror;
