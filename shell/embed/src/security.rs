@@ -141,6 +141,11 @@ impl<'a> Flags<'a> {
             );
         }
         let skips_verification = self.role != Role::Clients && settings.bool("peer-insecure-skip-verify");
+        if skips_verification && allowed != Allowed::All {
+            tracing::warn!(
+                "allowed names do not restrict outgoing peer connections: remove InsecureSkipVerify"
+            );
+        }
         if identity.is_none() && own.is_none() && authorities.is_none() && !skips_verification {
             return Ok(None);
         }
