@@ -132,18 +132,14 @@ impl Applier {
 
 /// As [`Cluster::apply`], but keeps the last voter. Two removals that each passed the check before their proposal can
 /// leave none; Go etcd panics then.
-///
-/// Up to etcd 3.5 the limit of learners is fixed. `usize::MAX` means no limit at any version, for callers that know by
-/// other means which additions were accepted.
 pub(crate) fn apply_change(
     cluster: &mut Cluster,
     change: Change,
     max_learners: usize,
 ) -> std::result::Result<Vec<Write>, Rejection> {
-    let is_fixed = max_learners != usize::MAX && Dialect::new(cluster.version()).applies_as_before(6);
     match change {
         Change::Remove(id) if cluster.voters().map(|voter| voter.id).eq([id]) => Err(Rejection::IdNotFound),
-        _ => cluster.apply(change, if is_fixed { 1 } else { max_learners }),
+        _ => cluster.apply(change, max_learners),
     }
 }
 
