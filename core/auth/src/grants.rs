@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 /// The lookup structures are built on first use, so that changing a role that thousands of users have stays cheap.
-#[derive(Debug)]
 pub(crate) struct Grants {
     kind: Type,
     roles: Vec<Arc<Role>>,
@@ -17,6 +16,13 @@ pub(crate) struct Grants {
     union: OnceLock<Option<Ranges>>,
     /// One for each value of [`Ties`].
     trees: [OnceLock<IntervalTree>; 2],
+}
+
+/// Without the lookup structures: the simulator compares members by this text.
+impl std::fmt::Debug for Grants {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Grants").field("kind", &self.kind).field("roles", &self.roles).finish_non_exhaustive()
+    }
 }
 
 impl PartialEq for Grants {
