@@ -11,6 +11,7 @@ use http_body_util::{BodyExt, Limited};
 use serde::Deserialize;
 use service::peer::{PeerRequest, PeerResponse, Route, members_json, serve};
 use std::fmt::Write as _;
+use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use types::MemberId;
@@ -18,6 +19,8 @@ use v3rpc::{Local, Member};
 
 /// Bytes of the largest request, as in etcd.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
+/// As etcd's default read timeout on the peer port.
+const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers a request of another member that is not about consensus itself.
 pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
@@ -64,7 +67,9 @@ fn probing() -> String {
 }
 
 async fn body(request: HttpRequest) -> Result<Bytes, HttpResponse> {
-    match Limited::new(request.into_body(), REQUEST_BYTES_MAX).collect().await {
+    let read =
+        tokio::time::timeout(BODY_TIMEOUT, Limited::new(request.into_body(), REQUEST_BYTES_MAX).collect());
+    match read.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(body) => Ok(body.to_bytes()),
         Err(error) if error.is::<http_body_util::LengthLimitError>() => {
             Err(text_error(413, "http: request body too large"))
