@@ -15,6 +15,7 @@ use prost::Message;
 use proto::etcdserverpb::{
     LeaseCheckpoint, LeaseCheckpointRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, RequestHeader,
 };
+use std::pin::pin;
 use std::time::Duration;
 use types::{LeaseId, MemberId, Term};
 
@@ -62,7 +63,7 @@ impl KeepAlive {
             let (peer, ttl) = Box::pin(offer(caller, id, None)).await;
             (self.detour, accepted) = (Some((peer, term)), ttl);
         };
-        unless(std::pin::pin!(renew_at_leader(caller, id)), offers).await.unwrap_or(Ok(accepted))
+        unless(pin!(renew_at_leader(caller, id)), offers).await.unwrap_or(Ok(accepted))
     }
 }
 
@@ -158,13 +159,29 @@ pub async fn renew_local(host: &impl Host, id: LeaseId) -> Result<i64> {
             }
             Renewal::Unknown | Renewal::NotPrimary => {
                 host.with_lessor(|lessor| lessor.postpone(id, host.now()));
-                // The read index confirms the leadership, and waits for a grant that is committed but not applied.
-                let limit = 2 * host.settings().election_timeout;
-                timeout(host, limit, read::confirmed_view(host)).await.ok_or(error::NOT_PRIMARY)??;
+                if let Some(ttl) = Box::pin(confirm_leadership(host, id)).await? {
+                    return Ok(ttl);
+                }
                 is_confirmed = true;
             }
         }
     }
+}
+
+/// Waits for a read index, which confirms the leadership and applies a grant that is only committed. A known lease needs just
+/// the confirmation: it is renewed, and its TTL returned, while a long entry is still being applied.
+async fn confirm_leadership(host: &impl Host, id: LeaseId) -> Result<Option<i64>> {
+    let (election_timeout, began) = (host.settings().election_timeout, host.now());
+    let mut applied = pin!(read::confirmed_view(host));
+    while host.since(began) < 2 * election_timeout {
+        if let Some(view) = timeout(host, election_timeout / 20, &mut applied).await {
+            return view.map(|_| None);
+        }
+        if let Renewal::Renewed { ttl } = try_renew(host, id, false) {
+            return Ok(Some(ttl));
+        }
+    }
+    Err(error::NOT_PRIMARY.into())
 }
 
 /// Serves [`Route::Renew`].

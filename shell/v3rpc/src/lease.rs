@@ -164,4 +164,16 @@ mod tests {
         assert!(timeout(Duration::from_secs(4), &mut renewal).await.is_err());
         assert_eq!(harness.go_on(&mut renewal).await.unwrap().ttl, 5);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_confirmed_leader_renews_without_waiting_for_apply() {
+        let mut harness = Harness::new(0);
+        granted(&mut harness, 7, 5).await;
+        let (local, lessor) = (harness.caller.clone(), harness.caller.member().memory().lessor.clone());
+        tokio::time::advance(Duration::from_secs(1)).await;
+        lessor.confirm(0);
+        // A quorum responds, but the read index is never applied.
+        let (renewed, ()) = tokio::join!(biased; renew(7, &local), async { lessor.confirm(u64::MAX) });
+        assert_eq!(renewed, Ok(5));
+    }
 }

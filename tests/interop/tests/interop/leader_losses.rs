@@ -69,9 +69,10 @@ fn renewed_leases_outlive_leader_losses() {
     for (loss, fault) in (1..=losses).zip([Fault::Kill, Fault::Pause, Fault::HungDisk].into_iter().cycle()) {
         let leader = cluster.leader(&programs);
         let followers = [1, 2].map(|step| cluster.endpoint((leader + step) % 3));
-        // clientv3 stays with a member whose socket is open, and gRPC's keepalive takes 10 s at least. So only a leader that
-        // is killed has clients of its own.
-        let endpoints = if fault == Fault::Kill { cluster.endpoints() } else { followers.join(",") };
+        // clientv3 stays with a member whose socket is open, and gRPC's keepalive takes 10 s at least. So a paused leader
+        // has no clients of its own, nor does a Go leader whose disk hangs.
+        let has_clients = fault == Fault::Kill || (fault == Fault::HungDisk && !is_go);
+        let endpoints = if has_clients { cluster.endpoints() } else { followers.join(",") };
         assert_eq!(clients.move_to(&endpoints), ALL_ALIVE, "before loss {loss}");
         let began = Instant::now();
         match fault {
