@@ -31,11 +31,16 @@ fn look_at_health(old_leader: &str) {
     }
 }
 
-/// It must not say that a lease is renewed, which would end elsewhere.
-fn try_to_renew(programs: &Programs, old_leader: &str, renewal: &[&str]) {
-    let endpoint = format!("--endpoints={old_leader}");
-    let refused = programs.run("etcdctl-3.7", &[&[endpoint.as_str()], renewal].concat());
-    assert!(!refused.stdout.contains("keepalived"), "{refused:?}");
+/// A renewal that the old leader acknowledges must have reached the new one. Both know `lease`, whose TTL is 600 s.
+fn renew_through(programs: &Programs, old_leader: &str, others: &str, lease: &str) {
+    let remaining = || {
+        let described = ask(programs, others, &["lease", "timetolive", lease]);
+        let seconds = described.split("remaining(").nth(1).and_then(|rest| rest.split('s').next());
+        seconds.and_then(|seconds| seconds.parse::<i64>().ok()).expect(&described)
+    };
+    wait_until("the lease ages", || remaining() <= 596);
+    assert!(ask(programs, old_leader, &["lease", "keep-alive", "--once", lease]).contains("keepalived"));
+    assert!(remaining() > 596, "the new leader has not seen the renewal");
 }
 
 #[test]
@@ -59,6 +64,8 @@ fn a_leader_whose_disk_hangs_steps_aside_and_revokes_nothing() {
     let witness = Witness::start(&programs, &cluster);
     let granted = ask(&programs, &others, &["lease", "grant", LEASE_TTL]);
     let lease = granted.split(' ').nth(1).expect("the id is the second word").to_owned();
+    let granted = ask(&programs, &cluster.endpoint(leader), &["lease", "grant", "600"]);
+    let long_lease = granted.split(' ').nth(1).expect("the id is the second word");
     ask(&programs, &others, &["put", "leased", "v", &format!("--lease={lease}")]);
 
     let began = Instant::now();
@@ -72,7 +79,7 @@ fn a_leader_whose_disk_hangs_steps_aside_and_revokes_nothing() {
     let old_leader = cluster.endpoint(leader);
     std::thread::scope(|scope| {
         let health = scope.spawn(|| look_at_health(&old_leader));
-        let renewed = scope.spawn(|| try_to_renew(&programs, &old_leader, &renewal));
+        let renewed = scope.spawn(|| renew_through(&programs, &old_leader, &others, long_lease));
         while !(health.is_finished() && renewed.is_finished()) || began.elapsed() < HANGS_FOR {
             ask(&programs, &others, &renewal);
         }
