@@ -134,7 +134,11 @@ fn check_replay(replay: &Replay, at: &walpb::Snapshot) {
 fn check_suffix(replay: &Replay, at: &walpb::Snapshot, whole: &wal::Result<Replay>) {
     let Ok(whole) = whole else { return };
     let skipped = usize::try_from(at.index).unwrap_or(usize::MAX).min(whole.entries.len());
-    assert_eq!(replay.entries[..], whole.entries[skipped..]);
+    // A received snapshot discards a log that has another term at its index.
+    let conflicts = whole.entries[..skipped].last().is_some_and(|entry| entry.term != at.term);
+    if !(conflicts && replay.snapshot_found && replay.entries.is_empty()) {
+        assert_eq!(replay.entries[..], whole.entries[skipped..]);
+    }
     assert_eq!((replay.hard_state, &replay.metadata), (whole.hard_state, &whole.metadata));
 }
 
@@ -322,7 +326,10 @@ fn scripts() -> Vec<(String, Vec<u8>)> {
     ];
     let torn = [&[2, 1, 0, 0, 0][..], &[2, 0, 1, 1, 3, b'a', b'b', b'c', 13, 3, 1, 2, 3]];
     let at_snapshot = [&[2, 2, 255, 0, 0, 7, 0, 0][..], &[5, 2, 3, 9, 7, 9, 2, 2, 0, 2, 10, 0]];
+    let two_entries = [0, 2, 0, 1, 1, 0, 2, 0, 1, 2, 0];
     vec![
+        ("script-late-empty-snapshot".into(), [&[2, 3, 1, 1][..], &two_entries, &[7, 0, 0]].concat()),
+        ("script-conflicting-snapshot".into(), [&[2, 3, 1, 2][..], &two_entries, &[7, 1, 2]].concat()),
         ("script".into(), plain.concat()),
         ("script-torn".into(), torn.concat()),
         ("script-at-snapshot".into(), at_snapshot.concat()),

@@ -248,7 +248,8 @@ impl Collected {
                     found_term,
                 });
             }
-            if !self.snapshot_found && self.term_there != Some(snapshot.term) {
+            // Every log starts at index 0, so a snapshot there replaces nothing.
+            if snapshot.index > 0 && !self.snapshot_found && self.term_there != Some(snapshot.term) {
                 // It came from another member, in place of a log that did not lead to it: what that held is gone.
                 self.entries.clear();
                 self.last_index = self.at_index;

@@ -312,3 +312,14 @@ fn a_damaged_head_of_the_last_segment_is_an_error_and_not_a_torn_end() {
         }
     }
 }
+
+#[test]
+fn a_snapshot_record_at_index_zero_drops_no_entries() {
+    let metadata = [0x08, 0x01, 0x10, 0x05];
+    let (mut bytes, mut crc) = (segment_with_metadata(&metadata), crc32c::crc32c(&metadata));
+    for (kind, data) in [(2, entry(1, 1, b"x").encode_to_vec()), (5, snapshot(0, 0).encode_to_vec())] {
+        crc = crc32c::crc32c_append(crc, &data);
+        bytes.extend(frame(kind, crc, Some(&data)));
+    }
+    assert_eq!(open_bytes(&sample(), &bytes).1.unwrap().entries, [entry(1, 1, b"x")]);
+}
