@@ -1,12 +1,13 @@
 //! Runs etcd's own robustness suite on our binary: traffic, a fault, then a check of linearizability and watch guarantees.
 //!
 //! Everything lands in `target/robustness`. A failure is never retried: the faults are random, so it might not come back.
+//! Only a round whose fault could not be set up is drawn again ([`follower_kept_up`]).
 
 use crate::go_tests::{GoTests, Outcome};
 use crate::{process, tools};
 use anyhow::{bail, ensure};
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,9 @@ const REGRESSIONS: [u32; 10] = [13766, 14370, 14685, 15220, 15271, 17529, 17780,
 /// The traffic profiles of the exploratory scenarios; each runs on one member and on three.
 const TRAFFIC: [&str; 4] =
     ["EtcdHighTraffic", "EtcdTrafficDeleteLeases", "KubernetesHighTraffic", "KubernetesLowTraffic"];
+
+/// How often one round may be drawn again.
+const REDRAWS_MAX: usize = 2;
 
 /// What is run.
 #[derive(clap::Args)]
@@ -52,8 +56,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let outcomes = suite.run_all(&plan, options.jobs.get(), |(number, name)| {
         let log = suite.logs().join(format!("{number:03}-{}.log", name.replace('/', "-")));
         let began = Instant::now();
-        let outcome = suite.run(SUITE, name, &log, Duration::from_secs(options.timeout.into()))?;
-        let output = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
+        let (outcome, output) = run_round(&suite, name, &log, Duration::from_secs(options.timeout.into()))?;
         let outcome = validated(outcome, &output);
         // The name of the innermost test includes the fault that was drawn.
         let name =
@@ -78,6 +81,42 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         bail!("{} did not pass; logs and reports are in {}", plan.len() - passed, suite.logs().display());
     }
     Ok(())
+}
+
+/// Runs a scenario and returns its outcome and output.
+fn run_round(
+    suite: &GoTests,
+    name: &str,
+    log: &Path,
+    timeout: Duration,
+) -> anyhow::Result<(Outcome, String)> {
+    let mut redraws = 0;
+    loop {
+        let outcome = suite.run(SUITE, name, log, timeout)?;
+        let output = String::from_utf8_lossy(&std::fs::read(log)?).into_owned();
+        if redraws == REDRAWS_MAX || !name.contains("Exploratory") || !follower_kept_up(&output) {
+            return Ok((outcome, output));
+        }
+        redraws += 1;
+        let kept = log.with_extension(format!("no-fault-{redraws}.log"));
+        std::fs::rename(log, &kept)?;
+        println!("{name}: drawn again, the blackholed follower never needed a snapshot ({})", kept.display());
+    }
+}
+
+/// Whether the suite timed out waiting for a blackholed follower to lag, while it and the cluster advanced to the end.
+fn follower_kept_up(output: &str) -> bool {
+    let polls: Vec<[i64; 3]> = output
+        .lines()
+        .filter_map(|line| {
+            let numbers = line.split_once("clusterRevision: ")?.1.split([' ', ',']);
+            numbers.filter_map(|word| word.parse().ok()).collect::<Vec<_>>().try_into().ok()
+        })
+        .collect();
+    let [[earlier, ..], .., [_, follower, _]] = polls[polls.len() * 9 / 10..] else { return false };
+    output.contains("failed triggering failpoint, err: context deadline exceeded")
+        && follower > earlier
+        && polls.iter().all(|[cluster, follower, wanted]| cluster - follower <= *wanted)
 }
 
 fn build(options: &Options) -> anyhow::Result<GoTests> {
@@ -115,6 +154,26 @@ fn validated(outcome: Outcome, output: &str) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_healthy_cluster_without_its_fault_is_drawn_again() {
+        let timeout = "failed triggering failpoint, err: context deadline exceeded";
+        let redrawn = |end: &str, revisions: fn(i64) -> (i64, i64)| {
+            let polls = (0..600).map(revisions).map(|(cluster, follower)| {
+                format!("clusterRevision: {cluster}, blackholedMemberRevision: {follower}, minEntriesToGuarantee: 200\n")
+            });
+            follower_kept_up(&(polls.collect::<String>() + end))
+        };
+        assert!(redrawn(timeout, |poll| (poll + 2, poll)));
+        assert!(!redrawn("Linearization illegal", |poll| (poll + 2, poll)));
+        assert!(!redrawn(timeout, |poll| (poll.min(500), poll.min(500))), "the cluster stalled");
+        assert!(!redrawn(timeout, |poll| (poll, poll.min(500))), "the follower stalled");
+        assert!(
+            !redrawn(timeout, |poll| (poll + if poll == 9 { 201 } else { 0 }, poll)),
+            "it needed a snapshot"
+        );
+        assert!(!follower_kept_up(timeout));
+    }
 
     #[test]
     fn rounds_go_through_the_selected_scenarios() {
