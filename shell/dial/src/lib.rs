@@ -1,0 +1,1 @@
+//! Name resolution and outgoing connections for peers, clients and proxies.
