@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::go::{parse_bool, quote};
-
 /// How settled a feature is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
@@ -99,12 +97,8 @@ impl Gates {
                 Some((name, value)) => (name.trim(), value.trim()),
                 None => return Err(format!("missing bool value for {}", pair.trim())),
             };
-            let Some(on) = parse_bool(value) else {
-                let quoted = quote(value);
-                return Err(format!(
-                    "invalid value of {name}={value}, err: strconv.ParseBool: parsing {quoted}: invalid syntax"
-                ));
-            };
+            let on = gostd::parse_bool(value)
+                .map_err(|why| format!("invalid value of {name}={value}, err: {why}"))?;
             added.insert(name, on);
         }
         for (name, on) in added {

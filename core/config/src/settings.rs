@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use gostd::NumberError;
 use types::Version;
 
 use crate::flag::{Flag, Kind};
 use crate::flags;
 use crate::gates::Gates;
-use crate::go::{self, GoDuration, NumberError, quote};
+use crate::go::{GoDuration, quote};
 use crate::url::Url;
 
 /// The value of a flag.
@@ -47,9 +48,9 @@ impl Value {
     /// Reads `text`, which comes after `current`: an empty list of URLs keeps that one, gates add to it.
     fn parse(kind: Kind, text: &str, current: &Self) -> Result<Self, String> {
         Ok(match kind {
-            Kind::Bool => Self::Bool(go::parse_bool(text).ok_or("parse error")?),
-            Kind::Int => Self::Int(go::parse_int(text).map_err(number_text)?),
-            Kind::Uint => Self::Uint(go::parse_uint(text).map_err(number_text)?),
+            Kind::Bool => Self::Bool(gostd::parse_bool(text).map_err(|_| "parse error")?),
+            Kind::Int => Self::Int(gostd::signed(text, 0).map_err(number_text)?),
+            Kind::Uint => Self::Uint(gostd::unsigned(text, 0).map_err(number_text)?),
             Kind::Uint32 => Self::Uint(parse_uint32(text)?),
             Kind::DurationOrEmpty if text.is_empty() => Self::Duration(GoDuration(0)),
             Kind::Duration | Kind::DurationOrEmpty => {
@@ -94,12 +95,8 @@ fn number_text(error: NumberError) -> String {
 }
 
 fn parse_uint32(text: &str) -> Result<u64, String> {
-    let why = match go::parse_uint(text) {
-        Ok(value) if u32::try_from(value).is_ok() => return Ok(value),
-        Ok(_) | Err(NumberError::Range) => "value out of range",
-        Err(NumberError::Syntax) => "invalid syntax",
-    };
-    Err(format!("strconv.ParseUint: parsing {}: {why}", quote(text)))
+    let value = u32::try_from(gostd::parse_uint(text, 0)?);
+    value.map(u64::from).map_err(|_| NumberError::Range.describe("ParseUint", text))
 }
 
 fn parse_level(text: &str) -> Result<Version, String> {

@@ -2,11 +2,11 @@
 
 use crate::print::{Format, Object, Style, array, fields_header, fields_line, json_header};
 use crate::session::{Session, block_on};
+use cli::{Command, Failure, Invocation, print};
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use utl::cli::{Command, Failure, Invocation, print};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command { name: "disarm", about: "Disarms all alarms", run: Some(disarm), ..Command::EMPTY },

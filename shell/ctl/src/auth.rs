@@ -2,10 +2,10 @@
 
 use crate::print::{Format, Object, json_header};
 use crate::session::{Session, block_on};
+use cli::{Command, Failure, Invocation, print};
 use client::{Client, Error};
 use prost::Message;
 use proto::etcdserverpb as pb;
-use utl::cli::{Command, Failure, Invocation, print};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command { name: "disable", about: "Switches authentication off", run: Some(disable), ..Command::EMPTY },

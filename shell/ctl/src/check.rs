@@ -7,9 +7,9 @@ mod perf;
 
 use crate::get::prefix_range;
 use crate::session::{Session, block_on};
+use cli::{Command, Failure, Flag, Flags, code, print};
 use load::Outcome;
 use proto::etcdserverpb as pb;
-use utl::cli::{Command, Failure, Flag, Flags, code, print};
 
 pub(crate) const COMMAND: Command = Command {
     name: "check",

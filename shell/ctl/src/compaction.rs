@@ -2,9 +2,9 @@
 
 use crate::print::Format;
 use crate::session::{Session, block_on};
+use cli::format::parse_int;
+use cli::{Command, Failure, Flag, Invocation, print};
 use proto::etcdserverpb as pb;
-use utl::cli::{Command, Failure, Flag, Invocation, print};
-use utl::format::parse_int;
 
 pub(crate) const COMMAND: Command = Command {
     name: "compaction",

@@ -3,10 +3,10 @@
 use crate::get::{check_prefix_or_from_key, range};
 use crate::print::{Format, answer};
 use crate::session::{Session, block_on};
+use cli::format::quote;
+use cli::{Command, Failure, Flag, Invocation, print, warn};
 use proto::etcdserverpb as pb;
 use std::time::Duration;
-use utl::cli::{Command, Failure, Flag, Invocation, print, warn};
-use utl::format::quote;
 
 pub(crate) const COMMAND: Command = Command {
     name: "del",

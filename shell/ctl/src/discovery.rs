@@ -1,6 +1,6 @@
 //! Endpoints that DNS knows (`--discovery-srv`).
 
-use utl::cli::{Failure, Flags, warn};
+use cli::{Failure, Flags, warn};
 use utl::discovery::look_up;
 
 /// The endpoints of the domain that the flags name; none if they name no domain.

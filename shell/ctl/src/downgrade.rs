@@ -2,10 +2,10 @@
 
 use crate::print::{Format, Object, json_header};
 use crate::session::{Session, block_on};
+use cli::{Command, Failure, Invocation, print};
 use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
-use utl::cli::{Command, Failure, Invocation, print};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command { name: "cancel", about: "Calls the downgrade off", run: Some(cancel), ..Command::EMPTY },

@@ -4,9 +4,9 @@ use crate::interrupt::Interrupt;
 use crate::lock::{INTERRUPTED, give_back, show_key};
 use crate::print::{Format, Style, answer};
 use crate::session::{Session, block_on};
+use cli::{Command, Failure, Flag, Invocation, print};
 use client::{Candidate, Client, Error, Observer};
 use proto::etcdserverpb as pb;
-use utl::cli::{Command, Failure, Flag, Invocation, print};
 
 pub(crate) const COMMAND: Command = Command {
     name: "elect",

@@ -4,12 +4,12 @@ use crate::print::{
     Format, Object, Style, array, comma_lines, fields_header, fields_line, json_header, json_strings, table,
 };
 use crate::session::{Session, block_on};
+use cli::format::{duration_text, quote, size_text};
+use cli::{Command, Failure, Flag, Invocation, code, print, warn};
 use client::Client;
 use proto::etcdserverpb as pb;
 use std::time::Instant;
 use tokio::task::JoinSet;
-use utl::cli::{Command, Failure, Flag, Invocation, code, print, warn};
-use utl::format::{duration_text, quote, size_text};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {

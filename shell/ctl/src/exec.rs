@@ -1,12 +1,12 @@
 //! Running the command that `watch` or `lock` was given.
 
+use cli::code;
+use cli::format::quote;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
-use utl::cli::code;
-use utl::format::quote;
 
 /// Why a command has not succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use crate::print::{Format, answer};
 use crate::session::{Session, block_on};
 use bytes::Bytes;
+use cli::{Command, Failure, Flag, Flags, Invocation, print};
 use client::prefix_end;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use utl::cli::{Command, Failure, Flag, Flags, Invocation, print};
 
 pub(crate) const COMMAND: Command = Command {
     name: "get",

@@ -1,7 +1,7 @@
 //! SIGINT and SIGTERM for commands that have something to give back first.
 
+use cli::Failure;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use utl::cli::Failure;
 
 /// As long as this exists, the two signals do not end the process.
 pub(crate) struct Interrupt {

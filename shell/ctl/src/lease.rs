@@ -2,10 +2,10 @@
 
 use crate::print::{Format, Object, Style, array, base64, fields_header, fields_line, header_object};
 use crate::session::{Session, block_on};
+use cli::format::{parse_int, quote};
+use cli::{Command, Failure, Flag, Invocation, code, print};
 use prost::Message;
 use proto::etcdserverpb as pb;
-use utl::cli::{Command, Failure, Flag, Invocation, code, print};
-use utl::format::{parse_int, quote};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command { name: "grant", usage: "<ttl>", about: "Creates a lease", run: Some(grant), ..Command::EMPTY },

@@ -1,6 +1,6 @@
 //! What older releases took and this one still answers for.
 
-use utl::cli::Resolved;
+use cli::Resolved;
 
 /// The variable that once chose between the second and the third API.
 pub(crate) const API_VARIABLE: &str = "ETCDCTL_API";

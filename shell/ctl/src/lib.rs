@@ -1,7 +1,7 @@
 //! `etcdctl`: the command line of a running cluster.
 //!
-//! Layer: shell, above `client` (which makes the calls) and `utl` (which knows command lines, number formats and
-//! offline files). Every command of the original is in its table (`tree`).
+//! Layer: shell, above `client` (RPCs), `cli` (command lines) and `utl` (offline files).
+//! Every command of the original is in its table (`tree`).
 //! Output is byte for byte that of etcdctl 3.7.1; the deliberate differences are in `docs/compat.md`.
 
 mod alarm;
@@ -37,7 +37,6 @@ mod version;
 mod watch;
 
 use std::process::ExitCode;
-use utl::cli;
 
 /// Runs the command that the arguments of this process ask for.
 pub fn main() -> ExitCode {

@@ -5,10 +5,10 @@ use crate::interrupt::Interrupt;
 use crate::print::{Format, Style, answer};
 use crate::session::{Session, block_on};
 use bytes::Bytes;
+use cli::{Command, Failure, Flag, Invocation, print, warn};
 use client::{Client, Lock};
 use proto::etcdserverpb as pb;
 use std::pin::pin;
-use utl::cli::{Command, Failure, Flag, Invocation, print, warn};
 
 pub(crate) const COMMAND: Command = Command {
     name: "lock",

@@ -31,7 +31,7 @@ pub(crate) fn log_line(level: &str, message: &str, fields: &[(&str, &str)]) -> S
 pub(crate) fn debug_line(text: &str) {
     let now = OffsetDateTime::now_utc();
     let (date, time) = (now.date(), now.time());
-    utl::cli::warn(format!(
+    cli::warn(format!(
         "{:04}/{:02}/{:02} {:02}:{:02}:{:02} INFO: [core] {text}",
         date.year(),
         u8::from(date.month()),

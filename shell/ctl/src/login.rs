@@ -2,10 +2,10 @@
 
 use crate::interrupt::Interrupt;
 use crate::session::block_on;
+use cli::{Failure, Flags, print};
 use client::Credentials;
 use os::terminal::HiddenInput;
 use std::io::stdin;
-use utl::cli::{Failure, Flags, print};
 
 /// What the original ends with when a signal comes while it asks: -1.
 const INTERRUPTED: u8 = 255;
@@ -60,7 +60,7 @@ fn read_line() -> String {
 mod tests {
     use super::*;
     use crate::tree::PROGRAM;
-    use utl::cli::{Resolved, resolve};
+    use cli::{Resolved, resolve};
 
     #[test]
     fn a_password_stands_behind_the_name_or_in_its_own_flag() {

@@ -6,6 +6,7 @@ use crate::print::Format;
 use crate::security::Security;
 use crate::session::{Session, block_on};
 use bytes::Bytes;
+use cli::{Command, Failure, Flag, Invocation, print};
 use client::{Client, Code, Config, Error, WithoutLeader};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
@@ -15,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
-use utl::cli::{Command, Failure, Flag, Invocation, print};
 
 pub(crate) const COMMAND: Command = Command {
     name: "make-mirror",

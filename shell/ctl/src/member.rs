@@ -10,10 +10,10 @@ use crate::print::{
     json_strings, table,
 };
 use crate::session::{Session, block_on};
+use cli::format::quote;
+use cli::{Command, Failure, Flag, Invocation, print};
 use prost::Message;
 use proto::etcdserverpb as pb;
-use utl::cli::{Command, Failure, Flag, Invocation, print};
-use utl::format::quote;
 
 pub(crate) const LIST: Command = Command {
     name: "list",

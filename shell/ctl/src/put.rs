@@ -3,10 +3,10 @@
 use crate::print::{Format, answer};
 use crate::session::{Session, block_on};
 use bytes::Bytes;
+use cli::format::parse_int;
+use cli::{Command, Failure, Flag, Invocation, print};
 use proto::etcdserverpb as pb;
 use std::io::Read;
-use utl::cli::{Command, Failure, Flag, Invocation, print};
-use utl::format::parse_int;
 
 pub(crate) const COMMAND: Command = Command {
     name: "put",

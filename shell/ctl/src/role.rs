@@ -6,13 +6,13 @@ use crate::print::{
 };
 use crate::session::{Session, block_on};
 use bytes::Bytes;
+use cli::format::quote;
+use cli::{Command, Failure, Flag, Flags, Invocation, print};
 use client::prefix_end;
 use prost::Message;
 use proto::authpb::Permission;
 use proto::authpb::permission::Type;
 use proto::etcdserverpb as pb;
-use utl::cli::{Command, Failure, Flag, Flags, Invocation, print};
-use utl::format::quote;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command { name: "add", usage: "<role name>", about: "Adds a role", run: Some(add), ..Command::EMPTY },
@@ -245,7 +245,7 @@ fn listed(role: &str, permissions: &[Permission]) -> Vec<u8> {
 mod tests {
     use super::*;
     use crate::tree::PROGRAM;
-    use utl::cli::{Resolved, resolve};
+    use cli::{Resolved, resolve};
 
     fn range(line: &str) -> Result<(String, String), String> {
         let args = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();

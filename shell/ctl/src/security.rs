@@ -6,7 +6,7 @@ pub(crate) use utl::Security;
 mod tests {
     use super::*;
     use crate::tree::PROGRAM;
-    use utl::cli::{Resolved, code, resolve};
+    use cli::{Resolved, code, resolve};
 
     fn check(line: &str) -> Result<(bool, bool), (u8, String)> {
         let args = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();

@@ -8,11 +8,11 @@ use crate::print::{Format, Style};
 use crate::security::Security;
 use crate::tree::PROGRAM;
 use crate::watch;
+use cli::{Failure, Flags, Invocation, code, warn};
 use client::{Client, Config, Credentials};
 use std::ffi::OsString;
 use std::future::Future;
 use std::os::unix::ffi::OsStrExt;
-use utl::cli::{Failure, Flags, Invocation, code, warn};
 
 /// How a command connects and prints.
 #[derive(Clone, Debug)]
@@ -197,7 +197,7 @@ const SHADOWED: &str = "conflicting environment variable is shadowed by correspo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use utl::cli::{Resolved, resolve};
+    use cli::{Resolved, resolve};
 
     fn invocation_of(line: &str) -> Invocation {
         let args = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();

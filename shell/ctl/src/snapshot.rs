@@ -3,6 +3,8 @@
 use crate::log::log_line;
 use crate::print::Format;
 use crate::session::{Session, block_on};
+use cli::format::{duration_text, size_text};
+use cli::{Command, Failure, Invocation, Progress, code, print, warn};
 use client::{Client, Error};
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -12,8 +14,6 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 use tokio::time::timeout;
-use utl::cli::{Command, Failure, Invocation, Progress, code, print, warn};
-use utl::format::{duration_text, size_text};
 
 pub(crate) const SAVE: Command = Command {
     name: "save",

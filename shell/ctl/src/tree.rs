@@ -4,7 +4,7 @@ use crate::{
     alarm, auth, check, compaction, del, downgrade, elect, endpoint, get, lease, lock, make_mirror, member,
     put, role, snapshot, txn, upkeep, user, version, watch,
 };
-use utl::cli::{COMPLETION, Command, Failure, Flag, Invocation, Kind, Program, options, print, warn};
+use cli::{COMPLETION, Command, Failure, Flag, Invocation, Kind, Program, options, print, warn};
 
 /// `etcdctl`.
 pub(crate) static PROGRAM: Program = Program {
@@ -219,7 +219,7 @@ const USER: Command = Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use utl::cli::{Resolved, help, resolve, validate};
+    use cli::{Resolved, help, resolve, validate};
 
     fn resolved(line: &str) -> Resolved {
         resolve(&PROGRAM, line.split(' ').map(|word| word.as_bytes().to_vec()).collect())

@@ -6,11 +6,11 @@ pub(crate) mod words;
 use crate::print::{Format, answer};
 use crate::session::{Session, block_on};
 use crate::{del, get, put};
+use cli::{Command, Failure, Flag, Invocation, Program, Resolved, print, resolve, warn};
 use client::Client;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
 use std::io::BufRead;
-use utl::cli::{Command, Failure, Flag, Invocation, Program, Resolved, print, resolve, warn};
 
 pub(crate) const COMMAND: Command = Command {
     name: "txn",

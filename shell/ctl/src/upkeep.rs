@@ -3,10 +3,10 @@
 use crate::endpoint::endpoints;
 use crate::print::Format;
 use crate::session::{Session, block_on};
+use cli::format::{duration_text, parse_uint};
+use cli::{Command, Failure, Flag, Invocation, code, print, warn};
 use proto::etcdserverpb as pb;
 use std::time::{Duration, Instant};
-use utl::cli::{Command, Failure, Flag, Invocation, code, print, warn};
-use utl::format::{duration_text, parse_uint};
 
 pub(crate) const DEFRAG: Command = Command {
     name: "defrag",

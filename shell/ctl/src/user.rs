@@ -4,10 +4,10 @@ use crate::login::{new_password, read_word};
 use crate::print::{Format, Object, acknowledgement, json_header, json_strings};
 use crate::role;
 use crate::session::{Session, block_on};
+use cli::{Command, Failure, Flag, Flags, Invocation, print};
 use prost::Message;
 use proto::authpb::UserAddOptions;
 use proto::etcdserverpb as pb;
-use utl::cli::{Command, Failure, Flag, Flags, Invocation, print};
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command {

@@ -1,7 +1,7 @@
 //! `version`, and the flag `--version`, which only this program has.
 
+use cli::{Command, Failure, Invocation, print};
 use types::{ETCD_VERSION, OWN_VERSION};
-use utl::cli::{Command, Failure, Invocation, print};
 
 pub(crate) const COMMAND: Command =
     Command { name: "version", about: "Shows the version of etcdctl", run: Some(run), ..Command::EMPTY };

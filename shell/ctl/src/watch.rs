@@ -7,12 +7,12 @@ use crate::exec;
 use crate::print::{Format, Style, watched};
 use crate::session::{Session, block_on};
 use arguments::Arguments;
+use cli::format::quote;
+use cli::{Command, Failure, Flag, Invocation, code, print, warn};
 use client::{Client, Error, Watcher, WithoutLeader};
 use proto::etcdserverpb as pb;
 use proto::mvccpb::Event;
 use tokio::sync::mpsc;
-use utl::cli::{Command, Failure, Flag, Invocation, code, print, warn};
-use utl::format::quote;
 
 pub(crate) use arguments::{KEY_VARIABLE, RANGE_END_VARIABLE};
 

@@ -1,9 +1,9 @@
 //! Members that DNS knows (`--discovery-srv`), for both proxies.
 
+use cli::Flags;
 use log::Json;
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
-use utl::cli::Flags;
 use utl::discovery::{Found, look_up};
 
 /// How long an attempt to reach a member may take.

@@ -1,5 +1,6 @@
 //! Bytes between clients and whichever server can be reached.
 
+use cli::format::duration_text;
 use parking_lot::Mutex;
 use rustix::net::sockopt::{set_socket_keepalive, set_tcp_keepidle, set_tcp_keepintvl};
 use std::io;
@@ -9,7 +10,6 @@ use stdx::prng::Prng;
 use tokio::io::copy_bidirectional_with_sizes;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
-use utl::format::duration_text;
 
 /// Where connections may lead.
 #[derive(Clone, Debug, PartialEq, Eq)]

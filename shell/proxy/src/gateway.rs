@@ -2,13 +2,13 @@
 
 use crate::discovery;
 use crate::forward::{Target, forward};
+use cli::format::quote;
+use cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, print, warn};
 use log::{Json, Log, Options};
 use std::io;
 use std::net::{IpAddr, TcpListener};
 use std::time::Duration;
-use utl::cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, print, warn};
 use utl::discovery::Found;
-use utl::format::quote;
 
 pub(crate) const START: Command = Command {
     name: "start",

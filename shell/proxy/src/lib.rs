@@ -1,6 +1,6 @@
 //! `etcd gateway start` and `etcd grpc-proxy start`: programs between clients and members.
 //!
-//! Layer: shell, above `utl`, which reads their command lines as those of etcd's tools: flags only, no environment and no file.
+//! Layer: shell, above `cli`, which reads their command lines as those of etcd's tools: flags only, no environment and no file.
 //! The gateway forwards bytes and knows nothing of etcd (`forward`); the proxy speaks its API on both sides (`grpc_proxy`).
 
 mod discovery;
@@ -8,8 +8,8 @@ mod forward;
 mod gateway;
 mod grpc_proxy;
 
+use cli::{Command, Program};
 use std::process::ExitCode;
-use utl::cli::{self, Command, Program};
 
 /// The first words by which `etcd` is asked for one of these programs.
 pub const COMMANDS: [&str; 2] = ["gateway", "grpc-proxy"];

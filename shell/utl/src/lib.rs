@@ -1,14 +1,12 @@
 //! `etcdutl`: work on the files of a stopped member, and what both command-line tools share.
 //!
-//! Layer: shell. [`cli`] and [`mod@format`] know nothing of etcd but the habits of its tools; `ctl` builds on them.
+//! Layer: shell. [`cli`] and [`mod@format`] are re-exports of the `cli` crate.
 //! Commands that look at a database file open it for reading only, where the original writes to what it hashes. Those that
 //! make or change files do it by jobs of core, and report success only when everything is durable.
 
-pub mod cli;
 mod database;
 mod defrag;
 pub mod discovery;
-pub mod format;
 mod hashkv;
 mod log;
 mod login;
@@ -23,6 +21,7 @@ mod status;
 mod tree;
 mod version;
 
+pub use cli::{self, format};
 pub use defrag::defragment_directory;
 pub use login::credentials;
 pub use restore::{FLAGS as SNAPSHOT_RESTORE_FLAGS, restore as snapshot_restore};

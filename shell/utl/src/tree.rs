@@ -102,4 +102,28 @@ mod tests {
         assert!(matches!(resolved("snap stat f"), Resolved::Run { .. }));
         assert!(matches!(resolved("snapshot bogus"), Resolved::Help(_)));
     }
+
+    #[track_caller]
+    fn check(line: &str, expected: &[&str]) {
+        let words = format!("__complete {line}").split(' ').map(|word| word.as_bytes().to_vec()).collect();
+        let Resolved::Help(found) = resolve(&PROGRAM, words) else { panic!("{line} is not completed") };
+        let found: Vec<&str> = found.lines().map(|line| line.split('\t').next().unwrap()).collect();
+        assert_eq!(found, expected, "{line:?}");
+    }
+
+    #[test]
+    fn commands_flags_and_values_are_completed() {
+        check("sna", &["snapshot"]);
+        check("snapshot ", &["restore", "status"]);
+        check("--timeout 5s snap s", &["status"]);
+        check("snapshot status --w", &["--write-out"]);
+        check("snapshot status -w j", &["json"]);
+        check("snapshot status --write-out ", &["fields", "json", "protobuf", "simple", "table"]);
+        check("snapshot status --write-out=t", &["--write-out=table"]);
+        check("completion p", &["powershell"]);
+        // The shell offers files.
+        for line in ["snapshot status ", "defrag --data-dir ", "nonsense ", "snapshot status -- --w"] {
+            check(line, &[]);
+        }
+    }
 }

@@ -5,6 +5,7 @@ use super::Package;
 /// Crates that decide and are deterministic, lowest first: a crate may depend only on those before it.
 const CORE: &[&str] = &[
     "stdx",
+    "gostd",
     "types",
     "proto",
     "vfs",
@@ -28,7 +29,7 @@ const CORE: &[&str] = &[
 /// Crates that touch the world and decide nothing; they stand on all of core.
 const SHELL: &[&str] = &[
     "os", "log", "metrics", "profile", "dial", "tls", "jwt", "grpc", "spans", "rafthttp", "client", "v3rpc",
-    "gateway", "etcdhttp", "embed", "utl", "ctl", "proxy", "etcd", "etcdctl", "etcdutl",
+    "gateway", "etcdhttp", "embed", "cli", "utl", "ctl", "proxy", "etcd", "etcdctl", "etcdutl",
 ];
 
 /// Simulator, benchmark, tests and tasks; they stand on everything.

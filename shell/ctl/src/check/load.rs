@@ -2,6 +2,7 @@
 
 use crate::interrupt::Interrupt;
 use crate::session::Session;
+use cli::{Failure, Progress};
 use client::Client;
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
@@ -11,7 +12,6 @@ use std::time::Duration;
 use stdx::prng::Prng;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-use utl::cli::{Failure, Progress};
 
 /// What is written.
 #[derive(Clone, Copy, Debug)]

@@ -4,8 +4,8 @@ use super::load::{Load, Outcome, run as run_load};
 use super::{check_unused, chosen, clean_up, failed, flags, report_errors};
 use crate::print::Format;
 use crate::session::{Session, block_on};
+use cli::{Command, Failure, Invocation, print};
 use std::time::Duration;
-use utl::cli::{Command, Failure, Invocation, print};
 
 pub(super) const COMMAND: Command = Command {
     name: "perf",

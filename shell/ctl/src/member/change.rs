@@ -3,10 +3,10 @@
 use super::{member_json, members_json};
 use crate::print::{Format, Object, Style, json_header, json_hex_header};
 use crate::session::{Session, block_on};
+use cli::format::{parse_uint, quote};
+use cli::{Command, Failure, Flag, Invocation, print};
 use prost::Message;
 use proto::etcdserverpb as pb;
-use utl::cli::{Command, Failure, Flag, Invocation, print};
-use utl::format::{parse_uint, quote};
 
 pub(crate) const ADD: Command = Command {
     name: "add",

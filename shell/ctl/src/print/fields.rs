@@ -1,10 +1,10 @@
 //! The format `"Name" : value`.
 
+use cli::format::quote;
 use proto::etcdserverpb::ResponseHeader;
 use proto::etcdserverpb::response_op::Response;
 use proto::mvccpb::KeyValue;
 use std::fmt::Display;
-use utl::format::quote;
 
 pub(super) fn answer(response: &Response, is_hex: bool) -> String {
     match response {

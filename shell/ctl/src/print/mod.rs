@@ -12,10 +12,10 @@ pub(crate) use json::{
     strings as json_strings,
 };
 
+use cli::format::Table;
 use prost::Message;
 use proto::etcdserverpb::ResponseHeader;
 use proto::etcdserverpb::response_op::Response;
-use utl::format::Table;
 
 /// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! Comparisons: `mod("key") > "0"`.
 
 use bytes::Bytes;
+use cli::Failure;
+use cli::format::{parse_int, quote, unquote_prefix};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use utl::cli::Failure;
-use utl::format::{parse_int, quote, unquote_prefix};
 
 /// Reads one comparison.
 pub(super) fn parse(line: &str) -> Result<pb::Compare, Failure> {

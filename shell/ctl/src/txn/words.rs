@@ -1,6 +1,6 @@
 //! Words of a line of requests: split at blanks, `'single'` quotes raw, `"double"` quotes with Go's escapes.
 
-use utl::format::unquote_prefix;
+use cli::format::unquote_prefix;
 
 /// The words of `line`; `None` if an escape is not one of Go's. A quote that is never closed is skipped.
 pub(crate) fn split(line: &str) -> Option<Vec<Vec<u8>>> {

@@ -2,11 +2,11 @@
 
 use crate::get::prefix_range;
 use bytes::Bytes;
+use cli::format::quote;
+use cli::{Failure, Flags, Invocation};
 use proto::etcdserverpb as pb;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use utl::cli::{Failure, Flags, Invocation};
-use utl::format::quote;
 
 /// The key to watch when no argument names one.
 pub(crate) const KEY_VARIABLE: &str = "ETCDCTL_WATCH_KEY";
@@ -89,7 +89,7 @@ pub(super) fn request(keys: Vec<Vec<u8>>, flags: &Flags) -> Result<pb::WatchCrea
 mod tests {
     use super::*;
     use crate::tree::PROGRAM;
-    use utl::cli::{Resolved, resolve};
+    use cli::{Resolved, resolve};
 
     fn bytes(words: &[&str]) -> Vec<Vec<u8>> {
         words.iter().map(|word| word.as_bytes().to_vec()).collect()

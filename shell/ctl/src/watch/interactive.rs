@@ -4,11 +4,11 @@ use super::arguments::{self, Arguments};
 use super::{COMMAND, begin, show};
 use crate::print::Style;
 use crate::txn::words;
+use cli::{Command, Failure, Invocation, Program, Resolved, resolve, warn};
 use client::Client;
 use std::io::BufRead;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use utl::cli::{Command, Failure, Invocation, Program, Resolved, resolve, warn};
 
 /// What a line may be, but for `progress`; global flags do not belong to it.
 static LINES: Program = Program {

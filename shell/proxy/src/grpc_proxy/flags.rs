@@ -4,6 +4,7 @@ use super::namespace::Namespace;
 use super::register::Advertised;
 use super::{Settings, serve};
 use crate::discovery;
+use cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, warn};
 use grpc::{Limits, Listener, Security, SocketOptions};
 use log::{Level, Log, Options};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -11,7 +12,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::{Allowed, ClientAuthentication, Identity, Parameters, Protocol, Role, Trust, self_signed};
-use utl::cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, warn};
 
 pub(crate) const START: Command =
     Command { name: "start", about: "Starts the proxy", flags: FLAGS, run: Some(start), ..Command::EMPTY };

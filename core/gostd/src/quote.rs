@@ -140,4 +140,9 @@ mod tests {
         assert_eq!(unquote_prefix("`a\\n` b"), Some((b"a\\n".to_vec(), " b")));
         assert_eq!(unquote_prefix("\"\\101\\u00e9\""), Some(("Aé".as_bytes().to_vec(), "")));
     }
+
+    #[test]
+    fn quoting_escapes_as_go_does() {
+        assert_eq!(quote("a\"b\\\n\u{1}é\u{7f}'".as_bytes()), "\"a\\\"b\\\\\\n\\x01é\\x7f'\"");
+    }
 }

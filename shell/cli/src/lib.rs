@@ -1,14 +1,15 @@
-//! Command lines as etcd's tools take them: a table of commands and flags, and the rules around it.
+//! The command-line framework of `etcdctl`, `etcdutl` and the proxies, driven by tables of commands and flags.
 //!
-//! The rules are those that operators and scripts know from the originals: flags may stand anywhere, before or after
-//! the command; a command may be shortened to any prefix that only it has; a group without a command shows its help and
-//! succeeds; what cannot be parsed shows an error and the usage on stderr and ends with 1.
+//! Layer: shell, above `gostd` only. It follows cobra and pflag, which Go etcd's tools use: flags may come before or after
+//! the command; a command may be abbreviated to a unique prefix; a group without a command prints its help and succeeds;
+//! a parse error prints the usage on stderr and exits with 1.
 
 mod command;
 mod complete;
 mod failure;
 mod find;
 mod flags;
+pub mod format;
 mod help;
 mod output;
 mod progress;

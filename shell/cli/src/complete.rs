@@ -160,31 +160,6 @@ Register-ArgumentCompleter -Native -CommandName 'PROGRAM' -ScriptBlock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tree::PROGRAM;
-
-    #[track_caller]
-    fn check(line: &str, expected: &[&str]) {
-        let words = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        let found = complete(&PROGRAM, words);
-        let found: Vec<&str> = found.lines().map(|line| line.split('\t').next().unwrap()).collect();
-        assert_eq!(found, expected, "{line:?}");
-    }
-
-    #[test]
-    fn commands_flags_and_values_are_completed() {
-        check("sna", &["snapshot"]);
-        check("snapshot ", &["restore", "status"]);
-        check("--timeout 5s snap s", &["status"]);
-        check("snapshot status --w", &["--write-out"]);
-        check("snapshot status -w j", &["json"]);
-        check("snapshot status --write-out ", &["fields", "json", "protobuf", "simple", "table"]);
-        check("snapshot status --write-out=t", &["--write-out=table"]);
-        check("completion p", &["powershell"]);
-        // The shell offers files.
-        for line in ["snapshot status ", "defrag --data-dir ", "nonsense ", "snapshot status -- --w"] {
-            check(line, &[]);
-        }
-    }
 
     #[test]
     fn the_scripts_name_the_program() {
