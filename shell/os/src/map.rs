@@ -3,6 +3,9 @@
 //! A mapping reserves far more addresses than the file has bytes; pages beyond the end of the file become valid as it
 //! grows, without another call. When the file outgrows the reservation a second, larger mapping is made, and the first
 //! one stays for the pages handed out from it.
+//!
+//! With a limited address space (`ulimit -v`, `LimitAS=`) reservations are smaller and together take at most half of it,
+//! which leaves room for the heap. Pages that no mapping covers are read with `pread`.
 #![allow(unsafe_code, reason = "mappings have no safe wrapper")]
 
 use crate::deferred_close::drop_aside;
@@ -11,9 +14,10 @@ use crate::errno::error;
 use crate::sigbus::{Registration, register};
 use rustix::io::Errno;
 use rustix::mm::{MapFlags, MlockFlags, ProtFlags, mlock_with, mmap, munmap};
+use rustix::process::{Resource, getrlimit};
 use std::ffi::c_void;
 use std::ptr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use vfs::{Page, Result, View};
 
@@ -21,11 +25,27 @@ use vfs::{Page, Result, View};
 const RESERVATION_BYTES_MIN: u64 = 10 << 30;
 /// Each further mapping of a view is twice as large as the one before; addresses end long before the last.
 const MAPPING_COUNT_MAX: usize = 16;
+/// A small file reserves at most this fraction of a limited address space.
+const ADDRESS_SPACE_SHARES: u64 = 16;
+
+/// The length of all mappings of the process.
+static RESERVED_BYTES: AtomicU64 = AtomicU64::new(0);
+
+fn address_space_bytes() -> u64 {
+    getrlimit(Resource::As).current.unwrap_or(u64::MAX)
+}
+
+/// How many more bytes may be mapped.
+fn room_bytes() -> u64 {
+    (address_space_bytes() / 2).saturating_sub(RESERVED_BYTES.load(Ordering::Relaxed))
+}
 
 /// The whole of a file's reservation.
 struct Mapping {
     address: *mut c_void,
     len: usize,
+    /// How far `mlock` was last tried.
+    locked_bytes: AtomicU64,
     /// Taken back before the addresses are.
     registration: Option<Registration>,
 }
@@ -38,23 +58,24 @@ unsafe impl Sync for Mapping {}
 impl Mapping {
     fn new(file: &OpenFile, reservation: u64) -> rustix::io::Result<Self> {
         let len = usize::try_from(reservation).map_err(|_| Errno::NOMEM)?;
+        if reservation > room_bytes() {
+            return Err(Errno::NOMEM);
+        }
         let flags = MapFlags::SHARED | MapFlags::NORESERVE;
         // SAFETY: the kernel chooses unused addresses, so that no memory of ours is replaced.
         let address = unsafe { mmap(ptr::null_mut(), len, ProtFlags::READ, flags, file.fd(), 0)? };
         let registration = Some(register(file.path(), address as usize, len));
-        let mapping = Self { address, len, registration };
-        if file.locks_pages {
-            // SAFETY: the range is the mapping just made. Pages beyond the end of the file are locked once they exist.
-            let locked = unsafe { mlock_with(address, len, MlockFlags::ONFAULT) };
-            // While a file takes the place of another one both are mapped, which may be more than the limit of locked memory.
-            static HAS_LOCKED: AtomicBool = AtomicBool::new(false);
-            match locked {
-                Err(_) if HAS_LOCKED.load(Ordering::Relaxed) => {}
-                locked => locked?,
-            }
-            HAS_LOCKED.store(true, Ordering::Relaxed);
-        }
-        Ok(mapping)
+        RESERVED_BYTES.fetch_add(reservation, Ordering::Relaxed);
+        Ok(Self { address, len, locked_bytes: AtomicU64::new(0), registration })
+    }
+
+    /// Locks the part that the file fills: all that is locked counts against `RLIMIT_MEMLOCK`, resident or not.
+    #[cold]
+    fn lock(&self, file: &OpenFile) -> rustix::io::Result<()> {
+        let len = file.known_len().min(self.len as u64);
+        self.locked_bytes.store(len, Ordering::Relaxed);
+        // SAFETY: the range is inside the mapping.
+        unsafe { mlock_with(self.address, len as usize, MlockFlags::ONFAULT) }
     }
 
     /// The bytes `offset..offset + len`, which the caller knows to be part of the file.
@@ -74,6 +95,7 @@ impl Drop for Mapping {
         // SAFETY: address and length are those of the mapping, and every page borrowed from it has ended. Unmapping a
         // range that exists does not fail.
         let _ = unsafe { munmap(self.address, self.len) };
+        RESERVED_BYTES.fetch_sub(self.len as u64, Ordering::Relaxed);
     }
 }
 
@@ -101,17 +123,30 @@ fn no_mappings() -> Mappings {
 
 impl MappedView {
     pub(crate) fn new(file: Arc<OpenFile>) -> Result<Self> {
-        Self::with_reservation(file, RESERVATION_BYTES_MIN)
+        Self::with_reservation(file, RESERVATION_BYTES_MIN.min(address_space_bytes() / ADDRESS_SPACE_SHARES))
     }
 
     fn with_reservation(file: Arc<OpenFile>, reservation_min: u64) -> Result<Self> {
         let twice = file.refresh_len()?.saturating_mul(2);
+        let page = rustix::param::page_size() as u64;
         let reservation_bytes =
-            twice.max(reservation_min).next_multiple_of(rustix::param::page_size() as u64);
-        let first =
-            Mapping::new(&file, reservation_bytes).map_err(|cause| error("map", file.path(), cause))?;
+            twice.max(reservation_min).div_ceil(page).min(room_bytes() / page).max(1) * page;
+        let first = match Mapping::new(&file, reservation_bytes) {
+            Err(Errno::NOMEM) => None,
+            mapped => Some(mapped.map_err(|cause| error("map", file.path(), cause))?),
+        };
+        if let Some(mapping) = first.as_ref().filter(|_| file.locks_pages) {
+            // Only the first file must fit: while a file replaces another, both count against the limit.
+            static HAS_LOCKED: AtomicBool = AtomicBool::new(false);
+            match mapping.lock(&file) {
+                Err(cause) if !HAS_LOCKED.load(Ordering::Relaxed) => {
+                    return Err(error("mlock", file.path(), cause));
+                }
+                _ => HAS_LOCKED.store(true, Ordering::Relaxed),
+            }
+        }
         let view = Self { file, reservation_bytes, mappings: no_mappings() };
-        view.mappings[0].get_or_init(|| Some(first));
+        view.mappings[0].get_or_init(|| first);
         Ok(view)
     }
 
@@ -135,7 +170,13 @@ impl View for MappedView {
             return None;
         }
         match self.mapping_to(end) {
-            Some(mapping) => Some(Page::Mapped(mapping.bytes(offset as usize, len))),
+            Some(mapping) => {
+                if self.file.locks_pages && end > mapping.locked_bytes.load(Ordering::Relaxed) {
+                    // Pages beyond the limit are served unlocked.
+                    let _ = mapping.lock(&self.file);
+                }
+                Some(Page::Mapped(mapping.bytes(offset as usize, len)))
+            }
             None => self.file.read_exact_at(offset, len).map(Page::Copied),
         }
     }
