@@ -30,7 +30,7 @@ impl Clock {
 
     /// `2026-11-22T10-06-05.840`, so long `ago`: a time in the name of a file.
     pub(crate) fn name_part(self, ago: Duration) -> String {
-        let then = self.now() - ago;
+        let then = self.now().saturating_sub(ago);
         let date = format!("{:04}-{:02}-{:02}", then.year(), u8::from(then.month()), then.day());
         format!(
             "{date}T{:02}-{:02}-{:02}.{:03}",

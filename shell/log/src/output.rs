@@ -3,7 +3,9 @@
 use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use gostd::arg;
 
 use crate::clock::Clock;
 use crate::journal::{Journal, SOCKET};
@@ -32,12 +34,24 @@ fn open_one(place: &str, rotation: Option<Rotation>, clock: Clock) -> Result<Out
         "stdout" => Ok(Box::new(io::stdout())),
         "systemd/journal" => Journal::open(Path::new(SOCKET)).map(boxed).map_err(Error::Journal),
         path => {
+            let file = file_path(path);
             let opened = match rotation {
-                Some(rotation) => RotatingFile::open(Path::new(path), rotation, clock).map(boxed),
-                None => OpenOptions::new().append(true).create(true).mode(FILE_MODE).open(path).map(boxed),
+                Some(rotation) => RotatingFile::open(&file, rotation, clock).map(boxed),
+                None => OpenOptions::new().append(true).create(true).mode(FILE_MODE).open(file).map(boxed),
             };
             opened.map_err(|source| Error::Open { path: path.to_owned(), source })
         }
+    }
+}
+
+/// An output is a path or, as zap allows, a `file:` URL.
+fn file_path(output: &str) -> PathBuf {
+    let prefixes = ["file://localhost", "file://", "file:"];
+    let in_url =
+        prefixes.iter().find_map(|prefix| output.strip_prefix(prefix)).filter(|path| path.starts_with('/'));
+    match in_url.and_then(|path| gostd::path_unescape(&arg::to_bytes(path))) {
+        Some(path) => arg::to_path(&arg::escape(&path)),
+        None => arg::to_path(output),
     }
 }
 
@@ -46,3 +60,15 @@ fn boxed(output: impl Write + Send + 'static) -> Output {
 }
 
 const FILE_MODE: u32 = 0o644;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_output_may_be_a_file_url() {
+        for output in ["/a b", "file:/a b", "file:///a%20b", "file://localhost/a%20b"] {
+            assert_eq!(file_path(output), Path::new("/a b"));
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
@@ -59,7 +59,8 @@ impl RotatingFile {
         let name = Names::of(&self.path).put_aside_at(&self.clock.name_part(Duration::ZERO));
         let aside = self.path.with_file_name(name);
         // Neither replace an earlier backup, nor rename a device or pipe.
-        if aside.exists() || !self.file.metadata()?.is_file() {
+        let old = self.file.metadata()?;
+        if aside.exists() || !old.is_file() {
             return Ok(());
         }
         match fs::rename(&self.path, aside) {
@@ -67,7 +68,7 @@ impl RotatingFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed?,
         }
-        self.file = open(&self.path)?;
+        self.file = open_like(&self.path, &old)?;
         self.bytes = 0;
         self.tidy_up();
         Ok(())
@@ -104,6 +105,17 @@ impl Write for RotatingFile {
 
 fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(FILE_MODE).open(path)
+}
+
+/// Opens the successor of a file with that file's owner and mode, so that a log collector can still read it.
+fn open_like(path: &Path, old: &fs::Metadata) -> io::Result<File> {
+    let file = OpenOptions::new().append(true).create_new(true).mode(FILE_MODE).open(path);
+    // A file or link that another process has put there keeps its attributes.
+    let Ok(file) = file else { return open(path) };
+    // Only root may change the owner, and some file systems have no modes; logging continues regardless.
+    let _ = fchown(&file, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(&file, None, Some(old.gid())));
+    let _ = file.set_permissions(old.permissions());
+    Ok(file)
 }
 
 /// What the files of one log are called.
@@ -167,7 +179,7 @@ fn compress(file: &Path, compressed: &Path) -> io::Result<()> {
     if unfinished.symlink_metadata().is_ok() {
         fs::remove_file(&unfinished)?;
     }
-    let mut encoder = GzEncoder::new(open(&unfinished)?, Compression::default());
+    let mut encoder = GzEncoder::new(open_like(&unfinished, &file.metadata()?)?, Compression::default());
     io::copy(&mut File::open(file)?, &mut encoder)?;
     encoder.finish()?.sync_all()?;
     fs::rename(&unfinished, compressed)?;
@@ -182,6 +194,29 @@ const TIME_SHAPE: &str = "0000-00-00T00-00-00.000";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn rotation_keeps_the_mode_and_survives_any_max_age() {
+        let directory = std::env::temp_dir().join(format!("oxetcd-rotation-mode-{}", std::process::id()));
+        let rotation = Rotation {
+            bytes_max: 1,
+            days_max: u32::MAX,
+            files_max: 0,
+            is_local_time: false,
+            compresses: true,
+        };
+        let mut log = RotatingFile::open(&directory.join("log"), rotation, Clock::local()).unwrap();
+        log.file.set_permissions(fs::Permissions::from_mode(0o640)).unwrap();
+        for line in [b"a", b"b"] {
+            log.write_all(line).unwrap();
+            log.keeper.take().unwrap().join().unwrap();
+        }
+        let modes =
+            fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().metadata().unwrap().mode() & 0o777);
+        assert_eq!(modes.collect::<Vec<_>>(), [0o640; 2]);
+        fs::remove_dir_all(directory).unwrap();
+    }
 
     #[test]
     fn an_interrupted_compression_starts_over() {
