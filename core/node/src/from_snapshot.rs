@@ -26,9 +26,9 @@ use wal::Wal;
 pub struct RestoreConfig {
     /// The snapshot: a database file, with its SHA-256 behind it if it was saved by a client.
     pub snapshot: PathBuf,
-    /// The directory to make. It must be missing or empty.
+    /// The directory to make. It must be missing or empty, apart from `lost+found`.
     pub data_dir: PathBuf,
-    /// The directory of the log, if it is not to be inside; it must be missing.
+    /// The directory of the log, if it is not to be inside; the same holds for it.
     pub wal_dir: Option<PathBuf>,
     /// The name of the member.
     pub name: String,
@@ -150,11 +150,12 @@ pub async fn restore_snapshot(
 }
 
 fn check_free(disk: &dyn Disk, config: &RestoreConfig, paths: &Paths) -> Result<(), RestoreError> {
-    let is_free = !disk.exists(&paths.data)? || disk.list(&paths.data).is_ok_and(|names| names.is_empty());
-    if !is_free {
+    // Either directory may be the root of a fresh volume.
+    let is_empty = |dir| disk.list(dir).is_ok_and(|names| names.iter().all(|name| name == "lost+found"));
+    if disk.exists(&paths.data)? && !is_empty(&paths.data) {
         return Err(RestoreError::DataDirInUse(paths.data.clone()));
     }
-    if config.wal_dir.is_some() && disk.exists(&paths.wal)? {
+    if config.wal_dir.is_some() && disk.exists(&paths.wal)? && !is_empty(&paths.wal) {
         return Err(RestoreError::WalDirExists(paths.wal.clone()));
     }
     Ok(())

@@ -169,6 +169,18 @@ fn what_is_there_is_not_touched() {
 }
 
 #[test]
+fn fresh_volumes_are_restored_into() {
+    let disk = disk_with(&snapshot());
+    let kept = ["/new/data/lost+found", "/wal/lost+found"].map(Path::new);
+    kept.iter().for_each(|dir| disk.create_dir_all(dir, 0o700).unwrap());
+    restore(&disk, RestoreConfig { wal_dir: Some("/wal".into()), ..restore_config() }).unwrap();
+    assert!(kept.iter().all(|dir| disk.exists(dir).unwrap()));
+    let mut config = boot_config();
+    config.wal_dir = Some("/wal".into());
+    check_data(&Machine::boot(disk.kill(), config).unwrap());
+}
+
+#[test]
 fn a_damaged_snapshot_is_refused() {
     let good = snapshot();
     let check = |bytes: &[u8], checks_digest: bool| {
