@@ -311,8 +311,11 @@ impl Log {
         }
         let last = self.last();
         if index > last {
-            let text =
-                format!("entry {index} is committed, but the log ends at {last}: was it damaged or lost?");
+            let text = format!(
+                "entry {index} is committed, but the log ends at {last}: the data directory was wiped, corrupted or \
+                 restored from an older copy. Remove this member (etcdctl member remove), delete its data directory \
+                 and add it again (etcdctl member add)"
+            );
             return Err(Error::BrokenLog(text));
         }
         self.committed = index;
