@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use crate::config::{ClusterState, Config, DEFAULT_NAME};
 use crate::error::Error;
-use crate::flags;
 use crate::go::quote;
+use crate::settings::Origin;
 use crate::url::{Url, join_urls};
 
 /// Names of members and their peer URLs.
@@ -17,20 +17,41 @@ impl Config {
     /// empty when the members come from discovery.
     pub fn initial_cluster(&self) -> String {
         let settings = &self.settings;
-        let discovers = !settings.text("discovery-srv").is_empty()
-            || !settings.text("discovery-srv-name").is_empty()
-            || !settings.list("discovery-endpoints").is_empty();
-        if discovers && !settings.is_given("initial-cluster") {
+        let given = settings.get("initial-cluster");
+        let (default, is_typed) = (given.flag.default, given.is_given() && given.origin != Origin::File);
+        let given = settings.text("initial-cluster");
+        // Outside a file the suffix alone turns the default off, as in Go.
+        let suffix = settings.get("discovery-srv-name");
+        let has_suffix = !suffix.text.is_empty() && suffix.origin != Origin::File;
+        if (self.discovers() || has_suffix) && given == default && !is_typed {
             return String::new();
         }
-        let given = settings.text("initial-cluster");
-        let default = flags::find("initial-cluster").map_or("", |flag| flag.default);
         if self.name == DEFAULT_NAME || given != default {
             return given.to_owned();
         }
         let name = if self.name.is_empty() { DEFAULT_NAME } else { &self.name };
         let pairs = self.initial_advertise_peer_urls.iter().map(|url| format!("{name}={url}"));
         pairs.collect::<Vec<_>>().join(",")
+    }
+
+    fn discovers(&self) -> bool {
+        !self.settings.text("discovery-srv").is_empty()
+            || !self.settings.list("discovery-endpoints").is_empty()
+    }
+
+    /// Checks the settings that matter only to a member without data. One with data ignores `--discovery` and `--proxy`, as
+    /// every release of Go etcd does.
+    ///
+    /// # Errors
+    /// They ask for v2 discovery or the v2 proxy; ignoring them would bootstrap an unintended cluster.
+    pub fn check_bootstrap(&self) -> Result<(), Error> {
+        let cluster = self.settings.get("initial-cluster");
+        let names_members = self.discovers() || !["", cluster.flag.default].contains(&cluster.text.as_str());
+        match (self.settings.text("discovery"), self.settings.text("proxy")) {
+            (url, _) if !url.is_empty() && !names_members => Err(Error::OldDiscovery(url.to_owned())),
+            (_, "off") => Ok(()),
+            (_, mode) => Err(Error::OldProxy(mode.to_owned())),
+        }
     }
 
     /// The members that this one founds its cluster with, or joins. Only for a member without data: later these flags
@@ -41,7 +62,7 @@ impl Config {
     ///
     /// # Errors
     /// The list cannot be read, lacks this member, differs from the advertised URLs (not when joining), or names one
-    /// URL twice.
+    /// URL twice; [`Config::check_bootstrap`] fails.
     pub fn initial_members(&self, addresses: &BTreeMap<String, String>) -> Result<Members, Error> {
         self.members_of(&self.initial_cluster(), addresses)
     }
@@ -51,6 +72,7 @@ impl Config {
     /// # Errors
     /// As [`Config::initial_members`].
     pub fn members_of(&self, cluster: &str, addresses: &BTreeMap<String, String>) -> Result<Members, Error> {
+        self.check_bootstrap()?;
         match self.initial_cluster_state {
             ClusterState::New => self.founder(cluster).members(addresses),
             ClusterState::Existing => self.founder(cluster).read().and_then(without_duplicates),

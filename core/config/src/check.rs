@@ -16,7 +16,9 @@ pub(crate) fn check(config: &mut Config, notices: &mut Vec<Notice>) -> Result<()
     let settings = &config.settings;
     let listening = settings.get("listen-client-urls");
     let is_typed = listening.is_given() && listening.origin != Origin::File;
-    if is_typed && !settings.is_given("advertise-client-urls") {
+    // etcd 3.5 waives this for a process that might become a v2 proxy.
+    let may_be_proxy = settings.text("proxy") != "off" || !settings.text("discovery").is_empty();
+    if is_typed && !may_be_proxy && !settings.is_given("advertise-client-urls") {
         config.advertise_client_urls.clear();
     }
     check_urls(config, notices)?;
@@ -96,7 +98,8 @@ fn check_timing(config: &Config) -> Result<(), Error> {
 fn check_features(settings: &Settings, notices: &mut Vec<Notice>) -> Result<(), Error> {
     match settings.text("auto-compaction-mode") {
         "periodic" | "revision" => {}
-        "" => return Err(Error::CompactionModeMissing),
+        // etcd 3.5 accepts it, and does not compact.
+        "" => notices.push(Notice::warn("auto-compaction is off because --auto-compaction-mode is empty")),
         other => return Err(Error::CompactionMode(other.to_owned())),
     }
     let retention = settings.text("auto-compaction-retention");

@@ -1,5 +1,6 @@
 //! The settings of a member, as types.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use types::Version;
@@ -115,7 +116,7 @@ impl AutoCompaction {
     pub(crate) fn parse(mode: &str, retention: &str) -> Result<Self, String> {
         let is_periodic = mode != "revision";
         let amount = match retention.parse::<u64>() {
-            _ if retention.is_empty() => 0,
+            _ if retention.is_empty() || mode.is_empty() => 0,
             Ok(hours) if is_periodic => i64::try_from(hours).unwrap_or(i64::MAX).saturating_mul(HOUR_NS),
             Ok(revisions) => i64::try_from(revisions).unwrap_or(i64::MAX),
             Err(_) => GoDuration::parse(retention)?.0,
@@ -238,6 +239,11 @@ impl Config {
             logging,
             settings,
         }
+    }
+
+    /// The data directory as a path, which need not be UTF-8.
+    pub fn data_path(&self) -> PathBuf {
+        gostd::arg::to_path(&self.data_dir)
     }
 
     /// When to compact without being asked.

@@ -1,7 +1,7 @@
 //! What old flags mean today.
 //!
-//! An old flag earns one line `flag is deprecated` and its value goes to its successor; a successor that was given
-//! itself wins. Only what would start another cluster than was asked for is refused.
+//! An old flag logs the warning `flag is deprecated` and its value goes to its successor; a successor that was given
+//! itself wins.
 
 use crate::error::Error;
 use crate::flag::{Class, Flag, Successor, Warn};
@@ -11,12 +11,14 @@ use crate::settings::{Origin, Settings, Value};
 
 /// Moves the values of old flags to their successors and says so in `notices`.
 pub(crate) fn apply(settings: &mut Settings, notices: &mut Vec<Notice>) -> Result<(), Error> {
-    refuse_other_clusters(settings)?;
     for flag in flags::by_name() {
         if !settings.is_given(flag.name) {
             continue;
         }
         match flag.class {
+            Class::Deprecated(_) if is_invalid_leftover(settings, flag) => {
+                notices.push(deprecated(flag, &settings.get(flag.name).text, "none"));
+            }
             Class::Deprecated(successor) => {
                 let text = settings.get(flag.name).text.clone();
                 notices.push(deprecated(flag, &text, &successor_text(successor, &text)));
@@ -47,15 +49,20 @@ pub(crate) fn apply(settings: &mut Settings, notices: &mut Vec<Notice>) -> Resul
     Ok(())
 }
 
-fn refuse_other_clusters(settings: &Settings) -> Result<(), Error> {
-    match settings.text("discovery") {
-        "" => {}
-        url => return Err(Error::OldDiscovery(url.to_owned())),
-    }
-    match settings.text("proxy") {
-        "off" => Ok(()),
-        mode => Err(Error::OldProxy(mode.to_owned())),
-    }
+/// Whether an `experimental-` setting would fail validation once handed over. No release that reads it starts with it, so
+/// it is a leftover in the environment or file of etcd 3.7, which ignores it.
+fn is_invalid_leftover(settings: &Settings, flag: &Flag) -> bool {
+    settings.get(flag.name).origin != Origin::CommandLine
+        && match flag.name {
+            "experimental-compact-hash-check-time" => settings.duration(flag.name).0 <= 0,
+            "experimental-distributed-tracing-sampling-rate" => {
+                !(0..=1_000_000).contains(&settings.int(flag.name))
+            }
+            "experimental-enable-lease-checkpoint-persist" => {
+                settings.bool(flag.name) && !settings.gates().is_on("LeaseCheckpoint")
+            }
+            _ => false,
+        }
 }
 
 fn deprecated(flag: &Flag, value: &str, successor: &str) -> Notice {

@@ -46,6 +46,8 @@ pub(crate) fn read(
                 let line = Notice::info("recognized and used environment variable");
                 notices.push(line.text("variable-name", &variable).text("variable-value", value));
             }
+            // Logged as unrecognized below, as by etcd 3.7.
+            Err(_) if flag.is_removed() => continue,
             Err(why) => {
                 bad = Some(Error::Environment { variable: variable.clone(), value: value.to_owned(), why });
             }

@@ -2,27 +2,28 @@
 //!
 //! No key is dropped silently: it sets something, stops the start, or logs a warning.
 
+mod encoding;
 mod keys;
 mod node;
+mod scalar;
+pub(crate) mod yaml;
 
+pub use encoding::decode_file;
 pub(crate) use keys::FILE_ONLY;
+pub(crate) use node::Node;
 
 use crate::error::Error;
-use crate::flag::{Class, Flag, Kind};
+use crate::flag::{Flag, Kind};
 use crate::notice::Notice;
 use crate::settings::{Origin, Setting, Settings, Value};
-use node::{Node, go_type};
+use node::go_type;
 
 /// Sets in `settings` what `text` says, and returns the warnings. As in etcd keys are case-insensitive and types are
 /// strict: durations are whole nanoseconds. `yes`, `no`, `on` and `off` are booleans where one is wanted.
 pub(crate) fn read(text: &str, settings: &mut Settings) -> Result<Vec<Notice>, Error> {
-    let options =
-        serde_saphyr::options! { duplicate_keys: serde_saphyr::options::DuplicateKeyPolicy::LastWins };
-    let file = serde_saphyr::from_str_with_options::<Option<Node>>(text, options).map_err(|error| {
-        Error::FileSyntax(error.to_string().lines().next().unwrap_or("not readable").to_owned())
-    })?;
+    let file = yaml::parse(text).map_err(Error::FileSyntax)?;
     let mut warnings = Vec::new();
-    read_section("", &file.unwrap_or(Node::Null), settings, &mut warnings)?;
+    read_section("", &file, settings, &mut warnings)?;
     Ok(warnings)
 }
 
@@ -48,11 +49,16 @@ fn read_section(
         let key = if section.is_empty() { name.clone() } else { format!("{section}.{name}") };
         // Go has both `cors`, a string, and `CORS`, a map that only adds to the default `*`.
         let is_cors_map = key == "CORS" && matches!(node, Node::Map(_));
-        if let Some(flag) = keys::flag_of(&key).filter(|_| !is_cors_map) {
+        if name.contains('.') {
+            // Dots join the levels in our tables only; Go does not know such a key.
+            warnings.push(
+                Notice::warn(UNKNOWN).text("key", key).text("hint", "write nested keys instead of dots"),
+            );
+        } else if let Some(flag) = keys::flag_of(&key).filter(|_| !is_cors_map) {
             match set(flag, &key, node, settings) {
                 Ok(()) => {}
-                Err(error) if matches!(flag.class, Class::Honoured | Class::NotYet) => return Err(error),
-                // etcd 3.7 does not know the old keys, so it starts whatever their values are.
+                Err(error) if !flag.is_removed() && flag.name != "v2-deprecation" => return Err(error),
+                // etcd 3.7 ignores these keys, so it starts whatever their values are.
                 Err(error) => {
                     warnings.push(Notice::warn(NO_EFFECT).text("key", key).text("error", error.to_string()))
                 }

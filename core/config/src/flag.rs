@@ -223,6 +223,11 @@ impl Flag {
         flag
     }
 
+    /// Whether etcd 3.7 lacks the flag, and so ignores its environment variable and its key.
+    pub(crate) fn is_removed(&self) -> bool {
+        matches!(self.class, Class::Deprecated(_) | Class::Retired(_))
+    }
+
     /// The environment variable that sets it: `ETCD_` and the name in capitals, `_` for `-`. `None` for `version`.
     pub fn env_name(&self) -> Option<String> {
         (self.name != "version").then(|| format!("ETCD_{}", self.name.to_ascii_uppercase().replace('-', "_")))

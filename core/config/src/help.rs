@@ -38,10 +38,11 @@ impl Build {
     }
 }
 
-/// The text of `--version`: etcd's four lines, which scripts cut by their labels, and one of our own.
+/// The text of `--version`: etcd's four lines, which scripts cut by their labels, and one of our own, whose
+/// label must not match `grep -i "etcd version"`.
 pub fn version_text(build: Build) -> String {
     format!(
-        "etcd Version: {ETCD_VERSION}\nGit SHA: {}\nGo Version: {}\nGo OS/Arch: {}/{}\noxetcd Version: {OWN_VERSION}\n",
+        "etcd Version: {ETCD_VERSION}\nGit SHA: {}\nGo Version: {}\nGo OS/Arch: {}/{}\noxetcd Release: {OWN_VERSION}\n",
         build.git_sha,
         build.compiler,
         build.os(),

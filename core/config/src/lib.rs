@@ -31,6 +31,7 @@ pub use config::{
     MAX_REQUEST_BYTES_RECOMMENDED, Quota,
 };
 pub use error::Error;
+pub use file::decode_file;
 pub use flag::{Class, Flag, Kind, Section, Successor, Warn};
 pub use flags::{all as all_flags, find as find_flag};
 pub use gates::{GATES, Gate, Gates, Stage};
@@ -55,14 +56,14 @@ pub enum Action {
     PrintHelp,
 }
 
-/// Reads a file as text; the error is in words, without the path.
+/// Reads a file as text (see [`decode_file`]); the error is in words, without the path.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> Result<String, String>;
 
 /// Reads the command line and the environment, or the configuration file that one of them names: then only the flags
 /// of [`Section::Own`] and their variables still count.
 ///
 /// `args` come without the program's name; `env` are all variables of the process, in their order. The notices are
-/// to be logged, in order, as soon as logging stands.
+/// to be logged, in order, once logging is set up. Pass strings that may not be UTF-8 through [`gostd::arg::escape`].
 ///
 /// # Errors
 /// [`Failure`]: what to print and to log instead of starting, and the exit code. Code 2 when the command line cannot be

@@ -1,6 +1,8 @@
 //! The settings of the log.
 
 use crate::error::Error;
+use crate::file::{Node, yaml};
+use crate::flag::Kind;
 use crate::settings::Settings;
 use serde::Deserialize;
 
@@ -66,7 +68,7 @@ pub struct Logging {
     pub rotation: Option<Rotation>,
 }
 
-/// How a file of the log is rotated (`--log-rotation-config-json`). Go takes names in any case; these are the usual ones.
+/// How a file of the log is rotated (`--log-rotation-config-json`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Rotation {
@@ -85,6 +87,41 @@ pub struct Rotation {
     /// Old files are compressed.
     #[serde(alias = "Compress")]
     pub compress: bool,
+}
+
+impl Rotation {
+    /// As in Go, keys are case-insensitive, unknown ones and `null` are skipped, and a negative limit counts as 0.
+    fn parse(json: &str) -> Result<Self, String> {
+        let mut rotation = Self::default();
+        let entries = match yaml::parse(json.trim())? {
+            Node::Null => return Ok(rotation),
+            Node::Map(entries) => entries,
+            _ => return Err(r#"expected a JSON object such as {"maxsize": 100}"#.to_owned()),
+        };
+        for (key, node) in entries.iter().filter(|(_, node)| **node != Node::Null) {
+            let limit = || {
+                let number = match node {
+                    Node::Number(text) | Node::Text(text) => text.parse::<i64>().ok(),
+                    _ => None,
+                };
+                let number = number.ok_or_else(|| format!("{key} must be an integer"));
+                number.map(|number| u32::try_from(number.max(0)).unwrap_or(u32::MAX))
+            };
+            let switch = || {
+                let text = node.as_flag(Kind::Bool).map_err(|_| format!("{key} must be true or false"));
+                text.map(|text| text.as_deref() == Some("true"))
+            };
+            match key.to_ascii_lowercase().as_str() {
+                "maxsize" => rotation.maxsize = limit()?,
+                "maxage" => rotation.maxage = limit()?,
+                "maxbackups" => rotation.maxbackups = limit()?,
+                "localtime" => rotation.localtime = switch()?,
+                "compress" => rotation.compress = switch()?,
+                _ => {}
+            }
+        }
+        Ok(rotation)
+    }
 }
 
 impl Default for Logging {
@@ -111,18 +148,18 @@ impl Logging {
         let mut rotation = None;
         if settings.bool("enable-log-rotation") {
             let files = outputs.iter().filter(|output| !STREAMS.contains(&output.as_str())).count();
-            if files > 1 || (outputs.len() == 1 && files == 0) {
+            if files > 1 || (outputs.len() == 1 && files == 0 && outputs[0] != "systemd/journal") {
                 return Err(Error::LogRotation);
             }
-            // JSON is YAML.
-            let read = serde_saphyr::from_str(settings.text("log-rotation-config-json"));
-            let first_line = |text: String| text.lines().next().unwrap_or_default().to_owned();
-            rotation = Some(read.map_err(|error| Error::LogRotationConfig(first_line(error.to_string())))?);
+            rotation = Some(
+                Rotation::parse(settings.text("log-rotation-config-json"))
+                    .map_err(Error::LogRotationConfig)?,
+            );
         }
         let level = Level::parse(settings.text("log-level"))?;
         let style = match (logger, settings.text("log-format")) {
-            ("capnslog", "json" | "console") => Style::Capnslog,
-            (_, "json") => Style::Json,
+            ("capnslog", "" | "json" | "console") => Style::Capnslog,
+            (_, "" | "json") => Style::Json,
             (_, "console") => Style::Console,
             (_, other) => return Err(Error::LogFormat(other.to_owned())),
         };

@@ -60,13 +60,16 @@ impl Url {
             "unixs" => Scheme::Unixs,
             _ => return Err(unsupported()),
         };
-        let hierarchy = rest.strip_prefix("//").unwrap_or("");
+        let hierarchy = rest.strip_prefix("//").unwrap_or(if rest.starts_with('/') { rest } else { "" });
         let (located, _) = hierarchy.split_at(hierarchy.find(['?', '#']).unwrap_or(hierarchy.len()));
         let (authority, path) = located.split_at(located.find('/').unwrap_or(located.len()));
         let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
         check_host(text, host)?;
         let address = if scheme.is_socket_file() {
-            format!("{host}{path}")
+            let path = gostd::path_unescape(&gostd::arg::to_bytes(path));
+            let path =
+                path.ok_or_else(|| format!("parse {}: invalid URL escape; write % as %25", quote(text)))?;
+            format!("{host}{}", gostd::arg::escape(&path))
         } else {
             if split_host_port(host).is_none() {
                 return Err(format!("URL address does not have the form \"host:port\": {text}"));

@@ -52,7 +52,6 @@ fn bad_settings_are_refused_with_the_text_of_etcd() {
             "--discovery-endpoints must not contain empty endpoints",
         ),
         ("--auto-compaction-mode x", "unknown auto-compaction-mode \"x\""),
-        ("--auto-compaction-mode=", "undefined auto-compaction-mode"),
         (
             "--auto-compaction-retention xx",
             "error parsing CompactionRetention: time: invalid duration \"xx\"",

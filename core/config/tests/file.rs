@@ -183,3 +183,35 @@ fn whatever_is_ignored_logs_a_warning() {
     let old = extra(&start("experimental-initial-corrupt-check: 'true'").unwrap().1);
     assert!(old[1].contains("has no effect key=experimental-initial-corrupt-check error="), "{old:?}");
 }
+
+#[test]
+fn leftovers_that_go_ignores_are_ignored() {
+    for text in
+        ["log-format: ''", "v2-deprecation: ''", "v2-deprecation: x", "proxy: off", "discovery-srv-name: x"]
+    {
+        assert_eq!(start(text).expect(text).0.initial_cluster(), "default=http://localhost:2380");
+    }
+    let (config, _) = start("discovery-srv: x\ninitial-cluster: default=http://localhost:2380").unwrap();
+    assert_eq!(config.initial_cluster(), "");
+    assert!(!start("socket-options.reuse-port: true").unwrap().0.settings.bool("socket-reuse-port"));
+}
+
+#[test]
+fn hostile_yaml_is_an_error() {
+    let chain = |item: &str| {
+        let line = |n: u32| format!("k: &a{} [{}]\n", n + 1, item.replace('N', &n.to_string()));
+        format!("k: &a0 x\n{}", (0..500).map(line).collect::<String>())
+    };
+    for (text, cause) in [
+        (chain("*aN, *aN"), "excessive aliasing"),
+        (chain("*aN"), "max depth"),
+        ("[".repeat(100_000), "max depth"),
+        ("a: &a [*a]".to_owned(), "unknown anchor"),
+        ("a: b\nname: \"\\".to_owned(), "end of stream"),
+        ("name: [!a, !<b>, !]".to_owned(), "line 1"),
+    ] {
+        let error = start(&text).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+    assert!(config::decode_file(b"a: b\n# caf\xe9").unwrap_err().starts_with("line 2: invalid UTF-8"));
+}

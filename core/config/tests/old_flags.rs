@@ -77,7 +77,8 @@ fn the_appendix_earns_these_lines() {
 }
 
 #[test]
-fn what_would_start_another_cluster_is_refused() {
+fn v2_discovery_and_the_v2_proxy_are_rejected_only_at_bootstrap() {
+    let refusal = |line: &str, env| accept(line, env).0.check_bootstrap().unwrap_err().to_string();
     assert_eq!(
         refusal("--discovery=http://x:1", &[]),
         "--discovery is gone since etcd 3.7: use --discovery-token and --discovery-endpoints (set to \"http://x:1\")"
@@ -139,4 +140,23 @@ fn a_bad_value_of_an_old_flag_is_a_usage_error() {
         usage_error("--experimental-corrupt-check-time 5"),
         "invalid value \"5\" for flag -experimental-corrupt-check-time: parse error"
     );
+}
+
+#[test]
+fn variables_that_etcd_3_7_ignores_never_stop_the_start() {
+    for flag in config::all_flags().filter(|flag| flag.section == config::Section::Old) {
+        for value in ["no", "0", "true", "-1"] {
+            accept("--enable-distributed-tracing", &[(&flag.env_name().unwrap(), value)]);
+        }
+    }
+    let (config, _) = accept("--initial-cluster=a=http://a:1", &[("ETCD_DISCOVERY", "http://x:1")]);
+    assert_eq!(config.check_bootstrap(), Ok(()));
+}
+
+#[test]
+fn values_that_only_etcd_3_5_takes_are_accepted() {
+    let (config, _) =
+        accept("--v2-deprecation=not-yet --auto-compaction-mode= --auto-compaction-retention=1", &[]);
+    assert_eq!(config.auto_compaction(), config::AutoCompaction::Off);
+    accept("--discovery=http://x:1 --listen-client-urls=http://127.0.0.1:1", &[]);
 }

@@ -99,8 +99,8 @@ fn an_unreadable_command_line_is_code_2_and_usage() {
         ),
         ("--discovery-fallback foo", "invalid value \"foo\" for flag -discovery-fallback: invalid value"),
         (
-            "--v2-deprecation not-yet",
-            "invalid value \"not-yet\" for flag -v2-deprecation: invalid value \"not-yet\"",
+            "--v2-deprecation never",
+            "invalid value \"never\" for flag -v2-deprecation: invalid value \"never\"",
         ),
         ("--proxy foo", "invalid value \"foo\" for flag -proxy: invalid value"),
         (
@@ -244,7 +244,8 @@ fn help_lists_every_flag_once_and_version_keeps_the_labels() {
     let version = config::version_text(config::Build { git_sha: "0123abc", compiler: "rustc 1.0" });
     let lines: Vec<_> = version.lines().collect();
     assert_eq!(lines[..3], ["etcd Version: 3.7.1", "Git SHA: 0123abc", "Go Version: rustc 1.0"]);
-    assert!(lines[3].starts_with("Go OS/Arch: linux/") && lines[4].starts_with("oxetcd Version: "));
+    assert!(lines[3].starts_with("Go OS/Arch: linux/") && lines[4].starts_with("oxetcd Release: "));
+    assert_eq!(version.to_lowercase().matches("etcd version").count(), 1);
 }
 
 #[test]
@@ -265,4 +266,22 @@ fn the_table_is_sound() {
     let env_of = |name: &str| config::find_flag(name).unwrap().env_name();
     assert_eq!(env_of("config-file").as_deref(), Some("ETCD_CONFIG_FILE"));
     assert_eq!(env_of("version"), None);
+}
+
+#[test]
+fn a_socket_path_may_have_one_slash_and_escapes() {
+    for url in ["unix:/run/a b", "unixs:///run/a%20b"] {
+        assert_eq!(config::Url::parse(url).unwrap().address(), "/run/a b");
+    }
+}
+
+#[test]
+fn log_rotation_is_decoded_as_by_go() {
+    let json =
+        r#"{"MAXSIZE":5,"maxage":-1,"Maxbackups":99999999999,"localtime":null,"COMPRESS":true,"x":[]}"#;
+    let (config, _) =
+        accept(&format!("--enable-log-rotation --log-outputs=f --log-rotation-config-json={json}"), &[]);
+    let expected =
+        config::Rotation { maxsize: 5, maxage: 0, maxbackups: u32::MAX, localtime: false, compress: true };
+    assert_eq!(config.logging.rotation, Some(expected));
 }

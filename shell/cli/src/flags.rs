@@ -1,9 +1,11 @@
 //! Flags as given.
 
 use super::command::{Command, Flag, HELP_FLAG, Kind};
-use crate::format::{duration_text, parse_bool, parse_duration, parse_int, parse_uint, quote};
+use crate::format::{parse_bool, parse_duration, parse_int, parse_uint, quote};
+use gostd::arg::{escape, to_bytes, to_lossy, to_path};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// A command with its flags and arguments.
@@ -30,7 +32,12 @@ impl Invocation {
         path_name(&self.path)
     }
 
-    /// An argument as text, for numbers and file names.
+    /// An argument as a path, which need not be UTF-8.
+    pub fn file(&self, position: usize) -> Option<PathBuf> {
+        self.args.get(position).map(|arg| to_path(&escape(arg)))
+    }
+
+    /// An argument as text, for numbers and names.
     pub fn text(&self, position: usize) -> Option<Cow<'_, str>> {
         self.args.get(position).map(|arg| String::from_utf8_lossy(arg))
     }
@@ -115,6 +122,21 @@ impl Flags {
 
     /// The value of a text.
     pub fn text(&self, name: &str) -> String {
+        to_lossy(&self.escaped(name))
+    }
+
+    /// The value of a text as the bytes that were given, for keys.
+    pub fn bytes(&self, name: &str) -> Vec<u8> {
+        to_bytes(&self.escaped(name))
+    }
+
+    /// The same as a path.
+    pub fn path(&self, name: &str) -> PathBuf {
+        to_path(&self.escaped(name))
+    }
+
+    /// The same in the lossless form of [`gostd::arg`], for functions that take a path as a string.
+    pub fn escaped(&self, name: &str) -> String {
         let Value::Text(value) = self.value(name) else { wrong_kind(name) };
         value
     }
@@ -139,7 +161,7 @@ impl Flags {
             Value::Uint(value) => value.to_string(),
             Value::Text(value) => value,
             Value::List(values) => format!("[{}]", values.join(",")),
-            Value::Duration(nanos) => duration_text(Duration::from_nanos(nanos.unsigned_abs())),
+            Value::Duration(nanos) => gostd::GoDuration(nanos).to_string(),
         }
     }
 
@@ -172,8 +194,8 @@ impl Flags {
                     positional.extend(args);
                     break;
                 }
-                [b'-', b'-', ..] => self.parse_long(&String::from_utf8_lossy(&arg), &mut args)?,
-                [b'-', _, ..] => self.parse_short(&String::from_utf8_lossy(&arg), &mut args)?,
+                [b'-', b'-', ..] => self.parse_long(&escape(&arg), &mut args)?,
+                [b'-', _, ..] => self.parse_short(&escape(&arg), &mut args)?,
                 _ => positional.push(arg),
             }
         }
@@ -249,7 +271,7 @@ fn wrong_kind(name: &str) -> ! {
 }
 
 fn into_text(arg: Vec<u8>) -> String {
-    String::from_utf8_lossy(&arg).into_owned()
+    escape(&arg)
 }
 
 fn parse(kind: Kind, text: &str) -> Result<Value, String> {
@@ -259,7 +281,7 @@ fn parse(kind: Kind, text: &str) -> Result<Value, String> {
         Kind::Uint => Value::Uint(parse_uint(text, 0)?),
         Kind::Text => Value::Text(text.to_owned()),
         Kind::List if text.is_empty() => Value::List(Vec::new()),
-        Kind::List => Value::List(text.split(',').map(str::to_owned).collect()),
+        Kind::List => Value::List(gostd::parse_csv_record(text)?),
         Kind::Duration => Value::Duration(parse_duration(text)?),
     })
 }

@@ -56,7 +56,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let destination =
         destination.ok_or_else(|| Failure::arguments("make-mirror takes one destination argument"))?;
     let flags = &invocation.flags;
-    let (prefix, new_prefix) = (flags.text("prefix").into_bytes(), flags.text("dest-prefix").into_bytes());
+    let (prefix, new_prefix) = (flags.bytes("prefix"), flags.bytes("dest-prefix"));
     let new_prefix = match (new_prefix.is_empty(), flags.bool("no-dest-prefix")) {
         (false, true) => {
             let message = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one";

@@ -181,7 +181,7 @@ fn flags_from(
     for (name, value) in variables.iter().filter(|(_, value)| !value.is_empty()) {
         if let Some(flag) = name.to_str().and_then(flag_of) {
             // A value that does not parse is ignored, as in the original.
-            let _ = flags.set(flag, &value.to_string_lossy());
+            let _ = flags.set(flag, &gostd::arg::escape(value.as_bytes()));
         }
     }
     Ok((flags, remarks))

@@ -60,7 +60,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     };
     let mut input = std::io::stdin().lock();
     prompt("compares:");
-    let compare = read_block(&mut input, compare::parse)?;
+    let compare = read_block(&mut input, |line| compare::parse(&gostd::arg::to_lossy(line)))?;
     prompt("success requests (get, put, del):");
     let success = read_block(&mut input, parse_request)?;
     prompt("failure requests (get, put, del):");
@@ -83,7 +83,7 @@ fn read_block<T>(
         if line.last() != Some(&b'\n') {
             return Err(Failure::input("EOF"));
         }
-        let line = String::from_utf8_lossy(&line);
+        let line = gostd::arg::escape(&line);
         match line.trim() {
             "" => return Ok(items),
             line => items.push(parse(line)?),

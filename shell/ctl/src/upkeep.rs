@@ -31,7 +31,7 @@ pub(crate) const MOVE_LEADER: Command = Command {
 pub(crate) const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn defrag(invocation: &Invocation) -> Result<(), Failure> {
-    let data_dir = invocation.flags.text("data-dir");
+    let data_dir = invocation.flags.escaped("data-dir");
     if !data_dir.is_empty() {
         warn("Deprecated: Use `etcdutl defrag` instead.\n");
         return utl::defragment_directory(&data_dir, LOCK_TIMEOUT);

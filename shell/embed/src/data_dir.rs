@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Tells the log what does not belong into `directory`, and who else than its owner can look into it.
 pub(crate) fn look_at(directory: &str) {
-    let path = Path::new(directory);
+    let path = &gostd::arg::to_path(directory);
     for name in strangers(path) {
         tracing::warn!(filename = name, "data-dir" = directory, "found invalid file under data directory");
     }
@@ -26,8 +26,8 @@ fn strangers(directory: &Path) -> Vec<String> {
     strangers
 }
 
-/// The data, and certificates of `--auto-tls`.
-const OWN: [&str; 2] = ["member", "fixtures"];
+/// The data, certificates of `--auto-tls`, and what the root of an ext4 volume has.
+const OWN: [&str; 3] = ["member", "fixtures", "lost+found"];
 
 /// What is wrong with the permissions of `directory`, in etcd's words.
 fn permission(directory: &Path) -> Option<String> {

@@ -63,8 +63,7 @@ impl Builder {
     /// [`StartError::Flags`] if etcd would not start with them.
     pub fn from_flags<F: Into<String>>(flags: impl IntoIterator<Item = F>) -> Result<Self, StartError> {
         let flags: Vec<String> = flags.into_iter().map(Into::into).collect();
-        let read = |path: &str| std::fs::read_to_string(path).map_err(|error| os::words(&error));
-        match config::parse(&flags, &[], &read) {
+        match config::parse(&flags, &[], &crate::read_config_file) {
             Ok((Action::Run(config), notices)) => {
                 for notice in notices.iter().filter(|notice| notice.level >= config::Level::Warn) {
                     tracing::warn!("{}", notice.message);

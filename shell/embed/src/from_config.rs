@@ -7,11 +7,11 @@ use crate::options::{Address, Options};
 use crate::security::Security;
 use config::{ClusterState, Config, Scheme, Url};
 use etcdhttp::{Cors, Feature, Hosts, SiteSettings};
+use gostd::arg::to_path;
 use node::{BootConfig, HistoryKept, Retention, Timing};
 use os::RealDisk;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use v3rpc::{LoginSettings, TokenKind};
@@ -63,6 +63,8 @@ pub fn options(config: &Config) -> Result<Options, String> {
         keepalive: keepalive(config),
         ping_interval_min: config.settings.duration("grpc-keepalive-min-time").as_duration(),
         concurrent_streams_max: u32::try_from(config.settings.uint("max-concurrent-streams"))
+            .ok()
+            .filter(|streams| *streams > 0)
             .unwrap_or(u32::MAX),
         tracing: tracing(config),
         corruption_checks: corruption_checks(config),
@@ -106,7 +108,11 @@ fn logins(config: &Config) -> Result<LoginSettings, String> {
         "jwt" => {
             TokenKind::Jwt(Arc::new(jwt::Tokens::from_options(options).map_err(|error| error.to_string())?))
         }
-        _ => return Err(format!("auth: invalid auth options: --auth-token={kind} is no kind of token")),
+        _ => {
+            return Err(format!(
+                "auth: invalid auth options: --auth-token={kind} is not a token type; use simple or jwt"
+            ));
+        }
     };
     let given = config.settings.uint("bcrypt-cost");
     let allowed = u64::from(auth::COST_MIN)..=u64::from(auth::COST_MAX);
@@ -152,7 +158,7 @@ fn discovery(config: &Config) -> Result<Option<Discovery>, String> {
     let trust = match authority {
         _ if settings.bool("discovery-insecure-skip-tls-verify") => tls::Trust::Anybody,
         "" => tls::Trust::System,
-        file => tls::Trust::File(file.into()),
+        file => tls::Trust::File(to_path(file)),
     };
     let identity = tls::Identity::from_flags(text("discovery-cert"), text("discovery-key"));
     let options = tls::ClientOptions {
@@ -200,11 +206,11 @@ fn discovery_user(user: &str, password: &str) -> Option<client::Credentials> {
     (!name.is_empty()).then(|| client::Credentials::password(name, password))
 }
 
-/// Both must be given for a ping, as in etcd.
+/// Both must be given for a ping, and the interval is at least 1 s, as in etcd.
 fn keepalive(config: &Config) -> Option<(Duration, Duration)> {
     let span = |flag| config.settings.duration(flag).as_duration();
     let (interval, timeout) = (span("grpc-keepalive-interval"), span("grpc-keepalive-timeout"));
-    (!interval.is_zero() && !timeout.is_zero()).then_some((interval, timeout))
+    (!interval.is_zero() && !timeout.is_zero()).then_some((interval.max(Duration::from_secs(1)), timeout))
 }
 
 /// Zero means the default, as in etcd.
@@ -246,8 +252,8 @@ fn net_threads() -> NonZeroUsize {
 }
 
 fn boot_config(config: &Config) -> Result<BootConfig, String> {
-    let data_dir = PathBuf::from(&config.data_dir);
-    let wal_dir = config.wal_dir.as_ref().map(PathBuf::from);
+    let data_dir = config.data_path();
+    let wal_dir = config.wal_dir.as_deref().map(to_path);
     let log_dir = wal_dir.clone().unwrap_or_else(|| data_dir.join("member").join("wal"));
     let has_data = wal::exists(&RealDisk::new(), &log_dir).map_err(|error| error.to_string())?;
     let texts = |urls: &[Url]| urls.iter().map(|url| url.as_str().to_owned()).collect::<Vec<_>>();
@@ -255,6 +261,7 @@ fn boot_config(config: &Config) -> Result<BootConfig, String> {
     let initial_cluster = if has_data {
         Vec::new()
     } else if !discovery_token.is_empty() {
+        config.check_bootstrap().map_err(|error| error.to_string())?;
         vec![(config.name.clone(), texts(&config.initial_advertise_peer_urls))]
     } else if !config.settings.text("discovery-srv").is_empty() {
         let cluster = crate::srv_discovery::find(config)?;
@@ -330,10 +337,12 @@ fn addresses(urls: &[Url]) -> Result<Vec<Address>, String> {
 fn address(url: &Url) -> Result<Address, String> {
     let Some((host, port)) = url.host_port() else {
         return match url.scheme() {
-            Scheme::Unixs => Ok(Address::UnixTls(PathBuf::from(url.address()))),
-            _ => Ok(Address::Unix(PathBuf::from(url.address()))),
+            Scheme::Unixs => Ok(Address::UnixTls(to_path(url.address()))),
+            _ => Ok(Address::Unix(to_path(url.address()))),
         };
     };
+    // As in Go, the kernel chooses an omitted port.
+    let port = if port.is_empty() { "0" } else { port };
     let port = port.parse().map_err(|_| format!("{url} has no valid port"))?;
     let ip = match host {
         "localhost" => IpAddr::V4(Ipv4Addr::LOCALHOST),

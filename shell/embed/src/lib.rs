@@ -38,6 +38,6 @@ pub use discovery::Discovery;
 pub use embedded::{Builder, Etcd, Extensions};
 pub use from_config::options as options_from;
 pub use options::{Address, Options};
-pub use program::run as run_program;
+pub use program::{read_config_file, run as run_program};
 pub use running::{Ended, Running, StartError, start};
 pub use security::Security;

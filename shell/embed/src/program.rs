@@ -7,7 +7,7 @@ use crate::running::{Ended, Running, StartError, start};
 use config::{Action, Build, Config, Field, Notice};
 use log::{Json, Log, Value};
 use os::signals::{Signal, Signals};
-use std::io::Write;
+use std::io::{Read as _, Write as _};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ pub fn run(args: &[String], env: &[(String, String)], build: Build) -> i32 {
         eprintln!("{error}");
         return 1;
     }
-    match config::parse(args, env, &read_file) {
+    match config::parse(args, env, &read_config_file) {
         Ok((Action::PrintVersion, _)) => print(&config::version_text(build), ""),
         Ok((Action::PrintHelp, _)) => print(&config::flags_text(), config::SHORT_USAGE),
         Ok((Action::Run(mut config), notices)) => match start_log(&config.logging) {
@@ -38,8 +38,19 @@ pub fn run(args: &[String], env: &[(String, String)], build: Build) -> i32 {
     }
 }
 
-fn read_file(path: &str) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|error| os::words(&error))
+/// Reads a configuration file in any encoding that Go takes, for [`config::parse`].
+///
+/// # Errors
+/// Why it cannot be read, without the path.
+pub fn read_config_file(path: &str) -> Result<String, String> {
+    const MIB_MAX: u64 = 16;
+    let mut bytes = Vec::new();
+    let file = std::fs::File::open(gostd::arg::to_path(path));
+    let read = file.and_then(|file| file.take(MIB_MAX << 20).read_to_end(&mut bytes));
+    if read.map_err(|error| os::words(&error))? as u64 == MIB_MAX << 20 {
+        return Err(format!("a configuration file must be smaller than {MIB_MAX} MiB; check the path"));
+    }
+    config::decode_file(&bytes)
 }
 
 fn print(stdout: &str, stderr: &str) -> i32 {
@@ -68,7 +79,10 @@ fn start_log(logging: &config::Logging) -> Result<Log, i32> {
     };
     let started = Log::start(&options).and_then(|log| log.install().map(|()| log));
     started.map_err(|error| {
-        eprintln!("{error}");
+        match &error {
+            log::Error::Open { source, .. } => eprintln!("{error}: {}", os::words(source)),
+            _ => eprintln!("{error}"),
+        }
         1
     })
 }
@@ -144,8 +158,7 @@ fn serve(
 fn advertise_own_address(config: &mut Config) {
     match os::own_address() {
         Ok(host) => {
-            let written = if host.is_ipv6() { format!("[{host}]") } else { host.to_string() };
-            if config.set_default_host(&written) {
+            if config.set_default_host(&host.to_string()) {
                 tracing::info!(%host, "detected default host for advertise");
             }
         }

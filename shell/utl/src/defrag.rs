@@ -22,7 +22,7 @@ pub(crate) const COMMAND: Command = Command {
 };
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
-    defragment_directory(&invocation.flags.text("data-dir"), invocation.flags.duration("timeout"))
+    defragment_directory(&invocation.flags.escaped("data-dir"), invocation.flags.duration("timeout"))
 }
 
 /// Makes the database of the member that is stopped in `data_dir` anew, without free pages.
@@ -32,7 +32,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 /// # Errors
 /// Whatever is wrong with the file or the disk; the file is as it was then.
 pub fn defragment_directory(data_dir: &str, lock_timeout: Duration) -> Result<(), Failure> {
-    let path = Path::new(data_dir).join("member/snap/db");
+    let path = gostd::arg::to_path(data_dir).join("member/snap/db");
     defragment(&path, lock_timeout)
         .map_err(|failure| Failure::error(format!("Failed to defragment etcd data[{data_dir}] ({failure})")))
 }

@@ -6,7 +6,6 @@ use crate::print::{Field, Format, record};
 use backend::{Bucket, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
 use bolt::Root;
 use mvcc::{HashKv, Index, Record, RecordHead, Restorer};
-use std::path::Path;
 use types::Revision;
 
 pub(crate) const COMMAND: Command = Command {
@@ -21,8 +20,8 @@ pub(crate) const COMMAND: Command = Command {
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let format = Format::of(&invocation.flags)?;
-    let path = invocation.text(0).unwrap_or_default();
-    let root = open(Path::new(&*path), invocation.flags.duration("timeout"))?;
+    let path = invocation.file(0).unwrap_or_default();
+    let root = open(&path, invocation.flags.duration("timeout"))?;
     let hash = hash(&root, invocation.flags.int("rev"))?;
     let fields = [
         Field::number("hash", "Hash", "hash", i64::from(hash.hash)),

@@ -7,7 +7,6 @@ use crate::log;
 use bolt::Db;
 use node::{STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version};
 use os::RealDisk;
-use std::path::Path;
 use std::sync::Arc;
 use types::Version;
 use vfs::{Disk, Job, drive};
@@ -32,7 +31,7 @@ needs.",
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
     let target = target(&flags.text("target-version"))?;
-    let member = Path::new(&flags.text("data-dir")).join("member");
+    let member = flags.path("data-dir").join("member");
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let db = open_to_write(&disk, &member.join("snap/db"), flags.duration("timeout"))?;
 

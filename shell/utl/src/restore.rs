@@ -79,9 +79,9 @@ fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
             other => Failure::error(other),
         })?;
     let texts = |urls: &[Url]| urls.iter().map(|url| url.as_str().to_owned()).collect::<Vec<_>>();
-    let path = |name: &str| Some(PathBuf::from(flags.text(name))).filter(|path| !path.as_os_str().is_empty());
+    let path = |name: &str| Some(flags.path(name)).filter(|path| !path.as_os_str().is_empty());
     Ok(RestoreConfig {
-        snapshot: PathBuf::from(&*invocation.text(0).unwrap_or_default()),
+        snapshot: invocation.file(0).unwrap_or_default(),
         data_dir: path("data-dir").unwrap_or_else(|| PathBuf::from(format!("{name}.etcd"))),
         wal_dir: path("wal-dir"),
         initial_cluster: members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect(),

@@ -8,7 +8,6 @@ use backend::{Bucket, META_STORAGE_VERSION};
 use bolt::Root;
 use mvcc::{DbHash, RecordHead, Skips};
 use std::collections::HashSet;
-use std::path::Path;
 use std::time::Duration;
 use types::{Revision, Version};
 
@@ -31,8 +30,8 @@ pub fn status(invocation: &Invocation, lock_timeout: Duration) -> Result<(), Fai
     if invocation.args.len() != 1 {
         return Err(Failure::arguments("snapshot status requires exactly one argument"));
     }
-    let path = invocation.text(0).unwrap_or_default();
-    let root = open(Path::new(&*path), lock_timeout)?;
+    let path = invocation.file(0).unwrap_or_default();
+    let root = open(&path, lock_timeout)?;
     let status = Status::read(&root)?;
     print(record(&status.fields(), Format::of(&invocation.flags)?)?);
     Ok(())

@@ -2,14 +2,11 @@
 
 use crate::flag::Kind;
 use crate::go::GoDuration;
-use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// What a value in the file is.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Node {
+pub(crate) enum Node {
     Null,
     Bool(bool),
     Number(String),
@@ -36,7 +33,7 @@ impl Node {
     }
 
     /// The value as it would be typed for a flag of `kind`, if there is one; the error is what JSON calls this one.
-    pub(super) fn as_flag(&self, kind: Kind) -> Result<Option<String>, &'static str> {
+    pub(crate) fn as_flag(&self, kind: Kind) -> Result<Option<String>, &'static str> {
         Ok(Some(match (kind, self) {
             (_, Self::Null) => return Ok(None),
             (Kind::Bool | Kind::Anything, Self::Bool(value)) => value.to_string(),
@@ -94,69 +91,5 @@ pub(super) fn go_type(kind: Kind) -> &'static str {
         Kind::Duration | Kind::DurationOrEmpty => "time.Duration",
         Kind::List => "[]string",
         _ => "string",
-    }
-}
-
-impl<'de> Deserialize<'de> for Node {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NodeVisitor)
-    }
-}
-
-struct NodeVisitor;
-
-impl<'de> Visitor<'de> for NodeVisitor {
-    type Value = Node;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value of a configuration file")
-    }
-
-    fn visit_unit<E>(self) -> Result<Node, E> {
-        Ok(Node::Null)
-    }
-
-    fn visit_none<E>(self) -> Result<Node, E> {
-        Ok(Node::Null)
-    }
-
-    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Node, D::Error> {
-        Node::deserialize(deserializer)
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Node, E> {
-        Ok(Node::Bool(value))
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Node, E> {
-        Ok(Node::Number(value.to_string()))
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Node, E> {
-        Ok(Node::Number(value.to_string()))
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Node, E> {
-        Ok(Node::Number(value.to_string()))
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Node, E> {
-        Ok(Node::Text(value.to_owned()))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {
-        let mut nodes = Vec::new();
-        while let Some(node) = items.next_element()? {
-            nodes.push(node);
-        }
-        Ok(Node::List(nodes))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {
-        let mut entries = BTreeMap::new();
-        while let Some((key, node)) = items.next_entry()? {
-            entries.insert(key, node);
-        }
-        Ok(Node::Map(entries))
     }
 }

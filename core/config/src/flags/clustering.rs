@@ -104,7 +104,7 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     flag(
         "v2-deprecation",
-        Kind::SomeOf(&["write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
+        Kind::SomeOf(&["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
         "write-only",
         "Of the second API's store, which is gone: any value counts as the default. To go in 3.8.",
     ),

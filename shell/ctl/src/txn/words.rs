@@ -1,6 +1,7 @@
 //! Words of a line of requests: split at blanks, `'single'` quotes raw, `"double"` quotes with Go's escapes.
 
 use cli::format::unquote_prefix;
+use gostd::arg::{to_bytes, to_lossy};
 
 /// The words of `line`; `None` if an escape is not one of Go's. A quote that is never closed is skipped.
 pub(crate) fn split(line: &str) -> Option<Vec<Vec<u8>>> {
@@ -10,19 +11,21 @@ pub(crate) fn split(line: &str) -> Option<Vec<Vec<u8>>> {
         match first {
             '"' if double_quoted_len(rest).is_some() => {
                 let len = double_quoted_len(rest)?;
-                let (word, _) = unquote_prefix(&rest[..len])?;
+                let (word, _) = unquote_prefix(&to_lossy(&rest[..len]))?;
                 words.push(word);
                 rest = &rest[len..];
             }
             '\'' if rest[1..].contains('\'') => {
                 let (word, after) = rest[1..].split_once('\'')?;
-                words.push(word.as_bytes().to_vec());
+                words.push(to_bytes(word));
                 rest = after;
             }
-            _ if first == '"' || first == '\'' || first.is_whitespace() => rest = &rest[first.len_utf8()..],
+            _ if first == '"' || first == '\'' || first.is_ascii_whitespace() => {
+                rest = &rest[first.len_utf8()..]
+            }
             _ => {
-                let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-                words.push(rest.as_bytes()[..end].to_vec());
+                let end = rest.find(|ch: char| ch.is_ascii_whitespace()).unwrap_or(rest.len());
+                words.push(to_bytes(&rest[..end]));
                 rest = &rest[end..];
             }
         }
@@ -62,6 +65,8 @@ mod tests {
         check("put \"\" ''", &["put", "", ""]);
         check("put \"open 'x", &["put", "open", "x"]);
         check("  get\ta  ", &["get", "a"]);
+        check("put a\u{a0}b c\u{3000}d", &["put", "a\u{a0}b", "c\u{3000}d"]);
+        assert_eq!(split(&gostd::arg::escape(b"\xff '\xfe'")).unwrap(), [[0xff], [0xfe]]);
         assert_eq!(split("put \"\\q\""), None);
     }
 }

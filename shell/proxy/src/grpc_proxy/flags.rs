@@ -8,7 +8,6 @@ use cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, warn};
 use grpc::{Limits, Listener, Security, SocketOptions};
 use log::{Level, Log, Options};
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::{Allowed, ClientAuthentication, Identity, Parameters, Protocol, Role, Trust, self_signed};
@@ -155,9 +154,12 @@ fn run(flags: &Flags) -> Result<std::convert::Infallible, String> {
         _ => return Err(format!("cannot parse {metrics:?} of --metrics-addr")),
     };
     let limits = Limits {
-        concurrent_streams_max: u32::try_from(flags.uint("max-concurrent-streams")).unwrap_or(u32::MAX),
+        concurrent_streams_max: u32::try_from(flags.uint("max-concurrent-streams"))
+            .ok()
+            .filter(|streams| *streams > 0)
+            .unwrap_or(u32::MAX),
         ping_interval_min: flags.duration("grpc-keepalive-min-time"),
-        keepalive_interval: some(flags.duration("grpc-keepalive-interval")),
+        keepalive_interval: some(flags.duration("grpc-keepalive-interval")).max(Duration::from_secs(1)),
         keepalive_timeout: some(flags.duration("grpc-keepalive-timeout")),
         ..Limits::default()
     };
@@ -184,7 +186,7 @@ fn server_tls(flags: &Flags, listen: &str) -> Result<Option<tls::Server>, tls::E
     let identity = match given {
         None if flags.bool("auto-tls") => {
             let host = listen.rsplit_once(':').map_or(listen, |(host, _)| host).to_owned();
-            let directory = Path::new(&flags.text("data-dir")).join("fixtures").join("proxy");
+            let directory = flags.path("data-dir").join("fixtures").join("proxy");
             self_signed::identity(&directory, &[host], flags.uint("self-signed-cert-validity"))?
         }
         None => return Ok(None),
@@ -254,7 +256,7 @@ fn settings(flags: &Flags, endpoints: Vec<String>) -> Result<Settings, tls::Erro
         leasing_prefix: flags.text("experimental-leasing-prefix"),
         members_interval: flags.duration("endpoints-auto-sync-interval"),
         tls: client(Protocol::Http1)?,
-        namespace: Namespace(flags.text("namespace").into()),
+        namespace: Namespace(flags.bytes("namespace").into()),
         advertised: Advertised {
             address: flags.text("advertise-client-url"),
             prefix: flags.text("resolver-prefix"),

@@ -1,0 +1,159 @@
+//! Builds the first document of a YAML stream, as go-yaml v2 does.
+//!
+//! Both use a port of libyaml, which accepts more than the specification: a comment directly after a quote, continuation
+//! lines without indentation. The last duplicate key wins, and a merge (`<<`) overrides the keys before it.
+
+use super::node::Node;
+use super::scalar;
+use libyaml_safer::{Event, EventData, Parser, ScalarStyle};
+use std::collections::BTreeMap;
+
+const DEPTH_MAX: usize = 100;
+/// Memory that the copies made for anchors and aliases may take.
+const COPIED_BYTES_MAX: usize = 2 << 20;
+/// About what the first entry of a `BTreeMap` allocates.
+const MAP_BYTES: usize = 640;
+/// A noncharacter that hides `!` from the scanner; see [`mask_tags_before_commas`].
+const MASK: &str = "\u{fdd0}";
+
+/// The first document of `text`; the error names the line.
+pub(crate) fn parse(text: &str) -> Result<Node, String> {
+    let mut text = mask_tags_before_commas(text.trim_start_matches('\u{feff}'));
+    // libyaml-safer 0.3 panics if the input ends within a block scalar or an escape.
+    let last_line = text.rsplit(['\n', '\r']).next().unwrap_or_default();
+    let is_unterminated = last_line.contains(|ch| ch != ' ');
+    if !last_line.is_empty() {
+        text.push('\n');
+    }
+    let mut parser = Parser::new();
+    parser.set_encoding(libyaml_safer::Encoding::Utf8);
+    parser.set_input(text.as_bytes());
+    let added_break = is_unterminated.then_some(text.len() as u64);
+    let mut builder = Builder { parser, added_break, anchors: BTreeMap::new(), copied_bytes: 0, line: 1 };
+    builder.document().map_err(|problem| format!("line {}: {problem}", builder.line))
+}
+
+/// libyaml-safer 0.3 panics on a tag that a comma follows, as in `[!a, b]`. No YAML type has such a tag, but a password may
+/// look like one; scalars get their `!` back.
+fn mask_tags_before_commas(text: &str) -> String {
+    let mask = |word: &str| {
+        let (before, after) = word.split_at(word.rfind(',').unwrap_or(0));
+        // The comma in the long form of `!!str` is part of the tag.
+        if before == "!<tag:yaml.org" {
+            return word.to_owned();
+        }
+        before.replace('!', MASK) + after
+    };
+    text.split_inclusive([' ', '\t', '\r', '\n']).map(mask).collect()
+}
+
+struct Builder<'a> {
+    parser: Parser<&'a [u8]>,
+    /// The end of the input, if its last line break is not in the file.
+    added_break: Option<u64>,
+    anchors: BTreeMap<String, Node>,
+    copied_bytes: usize,
+    line: u64,
+}
+
+impl Builder<'_> {
+    fn next(&mut self) -> Result<Event, String> {
+        let event = self.parser.parse().map_err(|error| {
+            self.line = error.problem_mark().map_or(self.line, |mark| mark.line + 1);
+            error.problem()
+        })?;
+        self.line = event.start_mark.line + 1;
+        Ok(event)
+    }
+
+    fn document(&mut self) -> Result<Node, String> {
+        let _stream_start = self.next()?;
+        if self.next()?.data == EventData::StreamEnd {
+            return Ok(Node::Null);
+        }
+        let root = self.node(0)?;
+        let _document_end = self.next()?;
+        Ok(root.unwrap_or(Node::Null))
+    }
+
+    /// The next node; `None` at the end of a collection.
+    fn node(&mut self, depth: usize) -> Result<Option<Node>, String> {
+        check_depth(depth)?;
+        let event = self.next()?;
+        let (anchor, node) = match event.data {
+            EventData::Scalar { anchor, tag, mut value, style, .. } => {
+                let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
+                if is_block && self.added_break == Some(event.end_mark.index) && value.ends_with('\n') {
+                    value.pop();
+                }
+                (
+                    anchor,
+                    scalar::resolve(value.replace(MASK, "!"), tag.as_deref(), style == ScalarStyle::Plain)?,
+                )
+            }
+            EventData::SequenceStart { anchor, .. } => {
+                let items = std::iter::from_fn(|| self.node(depth + 1).transpose());
+                (anchor, Node::List(items.collect::<Result<_, _>>()?))
+            }
+            EventData::MappingStart { anchor, .. } => (anchor, self.mapping(depth + 1)?),
+            EventData::Alias { anchor } => {
+                let node = self
+                    .anchors
+                    .get(&anchor)
+                    .ok_or_else(|| format!("unknown anchor '{anchor}' referenced"))?;
+                charge(node, depth, &mut self.copied_bytes)?;
+                (None, node.clone())
+            }
+            _ => return Ok(None),
+        };
+        if let Some(anchor) = anchor {
+            charge(&node, depth, &mut self.copied_bytes)?;
+            self.anchors.insert(anchor, node.clone());
+        }
+        Ok(Some(node))
+    }
+
+    fn mapping(&mut self, depth: usize) -> Result<Node, String> {
+        let mut entries = BTreeMap::new();
+        while let Some(key) = self.node(depth)? {
+            let key = match key {
+                Node::Text(key) | Node::Number(key) => key,
+                Node::Bool(key) => key.to_string(),
+                _ => return Err(format!("a key must be a string, not {}", key.json_type())),
+            };
+            let value = self.node(depth)?.unwrap_or(Node::Null);
+            if key != "<<" {
+                entries.insert(key, value);
+                continue;
+            }
+            let sources = if let Node::List(sources) = value { sources } else { vec![value] };
+            for source in sources.into_iter().rev() {
+                let Node::Map(merged) = source else {
+                    return Err("map merge requires map or sequence of maps as the value".to_owned());
+                };
+                entries.extend(merged);
+            }
+        }
+        Ok(Node::Map(entries))
+    }
+}
+
+fn check_depth(depth: usize) -> Result<(), String> {
+    if depth > DEPTH_MAX { Err(format!("exceeded max depth of {DEPTH_MAX}")) } else { Ok(()) }
+}
+
+/// Adds the size of `node` to `bytes`, and checks that a copy at `depth` stays within the limits.
+fn charge(node: &Node, depth: usize, bytes: &mut usize) -> Result<(), String> {
+    check_depth(depth)?;
+    *bytes += size_of::<(String, Node)>();
+    match node {
+        Node::Null | Node::Bool(_) => {}
+        Node::Number(text) | Node::Text(text) => *bytes += text.len(),
+        Node::List(items) => items.iter().try_for_each(|item| charge(item, depth + 1, bytes))?,
+        Node::Map(entries) => {
+            *bytes += MAP_BYTES + entries.keys().map(String::len).sum::<usize>();
+            entries.values().try_for_each(|value| charge(value, depth + 1, bytes))?;
+        }
+    }
+    if *bytes > COPIED_BYTES_MAX { Err("document contains excessive aliasing".to_owned()) } else { Ok(()) }
+}
