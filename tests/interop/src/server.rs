@@ -104,6 +104,11 @@ impl Server {
         }
     }
 
+    /// Its exit status, if it has exited.
+    pub fn status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("a child can be polled")
+    }
+
     /// Ends it with SIGTERM; returns its status.
     pub fn stop(self) -> ExitStatus {
         self.end_with(Signal::TERM).0

@@ -1,0 +1,59 @@
+//! Bytes as what an operator writes.
+//!
+//! The first byte of an input says what the rest is: a configuration file, a command line, or a single value.
+#![no_main]
+
+use fuzz::Outcome;
+use gostd::{GoDuration, arg};
+
+fuzz::target!(run, seeds);
+
+fn run(input: &[u8]) -> Outcome {
+    match input.split_first() {
+        Some((0, file)) => configure(b"--config-file=f", file),
+        Some((1, line)) => configure(line, b""),
+        Some((_, bytes)) => value(bytes),
+        None => Outcome::Refused,
+    }
+}
+
+fn configure(line: &[u8], file: &[u8]) -> Outcome {
+    let args: Vec<_> = line.split(|byte| *byte == 0).map(arg::escape).collect();
+    let Ok((config::Action::Run(config), _)) = config::parse(&args, &[], &|_| config::decode_file(file))
+    else {
+        return Outcome::Refused;
+    };
+    assert!(config.election_ticks() >= 5);
+    config.auto_compaction();
+    Outcome::of(config.check_listeners().is_ok() && config.initial_members(&Default::default()).is_ok())
+}
+
+/// What parses is the same after it is printed and parsed again.
+fn value(bytes: &[u8]) -> Outcome {
+    let text = arg::escape(bytes);
+    assert_eq!(arg::to_bytes(&text), bytes);
+    let unquoted = gostd::unquote_prefix(&text).map_or_else(|| bytes.to_vec(), |(plain, _)| plain);
+    assert_eq!(gostd::unquote_prefix(&gostd::quote(&unquoted)), Some((unquoted, "")));
+    assert!(gostd::path_unescape(bytes).is_none_or(|plain| plain.len() <= bytes.len()));
+    if let Ok(duration) = GoDuration::parse(&text) {
+        assert_eq!(GoDuration::parse(&duration.to_string()), Ok(duration));
+    }
+    if let Ok(number) = gostd::parse_int(&text, 0) {
+        assert_eq!(gostd::parse_int(&number.to_string(), 0), Ok(number));
+    }
+    Outcome::of(gostd::parse_csv_record(&text).is_ok())
+}
+
+fn seeds() -> Vec<(String, Vec<u8>)> {
+    let seeds = [
+        (
+            "file",
+            "\0%YAML 1.1\n---\nx: &a {max-wals: 0_17, y: [!!str 1, \"\\u00e9\"]}\n<<: *a\nname: >-\n  m\n",
+        ),
+        ("line", "\x01--name\0m\0--listen-peer-urls=unix:/a%20b,http://[::1]:1\0--feature-gates=AllAlpha=T"),
+        ("duration", "\x02-1h2.5ms"),
+        ("number", "\x020x1_f"),
+        ("list", "\x02\"a\\x00\"\"\",b"),
+    ];
+    seeds.map(|(name, input)| (name.into(), input.into())).into()
+}
