@@ -103,7 +103,7 @@ pub enum Error {
     TlsVersions { min: String, max: String },
     #[error("cipher suites cannot be configured when only TLS1.3 is enabled")]
     CipherSuites,
-    #[error("--hold-cluster-version {0} is not a level this release can keep (3.4 to 3.7)")]
+    #[error("--hold-cluster-version {0} is not a supported cluster version (3.4 to 3.7)")]
     HeldLevel(String),
 
     #[error("error setting up initial cluster: {0}")]

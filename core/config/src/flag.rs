@@ -114,8 +114,8 @@ impl Section {
             Self::Tracing => "Distributed tracing",
             Self::Features => "Features",
             Self::Unsafe => "Unsafe feature",
-            Self::Own => "Not in etcd",
-            Self::Old => "Of older releases, accepted with a warning",
+            Self::Own => "oxetcd-only",
+            Self::Old => "Deprecated flags of older releases",
             Self::Hidden => "",
         }
     }

@@ -60,17 +60,17 @@ pub const SHORT_USAGE: &str = "Usage:
     Print the version.
 
   etcd -h | --help
-    Print this and every flag.
+    Print this usage and all flags.
 
   etcd --config-file
-    Run a member from a file in YAML or JSON; other flags and variables are ignored, except those under 'Not in etcd'.
-    Spans of time are whole nanoseconds in the file.
+    Run a member from a YAML or JSON file; other flags and environment variables are ignored, except oxetcd-only ones.
+    Durations in the file are integer nanoseconds.
 
   etcd gateway
     Forward TCP connections to the members of a cluster.
 
   etcd grpc-proxy
-    Serve the API in front of a cluster.
+    Run a gRPC proxy that caches reads and coalesces watches.
 
 ";
 
@@ -83,7 +83,7 @@ pub fn flags_text() -> String {
             push_flag(&mut out, flag);
         }
     }
-    out.push_str("\nUnsafe flags give up guarantees of consensus: they can lose data or split a cluster.\n");
+    out.push_str("\nUnsafe flags give up Raft's guarantees: they can lose data or split a cluster.\n");
     out
 }
 
@@ -95,7 +95,7 @@ fn push_flag(out: &mut String, flag: &Flag) {
         Class::Deprecated(Successor::Flag(name)) => format!("Use --{name}."),
         Class::Deprecated(Successor::Gate(name)) => format!("Use --feature-gates={name}=true|false."),
         Class::Deprecated(Successor::DebugLevel) => "Use --log-level=debug.".to_owned(),
-        Class::NotYet => format!("{} (Accepted, without effect yet.)", flag.help),
+        Class::NotYet => format!("{} (Accepted, but has no effect.)", flag.help),
         Class::Honoured | Class::Retired(_) | Class::Ignored => flag.help.to_owned(),
     };
     let _ = writeln!(out, "    {help}");

@@ -85,7 +85,7 @@ fn bad_settings_are_refused_with_the_text_of_etcd() {
         ),
         (
             "--hold-cluster-version 3.8",
-            "--hold-cluster-version 3.8 is not a level this release can keep (3.4 to 3.7)",
+            "--hold-cluster-version 3.8 is not a supported cluster version (3.4 to 3.7)",
         ),
     ] {
         assert_eq!(refusal(line, &[]), error, "{line}");

@@ -69,7 +69,7 @@ impl Command {
 
     /// The command that shows the help of others.
     pub const fn help(group: &'static str) -> Self {
-        Self { name: HELP, usage: "[command]", about: "Shows help of any command", group, ..Self::EMPTY }
+        Self { name: HELP, usage: "[command]", about: "Shows help for any command", group, ..Self::EMPTY }
     }
 
     /// Whether lists show it.

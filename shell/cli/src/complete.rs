@@ -16,7 +16,7 @@ pub const COMPLETE: &str = "__complete";
 pub const COMPLETION: Command = Command {
     name: "completion",
     usage: "[bash|zsh|fish|powershell]",
-    about: "Writes a script that completes commands in a shell",
+    about: "Generates a shell completion script",
     details: "Writes a script that completes commands, flags and some of their values in a shell. Its first lines say how to
 use it.",
     arguments: Arguments::OneOf(&["bash", "zsh", "fish", "powershell"]),
@@ -107,7 +107,7 @@ complete -o default -F _PROGRAM PROGRAM
 "#;
 
 const ZSH: &str = r#"#compdef PROGRAM
-# Completion of PROGRAM for zsh: put this into ~/.zshrc, behind compinit:
+# Completion of PROGRAM for zsh: put this into ~/.zshrc, after compinit:
 #   source <(PROGRAM completion zsh)
 _PROGRAM() {
     local line

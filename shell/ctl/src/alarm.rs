@@ -10,7 +10,7 @@ use proto::etcdserverpb::alarm_request::AlarmAction;
 
 pub(crate) const COMMANDS: &[Command] = &[
     Command { name: "disarm", about: "Disarms all alarms", run: Some(disarm), ..Command::EMPTY },
-    Command { name: "list", about: "Shows all alarms", run: Some(list), ..Command::EMPTY },
+    Command { name: "list", about: "Lists active alarms", run: Some(list), ..Command::EMPTY },
 ];
 
 const ALL: pb::AlarmRequest =

@@ -8,11 +8,11 @@ use prost::Message;
 use proto::etcdserverpb as pb;
 
 pub(crate) const COMMANDS: &[Command] = &[
-    Command { name: "disable", about: "Switches authentication off", run: Some(disable), ..Command::EMPTY },
-    Command { name: "enable", about: "Switches authentication on", run: Some(enable), ..Command::EMPTY },
+    Command { name: "disable", about: "Disables authentication", run: Some(disable), ..Command::EMPTY },
+    Command { name: "enable", about: "Enables authentication", run: Some(enable), ..Command::EMPTY },
     Command {
         name: "status",
-        about: "Tells whether authentication is on",
+        about: "Shows whether authentication is enabled",
         run: Some(status),
         ..Command::EMPTY
     },

@@ -13,7 +13,7 @@ use proto::etcdserverpb as pb;
 
 pub(crate) const COMMAND: Command = Command {
     name: "check",
-    about: "Measures a cluster; see `etcdctl check --help`",
+    about: "Benchmarks a cluster; see `etcdctl check --help`",
     commands: &[datascale::COMMAND, perf::COMMAND],
     ..Command::EMPTY
 };
@@ -21,12 +21,12 @@ pub(crate) const COMMAND: Command = Command {
 /// The flags of both, which differ in the default of the prefix.
 const fn flags(prefix: &'static str) -> [Flag; 4] {
     [
-        Flag::switch("auto-compact", "compact when the test has ended"),
-        Flag::switch("auto-defrag", "defragment when the test has ended"),
-        Flag::text("load", "the load: s(small), m(medium), l(large), xl(xLarge)")
+        Flag::switch("auto-compact", "compact after the test"),
+        Flag::switch("auto-defrag", "defragment after the test"),
+        Flag::text("load", "workload size: s(small), m(medium), l(large), xl(xLarge)")
             .default("s")
             .one_of(&["s", "m", "l", "xl"]),
-        Flag::text("prefix", "begin of the keys that are written").default(prefix),
+        Flag::text("prefix", "prefix of the test keys").default(prefix),
     ]
 }
 

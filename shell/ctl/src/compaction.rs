@@ -9,8 +9,8 @@ use proto::etcdserverpb as pb;
 pub(crate) const COMMAND: Command = Command {
     name: "compaction",
     usage: "[options] <revision>",
-    about: "Drops the history below a revision",
-    flags: &[Flag::switch("physical", "wait until the history is gone from the disk")],
+    about: "Compacts the key history up to a revision",
+    flags: &[Flag::switch("physical", "wait until the old revisions are deleted from the backend")],
     run: Some(run),
     ..Command::EMPTY
 };

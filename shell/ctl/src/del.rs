@@ -11,12 +11,12 @@ use std::time::Duration;
 pub(crate) const COMMAND: Command = Command {
     name: "del",
     usage: "[options] <key> [range_end]",
-    about: "Deletes a key, or the keys of a range",
+    about: "Deletes a key or a key range",
     flags: &[
-        Flag::switch("from-key", "from the key on to the end, in byte order"),
-        Flag::switch("prefix", "all keys that begin with the key"),
-        Flag::switch("prev-kv", "show what was deleted"),
-        Flag::switch("range", "delete a range without the pause"),
+        Flag::switch("from-key", "select all keys from this key on, in byte order"),
+        Flag::switch("prefix", "select all keys with this prefix"),
+        Flag::switch("prev-kv", "print the deleted key-values"),
+        Flag::switch("range", "delete a range without the 2-second safety delay"),
     ],
     run: Some(run),
     ..Command::EMPTY

@@ -8,18 +8,23 @@ use proto::etcdserverpb as pb;
 use proto::etcdserverpb::downgrade_request::DowngradeAction;
 
 pub(crate) const COMMANDS: &[Command] = &[
-    Command { name: "cancel", about: "Calls the downgrade off", run: Some(cancel), ..Command::EMPTY },
+    Command {
+        name: "cancel",
+        about: "Cancels the downgrade in progress",
+        run: Some(cancel),
+        ..Command::EMPTY
+    },
     Command {
         name: "enable",
         usage: "<TARGET_VERSION>",
-        about: "Begins a downgrade",
+        about: "Starts a downgrade to the target version",
         run: Some(enable),
         ..Command::EMPTY
     },
     Command {
         name: "validate",
         usage: "<TARGET_VERSION>",
-        about: "Tells whether a downgrade is possible",
+        about: "Checks whether the cluster can be downgraded",
         run: Some(validate),
         ..Command::EMPTY
     },

@@ -11,9 +11,9 @@ use proto::etcdserverpb as pb;
 pub(crate) const COMMAND: Command = Command {
     name: "elect",
     usage: "<election-name> [proposal]",
-    about: "Takes part in the election of a leader",
-    details: "Stands for election with a proposal and leads until it is interrupted; with --listen it shows each new leader.",
-    flags: &[Flag::switch("listen", "only watch who leads").short('l')],
+    about: "Campaigns in or observes a leader election",
+    details: "Campaigns with a proposal and stays leader until interrupted. With --listen, prints each new leader instead.",
+    flags: &[Flag::switch("listen", "observe the election without campaigning").short('l')],
     run: Some(run),
     ..Command::EMPTY
 };

@@ -14,14 +14,14 @@ use tokio::task::JoinSet;
 pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "hashkv",
-        about: "Shows the hash of the keys of each endpoint",
+        about: "Prints the KV hash of each endpoint",
         shared_flags: &[Flag::int("rev", "hash up to this revision (default: the latest)")],
         run: Some(hashkv),
         ..Command::EMPTY
     },
     Command {
         name: "health",
-        about: "Tells of each endpoint whether it serves",
+        about: "Checks the health of each endpoint",
         run: Some(health),
         ..Command::EMPTY
     },
@@ -30,14 +30,14 @@ pub(crate) const COMMANDS: &[Command] = &[
         about: "Shows the status of each endpoint",
         details: "Shows the status of each endpoint.
 
-In the format simple a line has: endpoint, ID, version, storage version, db size, in use, percentage not in use, quota,
+Columns of the simple output format: endpoint, ID, version, storage version, db size, in use, percentage not in use, quota,
 is leader, is learner, raft term, raft index, raft applied index, errors, downgrade target version, downgrade enabled.",
         run: Some(status),
         ..Command::EMPTY
     },
 ];
 
-pub(crate) const FLAGS: &[Flag] = &[Flag::switch("cluster", "ask all client URLs of the member list")];
+pub(crate) const FLAGS: &[Flag] = &[Flag::switch("cluster", "query every client URL in the member list")];
 
 /// The endpoints to ask: those given, or those that the members advertise.
 pub(crate) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {

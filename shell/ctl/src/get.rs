@@ -11,24 +11,26 @@ use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 pub(crate) const COMMAND: Command = Command {
     name: "get",
     usage: "[options] <key> [range_end]",
-    about: "Shows a key, or the keys of a range",
+    about: "Reads a key or a key range",
     flags: &[
-        Flag::text("consistency", "linearizable (l) or serializable (s)").default("l").one_of(&["l", "s"]),
-        Flag::switch("count-only", "show the number of keys only"),
-        Flag::switch("from-key", "from the key on to the end, in byte order"),
-        Flag::switch("keys-only", "show the keys only"),
-        Flag::int("limit", "show at most so many keys"),
+        Flag::text("consistency", "read consistency: linearizable (l) or serializable (s)")
+            .default("l")
+            .one_of(&["l", "s"]),
+        Flag::switch("count-only", "print only the number of keys"),
+        Flag::switch("from-key", "select all keys from this key on, in byte order"),
+        Flag::switch("keys-only", "print keys without values"),
+        Flag::int("limit", "maximum number of keys to return (0: unlimited)"),
         Flag::int("max-create-rev", "only keys created at or before this revision"),
         Flag::int("max-mod-rev", "only keys modified at or before this revision"),
         Flag::int("min-create-rev", "only keys created at or after this revision"),
         Flag::int("min-mod-rev", "only keys modified at or after this revision"),
         Flag::text("order", "sort order: ASCEND or DESCEND").one_of(&["ASCEND", "DESCEND"]),
-        Flag::switch("prefix", "all keys that begin with the key"),
-        Flag::switch("print-value-only", "show the values only (output format simple)"),
-        Flag::int("rev", "as of this revision"),
+        Flag::switch("prefix", "select all keys with this prefix"),
+        Flag::switch("print-value-only", "print values without keys (simple output format only)"),
+        Flag::int("rev", "read at this revision (0: the latest)"),
         Flag::text("sort-by", "sort by CREATE, KEY, MODIFY, VALUE or VERSION")
             .one_of(&["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"]),
-        Flag::switch("stream", "read the range as a stream"),
+        Flag::switch("stream", "receive the result in chunks (RangeStream RPC)"),
     ],
     run: Some(run),
     ..Command::EMPTY

@@ -8,28 +8,34 @@ use prost::Message;
 use proto::etcdserverpb as pb;
 
 pub(crate) const COMMANDS: &[Command] = &[
-    Command { name: "grant", usage: "<ttl>", about: "Creates a lease", run: Some(grant), ..Command::EMPTY },
+    Command {
+        name: "grant",
+        usage: "<ttl>",
+        about: "Grants a lease with a TTL in seconds",
+        run: Some(grant),
+        ..Command::EMPTY
+    },
     Command {
         name: "keep-alive",
         usage: "[options] <leaseID>",
-        about: "Renews a lease again and again",
-        flags: &[Flag::switch("once", "renew once only")],
+        about: "Keeps a lease alive until interrupted",
+        flags: &[Flag::switch("once", "send one keep-alive and exit")],
         run: Some(keep_alive),
         ..Command::EMPTY
     },
-    Command { name: "list", about: "Shows all leases", run: Some(list), ..Command::EMPTY },
+    Command { name: "list", about: "Lists all leases", run: Some(list), ..Command::EMPTY },
     Command {
         name: "revoke",
         usage: "<leaseID>",
-        about: "Ends a lease",
+        about: "Revokes a lease and deletes its keys",
         run: Some(revoke),
         ..Command::EMPTY
     },
     Command {
         name: "timetolive",
         usage: "<leaseID> [options]",
-        about: "Shows how long a lease still lives",
-        flags: &[Flag::switch("keys", "show the keys attached")],
+        about: "Shows the remaining TTL of a lease",
+        flags: &[Flag::switch("keys", "also list the attached keys")],
         run: Some(time_to_live),
         ..Command::EMPTY
     },

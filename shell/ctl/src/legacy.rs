@@ -30,7 +30,9 @@ pub(crate) fn with_hint(resolved: Resolved, args: &[Vec<u8>]) -> Resolved {
     });
     match hint {
         Some((command, instead)) => {
-            let line = format!("\"{command}\" is a command of the API v2, which is gone; see `{instead}`.\n");
+            let line = format!(
+                "\"{command}\" is a command of the v2 API, which is not supported; see `{instead}`.\n"
+            );
             Resolved::Refused { text: text + &line, code }
         }
         None => Resolved::Refused { text, code },
@@ -41,7 +43,9 @@ pub(crate) fn with_hint(resolved: Resolved, args: &[Vec<u8>]) -> Resolved {
 pub(crate) fn api_note(value: &str) -> Option<String> {
     match value {
         "" | "3" => None,
-        "2" => Some(format!("Note: {API_VARIABLE}=2 has no effect: the API v2 is gone, the API v3 is used")),
-        other => Some(format!("Note: {API_VARIABLE}={other} has no effect: the API v3 is used")),
+        "2" => Some(format!(
+            "Note: {API_VARIABLE}=2 has no effect: the v2 API is not supported; using the v3 API"
+        )),
+        other => Some(format!("Note: {API_VARIABLE}={other} has no effect: using the v3 API")),
     }
 }

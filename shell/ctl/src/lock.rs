@@ -13,14 +13,14 @@ use std::pin::pin;
 pub(crate) const COMMAND: Command = Command {
     name: "lock",
     usage: "<lockname> [exec-command arg1 arg2 ...]",
-    about: "Holds a lock",
-    details: "Waits for a lock and holds it until it is interrupted, or until the command has ended.
+    about: "Acquires a distributed lock",
+    details: "Acquires a lock and holds it until interrupted, or until the command exits.
 
-The command has the key of the lock in ETCD_LOCK_KEY and the revision at which it was taken in ETCD_LOCK_REV. Two dashes
-before it keep its flags apart:
+The command gets the lock key in ETCD_LOCK_KEY and the revision at which it was acquired in ETCD_LOCK_REV. Put --
+before a command that has flags:
 
 $ lock <lockname> -- <command> --flag",
-    flags: &[Flag::int("ttl", "seconds until the lock of a dead holder is given up").default("10")],
+    flags: &[Flag::int("ttl", "TTL of the session lease in seconds; a dead holder's lock is released after it").default("10")],
     run: Some(run),
     ..Command::EMPTY
 };
@@ -106,7 +106,7 @@ pub(crate) async fn give_back(lease: client::Session, interrupt: &mut Interrupt)
     tokio::select! {
         closed = lease.close() => match closed {
             Err(error) if !error.is_message("etcdserver: requested lease not found") => {
-                warn(format!("Note: the lease could not be ended and ends by itself: {error}"));
+                warn(format!("Note: failed to revoke the lease, which will expire instead: {error}"));
             }
             _ => {}
         },

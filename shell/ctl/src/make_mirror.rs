@@ -20,23 +20,24 @@ use tokio::time::sleep;
 pub(crate) const COMMAND: Command = Command {
     name: "make-mirror",
     usage: "[options] <destination>",
-    about: "Copies the keys to another cluster, and all changes to them",
-    details: "Copies the keys to the cluster of the endpoint <destination>, and then every change to them, until it is interrupted. Every
-thirty seconds it shows how many changes it has made there.
+    about: "Mirrors keys to another cluster continuously",
+    details: "Copies the keys to the cluster at <destination>, and then every change to them, until interrupted. Every
+30 seconds it prints the number of changes mirrored.
 
-Leases are not copied: keys that expire here are deleted there. Nobody else may write these keys there.",
+Leases are not copied: keys that expire at the source are deleted at the destination. No other client may write the
+mirrored keys.",
     flags: &[
-        Flag::text("dest-cacert", "verify the destination by the certificates of this file"),
-        Flag::text("dest-cert", "show the destination the certificate of this file"),
-        Flag::switch("dest-insecure-transport", "connect to the destination in plain text").default("true"),
-        Flag::text("dest-key", "the key of the certificate --dest-cert"),
-        Flag::text("dest-password", "the password of --dest-user"),
-        Flag::text("dest-prefix", "put this prefix in place of --prefix"),
+        Flag::text("dest-cacert", "CA bundle to verify the destination with"),
+        Flag::text("dest-cert", "TLS client certificate for the destination"),
+        Flag::switch("dest-insecure-transport", "connect to the destination without TLS").default("true"),
+        Flag::text("dest-key", "private key for --dest-cert"),
+        Flag::text("dest-password", "password for --dest-user"),
+        Flag::text("dest-prefix", "replace --prefix with this prefix at the destination"),
         Flag::text("dest-user", "authenticate at the destination as username[:password]"),
-        Flag::uint("max-txn-ops", "changes in one transaction").default("128"),
-        Flag::switch("no-dest-prefix", "take --prefix off"),
-        Flag::text("prefix", "mirror keys that begin with this"),
-        Flag::int("rev", "copy no keys, only the changes from this revision on"),
+        Flag::uint("max-txn-ops", "maximum operations per transaction at the destination").default("128"),
+        Flag::switch("no-dest-prefix", "strip --prefix from keys at the destination"),
+        Flag::text("prefix", "mirror only keys with this prefix"),
+        Flag::int("rev", "skip the initial copy and mirror changes from this revision on"),
     ],
     run: Some(run),
     ..Command::EMPTY

@@ -17,8 +17,8 @@ use proto::etcdserverpb as pb;
 
 pub(crate) const LIST: Command = Command {
     name: "list",
-    about: "Shows the members of the cluster",
-    flags: &[Flag::text("consistency", "linearizable (l) or serializable (s)").default("l")],
+    about: "Lists the members of the cluster",
+    flags: &[Flag::text("consistency", "read consistency: linearizable (l) or serializable (s)").default("l")],
     run: Some(list),
     ..Command::EMPTY
 };

@@ -23,10 +23,10 @@ Without a value, and without '--ignore-value', everything on standard input is t
 
 $ cat file | put <key>",
     flags: &[
-        Flag::switch("ignore-lease", "keep the lease that the key has"),
-        Flag::switch("ignore-value", "keep the value that the key has"),
-        Flag::text("lease", "attach the key to the lease of this ID (in hexadecimal)").default("0"),
-        Flag::switch("prev-kv", "show what the key held before"),
+        Flag::switch("ignore-lease", "keep the key's current lease"),
+        Flag::switch("ignore-value", "keep the key's current value"),
+        Flag::text("lease", "ID of the lease to attach, in hexadecimal").default("0"),
+        Flag::switch("prev-kv", "print the previous key-value"),
     ],
     run: Some(run),
     ..Command::EMPTY

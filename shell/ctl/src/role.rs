@@ -26,23 +26,23 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "get",
         usage: "<role name>",
-        about: "Shows what a role permits",
+        about: "Shows the permissions of a role",
         run: Some(get),
         ..Command::EMPTY
     },
     Command {
         name: "grant-permission",
         usage: "[options] <role name> <permission type> <key> [endkey]",
-        about: "Permits a role to use keys",
+        about: "Grants a role permission on a key or range",
         flags: RANGE_FLAGS,
         run: Some(grant_permission),
         ..Command::EMPTY
     },
-    Command { name: "list", about: "Shows all roles", run: Some(list), ..Command::EMPTY },
+    Command { name: "list", about: "Lists all roles", run: Some(list), ..Command::EMPTY },
     Command {
         name: "revoke-permission",
         usage: "<role name> <key> [endkey]",
-        about: "Takes a permission from a role",
+        about: "Revokes a permission from a role",
         flags: RANGE_FLAGS,
         run: Some(revoke_permission),
         ..Command::EMPTY
@@ -50,8 +50,8 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 const RANGE_FLAGS: &[Flag] = &[
-    Flag::switch("from-key", "from the key on to the end, in byte order"),
-    Flag::switch("prefix", "all keys that begin with the key"),
+    Flag::switch("from-key", "select all keys from this key on, in byte order"),
+    Flag::switch("prefix", "select all keys with this prefix"),
 ];
 
 fn add(invocation: &Invocation) -> Result<(), Failure> {

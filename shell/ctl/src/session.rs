@@ -242,7 +242,7 @@ mod tests {
         assert!(remarks[0].starts_with("{\"level\":\"warn\",\"ts\":\"20"));
         assert!(remarks[0].ends_with("\"environment-variable\":\"ETCDCTL_FOO=1\"}"));
         assert!(remarks[1].ends_with("\"environment-variable\":\"ETCDCTL_HEX=\"}"));
-        assert!(remarks[2].contains("API v2 is gone"));
+        assert!(remarks[2].contains("v2 API is not supported"));
     }
 
     #[test]

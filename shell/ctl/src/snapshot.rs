@@ -19,7 +19,7 @@ pub(crate) const SAVE: Command = Command {
     name: "save",
     usage: "<filename>",
     about: "Saves a snapshot of a member to a file",
-    details: "Saves a snapshot of a member to a file, and verifies its digest. The file appears when it is complete.",
+    details: "Saves a snapshot of a member to a file, and verifies its SHA-256 checksum. The file appears only once it is complete.",
     run: Some(save),
     ..Command::EMPTY
 };

@@ -23,7 +23,7 @@ const UTILITY: &str = "Utility commands";
 
 static ROOT: Command = Command {
     name: "etcdctl",
-    about: "The command line of an etcd cluster.",
+    about: "Command-line client for the etcd v3 API.",
     shared_flags: GLOBAL_FLAGS,
     commands: &[
         ALARM,
@@ -47,7 +47,7 @@ static ROOT: Command = Command {
         Command::help(UTILITY),
         Command {
             name: "lease",
-            about: "Leases; see `etcdctl lease --help`",
+            about: "Manages leases; see `etcdctl lease --help`",
             group: KEYS,
             commands: lease::COMMANDS,
             ..Command::EMPTY
@@ -76,26 +76,30 @@ static ROOT: Command = Command {
 };
 
 const GLOBAL_FLAGS: &[Flag] = &[
-    Flag::text("auth-jwt-token", "authenticate by this JWT token, without --user and --password"),
-    Flag::text("cacert", "verify servers by the certificates of this file"),
-    Flag::text("cert", "show servers the certificate of this file"),
-    Flag::duration("command-timeout", "5s", "bound of a short command"),
-    Flag::switch("debug", "show what the client does"),
-    Flag::duration("dial-timeout", "2s", "bound of an attempt to connect"),
-    Flag::text("discovery-srv", "find endpoints by the SRV records of this domain").short('d'),
-    Flag::text("discovery-srv-name", "suffix of the service's name in those records"),
-    Flag { kind: Kind::List, ..Flag::text("endpoints", "addresses of members").default("127.0.0.1:2379") },
+    Flag::text("auth-jwt-token", "JWT to authenticate with, instead of --user and --password"),
+    Flag::text("cacert", "CA bundle to verify server certificates with"),
+    Flag::text("cert", "TLS client certificate file"),
+    Flag::duration("command-timeout", "5s", "timeout of commands that are not long-running"),
+    Flag::switch("debug", "enable debug logging"),
+    Flag::duration("dial-timeout", "2s", "timeout of a connection attempt"),
+    Flag::text("discovery-srv", "domain whose DNS SRV records list the endpoints").short('d'),
+    Flag::text("discovery-srv-name", "suffix of the SRV service name"),
+    Flag {
+        kind: Kind::List,
+        ..Flag::text("endpoints", "comma-separated client endpoints of the cluster").default("127.0.0.1:2379")
+    },
     Flag::switch("hex", "show keys and values in hexadecimal"),
-    Flag::switch("insecure-discovery", "take SRV records of plain-text endpoints").default("true"),
-    Flag::switch("insecure-skip-tls-verify", "do not verify the certificates of servers (for tests only)"),
-    Flag::switch("insecure-transport", "connect in plain text").default("true"),
-    Flag::duration("keepalive-time", "2s", "time between pings on a connection"),
-    Flag::duration("keepalive-timeout", "6s", "bound of the answer to a ping"),
-    Flag::text("key", "the key of the certificate --cert"),
-    Flag::int("max-recv-bytes", "largest answer taken (0: 2147483647)"),
-    Flag::int("max-request-bytes", "largest request sent (0: 2097152)"),
-    Flag::text("password", "the password of --user, which then is the name alone"),
-    Flag::text("user", "authenticate as username[:password] (asks for the password if it is missing)"),
+    Flag::switch("insecure-discovery", "accept endpoints without TLS from SRV discovery").default("true"),
+    Flag::switch("insecure-skip-tls-verify", "skip verification of server certificates (insecure)"),
+    Flag::switch("insecure-transport", "connect without TLS unless an endpoint or TLS flag asks for it")
+        .default("true"),
+    Flag::duration("keepalive-time", "2s", "interval between keepalive pings"),
+    Flag::duration("keepalive-timeout", "6s", "timeout of a keepalive ping"),
+    Flag::text("key", "private key for --cert"),
+    Flag::int("max-recv-bytes", "maximum response size in bytes (0: 2147483647)"),
+    Flag::int("max-request-bytes", "maximum request size in bytes (0: 2097152)"),
+    Flag::text("password", "password for --user, which is then the user name only"),
+    Flag::text("user", "authenticate as username[:password] (prompts for a missing password)"),
     Flag::text("write-out", "output format (fields, json, protobuf, simple, table)")
         .default("simple")
         .one_of(&["fields", "json", "protobuf", "simple", "table"])
@@ -109,7 +113,7 @@ fn show_options(_: &Invocation) -> Result<(), Failure> {
 
 const ALARM: Command = Command {
     name: "alarm",
-    about: "Alarms; see `etcdctl alarm --help`",
+    about: "Lists and disarms alarms; see `etcdctl alarm --help`",
     group: CLUSTER,
     commands: alarm::COMMANDS,
     ..Command::EMPTY
@@ -117,7 +121,7 @@ const ALARM: Command = Command {
 
 const AUTH: Command = Command {
     name: "auth",
-    about: "Switches authentication; see `etcdctl auth --help`",
+    about: "Enables or disables authentication; see `etcdctl auth --help`",
     group: AUTHENTICATION,
     commands: auth::COMMANDS,
     ..Command::EMPTY
@@ -125,7 +129,7 @@ const AUTH: Command = Command {
 
 const DOWNGRADE: Command = Command {
     name: "downgrade",
-    about: "Downgrade of the cluster; see `etcdctl downgrade --help`",
+    about: "Manages a cluster downgrade; see `etcdctl downgrade --help`",
     group: CLUSTER,
     commands: downgrade::COMMANDS,
     ..Command::EMPTY
@@ -133,7 +137,7 @@ const DOWNGRADE: Command = Command {
 
 const MEMBER: Command = Command {
     name: "member",
-    about: "Members of the cluster; see `etcdctl member --help`",
+    about: "Manages cluster membership; see `etcdctl member --help`",
     group: CLUSTER,
     commands: &[member::ADD, member::LIST, member::PROMOTE, member::REMOVE, member::UPDATE],
     ..Command::EMPTY
@@ -142,12 +146,12 @@ const MEMBER: Command = Command {
 /// Gone since 3.5: it moved keys of the second API to the third.
 const MIGRATE: Command = Command {
     name: "migrate",
-    about: "Moved keys of the API v2 to the API v3",
+    about: "Removed: migrated v2 keys to the v3 store",
     flags: &[
-        Flag::text("data-dir", "the data directory"),
-        Flag::switch("no-ttl", "leave keys with a time to live out"),
+        Flag::text("data-dir", "path of the data directory"),
+        Flag::switch("no-ttl", "skip keys with a TTL"),
         Flag::text("transformer", "a program that transforms keys"),
-        Flag::text("wal-dir", "the directory of the log"),
+        Flag::text("wal-dir", "path of the WAL directory"),
     ],
     group: UTILITY,
     is_hidden: true,
@@ -157,13 +161,13 @@ const MIGRATE: Command = Command {
 
 fn migrate(_: &Invocation) -> Result<(), Failure> {
     Err(Failure::error(
-        "migrate moved keys of the API v2, which is gone; to change the storage version of a directory use `etcdutl migrate`",
+        "migrate of v2 keys was removed in etcd 3.5; to change the storage version of a directory use `etcdutl migrate`",
     ))
 }
 
 const ROLE: Command = Command {
     name: "role",
-    about: "Roles; see `etcdctl role --help`",
+    about: "Manages RBAC roles; see `etcdctl role --help`",
     group: AUTHENTICATION,
     commands: role::COMMANDS,
     ..Command::EMPTY
@@ -171,13 +175,13 @@ const ROLE: Command = Command {
 
 const SNAPSHOT: Command = Command {
     name: "snapshot",
-    about: "Copies of the database of a member",
+    about: "Saves snapshots of a member's database",
     group: CLUSTER,
     commands: &[
         Command {
             name: "restore",
             usage: "<filename> [options]",
-            about: "Makes a data directory from a snapshot (like etcdutl)",
+            about: "Restores a data directory from a snapshot (deprecated: use etcdutl)",
             flags: utl::SNAPSHOT_RESTORE_FLAGS,
             is_hidden: true,
             run: Some(snapshot_restore),
@@ -187,7 +191,7 @@ const SNAPSHOT: Command = Command {
         Command {
             name: "status",
             usage: "<filename>",
-            about: "Shows what a snapshot holds (like etcdutl)",
+            about: "Shows the status of a snapshot file (deprecated: use etcdutl)",
             is_hidden: true,
             run: Some(snapshot_status),
             ..Command::EMPTY
@@ -210,7 +214,7 @@ fn snapshot_restore(invocation: &Invocation) -> Result<(), Failure> {
 
 const USER: Command = Command {
     name: "user",
-    about: "Users; see `etcdctl user --help`",
+    about: "Manages users; see `etcdctl user --help`",
     group: AUTHENTICATION,
     commands: user::COMMANDS,
     ..Command::EMPTY
@@ -276,19 +280,19 @@ mod tests {
         assert_eq!(
             text,
             "\
-Drops the history below a revision
+Compacts the key history up to a revision
 
 Usage:
   etcdctl compaction [options] <revision> [flags]
 
 Flags:
   -h, --help       help for compaction
-      --physical   wait until the history is gone from the disk
+      --physical   wait until the old revisions are deleted from the backend
 Use \"etcdctl options\" for a list of global command-line options (applies to all commands).
 "
         );
         let root = help(&PROGRAM, &[PROGRAM.root]);
-        assert!(root.contains("\n\nConcurrency commands\n  elect       Takes part"));
+        assert!(root.contains("\n\nConcurrency commands\n  elect       Campaigns in"));
         assert!(!root.contains("migrate") && !root.contains("Flags:"));
     }
 

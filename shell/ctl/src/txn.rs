@@ -32,7 +32,7 @@ put key2 \"some extra key\"
 
 Comparisons are of the form TARGET(\"key\") OPERATOR \"value\". A TARGET is one of version, create, mod, value, lease
 (or ver, c, m, val); an OPERATOR is one of = != > <.",
-    flags: &[Flag::switch("interactive", "say what is to be typed").short('i')],
+    flags: &[Flag::switch("interactive", "prompt for each part of the transaction").short('i')],
     run: Some(run),
     ..Command::EMPTY
 };

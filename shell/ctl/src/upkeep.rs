@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 pub(crate) const DEFRAG: Command = Command {
     name: "defrag",
-    about: "Gives back unused space of each endpoint",
+    about: "Defragments the backend database of each endpoint",
     flags: &[
-        Flag::switch("cluster", "defragment all client URLs of the member list"),
-        Flag::text("data-dir", "defragment this directory, not in use (like etcdutl defrag)"),
+        Flag::switch("cluster", "defragment every member of the cluster"),
+        Flag::text("data-dir", "defragment this data directory offline (deprecated: use etcdutl defrag)"),
     ],
     run: Some(defrag),
     ..Command::EMPTY
@@ -22,7 +22,7 @@ pub(crate) const DEFRAG: Command = Command {
 pub(crate) const MOVE_LEADER: Command = Command {
     name: "move-leader",
     usage: "<transferee-member-id>",
-    about: "Makes another member the leader",
+    about: "Transfers leadership to another member",
     run: Some(move_leader),
     ..Command::EMPTY
 };

@@ -16,8 +16,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         about: "Adds a user",
         flags: &[
             INTERACTIVE,
-            Flag::text("new-user-password", "the password"),
-            Flag::switch("no-password", "a user without password, known by certificate only"),
+            Flag::text("new-user-password", "password of the new user"),
+            Flag::switch("no-password", "create a user who authenticates by client certificate (CN) only"),
         ],
         run: Some(add),
         ..Command::EMPTY
@@ -33,18 +33,18 @@ pub(crate) const COMMANDS: &[Command] = &[
         name: "get",
         usage: "<user name> [options]",
         about: "Shows the roles of a user",
-        flags: &[Flag::switch("detail", "show what the roles of the user permit")],
+        flags: &[Flag::switch("detail", "also show the permissions of each role")],
         run: Some(get),
         ..Command::EMPTY
     },
     Command {
         name: "grant-role",
         usage: "<user name> <role name>",
-        about: "Gives a role to a user",
+        about: "Grants a role to a user",
         run: Some(grant_role),
         ..Command::EMPTY
     },
-    Command { name: "list", about: "Shows all users", run: Some(list), ..Command::EMPTY },
+    Command { name: "list", about: "Lists all users", run: Some(list), ..Command::EMPTY },
     Command {
         name: "passwd",
         usage: "<user name> [options]",
@@ -56,14 +56,15 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "revoke-role",
         usage: "<user name> <role name>",
-        about: "Takes a role from a user",
+        about: "Revokes a role from a user",
         run: Some(revoke_role),
         ..Command::EMPTY
     },
 ];
 
 const INTERACTIVE: Flag =
-    Flag::switch("interactive", "ask for the password twice, and do not show it").default("true");
+    Flag::switch("interactive", "prompt for the password; if false, read it from standard input")
+        .default("true");
 
 fn add(invocation: &Invocation) -> Result<(), Failure> {
     let name = only_argument(invocation, "add")?;

@@ -19,21 +19,21 @@ pub(crate) use arguments::{KEY_VARIABLE, RANGE_END_VARIABLE};
 pub(crate) const COMMAND: Command = Command {
     name: "watch",
     usage: "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-    about: "Shows changes of keys as they happen",
-    details: "Shows changes of keys as they happen, until it is interrupted.
+    about: "Watches a key or range for events",
+    details: "Prints the events on a key or range until interrupted.
 
-A command behind two dashes runs after each change, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and
+A command after -- runs for each event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and
 ETCD_WATCH_VALUE in its environment. Instead of arguments, ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END may say what to
 watch.
 
-With --interactive, each line of standard input is a `watch` with its own flags and arguments, or `progress`, which asks
-all watches how far they have come.",
+With --interactive, each line of standard input is a `watch` with its own flags and arguments, or `progress`, which requests
+a progress notification.",
     flags: &[
-        Flag::switch("interactive", "read what to watch from standard input").short('i'),
-        Flag::switch("prefix", "all keys that begin with the key"),
-        Flag::switch("prev-kv", "show what a key held before"),
-        Flag::switch("progress-notify", "ask for a sign of life when nothing happens"),
-        Flag::int("rev", "watch from this revision on"),
+        Flag::switch("interactive", "read watch requests from standard input").short('i'),
+        Flag::switch("prefix", "select all keys with this prefix"),
+        Flag::switch("prev-kv", "print the previous key-value with each event"),
+        Flag::switch("progress-notify", "request periodic progress notifications"),
+        Flag::int("rev", "revision to start watching from"),
     ],
     run: Some(run),
     ..Command::EMPTY

@@ -113,7 +113,7 @@ enum Look {
 async fn get(client: &Client, key: Vec<u8>, range_end: Vec<u8>) -> Option<RangeResponse> {
     let request = RangeRequest { key: key.into(), range_end: range_end.into(), ..RangeRequest::default() };
     let answer = client.range(request).await;
-    answer.inspect_err(|error| tracing::warn!(%error, "failed to ask the discovery service")).ok()
+    answer.inspect_err(|error| tracing::warn!(%error, "failed to query the discovery service")).ok()
 }
 
 #[cfg(test)]

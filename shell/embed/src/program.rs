@@ -182,7 +182,7 @@ fn begin(
     let mut options = options(config)?;
     // What is allocated before is not in the profile of memory, and this program's own allocator can be told.
     if options.site.has_profiles && !os::heap::start() {
-        tracing::debug!("allocations are not noted");
+        tracing::debug!("heap profiling is unavailable");
     }
     options.site.compiler = build.compiler;
     let running = Arc::new(start(options).map_err(|error| error.to_string())?);

@@ -55,7 +55,7 @@ async fn serve(mut client: TcpStream, targets: Arc<Targets>, interval: Duration)
             Ok(mut server) => {
                 let prepared = prepare(&client).and_then(|()| prepare(&server));
                 if let Err(error) = prepared {
-                    tracing::debug!(%error, "a connection has ended before it was served");
+                    tracing::debug!(%error, "connection closed before it was forwarded");
                     return;
                 }
                 let _gone =

@@ -12,18 +12,19 @@ use utl::discovery::Found;
 
 pub(crate) const START: Command = Command {
     name: "start",
-    about: "Starts the gateway",
+    about: "Starts the TCP gateway",
     flags: &[
-        Flag::text("discovery-srv", "find endpoints by the SRV records of this domain"),
-        Flag::text("discovery-srv-name", "suffix of the service's name in those records"),
+        Flag::text("discovery-srv", "domain whose DNS SRV records list the endpoints"),
+        Flag::text("discovery-srv-name", "suffix of the SRV service name"),
         Flag {
             kind: Kind::List,
-            ..Flag::text("endpoints", "addresses of members").default("127.0.0.1:2379")
+            ..Flag::text("endpoints", "comma-separated client endpoints of the cluster")
+                .default("127.0.0.1:2379")
         },
-        Flag::switch("insecure-discovery", "take SRV records of plain-text endpoints"),
-        Flag::text("listen-addr", "where clients connect").default("127.0.0.1:23790"),
-        Flag::duration("retry-delay", "1m0s", "time between attempts to reach an endpoint that is down"),
-        Flag::text("trusted-ca-file", "verify endpoints that were found by the certificates of this file"),
+        Flag::switch("insecure-discovery", "accept endpoints without TLS from SRV discovery"),
+        Flag::text("listen-addr", "host:port to listen on for clients").default("127.0.0.1:23790"),
+        Flag::duration("retry-delay", "1m0s", "delay before retrying an unreachable endpoint"),
+        Flag::text("trusted-ca-file", "CA bundle to verify endpoints from SRV discovery with"),
     ],
     run: Some(start),
     ..Command::EMPTY

@@ -81,8 +81,8 @@ impl Proxy {
             tokio::time::sleep(self.settings.members_interval).await;
             match client.follow_members().await {
                 Ok(None) => {}
-                Ok(Some(endpoints)) => tracing::info!(?endpoints, "the members have other endpoints now"),
-                Err(error) => tracing::warn!(%error, "cannot ask for the members"),
+                Ok(Some(endpoints)) => tracing::info!(?endpoints, "updated endpoints from the member list"),
+                Err(error) => tracing::warn!(%error, "failed to fetch the member list"),
             }
         }
     }

@@ -28,13 +28,13 @@ static ROOT: Command = Command {
     commands: &[
         Command {
             name: "gateway",
-            about: "Forwards connections of clients to members",
+            about: "TCP proxy that forwards client connections to members",
             commands: &[gateway::START],
             ..Command::EMPTY
         },
         Command {
             name: "grpc-proxy",
-            about: "Answers clients in place of members",
+            about: "gRPC proxy that caches reads and coalesces watches",
             commands: &[grpc_proxy::START],
             ..Command::EMPTY
         },

@@ -14,8 +14,8 @@ use vfs::{Disk, Job, drive};
 
 pub(crate) const COMMAND: Command = Command {
     name: "defrag",
-    about: "Gives back unused space of a database file",
-    flags: &[Flag::text("data-dir", "the data directory, not in use")],
+    about: "Defragments the backend database of a stopped member",
+    flags: &[Flag::text("data-dir", "data directory of a stopped member")],
     required: &["data-dir"],
     run: Some(run),
     ..Command::EMPTY

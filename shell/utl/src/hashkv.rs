@@ -11,7 +11,7 @@ use types::Revision;
 pub(crate) const COMMAND: Command = Command {
     name: "hashkv",
     usage: "<filename>",
-    about: "Shows the hash of the keys in a database file",
+    about: "Prints the KV hash of a database file",
     flags: &[Flag::int("rev", "hash up to this revision (default: the latest)")],
     arguments: Arguments::Exactly(1),
     run: Some(run),

@@ -13,15 +13,15 @@ use vfs::{Disk, Job, drive};
 
 pub(crate) const COMMAND: Command = Command {
     name: "migrate",
-    about: "Fits the files of a data directory to another version",
+    about: "Migrates a data directory to another storage version",
     details: "Changes the storage version of a stopped member, one minor version at a time.
 
-To go down, use `etcdctl downgrade enable` on the running cluster: it does this too, and the rest that a lower version
+To downgrade, use `etcdctl downgrade enable` on the running cluster: it also lowers the cluster version, which the older release
 needs.",
     flags: &[
-        Flag::text("data-dir", "the data directory, not in use"),
-        Flag::switch("force", "set the version although it does not fit (not recommended)"),
-        Flag::text("target-version", "the version to migrate to, X.Y, from 3.5 on").one_of(&["3.5", "3.6", "3.7"]),
+        Flag::text("data-dir", "data directory of a stopped member"),
+        Flag::switch("force", "set the version even if the migration fails (unsafe)"),
+        Flag::text("target-version", "storage version to migrate to, as X.Y (3.5 or later)").one_of(&["3.5", "3.6", "3.7"]),
     ],
     required: &["data-dir", "target-version"],
     run: Some(run),

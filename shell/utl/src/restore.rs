@@ -12,7 +12,7 @@ use vfs::{Disk, Job, drive};
 pub(crate) const COMMAND: Command = Command {
     name: "restore",
     usage: "<filename> --data-dir {output dir} [options]",
-    about: "Makes the data directory of a member from a snapshot file",
+    about: "Restores a member's data directory from a snapshot file",
     flags: FLAGS,
     run: Some(restore),
     ..Command::EMPTY
@@ -20,16 +20,18 @@ pub(crate) const COMMAND: Command = Command {
 
 /// The flags that [`restore`] reads.
 pub const FLAGS: &[Flag] = &[
-    Flag::uint("bump-revision", "add so many revisions, so that clients of the old cluster notice"),
-    Flag::text("data-dir", "the directory to make (default: <name>.etcd)"),
+    Flag::uint("bump-revision", "raise the revision by this amount, so that clients never see it decrease"),
+    Flag::text("data-dir", "data directory to create (default: <name>.etcd)"),
     Flag::text("initial-advertise-peer-urls", "peer URLs of this member").default("http://localhost:2380"),
-    Flag::text("initial-cluster", "the members of the new cluster").default("default=http://localhost:2380"),
-    Flag::text("initial-cluster-token", "the token of the new cluster").default("etcd-cluster"),
-    Flag::uint("initial-memory-map-size", "has no effect").default("10737418240"),
-    Flag::switch("mark-compacted", "compact at the revision that --bump-revision leads to"),
+    Flag::text("initial-cluster", "members of the restored cluster, as name=url,name=url")
+        .default("default=http://localhost:2380"),
+    Flag::text("initial-cluster-token", "cluster token of the restored cluster").default("etcd-cluster"),
+    Flag::uint("initial-memory-map-size", "ignored: the memory map is sized automatically")
+        .default("10737418240"),
+    Flag::switch("mark-compacted", "mark the bumped revision as compacted (required with --bump-revision)"),
     Flag::text("name", "name of this member").default("default"),
-    Flag::switch("skip-hash-check", "do not verify the checksum of the file"),
-    Flag::text("wal-dir", "the directory of the log (default: in the data directory)"),
+    Flag::switch("skip-hash-check", "skip the checksum (needed for a db file copied from a data directory)"),
+    Flag::text("wal-dir", "WAL directory to create (default: inside the data directory)"),
 ];
 
 /// Makes the data directory that the flags of `invocation` describe from the file that its one argument names.

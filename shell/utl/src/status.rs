@@ -14,7 +14,7 @@ use types::{Revision, Version};
 pub(crate) const COMMAND: Command = Command {
     name: "status",
     usage: "<filename>",
-    about: "Shows what a snapshot file holds",
+    about: "Shows the hash, revision, key count and size of a snapshot file",
     run: Some(run),
     ..Command::EMPTY
 };

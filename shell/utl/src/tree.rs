@@ -9,9 +9,9 @@ pub(crate) static PROGRAM: Program =
 
 static ROOT: Command = Command {
     name: "etcdutl",
-    about: "Works on the files of a stopped member.",
+    about: "Offline tool for etcd data directories and snapshots.",
     shared_flags: &[
-        Flag::duration("timeout", "10s", "wait so long for the lock of a database file (0: for ever)"),
+        Flag::duration("timeout", "10s", "timeout for acquiring the database file lock (0: none)"),
         Flag::text("write-out", "output format (fields, json, protobuf, simple, table)")
             .default("simple")
             .one_of(&["fields", "json", "protobuf", "simple", "table"])
@@ -28,7 +28,7 @@ static ROOT: Command = Command {
         preflight::COMMAND,
         Command {
             name: "snapshot",
-            about: "Works on snapshot files",
+            about: "Inspects and restores snapshot files",
             commands: &[restore::COMMAND, status::COMMAND],
             ..Command::EMPTY
         },
@@ -40,13 +40,13 @@ static ROOT: Command = Command {
 /// Gone since 3.6.
 const BACKUP: Command = Command {
     name: "backup",
-    about: "Copied data of the API v2",
+    about: "Removed: backed up the v2 store",
     flags: &[
-        Flag::text("backup-dir", "the directory to make"),
-        Flag::text("backup-wal-dir", "the directory of the log to make"),
-        Flag::text("data-dir", "the data directory"),
-        Flag::text("wal-dir", "the directory of the log"),
-        Flag::switch("with-v3", "copy data of the API v3 too").default("true"),
+        Flag::text("backup-dir", "data directory to create"),
+        Flag::text("backup-wal-dir", "WAL directory to create"),
+        Flag::text("data-dir", "path of the data directory"),
+        Flag::text("wal-dir", "path of the WAL directory"),
+        Flag::switch("with-v3", "also copy the v3 backend").default("true"),
     ],
     run: Some(backup),
     is_hidden: true,
@@ -54,19 +54,19 @@ const BACKUP: Command = Command {
 };
 
 fn backup(_: &Invocation) -> Result<(), Failure> {
-    Err(Failure::error("backup copied data of the API v2, which is gone; use `etcdctl snapshot save`"))
+    Err(Failure::error("backup of the v2 store is not supported; use `etcdctl snapshot save`"))
 }
 
 /// Of late releases of 3.5.
 const CHECK: Command = Command {
     name: "check",
-    about: "Looked for data of the API v2",
+    about: "Checks a data directory for v2 keys",
     commands: &[Command {
         name: "v2store",
-        about: "Looked for data of the API v2",
+        about: "Checks a data directory for v2 keys",
         flags: &[
-            Flag::text("data-dir", "the data directory"),
-            Flag::text("wal-dir", "the directory of the log"),
+            Flag::text("data-dir", "path of the data directory"),
+            Flag::text("wal-dir", "path of the WAL directory"),
         ],
         run: Some(check_v2store),
         ..Command::EMPTY
@@ -98,7 +98,7 @@ mod tests {
         assert!(
             text.starts_with("Error: required flag(s) \"data-dir\", \"target-version\" not set\nUsage:\n")
         );
-        assert!(text.contains("\n\nGlobal Flags:\n      --timeout duration   wait so long"));
+        assert!(text.contains("\n\nGlobal Flags:\n      --timeout duration   timeout for"));
         assert!(matches!(resolved("snap stat f"), Resolved::Run { .. }));
         assert!(matches!(resolved("snapshot bogus"), Resolved::Help(_)));
     }

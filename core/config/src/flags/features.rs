@@ -11,83 +11,78 @@ pub(super) const FLAGS: &[Flag] = &[
         "corrupt-check-time",
         Kind::Duration,
         "0s",
-        "Time between two comparisons of the members' data (0: off).",
+        "Interval between corruption checks across members (0: disabled).",
     ),
     flag(
         "compact-hash-check-time",
         Kind::Duration,
         "1m0s",
-        "Time between two comparisons of the members' compaction hashes.",
+        "Interval at which the leader compares the members' compaction hashes.",
     ),
     flag(
         "compaction-batch-limit",
         Kind::Int,
         "0",
-        "Revisions deleted in one step of a compaction (0: 1000).",
+        "Maximum revisions deleted per compaction batch (0: 1000).",
     )
     .shown("1000"),
     flag(
         "peer-skip-client-san-verification",
         Kind::Bool,
         "false",
-        "Do not compare a peer's address with its certificate.",
+        "Do not check a peer's address against the SANs of its client certificate.",
     )
     .key("peer-transport-security.skip-client-san-verification"),
     flag(
         "watch-progress-notify-interval",
         Kind::Duration,
         "0s",
-        "Time between two progress messages of a watch (0: 10m).",
+        "Interval between watch progress notifications (0: 10m).",
     )
     .shown("10m"),
     flag(
         "warning-apply-duration",
         Kind::Duration,
         "100ms",
-        "Duration from which slow applying earns a warning.",
+        "Log a warning when applying a request takes longer than this.",
     ),
     flag(
         "bootstrap-defrag-threshold-megabytes",
         Kind::Uint,
         "0",
-        "Defragment at start if that frees at least so many MB (0: never).",
+        "Defragment at startup if that frees at least this many MB (0: never).",
     ),
-    flag("max-learners", Kind::Int, "1", "Learners allowed in the cluster."),
-    flag(
-        "compaction-sleep-interval",
-        Kind::Duration,
-        "0s",
-        "Pause between two steps of a compaction (0: 10ms).",
-    )
-    .shown("10ms"),
-    flag("downgrade-check-time", Kind::Duration, "5s", "Time between two looks at a downgrade under way.")
+    flag("max-learners", Kind::Int, "1", "Maximum number of learners in the cluster."),
+    flag("compaction-sleep-interval", Kind::Duration, "0s", "Pause between compaction batches (0: 10ms).")
+        .shown("10ms"),
+    flag("downgrade-check-time", Kind::Duration, "5s", "Interval between checks of a downgrade in progress.")
         .not_yet(),
     flag(
         "snapshot-catchup-entries",
         Kind::Uint,
         "5000",
-        "Log entries kept behind a snapshot for slow followers.",
+        "Raft log entries retained after a snapshot, so that slow followers can catch up.",
     ),
     Flag::new(
         Section::Unsafe,
         "force-new-cluster",
         Kind::Bool,
         "false",
-        "Start a cluster of one member from existing data.",
+        "Start a single-member cluster from existing data, removing all other members.",
     ),
     Flag::new(
         Section::Unsafe,
         "unsafe-no-fsync",
         Kind::Bool,
         "false",
-        "Never sync to disk; a crash loses data.",
+        "Disable fsync; a power loss or kernel crash loses data.",
     ),
     Flag::new(
         Section::Own,
         "hold-cluster-version",
         Kind::Level,
         "",
-        "Keep the cluster version at X.Y, so that etcd of that release opens the directory again.",
+        "Keep the cluster version at X.Y, so that a rollback to that release of Go etcd stays possible.",
     ),
     Flag::new(
         Section::Own,

@@ -7,19 +7,19 @@ const fn flag(name: &'static str, kind: Kind, default: &'static str, help: &'sta
 }
 
 pub(super) const FLAGS: &[Flag] = &[
-    flag("name", Kind::Text, "default", "Name of this member, for people and for --initial-cluster."),
-    flag("data-dir", Kind::Text, "", "Directory that holds everything of this member.").shown("${name}.etcd"),
-    flag("wal-dir", Kind::Text, "", "Separate directory for the write-ahead log."),
-    flag("snapshot-count", Kind::Uint, "10000", "Applied entries between two raft snapshots."),
-    flag("heartbeat-interval", Kind::Uint, "100", "Milliseconds between two heartbeats of a leader."),
-    flag("election-timeout", Kind::Uint, "1000", "Milliseconds without a leader before an election."),
+    flag("name", Kind::Text, "default", "Name of this member, as used in --initial-cluster."),
+    flag("data-dir", Kind::Text, "", "Directory for the backend database, snapshots and, by default, the WAL.").shown("${name}.etcd"),
+    flag("wal-dir", Kind::Text, "", "Dedicated directory for the write-ahead log (WAL)."),
+    flag("snapshot-count", Kind::Uint, "10000", "Number of applied entries between Raft snapshots."),
+    flag("heartbeat-interval", Kind::Uint, "100", "Raft heartbeat interval in milliseconds."),
+    flag("election-timeout", Kind::Uint, "1000", "Raft election timeout in milliseconds; at least 5 heartbeat intervals."),
     flag(
         "initial-election-tick-advance",
         Kind::Bool,
         "true",
-        "Skip most of the first wait for an election at start.",
+        "Shorten the first election timeout after startup.",
     ),
-    flag("listen-peer-urls", Kind::Urls, "http://localhost:2380", "URLs to listen on for other members."),
+    flag("listen-peer-urls", Kind::Urls, "http://localhost:2380", "URLs to listen on for peer traffic."),
     flag(
         "listen-client-urls",
         Kind::Urls,
@@ -36,21 +36,21 @@ pub(super) const FLAGS: &[Flag] = &[
         "max-snapshots",
         Kind::Uint,
         "5",
-        "Snapshot files to keep (0: all). Deprecated in 3.6, to go in 3.8.",
+        "Number of .snap files to retain (0: unlimited). Deprecated; to be removed in 3.8.",
     ),
-    flag("max-wals", Kind::Uint, "5", "Log files to keep (0: all)."),
-    flag("memory-mlock", Kind::Bool, "false", "Keep the pages of the database in memory."),
+    flag("max-wals", Kind::Uint, "5", "Number of WAL files to retain (0: unlimited)."),
+    flag("memory-mlock", Kind::Bool, "false", "Lock the backend database's pages in RAM (mlock)."),
     flag(
         "quota-backend-bytes",
         Kind::Int,
         "0",
-        "Size of the database at which writes are refused (0: 2 GiB; negative: no limit).",
+        "Backend size that raises the NOSPACE alarm and rejects writes (0: 2 GiB; negative: unlimited).",
     ),
     flag(
         "backend-bbolt-freelist-type",
         Kind::Text,
         "",
-        "Free list in memory: array or map; one serves for both here.",
+        "bbolt freelist type: array or map. oxetcd has one implementation for both.",
     )
     .shown("map")
     .not_yet(),
@@ -58,50 +58,50 @@ pub(super) const FLAGS: &[Flag] = &[
         "backend-batch-interval",
         Kind::DurationOrEmpty,
         "",
-        "Longest wait before the database commits (0: 100ms).",
+        "Maximum delay before a backend commit (0: 100ms).",
     ),
-    flag("backend-batch-limit", Kind::Int, "0", "Operations after which the database commits (0: 10000)."),
-    flag("max-txn-ops", Kind::Uint, "128", "Operations allowed in one transaction."),
-    flag("max-request-bytes", Kind::Uint, "1572864", "Largest request accepted, in bytes."),
+    flag("backend-batch-limit", Kind::Int, "0", "Maximum operations per backend commit (0: 10000)."),
+    flag("max-txn-ops", Kind::Uint, "128", "Maximum operations in a transaction."),
+    flag("max-request-bytes", Kind::Uint, "1572864", "Maximum size of a client request in bytes."),
     flag(
         "max-concurrent-streams",
         Kind::Uint32,
         "4294967295",
-        "Streams that one client connection may have open.",
+        "Maximum concurrent gRPC streams per client connection.",
     ),
-    flag("grpc-keepalive-min-time", Kind::Duration, "5s", "Shortest time between two pings of a client."),
-    flag("grpc-keepalive-interval", Kind::Duration, "2h", "Time between two pings of the server (0: none)."),
+    flag("grpc-keepalive-min-time", Kind::Duration, "5s", "Minimum interval allowed between a client's keepalive pings."),
+    flag("grpc-keepalive-interval", Kind::Duration, "2h", "Idle time before the server sends a keepalive ping (0: disabled)."),
     flag(
         "grpc-keepalive-timeout",
         Kind::Duration,
         "20s",
-        "Wait for the answer to a ping before closing (0: none).",
+        "Timeout of a keepalive ping, after which the connection is closed (0: disabled).",
     ),
     flag("socket-reuse-port", Kind::Bool, "false", "Set SO_REUSEPORT on listeners.")
         .key("socket-options.reuse-port"),
     flag("socket-reuse-address", Kind::Bool, "false", "Set SO_REUSEADDR on listeners.")
         .key("socket-options.reuse-address"),
-    flag("enable-grpc-gateway", Kind::Bool, "true", "Serve the API as JSON over HTTP below /v3/."),
-    flag("raft-read-timeout", Kind::Duration, "5s", "Time limit for reads of peer connections, at least 5s.")
+    flag("enable-grpc-gateway", Kind::Bool, "true", "Serve the JSON gateway to the gRPC API at /v3/."),
+    flag("raft-read-timeout", Kind::Duration, "5s", "Read timeout of peer connections, at least 5s.")
         .not_in_file(),
     flag(
         "raft-write-timeout",
         Kind::Duration,
         "5s",
-        "Time limit for writes of peer connections, at least 5s.",
+        "Write timeout of peer connections, at least 5s.",
     )
     .not_in_file(),
     flag(
         "feature-gates",
         Kind::Gates,
         "",
-        "Switches of features that are not settled yet, as A=true,B=false. Known ones:",
+        "Enable or disable alpha and beta features, as A=true,B=false. Available gates:",
     ),
     flag(
         "config-file",
         Kind::Text,
         "",
-        "Configuration file; other flags and variables are ignored, except those under 'Not in etcd'.",
+        "YAML or JSON configuration file; other flags and environment variables are ignored, except oxetcd-only ones.",
     )
     .not_in_file(),
     flag("version", Kind::Bool, "false", "Print the version and exit.").not_in_file(),

@@ -11,17 +11,27 @@ const fn tracing(name: &'static str, kind: Kind, default: &'static str, help: &'
 }
 
 pub(super) const FLAGS: &[Flag] = &[
-    flag("enable-pprof", Kind::Bool, "false", "Serve profiles below /debug/pprof/ of the client URL."),
-    flag("metrics", Kind::Text, "basic", "Detail of the metrics; 'extensive' adds histograms of gRPC calls."),
-    flag("listen-metrics-urls", Kind::Urls, "", "Further URLs to serve metrics and health on."),
-    tracing("enable-distributed-tracing", Kind::Bool, "false", "Send traces to a collector."),
-    tracing("distributed-tracing-address", Kind::Text, "localhost:4317", "Address of the collector."),
+    flag("enable-pprof", Kind::Bool, "false", "Serve pprof profiles at /debug/pprof/ on the client URLs."),
+    flag(
+        "metrics",
+        Kind::Text,
+        "basic",
+        "Metrics detail: 'basic', or 'extensive' to add gRPC latency histograms.",
+    ),
+    flag("listen-metrics-urls", Kind::Urls, "", "Additional URLs to serve /metrics and /health on."),
+    tracing("enable-distributed-tracing", Kind::Bool, "false", "Export OpenTelemetry traces over OTLP."),
+    tracing("distributed-tracing-address", Kind::Text, "localhost:4317", "Address of the OTLP collector."),
     tracing(
         "distributed-tracing-service-name",
         Kind::Text,
         "etcd",
-        "Name of the service in traces, the same for all members.",
+        "Service name in traces; use the same on all members.",
     ),
-    tracing("distributed-tracing-instance-id", Kind::Text, "", "Name of this member in traces."),
-    tracing("distributed-tracing-sampling-rate", Kind::Int, "0", "Spans sent, in a million."),
+    tracing(
+        "distributed-tracing-instance-id",
+        Kind::Text,
+        "",
+        "Service instance ID in traces; unique per member.",
+    ),
+    tracing("distributed-tracing-sampling-rate", Kind::Int, "0", "Spans sampled per million."),
 ];

@@ -11,10 +11,10 @@ use utl::Security;
 pub(super) const COMMAND: Command = Command {
     name: "datascale",
     usage: "[options]",
-    about: "Measures the memory that an amount of data takes",
-    details: "Writes pairs of 1024 bytes and tells how much more memory the member of the first endpoint takes then.
+    about: "Measures memory usage for a given amount of data",
+    details: "Writes key-values of 1024 bytes and reports how much the first endpoint's memory usage grows.
 
-  load          pairs  clients
+  load           keys  clients
   s(small)      10000       50
   m(medium)    100000      200
   l(large)    1000000      500

@@ -10,8 +10,8 @@ use std::time::Duration;
 pub(super) const COMMAND: Command = Command {
     name: "perf",
     usage: "[options]",
-    about: "Measures how fast writes are",
-    details: "Writes for sixty seconds as fast as the load wants it, and tells whether throughput and waiting times were good enough.
+    about: "Measures write throughput and latency",
+    details: "Writes for 60 seconds at the workload's rate, and reports whether throughput and latency pass.
 
   load        writes/s  clients
   s(small)         150       50

@@ -13,8 +13,8 @@ pub(crate) const ADD: Command = Command {
     usage: "<memberName> [options]",
     about: "Adds a member",
     flags: &[
-        Flag::switch("learner", "add it without a vote"),
-        Flag::text("peer-urls", "its peer URLs, separated by commas"),
+        Flag::switch("learner", "add it as a learner (non-voting member)"),
+        Flag::text("peer-urls", "comma-separated peer URLs of the new member"),
     ],
     run: Some(add),
     ..Command::EMPTY
@@ -23,7 +23,7 @@ pub(crate) const ADD: Command = Command {
 pub(crate) const PROMOTE: Command = Command {
     name: "promote",
     usage: "<memberID>",
-    about: "Gives a learner a vote",
+    about: "Promotes a learner to a voting member",
     run: Some(promote),
     ..Command::EMPTY
 };
@@ -40,7 +40,7 @@ pub(crate) const UPDATE: Command = Command {
     name: "update",
     usage: "<memberID> [options]",
     about: "Changes the peer URLs of a member",
-    flags: &[Flag::text("peer-urls", "its new peer URLs, separated by commas")],
+    flags: &[Flag::text("peer-urls", "comma-separated new peer URLs")],
     run: Some(update),
     ..Command::EMPTY
 };

@@ -12,54 +12,76 @@ use std::sync::Arc;
 use std::time::Duration;
 use tls::{Allowed, ClientAuthentication, Identity, Parameters, Protocol, Role, Trust, self_signed};
 
-pub(crate) const START: Command =
-    Command { name: "start", about: "Starts the proxy", flags: FLAGS, run: Some(start), ..Command::EMPTY };
+pub(crate) const START: Command = Command {
+    name: "start",
+    about: "Starts the gRPC proxy",
+    flags: FLAGS,
+    run: Some(start),
+    ..Command::EMPTY
+};
 
 const FLAGS: &[Flag] = &[
-    Flag::text("advertise-client-url", "where clients reach the proxy").default("127.0.0.1:23790"),
-    Flag::switch("auto-tls", "encrypt connections of clients with a certificate that is made here"),
-    Flag::text("cacert", "verify members by the certificates of this file"),
-    Flag::text("cert", "show members the certificate of this file"),
-    Flag::text("cert-file", "show clients the certificate of this file"),
-    Flag::text("client-crl-file", "a list of revoked certificates of clients"),
-    Flag::text("data-dir", "where certificates of --auto-tls are kept").default("default.proxy"),
-    Flag::switch("debug", "log more"),
-    Flag::duration("dial-keepalive-time", "0s", "time between pings to members (0s: 10s)"),
-    Flag::duration("dial-keepalive-timeout", "20s", "bound of the answer to a ping"),
-    Flag::text("discovery-srv", "find endpoints by the SRV records of this domain"),
-    Flag::text("discovery-srv-name", "suffix of the service's name in those records"),
-    Flag::switch("enable-pprof", "serve profiles"),
-    Flag { kind: Kind::List, ..Flag::text("endpoints", "addresses of members").default("127.0.0.1:2379") },
-    Flag::duration("endpoints-auto-sync-interval", "0s", "time between questions for the members"),
-    Flag::switch("experimental-enable-grpc-logging", "log every call"),
-    Flag::text("experimental-leasing-prefix", "serve reads by leases kept below this prefix"),
-    Flag::switch("experimental-serializable-ordering", "never answer a read with an older state than before"),
+    Flag::text("advertise-client-url", "address of the proxy to advertise to clients")
+        .default("127.0.0.1:23790"),
+    Flag::switch("auto-tls", "serve TLS with a generated self-signed certificate"),
+    Flag::text("cacert", "CA bundle to verify the members' certificates with"),
+    Flag::text("cert", "TLS client certificate for connections to members"),
+    Flag::text("cert-file", "TLS server certificate for client connections"),
+    Flag::text("client-crl-file", "CRL to check client certificates against"),
+    Flag::text("data-dir", "directory for the certificates of --auto-tls").default("default.proxy"),
+    Flag::switch("debug", "enable debug logging"),
+    Flag::duration("dial-keepalive-time", "0s", "interval between keepalive pings to members (0s: 10s)"),
+    Flag::duration("dial-keepalive-timeout", "20s", "timeout of a keepalive ping"),
+    Flag::text("discovery-srv", "domain whose DNS SRV records list the endpoints"),
+    Flag::text("discovery-srv-name", "suffix of the SRV service name"),
+    Flag::switch("enable-pprof", "serve pprof profiles at /debug/pprof/"),
+    Flag {
+        kind: Kind::List,
+        ..Flag::text("endpoints", "comma-separated client endpoints of the cluster").default("127.0.0.1:2379")
+    },
     Flag::duration(
-        "grpc-keepalive-interval",
-        "2h0m0s",
-        "silence after which a client is asked if it is there",
+        "endpoints-auto-sync-interval",
+        "0s",
+        "interval for refreshing the endpoints from the member list (0s: never)",
     ),
-    Flag::duration("grpc-keepalive-min-time", "5s", "least time between pings of a client"),
-    Flag::duration("grpc-keepalive-timeout", "20s", "bound of the answer of a client"),
-    Flag::switch("insecure-discovery", "take SRV records of plain-text endpoints"),
-    Flag::switch("insecure-skip-tls-verify", "do not verify the certificates of members (for tests only)"),
-    Flag::text("key", "the key of the certificate --cert"),
-    Flag::text("key-file", "the key of the certificate --cert-file"),
-    Flag::text("listen-addr", "where clients connect").default("127.0.0.1:23790"),
-    Flag { kind: Kind::List, ..Flag::text("listen-cipher-suites", "cipher suites for clients") },
-    Flag::uint("max-concurrent-streams", "calls in flight on one connection").default("4294967295"),
-    Flag::int("max-recv-bytes", "largest answer taken from members").default("2147483647"),
-    Flag::int("max-send-bytes", "largest request sent to members").default("1572864"),
-    Flag::text("metrics-addr", "a URL where metrics and health are served too"),
-    Flag::text("namespace", "keep the keys of clients below this prefix"),
-    Flag::switch("permit-without-stream", "ping members even without a call in flight"),
-    Flag::text("resolver-prefix", "register the proxy below this prefix, which all proxies share"),
-    Flag::int("resolver-ttl", "time to live of that registration, in seconds"),
-    Flag::uint("self-signed-cert-validity", "validity of the certificate of --auto-tls, in years")
-        .default("1"),
-    Flag::text("tls-max-version", "highest version of TLS for clients: TLS1.2 or TLS1.3"),
-    Flag::text("tls-min-version", "lowest version of TLS for clients: TLS1.2 or TLS1.3").default("TLS1.2"),
-    Flag::text("trusted-ca-file", "verify clients by the certificates of this file"),
+    Flag::switch("experimental-enable-grpc-logging", "log every RPC"),
+    Flag::text(
+        "experimental-leasing-prefix",
+        "key prefix for the leasing protocol, which serves linearizable reads from the cache",
+    ),
+    Flag::switch(
+        "experimental-serializable-ordering",
+        "keep the revisions of serializable reads monotonic across endpoints",
+    ),
+    Flag::duration("grpc-keepalive-interval", "2h0m0s", "idle time before a keepalive ping to a client"),
+    Flag::duration(
+        "grpc-keepalive-min-time",
+        "5s",
+        "minimum interval allowed between a client's keepalive pings",
+    ),
+    Flag::duration("grpc-keepalive-timeout", "20s", "timeout of a keepalive ping to a client"),
+    Flag::switch("insecure-discovery", "accept endpoints without TLS from SRV discovery"),
+    Flag::switch("insecure-skip-tls-verify", "skip verification of the members' certificates (insecure)"),
+    Flag::text("key", "private key for --cert"),
+    Flag::text("key-file", "private key for --cert-file"),
+    Flag::text("listen-addr", "host:port to listen on for clients").default("127.0.0.1:23790"),
+    Flag {
+        kind: Kind::List,
+        ..Flag::text("listen-cipher-suites", "TLS cipher suites allowed for client connections")
+    },
+    Flag::uint("max-concurrent-streams", "maximum concurrent gRPC streams per client connection")
+        .default("4294967295"),
+    Flag::int("max-recv-bytes", "maximum size in bytes of a response from a member").default("2147483647"),
+    Flag::int("max-send-bytes", "maximum size in bytes of a request to a member").default("1572864"),
+    Flag::text("metrics-addr", "additional URL to serve /metrics and /health on"),
+    Flag::text("namespace", "prefix added to all keys of clients"),
+    Flag::switch("permit-without-stream", "send keepalive pings to members even with no RPC in flight"),
+    Flag::text("resolver-prefix", "key prefix under which proxies register for endpoint discovery"),
+    Flag::int("resolver-ttl", "TTL in seconds of the registration under --resolver-prefix"),
+    Flag::uint("self-signed-cert-validity", "validity of the --auto-tls certificate, in years").default("1"),
+    Flag::text("tls-max-version", "maximum TLS version for clients: TLS1.2 or TLS1.3"),
+    Flag::text("tls-min-version", "minimum TLS version for clients: TLS1.2 or TLS1.3").default("TLS1.2"),
+    Flag::text("trusted-ca-file", "CA bundle to verify client certificates with (enables mTLS)"),
 ];
 
 /// A bound of an attempt to connect to a member.
@@ -123,7 +145,7 @@ fn run(flags: &Flags) -> Result<std::convert::Infallible, String> {
     if flags.bool("enable-pprof") {
         // What is allocated before is not in the profile of memory.
         if !os::heap::start() {
-            tracing::debug!("allocations are not noted");
+            tracing::debug!("heap profiling is unavailable");
         }
         tracing::info!(path = "/debug/pprof", "gRPC proxy enabled pprof");
     }
@@ -151,7 +173,11 @@ fn run(flags: &Flags) -> Result<std::convert::Infallible, String> {
             let security = if scheme == "https" { security } else { Security::Plain };
             vec![bind(address.trim_end_matches('/'))?.secured(security)]
         }
-        _ => return Err(format!("cannot parse {metrics:?} of --metrics-addr")),
+        _ => {
+            return Err(format!(
+                "invalid --metrics-addr {metrics:?}: expected http://host:port or https://host:port"
+            ));
+        }
     };
     let limits = Limits {
         concurrent_streams_max: u32::try_from(flags.uint("max-concurrent-streams"))

@@ -87,19 +87,19 @@ impl Proxy {
         let cache = self.cache.borrow();
         let mut text = String::new();
         for (name, kind, help, value) in [
-            ("cache_hits_total", "gauge", "Reads answered from the cache.", cache.hits),
-            ("cache_keys_total", "gauge", "Answers in the cache.", cache.len() as u64),
-            ("cache_misses_total", "gauge", "Reads that the cache could not answer.", cache.misses),
+            ("cache_hits_total", "gauge", "Range requests served from the cache.", cache.hits),
+            ("cache_keys_total", "gauge", "Responses in the cache.", cache.len() as u64),
+            ("cache_misses_total", "gauge", "Range requests that missed the cache.", cache.misses),
             (
                 "events_coalescing_total",
                 "counter",
-                "Events that one watch at the server brought for several clients.",
+                "Events delivered to several clients from one upstream watch.",
                 self.watches.events_coalesced.get(),
             ),
             (
                 "watchers_coalescing_total",
                 "gauge",
-                "Watches of clients that need none at the server.",
+                "Client watchers coalesced into another upstream watch.",
                 self.watchers_coalesced() as u64,
             ),
         ] {

@@ -199,7 +199,7 @@ impl Writing {
 }
 
 fn foreign_answer() -> Status {
-    Status::new(Code::Internal, "the answer belongs to another request")
+    Status::new(Code::Internal, "the response does not match the request type")
 }
 
 /// What identifies the caller, for the cache.

@@ -342,7 +342,7 @@ impl Proxy {
         let Some(leasing) = &self.leasing else { return };
         loop {
             if let Err(error) = leasing.keep_session(&self.client).await {
-                tracing::warn!(%error, "keys are not owned for now");
+                tracing::warn!(%error, "leasing is suspended");
             }
             sleep(PAUSE).await;
         }

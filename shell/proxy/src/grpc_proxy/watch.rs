@@ -184,7 +184,7 @@ impl Stream {
         if messages.len() < MESSAGES_WAITING_MAX {
             messages.push_back(message);
         } else {
-            self.fail(Status::new(Code::Unavailable, "the client takes its events too slowly"));
+            self.fail(Status::new(Code::Unavailable, "the client is too slow to receive its watch events"));
         }
         self.wake.notify_one();
     }
