@@ -56,3 +56,4 @@ pub use log::Retention;
 pub use member::Member;
 pub use migrate::{MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version};
 pub use survey::survey;
+pub use v2_keys::V2Keys;

@@ -1,10 +1,11 @@
 //! Finds keys of the v2 store in a data directory, so that the operator is told before they are lost. etcd up to 3.5 keeps
 //! them in the newest `.snap` file and the WAL after it, never in the backend.
 
-use crate::boot::{Booted, LogContent};
+use crate::boot::{BootError, Booted, LogContent, read_log};
 use crate::paths::Paths;
 use membership::V2Membership;
 use snap::SnapshotName;
+use std::path::Path;
 use vfs::Disk;
 
 /// Whether the newest snapshot has v2 keys.
@@ -24,5 +25,25 @@ impl Booted {
     /// Whether the data directory has keys of the v2 store, which the member's next snapshot will not have.
     pub fn drops_v2_keys(&self) -> bool {
         self.member.apply_stage().drops_v2_keys
+    }
+}
+
+/// Where a data directory has v2 keys.
+#[derive(Clone, Copy, Debug)]
+pub struct V2Keys {
+    /// In the newest snapshot.
+    pub in_snapshot: bool,
+    /// In the WAL after it.
+    pub in_wal: bool,
+}
+
+impl V2Keys {
+    /// Searches the data directory of a stopped member, without changing it.
+    ///
+    /// # Errors
+    /// The WAL or the snapshot directory cannot be read.
+    pub fn find(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Result<Self, BootError> {
+        let paths = Paths::new(data_dir, wal_dir);
+        Ok(Self { in_wal: are_in_wal(&read_log(disk, &paths)?), in_snapshot: are_in_snapshot(disk, &paths)? })
     }
 }

@@ -1,7 +1,7 @@
 //! Every command of the original, and the global flags.
 
-use crate::cli::{COMPLETION, Command, Failure, Flag, Invocation, Program, print};
-use crate::{defrag, hashkv, migrate, preflight, restore, status, version};
+use crate::cli::{COMPLETION, Command, Failure, Flag, Invocation, Program};
+use crate::{check, defrag, hashkv, migrate, preflight, restore, status, version};
 
 /// `etcdutl`.
 pub(crate) static PROGRAM: Program =
@@ -19,7 +19,7 @@ static ROOT: Command = Command {
     ],
     commands: &[
         BACKUP,
-        CHECK,
+        check::COMMAND,
         COMPLETION,
         defrag::COMMAND,
         hashkv::COMMAND,
@@ -55,29 +55,6 @@ const BACKUP: Command = Command {
 
 fn backup(_: &Invocation) -> Result<(), Failure> {
     Err(Failure::error("backup of the v2 store is not supported; use `etcdctl snapshot save`"))
-}
-
-/// Of late releases of 3.5.
-const CHECK: Command = Command {
-    name: "check",
-    about: "Checks a data directory for v2 keys",
-    commands: &[Command {
-        name: "v2store",
-        about: "Checks a data directory for v2 keys",
-        flags: &[
-            Flag::text("data-dir", "path of the data directory"),
-            Flag::text("wal-dir", "path of the WAL directory"),
-        ],
-        run: Some(check_v2store),
-        ..Command::EMPTY
-    }],
-    is_hidden: true,
-    ..Command::EMPTY
-};
-
-fn check_v2store(_: &Invocation) -> Result<(), Failure> {
-    print("No data of the API v2 is kept or read any more.\n");
-    Ok(())
 }
 
 #[cfg(test)]

@@ -83,6 +83,10 @@ fn v2_keys_in_the_wal_or_a_snapshot_are_reported_before_they_are_dropped() {
         server.stop();
         let data = format!("--data-dir={}", place.data().display());
         check(&programs.run("etcdutl", &["preflight", &data]), code, &[finding]);
+        assert_eq!(
+            programs.run("etcdutl", &["check", "v2store", &data]).code(),
+            i32::from(request[0] == "set")
+        );
         let log = place.start(&ours("etcd"), &[]).log();
         assert_eq!(log.contains("has keys of the v2 store"), request[0] == "set", "{log}");
     }
