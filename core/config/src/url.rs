@@ -60,11 +60,13 @@ impl Url {
             "unixs" => Scheme::Unixs,
             _ => return Err(unsupported()),
         };
-        let hierarchy = rest.strip_prefix("//").unwrap_or(if rest.starts_with('/') { rest } else { "" });
+        let hierarchy = rest.strip_prefix("//").unwrap_or(if scheme.is_socket_file() { rest } else { "" });
         let (located, _) = hierarchy.split_at(hierarchy.find(['?', '#']).unwrap_or(hierarchy.len()));
         let (authority, path) = located.split_at(located.find('/').unwrap_or(located.len()));
         let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
-        check_host(text, host)?;
+        if !scheme.is_socket_file() {
+            check_host(text, host)?;
+        }
         let address = if scheme.is_socket_file() {
             let path = gostd::path_unescape(&gostd::arg::to_bytes(path));
             let path =
@@ -159,7 +161,7 @@ fn split_scheme(text: &str) -> Result<(&str, &str), String> {
     Ok(("", text))
 }
 
-/// What Go's parser demands of a host and its port, whatever the scheme.
+/// What Go's parser demands of a host and its port.
 fn check_host(text: &str, host: &str) -> Result<(), String> {
     let refuse = |why: &str| Err(format!("parse {}: {why}", quote(text)));
     let port = match (host.starts_with('['), host.rfind(']')) {

@@ -273,6 +273,7 @@ fn a_socket_path_may_have_one_slash_and_escapes() {
     for url in ["unix:/run/a b", "unixs:///run/a%20b"] {
         assert_eq!(config::Url::parse(url).unwrap().address(), "/run/a b");
     }
+    assert_eq!(config::Url::parse("unix://a:b:1").unwrap().address(), "a:b:1");
 }
 
 #[test]

@@ -195,6 +195,8 @@ impl Flags {
                     break;
                 }
                 [b'-', b'-', ..] => self.parse_long(&escape(&arg), &mut args)?,
+                // pflag skips the flags of Go's test runner.
+                _ if arg.starts_with(b"-test.") => {}
                 [b'-', _, ..] => self.parse_short(&escape(&arg), &mut args)?,
                 _ => positional.push(arg),
             }

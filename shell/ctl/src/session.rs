@@ -50,7 +50,7 @@ impl Session {
         }
         let bytes_max = |name: &str, default: i64| {
             let given = flags.int(name);
-            usize::try_from(if given == 0 { default } else { given }).unwrap_or(0)
+            usize::try_from(if given <= 0 { default } else { given }).unwrap_or(0)
         };
         let config = Config {
             endpoints: match discovery::endpoints(&flags)? {
@@ -227,6 +227,12 @@ mod tests {
         assert_eq!(flags.shown("dial-timeout"), "2s");
         let (flags, remarks) = from("endpoint health", &[("ETCDCTL_CLUSTER", "true")]).unwrap();
         assert!(flags.bool("cluster") && remarks.is_empty());
+    }
+
+    #[test]
+    fn a_negative_size_limit_means_the_default() {
+        let session = Session::new(&invocation_of("get a --max-request-bytes=-1"), &Format::ALL).unwrap();
+        assert_eq!(session.config.send_bytes_max, 2 << 20);
     }
 
     #[test]

@@ -37,7 +37,8 @@ pub fn options(config: &Config) -> Result<Options, String> {
         security,
         reuse_port: config.settings.bool("socket-reuse-port"),
         limits: v3rpc::Limits {
-            request_bytes_max: count(config.max_request_bytes),
+            // The length of a gRPC message has 32 bits.
+            request_bytes_max: count(config.max_request_bytes.min(u32::MAX.into())),
             txn_ops_max: count(config.max_txn_ops),
             request_timeout: Duration::from_secs(5) + 2 * config.election_timeout,
             dialing: rafthttp::Dialing {

@@ -15,22 +15,27 @@ const COPIED_BYTES_MAX: usize = 2 << 20;
 const MAP_BYTES: usize = 640;
 /// A noncharacter that hides `!` from the scanner; see [`mask_tags_before_commas`].
 const MASK: &str = "\u{fdd0}";
+/// The same for the colon in `{cert-file:, key-file:}`, which libyaml rejects and Go reads as part of the scalar.
+const COLON_MASK: &str = "\u{fdd1}";
+const COLON_RETRIES_MAX: u32 = 64;
 
 /// The first document of `text`; the error names the line.
 pub(crate) fn parse(text: &str) -> Result<Node, String> {
     let mut text = mask_tags_before_commas(text.trim_start_matches('\u{feff}'));
     // libyaml-safer 0.3 panics if the input ends within a block scalar or an escape.
-    let last_line = text.rsplit(['\n', '\r']).next().unwrap_or_default();
-    let is_unterminated = last_line.contains(|ch| ch != ' ');
+    let last_line = text.rsplit(['\n', '\r']).next().unwrap_or_default().to_owned();
     if !last_line.is_empty() {
         text.push('\n');
     }
-    let mut parser = Parser::new();
-    parser.set_encoding(libyaml_safer::Encoding::Utf8);
-    parser.set_input(text.as_bytes());
-    let added_break = is_unterminated.then_some(text.len() as u64);
-    let mut builder = Builder { parser, added_break, anchors: BTreeMap::new(), copied_bytes: 0, line: 1 };
-    builder.document().map_err(|problem| format!("line {}: {problem}", builder.line))
+    let mut retries = 0..COLON_RETRIES_MAX;
+    loop {
+        let mut builder = Builder::new(&text, &last_line);
+        let document = builder.document().map_err(|problem| format!("line {}: {problem}", builder.line));
+        match builder.rejected_colon.filter(|at| text.as_bytes().get(*at) == Some(&b':')) {
+            Some(at) if retries.next().is_some() => text.replace_range(at..=at, COLON_MASK),
+            _ => return document,
+        }
+    }
 }
 
 /// libyaml-safer 0.3 panics on a tag that a comma follows, as in `[!a, b]`. No YAML type has such a tag, but a password may
@@ -49,17 +54,37 @@ fn mask_tags_before_commas(text: &str) -> String {
 
 struct Builder<'a> {
     parser: Parser<&'a [u8]>,
-    /// The end of the input, if its last line break is not in the file.
-    added_break: Option<u64>,
+    input_bytes: u64,
+    /// The last line, if the file has no line break after it.
+    last_line: &'a str,
+    rejected_colon: Option<usize>,
     anchors: BTreeMap<String, Node>,
     copied_bytes: usize,
     line: u64,
 }
 
-impl Builder<'_> {
+impl<'a> Builder<'a> {
+    fn new(text: &'a str, last_line: &'a str) -> Self {
+        let mut parser = Parser::new();
+        parser.set_encoding(libyaml_safer::Encoding::Utf8);
+        parser.set_input(text.as_bytes());
+        let (input_bytes, anchors) = (text.len() as u64, BTreeMap::new());
+        Self { parser, input_bytes, last_line, rejected_colon: None, anchors, copied_bytes: 0, line: 1 }
+    }
+
+    /// Whether a block scalar that reaches the end of the input ends with the line break that [`parse`] added.
+    fn has_added_break(&self, value: &str) -> bool {
+        let is_blank = |line: &str| line.bytes().all(|byte| byte == b' ');
+        let line = value.strip_suffix('\n').and_then(|value| value.rsplit('\n').next());
+        !self.last_line.is_empty() && line.is_some_and(|line| is_blank(line) == is_blank(self.last_line))
+    }
+
     fn next(&mut self) -> Result<Event, String> {
         let event = self.parser.parse().map_err(|error| {
             self.line = error.problem_mark().map_or(self.line, |mark| mark.line + 1);
+            if error.problem() == "found unexpected ':'" {
+                self.rejected_colon = error.problem_mark().map(|mark| mark.index as usize);
+            }
             error.problem()
         })?;
         self.line = event.start_mark.line + 1;
@@ -83,13 +108,11 @@ impl Builder<'_> {
         let (anchor, node) = match event.data {
             EventData::Scalar { anchor, tag, mut value, style, .. } => {
                 let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
-                if is_block && self.added_break == Some(event.end_mark.index) && value.ends_with('\n') {
+                if is_block && event.end_mark.index == self.input_bytes && self.has_added_break(&value) {
                     value.pop();
                 }
-                (
-                    anchor,
-                    scalar::resolve(value.replace(MASK, "!"), tag.as_deref(), style == ScalarStyle::Plain)?,
-                )
+                let value = value.replace(MASK, "!").replace(COLON_MASK, ":");
+                (anchor, scalar::resolve(value, tag.as_deref(), style == ScalarStyle::Plain)?)
             }
             EventData::SequenceStart { anchor, .. } => {
                 let items = std::iter::from_fn(|| self.node(depth + 1).transpose());

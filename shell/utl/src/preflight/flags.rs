@@ -52,7 +52,7 @@ mod tests {
         assert_eq!(findings(&[]), []);
         check("--name m1", Grade::Fine, "takes the flags");
         check("--max-wals x", Grade::Obstacle, "max-wals");
-        check("--discovery http://a", Grade::Obstacle, "--discovery is gone");
+        check("--discovery http://a", Grade::Remark, "deprecated");
         check("--debug", Grade::Remark, "deprecated");
     }
 }

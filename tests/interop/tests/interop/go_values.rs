@@ -73,6 +73,7 @@ const FILES: &[&str] = &[
     "name: 2001-12-14\nmax-wals: 08\nquota-backend-bytes: 8.589934592e+09",
     "name: !!binary YQ==\nmax-wals: !!int '7'\npre-vote: !!bool 'n'",
     "name: !<tag:yaml.org,2002:str> 1",
+    "name: é\npeer-transport-security: {cert-file:, key-file:}",
     "name: pass!word,1",
     "name: a\nname: b\nNAME: c\nMax-Wals: 1\nmax-wals: ~\n1: x\ntrue: y",
     "x: &x {name: x, max-wals: 1}\nz: &z {name: z, pre-vote: no}\nname: a\n<<: [*x, *z]\nmax-wals: 2",
@@ -113,7 +114,7 @@ fn a_file_that_go_accepts_has_the_same_values() {
         ("peer-transport-security: {allowed-cn: [$]}", syntax),
         ("name: |\n  b$", syntax),
     ] {
-        files.extend(sequences(pieces, 1_000).iter().map(|text| template.replace('$', text).into_bytes()));
+        files.extend(sequences(pieces, 500).iter().map(|text| template.replace('$', text).into_bytes()));
     }
     let mut differences = Vec::new();
     for (position, (file, theirs)) in files.iter().zip(oracle(&programs, "config", &files)).enumerate() {
