@@ -1,4 +1,4 @@
-//! Bytes as what a name server answers to a question for services.
+//! Bytes as a DNS response, and as an address followed by the resolver's files or `NO_PROXY`.
 #![no_main]
 
 use fuzz::Outcome;
@@ -9,6 +9,7 @@ fuzz::target!(run, seeds);
 const NAME_LEN_MAX: usize = 255;
 
 fn run(answer: &[u8]) -> Outcome {
+    dial::fuzz_text(&String::from_utf8_lossy(answer));
     let services = os::services_of_answer(answer);
     assert_eq!(services, os::services_of_answer(answer), "read twice");
     for service in services.iter().flatten() {
@@ -28,5 +29,7 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
         [&[0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 9, 0, length, 0, 1, 0, 2, 9, 75][..], host].concat()
     };
     let whole = [&header(2)[..], &question, &record(b"\x01b\xc0\x17"), &record(b"\x01c\x01d\0")].concat();
-    vec![("none".into(), [&header(0)[..], &question].concat()), ("two".into(), whole)]
+    let files = "m.a\nnameserver fe80::1%lo\nsearch a b.\noptions ndots:2\nhosts: dns [x] files\n127.0.0.1 m.a\nm.a 1/tcp";
+    let proxy = "socks5://u:p%40@[fe80::1%25lo]:1/\n*.a:1,192.0.2.0/24,[::2]:1";
+    vec![("files".into(), files.into()), ("proxy".into(), proxy.into()), ("none".into(), [&header(0)[..], &question].concat()), ("two".into(), whole)]
 }

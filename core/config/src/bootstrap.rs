@@ -81,6 +81,9 @@ impl Config {
 
     /// The host names whose addresses [`Config::initial_members`] wants to know: none when the URLs are equal as text.
     pub fn hosts_to_resolve(&self) -> Vec<String> {
+        if self.initial_cluster_state == ClusterState::Existing {
+            return Vec::new();
+        }
         self.founder(&self.initial_cluster()).hosts_to_resolve()
     }
 
@@ -116,7 +119,7 @@ impl Founder<'_> {
     pub fn hosts_to_resolve(&self) -> Vec<String> {
         let Ok(members) = self.read() else { return Vec::new() };
         let own = &members[self.name];
-        if own == self.advertised {
+        if own == self.advertised || own.len() != self.advertised.len() {
             return Vec::new();
         }
         let urls = own.iter().chain(self.advertised);
@@ -190,7 +193,7 @@ fn compare(advertised: &[Url], own: &[Url], addresses: &BTreeMap<String, String>
 fn resolve(url: &Url, addresses: &BTreeMap<String, String>) -> Url {
     let Some((host, port)) = url.host_port() else { return url.clone() };
     let host = match host.parse::<IpAddr>() {
-        Ok(address) => address.to_string(),
+        Ok(address) => address.to_canonical().to_string(),
         Err(_) if host == LOCALHOST => host.to_owned(),
         Err(_) => addresses.get(host).map_or(host, String::as_str).to_owned(),
     };

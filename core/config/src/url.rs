@@ -79,7 +79,7 @@ impl Url {
             if !path.is_empty() {
                 return Err(format!("URL must not contain a path: {text}"));
             }
-            host.to_owned()
+            host.replacen("%25", "%", 1)
         };
         Ok(Self { text: format!("{scheme_word}:{rest}"), scheme, address })
     }
@@ -175,6 +175,8 @@ fn check_host(text: &str, host: &str) -> Result<(), String> {
     if !port.is_empty() && !is_port(port) {
         return refuse(&format!("invalid port {} after host", quote(port)));
     }
+    // In brackets, `%25` begins the zone of an IPv6 address.
+    let host = host.replacen("%25", "", host.starts_with('[').into());
     if let Some(position) = host.find('%') {
         let escape: String = host[position..].chars().take(3).collect();
         return refuse(&format!("invalid URL escape {}", quote(&escape)));

@@ -10,6 +10,9 @@ use types::{ClusterId, MemberId, Version};
 
 /// Source: etcd's server, `BootstrapTimeout`.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The DNS record of a new pod appears late. Source: etcd's `ValidateClusterAndAssignIDs`.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the new member is started with.
 #[derive(Clone, Copy, Debug)]
@@ -33,8 +36,8 @@ pub trait Peers: Clock {
     /// The cluster version, as `peer` knows it.
     fn cluster_version(&self, peer: &Member) -> impl Future<Output = Option<Version>>;
 
-    /// `url` with an address in place of its host name, if that resolves.
-    fn resolve(&self, url: &str) -> String;
+    /// `url` with an address in place of its host name, or why that does not resolve.
+    fn resolve(&self, url: &str) -> impl Future<Output = Result<String, String>>;
 }
 
 /// Why a new member must not start, in etcd's words.
@@ -99,6 +102,7 @@ pub async fn join(peers: &impl Peers, flags: &Flags<'_>) -> Result<(Joining, Vec
     let (cluster, mut members) =
         found.filter(|(_, members)| !members.is_empty()).ok_or(Rejection::Unreachable)?;
     let own = find_own(peers, flags, &members)
+        .await
         .map_err(|reason| Rejection::Mismatch { found: shown(cluster, &members), reason })?;
     members.retain(|member| member.id != own);
     check_versions(peers, &members).await?;
@@ -113,14 +117,34 @@ fn other_urls<'a>(flags: &Flags<'a>) -> Vec<&'a str> {
     urls
 }
 
-/// Whether two lists of URLs name the same addresses.
-fn are_equal(peers: &impl Peers, one: &[String], other: &[String]) -> bool {
-    let sorted = |mut urls: Vec<String>| {
-        urls.sort_unstable();
-        urls
-    };
-    let resolved = |urls: &[String]| sorted(urls.iter().map(|url| peers.resolve(url)).collect());
-    sorted(one.to_vec()) == sorted(other.to_vec()) || resolved(one) == resolved(other)
+fn sorted(mut urls: Vec<String>) -> Vec<String> {
+    urls.sort_unstable();
+    urls
+}
+
+async fn resolved(peers: &impl Peers, urls: &[String]) -> Result<Vec<String>, String> {
+    all(urls.iter().map(|url| peers.resolve(url))).await.into_iter().collect::<Result<_, _>>().map(sorted)
+}
+
+/// The name that `--initial-cluster` has for `urls`, by text or else by address. The error is that of a failed lookup, if any.
+async fn name_of<'a>(
+    peers: &impl Peers,
+    flags: &Flags<'a>,
+    urls: &[String],
+) -> Result<&'a str, Option<String>> {
+    let texts = sorted(urls.to_vec());
+    if let Some((name, _)) = flags.initial_cluster.iter().find(|(_, listed)| sorted(listed.clone()) == texts)
+    {
+        return Ok(name);
+    }
+    let (wanted, mut failure) = (resolved(peers, urls).await?, None);
+    for (name, listed) in flags.initial_cluster.iter().filter(|(_, listed)| listed.len() == urls.len()) {
+        match resolved(peers, listed).await {
+            Ok(addresses) if addresses == wanted => return Ok(name),
+            outcome => failure = outcome.err().or(failure),
+        }
+    }
+    Err(failure)
 }
 
 /// At least one peer must report a cluster version that this release can serve, and none another one.
@@ -147,21 +171,27 @@ async fn check_versions(peers: &impl Peers, others: &[Member]) -> Result<(), Rej
 }
 
 /// Finds each member of the cluster in `--initial-cluster` by its peer URLs; returns the identity of this one.
-fn find_own(peers: &impl Peers, flags: &Flags<'_>, members: &[Member]) -> Result<MemberId, String> {
+async fn find_own(peers: &impl Peers, flags: &Flags<'_>, members: &[Member]) -> Result<MemberId, String> {
     if members.len() != flags.initial_cluster.len() {
         return Err("member count is unequal".into());
     }
-    let mut own = None;
+    let (mut own, start) = (None, peers.now());
+    let may_retry = || Duration::from_nanos(peers.now() - start) < RESOLVE_TIMEOUT;
     for member in members {
-        let known = flags.initial_cluster.iter().find(|(_, urls)| are_equal(peers, urls, &member.peer_urls));
-        let Some((name, _)) = known else {
-            let (id, urls) = (member.id, member.peer_urls.join(" "));
-            let text = format!(
-                "PeerURLs: no match found for existing member ({id}, [{urls}]), last resolver error (<nil>)"
-            );
-            return Err(text);
+        let name = loop {
+            match name_of(peers, flags, &member.peer_urls).await {
+                Ok(name) => break name,
+                Err(Some(_)) if may_retry() => peers.sleep(RESOLVE_INTERVAL).await,
+                Err(failure) => {
+                    let (id, urls, failure) =
+                        (member.id, member.peer_urls.join(" "), failure.as_deref().unwrap_or("<nil>"));
+                    return Err(format!(
+                        "PeerURLs: no match found for existing member ({id}, [{urls}]), last resolver error ({failure})"
+                    ));
+                }
+            }
         };
-        if *name == flags.name {
+        if name == flags.name {
             own = Some(member.id);
         }
     }
@@ -189,6 +219,7 @@ fn shown(cluster: ClusterId, members: &[Member]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::cell::Cell;
     use std::task::{Context, Poll, Waker};
 
     /// A cluster of which only `b` responds.
@@ -196,14 +227,17 @@ mod tests {
         members: Vec<Member>,
         version: Option<Version>,
         is_downgrading: bool,
+        seconds: Cell<u64>,
     }
 
     impl Clock for Scripted {
         fn now(&self) -> u64 {
-            0
+            self.seconds.get() * 1_000_000_000
         }
 
-        async fn sleep(&self, _: Duration) {}
+        async fn sleep(&self, duration: Duration) {
+            self.seconds.update(|seconds| seconds + duration.as_secs());
+        }
     }
 
     impl Peers for Scripted {
@@ -219,8 +253,11 @@ mod tests {
             self.version
         }
 
-        fn resolve(&self, url: &str) -> String {
-            url.replace("alias", "a")
+        async fn resolve(&self, url: &str) -> Result<String, String> {
+            if url.contains("never") || (url.contains("late") && self.seconds.get() < 3) {
+                return Err("no such host".into());
+            }
+            Ok(url.replace("alias", "a").replace("late", "a"))
         }
     }
 
@@ -235,13 +272,32 @@ mod tests {
             ..Member::default()
         };
         let members = listed(&["a", "b", "c"]).into_iter().map(member).collect();
-        Scripted { members, version: Some(Version::new(3, 5, 0)), is_downgrading: false }
+        Scripted {
+            members,
+            version: Some(Version::new(3, 5, 0)),
+            is_downgrading: false,
+            seconds: Cell::new(0),
+        }
     }
 
     fn ready<T>(future: impl Future<Output = T>) -> T {
         match std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(output) => output,
             Poll::Pending => panic!("scripted peers respond at once"),
+        }
+    }
+
+    #[test]
+    fn only_a_name_that_does_not_resolve_is_waited_for() {
+        for (host, seconds, ending) in
+            [("late", 3, "joined"), ("never", 30, "(no such host)"), ("x", 0, "(<nil>)")]
+        {
+            let (peers, flags) =
+                (cluster(), Flags { name: "c", initial_cluster: &listed(&[host, "b", "c"]), token: "" });
+            let outcome =
+                ready(join(&peers, &flags)).map_or_else(|error| error.to_string(), |_| "joined".into());
+            assert!(outcome.ends_with(ending), "{outcome}");
+            assert_eq!(peers.seconds.get(), seconds, "{host}");
         }
     }
 

@@ -2,10 +2,10 @@
 
 use crate::connections::{Connection, Connections, RECONNECT_PAUSE, Target};
 use crate::credentials::{Credentials, Token};
-use crate::dial::ENDED;
 use crate::endpoint::{ConnectionOptions, Encryption, Endpoint};
 use crate::error::{Error, Result};
 use crate::forward::Raw;
+use crate::preface::ENDED;
 use http::uri::PathAndQuery;
 use prost::Message;
 use proto::etcdserverpb as pb;
@@ -33,7 +33,7 @@ pub struct Config {
     pub has_tls_by_default: bool,
     /// Who calls, for servers that ask; without it, whoever the certificate names.
     pub credentials: Option<Credentials>,
-    /// Bound of one attempt to connect.
+    /// Timeout of a TCP handshake. With proxy, TLS and the server's preface an attempt gets at least 20 s, as in Go.
     pub dial_timeout: Duration,
     /// Bound of one call, connecting included; `None` waits as long as it takes.
     pub call_timeout: Option<Duration>,
@@ -130,11 +130,13 @@ impl Client {
     /// Makes a client. Nothing is connected before the first call.
     ///
     /// # Errors
-    /// [`Error::NoEndpoints`], [`Error::BadEndpoint`], [`Error::Tls`].
+    /// [`Error::NoEndpoints`], [`Error::Tls`]; [`Error::BadEndpoint`] if all endpoints are malformed.
     pub fn new(config: Config) -> Result<Self> {
         let targets = targets(&config, &config.endpoints)?;
         let options = ConnectionOptions {
             report: config.report,
+            // grpc-go uses no proxy at all if the first endpoint needs none.
+            uses_proxy: !targets[0].0.is_exempt_from_proxy(),
             // As in Go's client none is no bound.
             dial_timeout: if config.dial_timeout.is_zero() { NO_BOUND } else { config.dial_timeout },
             keepalive_time: config.keepalive_time,
@@ -143,6 +145,12 @@ impl Client {
         };
         let connections = Arc::new(Connections::new(targets, options));
         Ok(Self { config: Arc::new(config), connections })
+    }
+
+    /// Calls `reporter` with each endpoint and the cause of its failure when an RPC stops waiting for a connection, or has
+    /// waited for 5 s. An unchanged cause is reported once. By default the causes are logged as warnings.
+    pub fn on_connect_failure(&self, reporter: fn(&str, &str)) {
+        *self.connections.diagnosis.reporter.lock() = reporter;
     }
 
     /// The addresses that are called.
@@ -389,15 +397,16 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The endpoints with what encrypts connections to them.
 fn targets(config: &Config, endpoints: &[String]) -> Result<Vec<Target>> {
-    let endpoints = endpoints.iter().map(|text| Endpoint::parse(text)).collect::<Result<Vec<_>>>()?;
-    if endpoints.is_empty() {
-        return Err(Error::NoEndpoints);
-    }
-    let is_encrypted = |endpoint: &Endpoint| match endpoint.encryption() {
-        Encryption::Never => false,
-        Encryption::Optional => config.has_tls_by_default,
-        Encryption::Always => true,
-    };
+    // As in Go, a malformed endpoint is only one that cannot be reached.
+    let (good, bad): (Vec<_>, Vec<_>) =
+        endpoints.iter().map(|text| Endpoint::parse(text)).partition(Result::is_ok);
+    let endpoints: Vec<_> = good.into_iter().flatten().collect();
+    let mut errors = bad.into_iter().filter_map(Result::err);
+    let first = endpoints.first().ok_or_else(|| errors.next().unwrap_or(Error::NoEndpoints))?;
+    errors.for_each(|error| tracing::warn!(%error, "ignored malformed endpoint"));
+    // In Go, `https://a:1,b:1` has TLS to both.
+    let by_default = config.has_tls_by_default || first.encryption() == Encryption::Always;
+    let is_encrypted = |endpoint: &Endpoint| endpoint.encryption().applies(by_default);
     let tls = match &config.tls {
         None if endpoints.iter().any(is_encrypted) => {
             let options = tls::ClientOptions { protocol: Some(Protocol::Http2), ..Default::default() };

@@ -1,19 +1,23 @@
 //! The connection that a client and all its clones use.
 
+use crate::diagnosis::{Diagnosis, ReportOnDrop};
 use crate::endpoint::{ConnectionOptions, Endpoint};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-/// Pause between rounds of attempts to connect, and before a call is made again.
+/// Pause between attempts to connect, and before a call is made again.
 pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// What the others get ahead of the endpoint whose connection was given up last: it may accept connections and yet be
 /// cut off from the cluster.
 const HEAD_START: Duration = Duration::from_millis(250);
+
+/// How long a caller waits for a connection before the causes are reported.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An address with what encrypts connections to it.
 pub(crate) type Target = (Endpoint, Option<Arc<tls::Client>>);
@@ -22,6 +26,7 @@ pub(crate) type Target = (Endpoint, Option<Arc<tls::Client>>);
 #[derive(Debug)]
 pub(crate) struct Connections {
     options: ConnectionOptions,
+    pub diagnosis: Arc<Diagnosis>,
     state: Mutex<State>,
     /// Held while dialling, so that callers who lack a connection wait for the same one.
     dialling: tokio::sync::Mutex<()>,
@@ -49,7 +54,12 @@ pub(crate) struct Connection {
 impl Connections {
     pub(crate) fn new(targets: Vec<Target>, options: ConnectionOptions) -> Self {
         let state = State { targets, current: None, count: 0, given_up: None };
-        Self { options, state: Mutex::new(state), dialling: tokio::sync::Mutex::default() }
+        Self {
+            options,
+            diagnosis: Arc::new(Diagnosis::new()),
+            state: Mutex::new(state),
+            dialling: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Whether there is somebody else to ask.
@@ -76,12 +86,14 @@ impl Connections {
             return connection;
         }
         let _dialling = self.dialling.lock().await;
+        let _report = ReportOnDrop(&self.diagnosis);
         loop {
             if let Some(connection) = self.current() {
                 return connection;
             }
             match self.dial().await {
                 Some((endpoint, channel)) => {
+                    self.diagnosis.clear();
                     let mut state = self.state.lock();
                     state.count += 1;
                     state.current = Some(Connection { channel, number: state.count, endpoint });
@@ -111,9 +123,10 @@ impl Connections {
         }
     }
 
-    /// Dials every endpoint at once and keeps the first that answers.
+    /// Dials every endpoint at once and keeps the first that responds. Each is retried at its own pace, so that one slow
+    /// lookup does not hold up the others. `None` if the endpoints were replaced.
     async fn dial(&self) -> Option<(Arc<str>, Channel)> {
-        let options = self.options;
+        let (options, endpoints) = (self.options, self.endpoints());
         let (targets, given_up) = {
             let state = self.state.lock();
             (state.targets.clone(), state.given_up.clone())
@@ -122,16 +135,23 @@ impl Connections {
         let mut dials = JoinSet::new();
         for (endpoint, tls) in targets {
             let is_last_choice = has_several && given_up.as_ref() == Some(endpoint.text());
+            let diagnosis = self.diagnosis.clone();
             dials.spawn(async move {
                 if is_last_choice {
                     sleep(HEAD_START).await;
                 }
-                endpoint.connect(options, tls).await.map(|channel| (endpoint.text().clone(), channel))
+                loop {
+                    match endpoint.connect(options, tls.as_deref(), &diagnosis).await {
+                        Some(channel) => return (endpoint.text().clone(), channel),
+                        None => sleep(RECONNECT_PAUSE).await,
+                    }
+                }
             });
         }
-        while let Some(outcome) = dials.join_next().await {
-            if let Ok(Ok(found)) = outcome {
-                return Some(found);
+        while endpoints == self.endpoints() {
+            match timeout(REPORT_INTERVAL, dials.join_next()).await {
+                Ok(found) => return found?.ok(),
+                Err(_) => self.diagnosis.report(),
             }
         }
         None

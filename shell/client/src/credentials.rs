@@ -1,8 +1,8 @@
 //! Who calls: a user with a password, for which the server gives a token, or a token that somebody else has issued.
 
 use crate::client::{BoxFuture, Client, Method, decoded, encoded, repeatable};
-use crate::dial::ENDED;
 use crate::error::{Error, Result};
+use crate::preface::ENDED;
 use parking_lot::Mutex;
 use proto::etcdserverpb as pb;
 use std::fmt;

@@ -1,16 +1,21 @@
 //! The address of a member, as an operator writes it.
 
-use crate::dial::dial;
+use crate::diagnosis::Diagnosis;
 use crate::error::{Error, Result};
+use crate::preface::{CLOSED, ENDED, Received};
+use dial::{Address, Proxies, Route, SocketOptions};
+use hyper_util::rt::TokioIo;
+use std::ffi::OsString;
 use std::fmt;
+use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::oneshot;
 use tonic::transport;
 
 /// One address: `host:port`, `http://host:port`, `unix:PATH` or `unix://PATH`; with TLS `https://host:port`, `unixs:PATH`
-/// or `unixs://PATH`.
+/// or `unixs://PATH`. An empty host is this machine, and the path `@NAME` an abstract socket.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     text: Arc<str>,
@@ -22,7 +27,7 @@ pub struct Endpoint {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Place {
-    Tcp { host: String, port: u16 },
+    Tcp(Address),
     Unix(PathBuf),
 }
 
@@ -35,16 +40,25 @@ pub(crate) enum Encryption {
     Always,
 }
 
+impl Encryption {
+    pub(crate) fn applies(self, by_default: bool) -> bool {
+        self == Self::Always || (self == Self::Optional && by_default)
+    }
+}
+
 /// Any smaller window ends honest connections: the transport charges unread small frames against it.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// gRPC's Go library pings no more often than this, whatever is asked for.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
+/// What grpc-go gives proxy, TLS handshake and server preface, whatever the dial timeout.
+const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(20);
 
 /// How a connection is looked after.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConnectionOptions {
     pub report: Option<fn(&str)>,
+    pub uses_proxy: bool,
     pub dial_timeout: Duration,
     pub keepalive_time: Duration,
     pub keeps_idle_alive: bool,
@@ -69,30 +83,34 @@ impl Endpoint {
         if rest.is_empty() {
             return Err(bad());
         }
-        let encryption = match scheme {
-            "http" => Encryption::Never,
-            "" | "unix" => Encryption::Optional,
-            "https" | "unixs" => Encryption::Always,
+        let scheme = scheme.to_ascii_lowercase();
+        let (encryption, place) = match scheme.as_str() {
+            "" => (Encryption::Optional, bare_address(rest).map(Place::Tcp)),
+            "http" => (Encryption::Never, Address::of_url(text, 80).map(Place::Tcp)),
+            "https" => (Encryption::Always, Address::of_url(text, 443).map(Place::Tcp)),
+            "unix" => (Encryption::Optional, Some(Place::Unix(socket_path(rest)))),
+            "unixs" => (Encryption::Always, Some(Place::Unix(socket_path(rest)))),
             _ => return Err(bad()),
         };
-        if matches!(scheme, "unix" | "unixs") {
-            let transport = transport::Endpoint::from_shared(format!("unix:{rest}")).map_err(|_| bad())?;
-            let place = Place::Unix(PathBuf::from(rest));
-            // Servers are told the name of the socket, as by Go's client; a name that no host can have is left out.
-            let name = rest.rsplit('/').next().unwrap_or_default();
-            let transport = match format!("http://{name}").parse() {
-                Ok(origin) => transport.origin(origin),
-                Err(_) => transport,
-            };
-            return Ok(Self { text: text.into(), transport, place, encryption });
-        }
-        // The scheme is part of every request, and says no more.
-        let address = format!("{}://{rest}", if scheme == "https" { "https" } else { "http" });
-        let transport = transport::Endpoint::from_shared(address).map_err(|_| bad())?;
-        let host = transport.uri().host().unwrap_or_default().to_owned();
-        let port = transport.uri().port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 });
-        let place = Place::Tcp { host, port };
-        Ok(Self { text: text.into(), transport, place, encryption })
+        let place = place.ok_or_else(bad)?;
+        // Scheme and authority are part of every request, and say no more.
+        let scheme = if scheme == "https" { "https" } else { "http" };
+        let origin = |authority: &str| transport::Endpoint::from_shared(format!("{scheme}://{authority}"));
+        let transport = match &place {
+            Place::Tcp(address) => origin(&address.authority()),
+            // Go's client sends the name of the socket.
+            Place::Unix(_) => origin(rest.rsplit('/').next().unwrap_or(rest).trim_start_matches('@'))
+                .or_else(|_| origin("localhost")),
+        };
+        Ok(Self { text: text.into(), transport: transport.map_err(|_| bad())?, place, encryption })
+    }
+
+    pub(crate) fn place(&self) -> &Place {
+        &self.place
+    }
+
+    pub(crate) fn is_exempt_from_proxy(&self) -> bool {
+        matches!(&self.place, Place::Tcp(address) if Proxies::from_env().is_exempt(address))
     }
 
     /// The address as it was written.
@@ -104,19 +122,58 @@ impl Endpoint {
         self.encryption
     }
 
-    /// Opens a connection, with TLS if `tls` is there; `Err` carries no reason because every reason leads to the next
-    /// attempt.
+    /// Opens a connection, with TLS if `tls` is there. `diagnosis` learns why that hangs or fails.
     pub(crate) async fn connect(
         &self,
         options: ConnectionOptions,
-        tls: Option<Arc<tls::Client>>,
-    ) -> std::result::Result<transport::Channel, ()> {
+        tls: Option<&tls::Client>,
+        diagnosis: &Diagnosis,
+    ) -> Option<transport::Channel> {
         let report = |text: &str| {
             if let Some(report) = options.report {
                 report(&format!("{self}: {text}"));
             }
         };
         report("connecting");
+        let connected = self.attempt(options, tls, diagnosis).await;
+        report(connected.as_ref().err().map_or("connected", String::as_str));
+        connected.map_err(|cause| diagnosis.failed(&self.text, cause)).ok()
+    }
+
+    async fn attempt(
+        &self,
+        options: ConnectionOptions,
+        tls: Option<&tls::Client>,
+        diagnosis: &Diagnosis,
+    ) -> std::result::Result<transport::Channel, String> {
+        let text = |error: std::io::Error| error.to_string();
+        let proxies = if options.uses_proxy { Proxies::from_env() } else { &Proxies::default() };
+        diagnosis.waits_for(&self.text, "the DNS lookup");
+        let route = match &self.place {
+            Place::Tcp(address) => Route::grpc(address, tls.is_some(), proxies).await.map_err(text)?,
+            Place::Unix(path) => Route::unix(path, tls.is_some()),
+        };
+        let mut step = if tls.is_some() { "the connection and its TLS handshake" } else { "the connection" };
+        let connected = async {
+            diagnosis.waits_for(&self.text, step);
+            let socket = SocketOptions { timeout: options.dial_timeout, ..SocketOptions::default() };
+            let io = route.connect(socket, &tls::Handshaker(tls)).await.map_err(text)?;
+            step = "the server preface: the server accepts connections but does not respond";
+            diagnosis.waits_for(&self.text, step);
+            self.start_http2(io, options)
+                .await
+                .map_err(|cause| format!("error reading server preface: {cause}"))
+        };
+        let timeout = options.dial_timeout.max(ATTEMPT_TIMEOUT_MIN);
+        let connected = tokio::time::timeout(timeout, connected).await;
+        connected.unwrap_or_else(|_| Err(format!("i/o timeout after {timeout:?} waiting for {step}")))
+    }
+
+    async fn start_http2(
+        &self,
+        io: dial::Stream,
+        options: ConnectionOptions,
+    ) -> std::result::Result<transport::Channel, String> {
         let connecting = self
             .transport
             .clone()
@@ -125,32 +182,27 @@ impl Endpoint {
             .http2_keep_alive_interval(options.keepalive_time.max(KEEPALIVE_TIME_MIN))
             .keep_alive_timeout(options.keepalive_timeout)
             .keep_alive_while_idle(options.keeps_idle_alive);
-        let connected = async {
-            let (reception, mut received) = watch::channel(None);
-            let (place, mut reception) = (self.place.clone(), Some(reception));
-            let dial = move |_| dial(place.clone(), tls.clone(), reception.take());
-            let channel =
-                connecting.connect_with_connector(tower::service_fn(dial)).await.map_err(innermost)?;
-            match received.wait_for(Option::is_some).await.as_deref() {
-                Ok(Some(true)) => Ok(channel),
-                _ => Err("the server ended the connection".to_owned()),
-            }
-        };
-        let timeout = options.dial_timeout;
-        let connected = tokio::time::timeout(timeout, connected).await;
-        let connected = connected.unwrap_or_else(|_| Err(format!("no connection within {timeout:?}")));
-        report(match &connected {
-            Ok(_) => "connected",
-            Err(reason) => reason,
-        });
-        connected.map_err(drop)
+        let (verdict, judged) = oneshot::channel();
+        let mut io = Some(TokioIo::new(Received::new(io, verdict)));
+        // A lost connection is not made again here: another endpoint may be the better choice.
+        let once = move |_| std::future::ready(io.take().ok_or_else(|| std::io::Error::other(ENDED)));
+        let channel = connecting.connect_with_connector(tower::service_fn(once)).await.ok();
+        judged.await.unwrap_or_else(|_| Err(CLOSED.into()))?;
+        channel.ok_or_else(|| CLOSED.into())
     }
 }
 
-/// The reason behind all others.
-fn innermost(error: transport::Error) -> String {
-    let errors = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
-    errors.last().map(ToString::to_string).unwrap_or_default()
+/// `host:port`; a path after it is ignored.
+fn bare_address(text: &str) -> Option<Address> {
+    Address::parse(text.split('/').next().filter(|address| !address.is_empty())?, Some(80))
+}
+
+/// grpc-go reads an absolute path as part of a URL, and a relative one literally.
+fn socket_path(text: &str) -> PathBuf {
+    if !text.starts_with('/') {
+        return text.into();
+    }
+    OsString::from_vec(dial::unescape(text.split(['?', '#']).next().unwrap_or(text))).into()
 }
 
 impl fmt::Display for Endpoint {
@@ -162,6 +214,29 @@ impl fmt::Display for Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_server_may_take_longer_than_the_dial_timeout_to_speak() {
+        let name = format!("oxetcd-client-{}", std::process::id());
+        let listener = tokio::net::UnixListener::bind(format!("\0{name}")).unwrap();
+        let server = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            let empty_settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+            tokio::io::AsyncWriteExt::write_all(&mut socket, &empty_settings).await.unwrap();
+            socket
+        };
+        let options = ConnectionOptions {
+            report: None,
+            uses_proxy: false,
+            dial_timeout: Duration::from_millis(1),
+            keepalive_time: KEEPALIVE_TIME_MIN,
+            keeps_idle_alive: false,
+            keepalive_timeout: KEEPALIVE_TIME_MIN,
+        };
+        let (endpoint, diagnosis) = (Endpoint::parse(&format!("unix:@{name}")).unwrap(), Diagnosis::new());
+        tokio::join!(endpoint.attempt(options, None, &diagnosis), server).0.unwrap();
+    }
 
     #[test]
     fn the_forms_of_an_address() {

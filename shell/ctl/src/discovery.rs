@@ -18,3 +18,20 @@ pub(crate) fn endpoints(flags: &Flags) -> Result<Vec<String>, Failure> {
     }
     Ok(taken.into_iter().map(|found| found.url).collect())
 }
+
+/// With `--insecure-discovery=false`, servers need a certificate for the domain: a forged SRV record can name any host.
+pub(crate) fn require_domain(security: utl::Security, flags: &Flags) -> Result<utl::Security, Failure> {
+    let domain = flags.text("discovery-srv");
+    if domain.is_empty() || flags.bool("insecure-discovery") {
+        return Ok(security);
+    }
+    let client = match security.client {
+        Some(client) => std::sync::Arc::into_inner(client).expect("no connection shares it yet"),
+        None => tls::Client::new(tls::ClientOptions {
+            protocol: Some(tls::Protocol::Http2),
+            ..Default::default()
+        })
+        .map_err(Failure::error)?,
+    };
+    Ok(utl::Security { client: Some(client.with_server_name(&domain).into()), is_default: true })
+}

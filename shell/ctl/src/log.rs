@@ -27,6 +27,11 @@ pub(crate) fn log_line(level: &str, message: &str, fields: &[(&str, &str)]) -> S
     line
 }
 
+/// Prints why `endpoint` cannot be reached.
+pub(crate) fn connect_failure(endpoint: &str, cause: &str) {
+    cli::warn(log_line("warn", "failed to connect to endpoint", &[("endpoint", endpoint), ("error", cause)]));
+}
+
 /// Prints what the client library does, in the form of gRPC's lines for Go's client, which `--debug` shows.
 pub(crate) fn debug_line(text: &str) {
     let now = OffsetDateTime::now_utc();

@@ -42,7 +42,7 @@ impl Session {
                 .iter()
                 .for_each(|flag| warn(format!("{}={}", variable_of(flag.name), flags.shown(flag.name))));
         }
-        let tls = Security::new(&flags, "")?;
+        let tls = discovery::require_domain(Security::new(&flags, "")?, &flags)?;
         let format = Format::parse(&flags.text("write-out"))
             .ok_or_else(|| Failure::feature("unsupported output format"))?;
         if !formats.contains(&format) {
@@ -111,10 +111,12 @@ impl Session {
 }
 
 fn client(config: Config) -> Result<Client, Failure> {
-    Client::new(config).map_err(|error| match error {
-        client::Error::NoEndpoints => Failure { code: code::BAD_CONNECTION, message: error.to_string() },
-        _ => Failure::error(error),
-    })
+    Client::new(config).inspect(|client| client.on_connect_failure(crate::log::connect_failure)).map_err(
+        |error| match error {
+            client::Error::NoEndpoints => Failure { code: code::BAD_CONNECTION, message: error.to_string() },
+            _ => Failure::error(error),
+        },
+    )
 }
 
 /// Waits for calls, on this thread. A client lives no longer than the one future it is used in.

@@ -10,7 +10,7 @@ use etcdhttp::{Cors, Feature, Hosts, SiteSettings};
 use gostd::arg::to_path;
 use node::{BootConfig, HistoryKept, Retention, Timing};
 use os::RealDisk;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -266,11 +266,11 @@ fn boot_config(config: &Config) -> Result<BootConfig, String> {
         vec![(config.name.clone(), texts(&config.initial_advertise_peer_urls))]
     } else if !config.settings.text("discovery-srv").is_empty() {
         let cluster = crate::srv_discovery::find(config)?;
-        let addresses = os::resolve(&config.founder(&cluster).hosts_to_resolve());
+        let addresses = dial::blocking::await_hosts(&config.founder(&cluster).hosts_to_resolve());
         let members = config.members_of(&cluster, &addresses).map_err(|error| error.to_string())?;
         members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
     } else {
-        let addresses = os::resolve(&config.hosts_to_resolve());
+        let addresses = dial::blocking::await_hosts(&config.hosts_to_resolve());
         let members = config.initial_members(&addresses).map_err(|error| error.to_string())?;
         members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
     };
@@ -346,7 +346,7 @@ fn address(url: &Url) -> Result<Address, String> {
     let port = if port.is_empty() { "0" } else { port };
     let port = port.parse().map_err(|_| format!("{url} has no valid port"))?;
     let ip = match host {
-        "localhost" => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        "localhost" => dial::blocking::socket_address("localhost:0").map_err(|error| error.to_string())?.ip(),
         host => host.parse().map_err(|_| format!("expected IP in URL for binding ({url})"))?,
     };
     let address = SocketAddr::new(ip, port);

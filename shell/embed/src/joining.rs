@@ -116,9 +116,18 @@ impl Peers for HttpPeers {
         self.client.version(&peer.peer_urls).await.ok()?.etcdcluster.parse().ok()
     }
 
-    fn resolve(&self, url: &str) -> String {
-        let Some((scheme, address)) = url.split_once("://") else { return url.to_owned() };
-        let found = std::net::ToSocketAddrs::to_socket_addrs(address).ok().and_then(|mut found| found.next());
-        found.map_or_else(|| url.to_owned(), |found| format!("{scheme}://{found}"))
+    async fn resolve(&self, url: &str) -> Result<String, String> {
+        let (Some((scheme @ ("http" | "https"), _)), Some(address)) =
+            (url.split_once("://"), dial::Address::of_url(url, 0))
+        else {
+            return Ok(url.to_owned());
+        };
+        match dial::Resolver::system().resolve(&address).await {
+            Ok(found) => Ok(format!("{scheme}://{}", found[0])),
+            Err(error) => {
+                tracing::warn!(url, host = %address, %error, "failed to resolve URL Host");
+                Err(format!("failed to resolve {url:?} ({error})"))
+            }
+        }
     }
 }

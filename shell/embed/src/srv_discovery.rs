@@ -6,7 +6,7 @@
 use config::{Config, Url, join_urls};
 use log::Json;
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 
 /// The members in the form of `--initial-cluster`.
 ///
@@ -81,8 +81,7 @@ fn is_of(url: &Url, scheme: &str) -> bool {
     url.as_str().split_once("://").is_some_and(|(own, _)| own == scheme)
 }
 
-/// The first address of `host:port`, which is an address already or a name.
+/// The preferred address of `host:port`, which is an address already or a name.
 fn address(text: &str) -> Result<SocketAddr, String> {
-    let found = text.to_socket_addrs().map_err(|error| format!("lookup {text}: {}", os::words(&error)))?;
-    found.into_iter().next().ok_or_else(|| format!("lookup {text}: no such host"))
+    dial::blocking::socket_address(text).map_err(|error| error.to_string())
 }

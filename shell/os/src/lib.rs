@@ -1,6 +1,6 @@
 //! The operating system: real disk, clocks, entropy, signals and what the process knows about itself.
 //!
-//! Layer: the lowest of the shell, above `vfs`. It decides nothing. The disk is [`RealDisk`], the one that the traits
+//! Layer: shell, above `vfs` and `dial`. It decides nothing. The disk is [`RealDisk`], the one that the traits
 //! of `vfs` were made for; contract C9 rules its mapped views. The rest are plain functions.
 //!
 //! Linux only. `unsafe` is confined to the modules that say so.
@@ -20,12 +20,11 @@ pub mod process;
 mod sampler;
 mod sigbus;
 pub mod signals;
-mod srv;
 pub mod terminal;
 mod write_back;
 
+pub use dial::{Service, services_of_response as services_of_answer};
 pub use disk::RealDisk;
 pub use errno::words;
-pub use names::{addresses, name_of, own_address, resolve};
+pub use names::{addresses, name_of, own_address, resolve, services};
 pub use sampler::{Sample, Sampler};
-pub use srv::{Service, services, services_of_answer};

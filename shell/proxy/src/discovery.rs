@@ -2,7 +2,6 @@
 
 use cli::Flags;
 use log::Json;
-use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 use utl::discovery::{Found, look_up};
 
@@ -49,8 +48,9 @@ fn reach(found: &Found) -> Result<(), String> {
     if !found.is_secure() {
         return Err(format!("{:?} is insecure", found.url));
     }
-    let address = (found.service.host.as_str(), found.service.port).to_socket_addrs();
-    let address = address.ok().and_then(|mut found| found.next()).ok_or("no such host")?;
-    let connected = TcpStream::connect_timeout(&address, DIAL_TIMEOUT);
-    connected.map(drop).map_err(|error| format!("{:?} failed to dial ({})", found.url, os::words(&error)))
+    let address = format!("{}:{}", found.service.host, found.service.port);
+    let connect = async { tokio::time::timeout(DIAL_TIMEOUT, dial::tcp(&address)).await?.map(drop) };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let connected = runtime.and_then(|runtime| runtime.block_on(connect));
+    connected.map_err(|error| format!("{:?} failed to dial ({})", found.url, os::words(&error)))
 }

@@ -22,6 +22,8 @@ pub(crate) struct Target {
     pub weight: u16,
 }
 
+/// Source: etcd's `tcpproxy`.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Copied at once in each direction.
 const BUFFER_BYTES: usize = 64 << 10;
 /// A side that is silent for so long is asked whether it still is there, and so often again.
@@ -51,7 +53,7 @@ pub(crate) async fn forward(listener: TcpListener, targets: Vec<Target>, interva
 async fn serve(mut client: TcpStream, targets: Arc<Targets>, interval: Duration) {
     while let Some(index) = targets.pick() {
         let address = &targets.all[index].address;
-        match TcpStream::connect(address).await {
+        match connect(address).await {
             Ok(mut server) => {
                 let prepared = prepare(&client).and_then(|()| prepare(&server));
                 if let Err(error) = prepared {
@@ -67,7 +69,7 @@ async fn serve(mut client: TcpStream, targets: Arc<Targets>, interval: Duration)
                 tracing::warn!(
                     address,
                     interval = duration_text(interval),
-                    error = %dial_error(address, &error),
+                    %error,
                     "deactivated endpoint"
                 );
             }
@@ -90,7 +92,7 @@ async fn probe(targets: Arc<Targets>, interval: Duration) {
             let targets = targets.clone();
             tokio::spawn(async move {
                 let address = &targets.all[index].address;
-                match TcpStream::connect(address).await {
+                match connect(address).await {
                     Ok(_) => {
                         targets.set_reachable(index, true);
                         tracing::info!(address, "activated");
@@ -98,7 +100,7 @@ async fn probe(targets: Arc<Targets>, interval: Duration) {
                     Err(error) => tracing::warn!(
                         address,
                         interval = duration_text(interval),
-                        error = %dial_error(address, &error),
+                        %error,
                         "failed to activate endpoint (stay inactive for another interval)"
                     ),
                 }
@@ -107,8 +109,9 @@ async fn probe(targets: Arc<Targets>, interval: Duration) {
     }
 }
 
-fn dial_error(address: &str, error: &io::Error) -> String {
-    format!("dial tcp {address}: connect: {}", os::words(error))
+async fn connect(address: &str) -> io::Result<TcpStream> {
+    let connected = tokio::time::timeout(DIAL_TIMEOUT, dial::tcp(address)).await;
+    connected.unwrap_or_else(|_| Err(io::Error::other(format!("dial tcp {address}: i/o timeout"))))
 }
 
 /// All targets, and which of them to use next.

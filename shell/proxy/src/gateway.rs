@@ -66,7 +66,7 @@ fn run(flags: &Flags) -> Result<(), Failure> {
         warn(format!("listen tcp {listen}: bind: {}", os::words(&error)));
         Failure { code: code::ERROR, message: String::new() }
     };
-    let listener = TcpListener::bind(&listen).map_err(failure)?;
+    let listener = dial::blocking::socket_address(&listen).and_then(TcpListener::bind).map_err(failure)?;
     listener.set_nonblocking(true).map_err(failure)?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::error)?;
@@ -86,8 +86,8 @@ fn run(flags: &Flags) -> Result<(), Failure> {
 /// Where the endpoints are; an error is all that is printed. Each must have a name that is known, and none may be the gateway
 /// itself, which would call itself for ever.
 fn targets(endpoints: &[String], listen: &str) -> Result<Vec<Target>, String> {
+    let endpoints: Vec<_> = endpoints.iter().map(|endpoint| without_scheme(endpoint)).collect();
     let split = endpoints.iter().map(|endpoint| {
-        let endpoint = without_scheme(endpoint);
         split(endpoint).ok_or_else(|| format!("error parsing endpoint {}", quote(endpoint.as_bytes())))
     });
     let split: Vec<(&str, &str)> = split.collect::<Result<_, _>>()?;
@@ -123,12 +123,10 @@ fn addresses(host: &str) -> Vec<IpAddr> {
 }
 
 /// Only bytes are forwarded: what they mean is no matter.
-fn without_scheme(endpoint: &str) -> &str {
-    let Some((_, rest)) = endpoint.split_once("://") else { return endpoint };
-    match rest.split(['/', '?', '#']).next() {
-        Some(host) if !host.is_empty() => host,
-        _ => endpoint,
-    }
+fn without_scheme(endpoint: &str) -> String {
+    let address = dial::Address::of_url(endpoint, 0);
+    address
+        .map_or_else(|| endpoint.to_owned(), |address| address.to_string().trim_end_matches(":0").to_owned())
 }
 
 /// Host and port; the host without the brackets of an address of the sixth version.

@@ -3,20 +3,19 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use grpc::{Body, BodyWriter, ByteStream, Status, WriteTimeout};
-use http::header::HOST;
-use http::{HeaderMap, HeaderValue, Method, Request, Response};
+use dial::{Address, Proxies, RequestTarget, Route, SocketOptions};
+use grpc::{Body, BodyWriter, Status, WriteTimeout};
+use http::{HeaderMap, Method, Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use tokio::net::{TcpSocket, TcpStream, UnixSocket, lookup_host};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -61,7 +60,7 @@ fn with_cause(error: &hyper::Error) -> String {
 /// How connections are made.
 #[derive(Clone, Debug)]
 pub struct Dialing {
-    /// How long it may take until one stands: as in etcd a second and an election timeout.
+    /// The timeout of a connection, name lookup excluded: as in etcd a second and an election timeout.
     pub timeout: Duration,
     /// The address that connections come from, if the system is not to choose it.
     pub source: Option<IpAddr>,
@@ -76,9 +75,16 @@ pub struct Client {
     idle: RefCell<BTreeMap<String, Vec<Idle>>>,
 }
 
+/// One connection to a peer, or to the proxy that forwards to it.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    requests: SendRequest<Body>,
+    target: RequestTarget,
+}
+
 #[derive(Debug)]
 struct Idle {
-    sender: SendRequest<Body>,
+    sender: Connection,
     since: Instant,
 }
 
@@ -98,22 +104,26 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Dial`], [`Error::Http`], [`Error::Timeout`].
-    pub(crate) async fn connect(&self, url: &str) -> Result<SendRequest<Body>, Error> {
-        let connect = async {
-            let io = dial(url, &self.dialing).await;
-            let failed = |error: io::Error| Error::Dial {
-                url: url.into(),
-                reason: os::words(&error),
-                is_deserted: error.kind() == io::ErrorKind::ConnectionRefused,
-            };
-            let io = WriteTimeout::new(io.map_err(failed)?, STALL_TIMEOUT);
-            let (sender, connection) = handshake(TokioIo::new(io)).await?;
-            // Its failure is also that of the request under way.
-            tokio::task::spawn_local(async { drop(connection.await) });
-            Ok(sender)
+    pub(crate) async fn connect(&self, url: &str) -> Result<Connection, Error> {
+        let failed = |error: io::Error| Error::Dial {
+            url: url.into(),
+            reason: os::words(&error).trim_start_matches("dial ").to_owned(),
+            is_deserted: error.kind() == io::ErrorKind::ConnectionRefused,
         };
-        let late = || Error::Dial { url: url.into(), reason: "i/o timeout".into(), is_deserted: false };
-        timeout(self.dialing.timeout, connect).await.unwrap_or_else(|_| Err(late()))
+        let route = route(url).await.map_err(failed)?;
+        // Each request that is forwarded to a hung leader holds a connection.
+        let options = SocketOptions {
+            source: self.dialing.source,
+            timeout: self.dialing.timeout,
+            admit: |socket| grpc::Reserve::Files.check(&socket),
+        };
+        let tls = tls::Handshaker(self.dialing.tls.as_deref());
+        let io = timeout(route.timeout(self.dialing.timeout), route.connect(options, &tls)).await;
+        let io = io.unwrap_or_else(|_| Err(io::Error::other("i/o timeout"))).map_err(failed)?;
+        let (requests, connection) = handshake(TokioIo::new(WriteTimeout::new(io, STALL_TIMEOUT))).await?;
+        // Its failure is also that of the request in flight.
+        tokio::task::spawn_local(async { drop(connection.await) });
+        Ok(Connection { requests, target: route.request_target() })
     }
 
     /// Asks `url`, a peer URL, for `path` and reads the whole answer, of `size_max` bytes at most.
@@ -142,17 +152,17 @@ impl Client {
                 return answered;
             }
         }
-        let mut sender = self.connect(url).await?;
+        let mut sender = Box::pin(self.connect(url)).await?;
         let response = read(send(&mut sender, url, request).await?, size_max).await?;
         self.keep(url, sender);
         Ok(response)
     }
 
-    fn take_idle(&self, url: &str) -> Option<SendRequest<Body>> {
+    fn take_idle(&self, url: &str) -> Option<Connection> {
         let mut idle = self.idle.borrow_mut();
         let connections = idle.get_mut(url)?;
         while let Some(connection) = connections.pop() {
-            if connection.since.elapsed() < IDLE_MAX && !connection.sender.is_closed() {
+            if connection.since.elapsed() < IDLE_MAX && !connection.sender.requests.is_closed() {
                 return Some(connection.sender);
             }
         }
@@ -160,8 +170,8 @@ impl Client {
         None
     }
 
-    fn keep(&self, url: &str, sender: SendRequest<Body>) {
-        if sender.is_closed() {
+    fn keep(&self, url: &str, sender: Connection) {
+        if sender.requests.is_closed() {
             return;
         }
         let mut idle = self.idle.borrow_mut();
@@ -191,20 +201,31 @@ pub(crate) fn request<B>(method: Method, path: &str, headers: HeaderMap, body: B
 
 /// Sends a request on a connection to `url`; the answer's body is read by the caller.
 pub(crate) async fn send<B: Into<Body>>(
-    sender: &mut SendRequest<Body>,
+    sender: &mut Connection,
     url: &str,
     request: Request<B>,
 ) -> Result<Response<Incoming>, Error> {
-    let (mut parts, body) = request.into_parts();
-    let host = url.split_once("://").map_or(url, |(_, address)| address);
-    parts.headers.insert(HOST, HeaderValue::from_str(host).unwrap_or(HeaderValue::from_static("")));
-    Ok(sender.send_request(Request::from_parts(parts, body.into())).await?)
+    let mut request = request.map(Into::into);
+    let may_be_intercepted = sender.target.is_forwarded() && request.uri().path().starts_with("/raft");
+    sender.target.apply(&mut request);
+    let response = sender.requests.send_request(request).await?;
+    // From a peer, 403 and 410 mean that this member was removed, and stop it. A proxy's access rules must not.
+    let status = response.status();
+    if may_be_intercepted
+        && matches!(status.as_u16(), 403 | 407 | 410)
+        && !response.headers().contains_key(crate::CLUSTER_ID)
+    {
+        return Err(Error::Refused(format!(
+            "HTTP_PROXY responds {status} for {url}; list the host in NO_PROXY to connect directly"
+        )));
+    }
+    Ok(response)
 }
 
 /// Sends a request whose body is streamed, and reads a response of `size_max` bytes at most. The body may take any time
 /// while it makes progress; the response must be complete `response_timeout` after its end.
 pub(crate) async fn upload<F: Future<Output = Result<(), Status>> + 'static>(
-    sender: &mut SendRequest<Body>,
+    sender: &mut Connection,
     url: &str,
     request: Request<impl FnOnce(BodyWriter) -> F>,
     response_timeout: Duration,
@@ -245,53 +266,18 @@ pub(crate) async fn read(response: Response<Incoming>, size_max: usize) -> Resul
     Ok(Response::from_parts(parts, whole.freeze()))
 }
 
-async fn dial(url: &str, dialing: &Dialing) -> io::Result<Box<dyn ByteStream>> {
-    let (scheme, address) = url.split_once("://").unwrap_or(("", url));
-    let (io, host): (Box<dyn ByteStream>, _) = match scheme {
-        "http" | "https" => {
-            let stream = connect_from(dialing.source, address).await?;
-            grpc::prepare_connection(&stream)?;
-            (Box::new(stream), address.rsplit_once(':').map_or(address, |(host, _)| host))
-        }
-        "unix" | "unixs" => {
-            let socket = UnixSocket::new_stream()?;
-            grpc::Reserve::Files.check(&socket)?;
-            (Box::new(socket.connect(address).await?), "localhost")
-        }
-        _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("unknown scheme {scheme:?}"))),
+async fn route(url: &str) -> io::Result<Route> {
+    let malformed =
+        || io::Error::new(io::ErrorKind::InvalidInput, "expected an http, https, unix or unixs URL");
+    let (scheme, rest) = url.split_once("://").ok_or_else(malformed)?;
+    let (is_tls, default_port) = match scheme.to_ascii_lowercase().as_str() {
+        "http" => (false, 80),
+        "https" => (true, 443),
+        "unix" => return Ok(Route::unix(rest, false)),
+        "unixs" => return Ok(Route::unix(rest, true)),
+        _ => return Err(malformed()),
     };
-    if matches!(scheme, "http" | "unix") {
-        return Ok(io);
-    }
-    let tls = match &dialing.tls {
-        Some(tls) => tls,
-        None => tls::Client::of_system().map_err(io::Error::other)?,
-    };
-    Ok(Box::new(tls.connect(io, host).await?))
-}
-
-/// Connects to the first address of `to`, `host:port`, that can be reached from `source`.
-async fn connect_from(source: Option<IpAddr>, to: &str) -> io::Result<TcpStream> {
-    let from = source.map(|source| format!(" from {source}")).unwrap_or_default();
-    let mut failed = io::Error::new(io::ErrorKind::NotFound, format!("no address to be reached{from}"));
-    for address in
-        lookup_host(to).await?.filter(|to| source.is_none_or(|from| from.is_ipv4() == to.is_ipv4()))
-    {
-        let connect = async {
-            let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-            // Each request that is forwarded to a hung leader holds a connection.
-            grpc::Reserve::Files.check(&socket)?;
-            if let Some(source) = source {
-                socket.bind(SocketAddr::new(source, 0))?;
-            }
-            socket.connect(address).await
-        };
-        match connect.await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => failed = error,
-        }
-    }
-    Err(failed)
+    Route::http(&Address::of_url(url, default_port).ok_or_else(malformed)?, is_tls, Proxies::from_env()).await
 }
 
 #[cfg(test)]
@@ -326,6 +312,26 @@ mod tests {
         let second = ask().await;
         server.abort();
         (second.is_ok(), seen.get())
+    }
+
+    #[tokio::test]
+    async fn a_403_of_the_proxy_is_not_taken_for_the_peers() {
+        let (to, proxies) = (Address::parse("m.test:1", None).unwrap(), Proxies::new("127.0.0.1:1", "", ""));
+        let route = Route::http(&to, false, &proxies).await.unwrap();
+        for (header, is_from_peer) in [("Via", false), ("X-Etcd-Cluster-ID", true)] {
+            let (near, mut far) = tokio::io::duplex(4096);
+            let (requests, connection) = handshake(TokioIo::new(near)).await.unwrap();
+            let mut sender = Connection { requests, target: route.request_target() };
+            let respond = async {
+                far.read_u8().await.unwrap();
+                let response = format!(
+                    "HTTP/1.1 403 No\r\n{header}: 1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+                );
+                far.write_all(response.as_bytes()).await.unwrap();
+            };
+            let sent = send(&mut sender, "", request(Method::POST, "/raft", HeaderMap::new(), Bytes::new()));
+            assert_eq!(tokio::join!(sent, respond, connection).0.is_ok(), is_from_peer);
+        }
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@ use http::uri::PathAndQuery;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::client::Grpc;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 use crate::format::{ExportRequest, ExportResponse, KeyValue, Resource, ResourceSpans, ScopeSpans, Span};
@@ -18,14 +18,12 @@ pub(crate) async fn run(
     mut spans: mpsc::Receiver<Span>,
     mut stopped: oneshot::Receiver<()>,
 ) {
-    let endpoint = match Endpoint::from_shared(format!("http://{}", options.collector)) {
-        Ok(endpoint) => endpoint,
-        Err(error) => {
-            tracing::warn!(address = options.collector, %error, "traces cannot be sent to this address");
-            return;
-        }
+    let Some(channel) = crate::target::channel(&options.collector) else {
+        let error = "expected host:port, dns:///host:port or unix:PATH";
+        tracing::warn!(address = options.collector, error, "traces cannot be sent to this address");
+        return;
     };
-    let mut collector = Collector { calls: Grpc::new(endpoint.connect_lazy()), options, is_lost: false };
+    let mut collector = Collector { calls: Grpc::new(channel), options, is_lost: false };
     loop {
         let mut batch = Vec::new();
         tokio::select! {

@@ -8,6 +8,7 @@
 mod context;
 mod export;
 mod format;
+mod target;
 
 use std::cell::RefCell;
 use std::io;

@@ -28,6 +28,7 @@ mod client;
 mod error;
 mod error_text;
 mod files;
+mod handshaker;
 mod origin;
 mod parameters;
 mod reloading;
@@ -46,6 +47,7 @@ pub use allowed::Allowed;
 pub use client::{Client, ClientOptions, ClientStream, Trust};
 pub use error::Error;
 pub use files::Identity;
+pub use handshaker::Handshaker;
 pub use parameters::Parameters;
 pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions, ServerStream};
 #[doc(hidden)]

@@ -2,8 +2,6 @@
 
 use std::net::IpAddr;
 
-use tokio::sync::oneshot;
-
 use crate::certificate::Certificate;
 
 /// Checks that `address` belongs to `certificate`: it is one of its addresses, or one of its names leads there, or the
@@ -21,26 +19,14 @@ pub(crate) async fn check(certificate: &Certificate<'_>, address: IpAddr) -> Res
         let addresses: Vec<_> = addresses.iter().map(IpAddr::to_string).collect();
         return Err(format!("x509: certificate is valid for {}, not {address}", addresses.join(", ")));
     }
-    // Looking up names can take long and blocks.
-    let (answer, answered) = oneshot::channel();
-    let asked = names.clone();
-    let lookup = move || {
-        // Nobody waits any more once the handshake has taken too long.
-        let _late = answer.send(leads_to(&asked, address));
+    let hosts: Vec<_> = names.iter().filter(|name| !name.starts_with("*.")).cloned().collect();
+    let is_covered = |host: &str| names.iter().any(|name| covers(name, host));
+    let cause = match dial::Resolver::system().confirms(address, &hosts, is_covered).await {
+        Ok(true) => return Ok(()),
+        Ok(false) => String::new(),
+        Err(error) => format!(" ({error})"),
     };
-    let is_running = std::thread::Builder::new().name("lookup".into()).spawn(lookup).is_ok();
-    if is_running && answered.await.unwrap_or(false) {
-        return Ok(());
-    }
-    Err(format!("tls: \"{address}\" does not match any of DNSNames {names:?}"))
-}
-
-fn leads_to(names: &[String], address: IpAddr) -> bool {
-    let text = address.to_string();
-    let plain: Vec<_> = names.iter().filter(|name| !name.starts_with("*.")).cloned().collect();
-    os::addresses(&plain).contains(&address)
-        || os::name_of(address).is_some_and(|found| names.iter().any(|name| covers(name, &found)))
-        || names.contains(&text)
+    Err(format!("tls: \"{address}\" does not match any of DNSNames {names:?}{cause}"))
 }
 
 /// Whether the name in a certificate, which may begin with `*.`, covers `host`.

@@ -75,10 +75,12 @@ fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
     let advertised = Url::parse_list(&flags.text("initial-advertise-peer-urls")).map_err(Failure::error)?;
     let founder = Founder { name: &name, cluster: &cluster, advertised: &advertised };
     let members =
-        founder.members(&os::resolve(&founder.hosts_to_resolve())).map_err(|error| match error {
-            // The server has words of its own in front.
-            config::Error::InitialCluster(reason) => Failure::error(reason),
-            other => Failure::error(other),
+        founder.members(&dial::blocking::await_hosts(&founder.hosts_to_resolve())).map_err(|error| {
+            match error {
+                // The server has words of its own in front.
+                config::Error::InitialCluster(reason) => Failure::error(reason),
+                other => Failure::error(other),
+            }
         })?;
     let texts = |urls: &[Url]| urls.iter().map(|url| url.as_str().to_owned()).collect::<Vec<_>>();
     let path = |name: &str| Some(flags.path(name)).filter(|path| !path.as_os_str().is_empty());

@@ -28,7 +28,7 @@ const CORE: &[&str] = &[
 
 /// Crates that touch the world and decide nothing; they stand on all of core.
 const SHELL: &[&str] = &[
-    "os", "log", "metrics", "profile", "dial", "tls", "jwt", "grpc", "spans", "rafthttp", "client", "v3rpc",
+    "dial", "os", "log", "metrics", "profile", "tls", "jwt", "grpc", "spans", "rafthttp", "client", "v3rpc",
     "gateway", "etcdhttp", "embed", "cli", "utl", "ctl", "proxy", "etcd", "etcdctl", "etcdutl",
 ];
 

@@ -26,7 +26,7 @@ pub(crate) fn start(env: &[(String, String)]) -> Result<(), String> {
     set_all(value("GOFAIL_FAILPOINTS").unwrap_or_default())?;
     let Some(address) = value("GOFAIL_HTTP") else { return Ok(()) };
     let failed = |error: std::io::Error| format!("GOFAIL_HTTP={address}: {error}");
-    let listener = TcpListener::bind(address).map_err(failed)?;
+    let listener = dial::blocking::socket_address(address).and_then(TcpListener::bind).map_err(failed)?;
     let serve = move || listener.incoming().flatten().for_each(|stream| drop(serve(stream)));
     std::thread::Builder::new().name("failpoints".into()).spawn(serve).map(drop).map_err(failed)
 }

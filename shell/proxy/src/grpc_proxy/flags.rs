@@ -7,7 +7,6 @@ use crate::discovery;
 use cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, warn};
 use grpc::{Limits, Listener, Security, SocketOptions};
 use log::{Level, Log, Options};
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::Duration;
 use tls::{Allowed, ClientAuthentication, Identity, Parameters, Protocol, Role, Trust, self_signed};
@@ -156,11 +155,8 @@ fn run(flags: &Flags) -> Result<std::convert::Infallible, String> {
         None => Security::Plain,
     };
     let bind = |address: &str| {
-        // Without a host it is every address.
-        let full = if address.starts_with(':') { format!("0.0.0.0{address}") } else { address.to_owned() };
-        let found = full.to_socket_addrs().ok().and_then(|mut found| found.next());
-        let found: SocketAddr =
-            found.ok_or_else(|| format!("listen tcp: address {address}: no such host"))?;
+        let found =
+            dial::blocking::socket_address(address).map_err(|error| format!("listen tcp: {error}"))?;
         Listener::tcp(found, SocketOptions::default())
             .map_err(|error| format!("listen tcp {address}: bind: {}", os::words(&error)))
     };

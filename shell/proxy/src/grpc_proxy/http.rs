@@ -11,16 +11,12 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 use stdx::json::push_string;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 const TEXT: &str = "text/plain; version=0.0.4";
 /// Bounds of the two questions by which health is known.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
-/// Metrics of etcd are some hundred kilobytes.
-const METRICS_BYTES_MAX: u64 = 16 << 20;
 
 /// Answers a request, with the pages of `--enable-pprof` if `has_profiles`.
 pub(super) async fn answer(proxy: Rc<Proxy>, request: HttpRequest, has_profiles: bool) -> HttpResponse {
@@ -112,26 +108,8 @@ impl Proxy {
     async fn metrics_of_member(&self) -> io::Result<String> {
         let endpoints = self.client.endpoints();
         let endpoint = endpoints.first().map(|endpoint| &**endpoint).unwrap_or_default();
-        let (scheme, address) = endpoint.split_once("://").unwrap_or(("", endpoint));
-        let address = address.trim_end_matches('/');
-        let stream = TcpStream::connect(address).await?;
-        match &self.settings.tls {
-            Some(tls) if scheme != "http" => {
-                let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-                fetch(tls.connect(stream, host).await?, address).await
-            }
-            _ => fetch(stream, address).await,
-        }
+        let endpoint = client::Endpoint::parse(endpoint).map_err(io::Error::other)?;
+        // Go's proxy fetches them directly, whatever HTTP_PROXY says.
+        endpoint.metrics(self.settings.tls.as_deref(), &dial::Proxies::default()).await
     }
-}
-
-async fn fetch(mut stream: impl AsyncRead + AsyncWrite + Unpin, address: &str) -> io::Result<String> {
-    // To the oldest version of HTTP the answer is plain and ends with the connection.
-    let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.take(METRICS_BYTES_MAX).read_to_end(&mut answer).await?;
-    let answer = String::from_utf8_lossy(&answer);
-    let body = answer.split_once("\r\n\r\n").filter(|(head, _)| head.contains(" 200 "));
-    Ok(body.ok_or(io::ErrorKind::InvalidData)?.1.to_owned())
 }

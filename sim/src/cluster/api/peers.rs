@@ -58,7 +58,7 @@ impl Peers for SimHost {
         self.ask_peer(&peer.peer_urls[0], async |peer| peer.published()).await.ok()??.state.cluster.version()
     }
 
-    fn resolve(&self, url: &str) -> String {
-        url.to_owned()
+    async fn resolve(&self, url: &str) -> Result<String, String> {
+        Ok(url.to_owned())
     }
 }
