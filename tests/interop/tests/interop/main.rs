@@ -7,6 +7,7 @@ mod clusters;
 mod command_line;
 mod config_file;
 mod data_files;
+mod dialing;
 mod differ;
 mod directories;
 mod dns;
