@@ -1,6 +1,8 @@
 //! One query to one name server: over UDP, and over TCP if the response is truncated.
 
-use hickory_proto::op::{DnsRequest, DnsRequestOptions, Header, Message, MessageType, Query, ResponseCode};
+use hickory_proto::op::{
+    DEFAULT_MAX_PAYLOAD_LEN, Edns, Header, Message, MessageType, OpCode, Query, ResponseCode,
+};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 use std::io;
 use std::net::SocketAddr;
@@ -24,7 +26,7 @@ pub(super) async fn exchange(
         }
         tokio::time::timeout(timeout, tcp(server, request)).await?
     };
-    let mut request = DnsRequest::from_query(query.clone(), DnsRequestOptions::default());
+    let mut request = request(query)?;
     let response = send(&request).await?;
     if response.metadata.response_code != ResponseCode::FormErr {
         return Ok(response);
@@ -32,6 +34,17 @@ pub(super) async fn exchange(
     // The server predates EDNS (RFC 6891, section 7).
     request.edns = None;
     send(&request).await
+}
+
+fn request(query: &Query) -> io::Result<Message> {
+    // The system call needs neither `dlsym` nor `/dev/urandom`, which a static binary in an empty root lacks.
+    let mut id = [0; 2];
+    rustix::rand::getrandom(&mut id, rustix::rand::GetRandomFlags::empty())?;
+    let mut request = Message::new(u16::from_ne_bytes(id), MessageType::Query, OpCode::Query);
+    request.metadata.recursion_desired = true;
+    request.queries.push(query.clone());
+    request.edns.insert(Edns::new()).set_max_payload(DEFAULT_MAX_PAYLOAD_LEN);
+    Ok(request)
 }
 
 /// `None` if the response is truncated.
