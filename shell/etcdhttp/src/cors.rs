@@ -1,11 +1,11 @@
 //! Which browser pages may call: the headers of cross-origin resource sharing.
 
-use grpc::HttpResponse;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST, ORIGIN,
     UPGRADE,
 };
 use http::{HeaderMap, HeaderValue};
+use net::HttpResponse;
 use std::collections::BTreeSet;
 
 /// Origins that browsers may call from (`--cors`).
@@ -75,7 +75,7 @@ mod tests {
     fn allowed(flag: &[&str], origin: Option<&'static str>) -> Option<String> {
         let mut request = HeaderMap::new();
         request.extend(origin.map(|origin| (ORIGIN, HeaderValue::from_static(origin))));
-        let mut response = grpc::text_error(404, "404 page not found");
+        let mut response = net::text_error(404, "404 page not found");
         let flag: Vec<String> = flag.iter().map(|text| (*text).to_owned()).collect();
         Cors::new(&flag).allow(&request, &mut response);
         let value = response.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN)?;

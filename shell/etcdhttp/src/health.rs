@@ -3,9 +3,9 @@
 use crate::query::Query;
 use crate::reply::{TEXT, reply};
 use crate::site::Site;
-use grpc::{HttpResponse, text_error};
 use http::HeaderValue;
 use http::header::X_CONTENT_TYPE_OPTIONS;
+use net::{HttpResponse, text_error};
 use proto::etcdserverpb::AlarmType;
 use std::time::Duration;
 use stdx::json::push_string;

@@ -1,8 +1,8 @@
 //! Which names a client may call this member by: a guard against pages that have a name server send browsers here.
 
-use grpc::{HttpResponse, Peer, text_error};
 use http::header::HOST;
 use http::{HeaderMap, Uri};
+use net::{HttpResponse, Peer, text_error};
 use std::collections::BTreeSet;
 
 /// Host names that plain requests may be for (`--host-whitelist`). The certificate speaks for an encrypted one.

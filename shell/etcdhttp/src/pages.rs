@@ -1,6 +1,6 @@
 //! Pages of the program that a member is part of, beside etcd's own.
 
-use grpc::{HttpRequest, HttpResponse, LocalFuture};
+use net::{HttpRequest, HttpResponse, LocalFuture};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;

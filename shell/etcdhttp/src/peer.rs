@@ -4,10 +4,10 @@
 
 use crate::reply::{CLUSTER_ID, JSON, TEXT, not_allowed, not_get, reply, version};
 use bytes::Bytes;
-use grpc::{HttpRequest, HttpResponse, text_error};
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method};
 use http_body_util::{BodyExt, Limited};
+use net::{HttpRequest, HttpResponse, text_error};
 use serde::Deserialize;
 use service::peer::{PeerRequest, PeerResponse, Route, members_json, serve};
 use std::fmt::Write as _;

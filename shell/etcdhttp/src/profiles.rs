@@ -5,9 +5,9 @@
 
 use crate::query::Query;
 use crate::reply::{TEXT, reply};
-use grpc::{HttpResponse, text_error};
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, HeaderName, LOCATION};
+use net::{HttpResponse, text_error};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Building responses as Go's HTTP server writes them.
 
 use bytes::Bytes;
-use grpc::{Body, HttpResponse};
 use http::header::{ALLOW, CONTENT_TYPE, HeaderName};
 use http::{HeaderValue, Method, Request, Response};
+use net::{Body, HttpResponse};
 
 pub(crate) fn reply(status: u16, content_type: &'static str, body: impl Into<Bytes>) -> HttpResponse {
     let mut response = Response::new(Body::from(body.into()));
@@ -22,7 +22,7 @@ pub(crate) fn not_get<B>(request: &Request<B>) -> Option<HttpResponse> {
 
 /// The answer to a method other than `allowed`.
 pub(crate) fn not_allowed(allowed: &'static str) -> HttpResponse {
-    let mut response = grpc::text_error(405, "Method Not Allowed");
+    let mut response = net::text_error(405, "Method Not Allowed");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
     response
 }

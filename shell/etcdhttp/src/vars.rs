@@ -1,7 +1,7 @@
 //! `/debug/vars`: what Go programs publish through expvar, as far as it has a meaning here.
 
 use crate::reply::reply;
-use grpc::HttpResponse;
+use net::HttpResponse;
 use stdx::json::{push_string, push_strings};
 use v3rpc::Member;
 

@@ -8,12 +8,11 @@ use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
 use bytes::{Buf, Bytes};
+use net::{Code, Counters, Status};
 
 use crate::backpressure::{Pace, wait_among};
 use crate::connection::Limits;
 use crate::frame::Frame;
-use crate::pool::Counters;
-use crate::status::{Code, Status};
 
 /// One connection's calls.
 #[derive(Debug)]

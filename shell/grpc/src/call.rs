@@ -8,15 +8,16 @@ use std::task::{Poll, ready};
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use net::{Code, LocalFuture, Status};
 use tokio::time::Sleep;
 
 use crate::activity::{Activity, OpenCall, Outgoing, Partial, Unsent};
 use crate::frame::{Assembler, Frame};
 use crate::gzip::{self, Encoding};
 use crate::reply::Reply;
-use crate::services::{Context, Kind, LocalFuture, Method};
+use crate::services::{Context, Kind, Method};
 use crate::stats::Began;
-use crate::status::{Code, GRPC_STATUS, Status};
+use crate::status::{self, GRPC_STATUS};
 use crate::stream::StreamCall;
 
 /// The sending half of a call's stream, which ends with a status however the call goes.
@@ -75,14 +76,14 @@ impl Responder {
     pub(crate) fn unknown_encoding(mut self, status: &Status) {
         let mut head = self.head(StatusCode::OK);
         head.headers_mut().insert(GRPC_ACCEPT_ENCODING, GZIP);
-        status.write_to(head.headers_mut());
+        status::write_to(status, head.headers_mut());
         note_departure(self.stream.send_response(head, true).map(drop));
     }
 
     /// As [`Responder::status`], for requests that are no gRPC and get an HTTP status too.
     pub(crate) fn refusal(mut self, http_status: StatusCode, status: &Status) {
         let mut head = self.head(http_status);
-        status.write_to(head.headers_mut());
+        status::write_to(status, head.headers_mut());
         note_departure(self.stream.send_response(head, true).map(drop));
     }
 
@@ -99,7 +100,7 @@ impl Responder {
 /// Trailers that carry `code` alone.
 fn trailers_of(code: Code) -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(1);
-    trailers.insert(GRPC_STATUS, code.header_value());
+    trailers.insert(GRPC_STATUS, status::header_value(code));
     trailers
 }
 

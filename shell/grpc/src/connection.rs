@@ -1,18 +1,15 @@
-//! One accepted connection: its first bytes decide what it speaks (contract C25).
+//! Whether a connection is served as gRPC or as plain HTTP (contract C25), and within which limits.
 
-use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use net::{Connection, Drain, Peer, Version};
+use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::drain::{Drain, Follower, Phase};
-use crate::http1;
-use crate::http2::{self, PREFACE};
-use crate::pool::Counters;
-use crate::services::{Peer, Services};
+use crate::http_connection::HttpConnection;
+use crate::http2;
+use crate::services::Services;
 
 /// What a listener speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,62 +76,28 @@ pub async fn serve_connection<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     peer: Rc<Peer>,
     drain: &Drain,
 ) {
-    serve_counted(io, services, limits, peer, drain.follow(), Arc::default(), ()).await;
+    let detecting =
+        Connection::detect(Box::new(io), peer, drain.follow(), Arc::default(), limits.first_bytes_timeout);
+    if let Some(connection) = detecting.await {
+        serve(connection, services, limits).await;
+    }
 }
 
-/// As [`serve_connection`], of the server that `counters` belong to; `undecided` is dropped when it is known what the
-/// connection speaks.
-pub(crate) async fn serve_counted<IO: AsyncRead + AsyncWrite + Unpin + 'static, G>(
-    mut io: IO,
-    services: Rc<Services>,
-    limits: &Limits,
-    peer: Rc<Peer>,
-    follower: Follower,
-    counters: Arc<Counters>,
-    undecided: G,
-) {
-    let first = tokio::select! {
-        biased;
-        first = tokio::time::timeout(limits.first_bytes_timeout, first_bytes(&mut io)) => first,
-        () = follower.stopping() => return,
-    };
-    drop(undecided);
-    if follower.phase() == Phase::Closing {
-        return;
-    }
-    // Boxed, as their room would be taken while nothing is decided: connections that stay silent should cost little.
-    match (first, limits.protocols) {
-        (Ok(Ok(First::Http2)), Protocols::Both | Protocols::GrpcOnly) => {
+/// Serves `connection` if the listener offers its protocol.
+pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits: &Limits) {
+    let Connection { io, version, peer, follower, counters, .. } = connection;
+    // Boxed, so that a connection takes only the memory of its own protocol.
+    match (version, limits.protocols) {
+        (Version::Http2, Protocols::Both | Protocols::GrpcOnly) => {
             Box::pin(http2::serve(io, services, limits, peer, follower, counters)).await;
         }
-        (Ok(Ok(First::Http1(bytes))), Protocols::Both | Protocols::HttpOnly) if !bytes.is_empty() => {
-            Box::pin(http1::serve(io, bytes, services, limits, peer, follower, counters)).await;
+        (Version::Http1(first), Protocols::Both | Protocols::HttpOnly) => {
+            let http = HttpConnection::new(services.clone(), limits, peer, follower.drain(), counters);
+            let handler = |request| services.answer_http(request, http.clone());
+            Box::pin(net::serve_http1(io, first, &http, limits.read_header_timeout, follower, handler)).await;
         }
-        (Err(_), _) => {
-            counters.silent.fetch_add(1, Ordering::Relaxed);
-        }
-        (first, _) => tracing::debug!(peer = ?peer.address, ?first, "connection speaks nothing we serve"),
-    }
-}
-
-/// What a connection speaks.
-#[derive(Debug)]
-enum First {
-    Http2,
-    /// Not HTTP/2; these bytes were read. None at all if the client hung up.
-    Http1(Vec<u8>),
-}
-
-/// Reads until it is clear whether the client speaks HTTP/2, and not one byte further than the preface.
-async fn first_bytes(io: &mut (impl AsyncRead + Unpin)) -> io::Result<First> {
-    let mut bytes = [0; PREFACE.len()];
-    let mut count = 0;
-    while count < bytes.len() {
-        let read = io.read(&mut bytes[count..]).await?;
-        count += read;
-        if read == 0 || !PREFACE.starts_with(&bytes[..count]) {
-            return Ok(First::Http1(bytes[..count].to_vec()));
+        (version, _) => {
+            tracing::debug!(peer = ?peer.address, ?version, "the listener does not serve this protocol")
         }
     }
-    Ok(First::Http2)
 }

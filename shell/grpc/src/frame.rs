@@ -1,9 +1,9 @@
 //! Length-prefixed messages: the five bytes in front of each message, written and read.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use net::{Code, Status};
 
 use crate::gzip::{self, Encoding};
-use crate::status::{Code, Status};
 
 /// One encoded message with its prefix in front.
 #[derive(Clone, Debug)]

@@ -12,10 +12,11 @@ use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use http::HeaderValue;
+use net::{Code, Status};
 use tokio::sync::Semaphore;
 
 use crate::frame::Frame;
-use crate::status::{Code, Status, quote};
+use crate::status::quote;
 
 /// How the messages of a call are encoded. The answer has the encoding of its request, as in grpc-go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

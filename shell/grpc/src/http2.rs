@@ -12,25 +12,21 @@ use std::time::Instant;
 use h2::RecvStream;
 use h2::server::{Connection, SendResponse};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use net::{Code, Counters, Drain, Follower, PREFACE, Peer, Phase, Status};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::activity::{Activity, OpenCall, Outgoing};
 use crate::call::{GRPC_ENCODING, Incoming, MessageLimits, Responder, UnaryCall};
 use crate::connection::Limits;
-use crate::drain::{Drain, Follower, Phase};
 use crate::gzip::Encoding;
 use crate::headers;
 use crate::keepalive::{Keepalive, KeepalivePolicy, Stall};
 use crate::meter::{Meter, PingPolicy, Violation};
-use crate::pool::Counters;
-use crate::services::{self, Kind, Life, Peer, Services};
-use crate::status::{Code, Status, quote};
+use crate::services::{self, Kind, Life, Services};
+use crate::status::quote;
 use crate::stream::StreamCall;
 use crate::timeout;
 use crate::wire::Wire;
-
-/// What a client that speaks HTTP/2 sends first. Source: RFC 9113, section 3.4.
-pub(crate) const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Serves gRPC on `io`, whose preface was read already, until either side ends.
 pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(

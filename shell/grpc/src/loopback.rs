@@ -13,15 +13,14 @@ use bytes::{Buf, Bytes};
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header, uri};
+use net::{Code, Counters, Drain, PREFACE, Peer, Status};
 use tokio::io::{AsyncReadExt, DuplexStream, duplex};
 
 use crate::connection::Limits;
-use crate::drain::Drain;
 use crate::frame::{PREFIX_BYTES, prefix};
-use crate::http2::{self, PREFACE};
-use crate::pool::Counters;
-use crate::services::{Peer, Services};
-use crate::status::{Code, Status};
+use crate::http2;
+use crate::services::Services;
+use crate::status;
 
 /// The way of one HTTP connection to the methods of its server.
 pub(crate) struct Loopback {
@@ -186,7 +185,7 @@ impl CallAnswers {
             return Err(Status::new(Code::Internal, "an answer begins once"));
         };
         let (head, body) = response.await.map_err(|error| lost(&error))?.into_parts();
-        match Status::read_from(&head.headers) {
+        match status::read_from(&head.headers) {
             Some(status) if status.code != Code::Ok => return Err(status),
             Some(_) => {}
             None if head.status == StatusCode::OK => self.state = Answers::Open(body, Bytes::new()),
@@ -246,7 +245,7 @@ impl CallAnswers {
                 None => {
                     let trailers = body.trailers().await.map_err(|error| lost(&error))?;
                     self.state = Answers::Ended;
-                    return match trailers.as_ref().and_then(Status::read_from) {
+                    return match trailers.as_ref().and_then(status::read_from) {
                         Some(status) if status.code == Code::Ok => Ok(None),
                         Some(status) => Err(status),
                         None => Err(Status::new(Code::Internal, "the call ended without a status")),

@@ -10,6 +10,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use h2::{Reason, SendStream};
 use http::HeaderMap;
+use net::{Code, LocalFuture, Status};
 use tokio::task::yield_now;
 
 use crate::activity::{Activity, Backlog, Outgoing, Unsent};
@@ -17,8 +18,8 @@ use crate::call::{Responder, note_departure};
 use crate::frame::{Frame, Response};
 use crate::gzip::{self, Encoding};
 use crate::reply::LongMessage;
-use crate::services::{LocalFuture, Method};
-use crate::status::{Code, Status};
+use crate::services::Method;
+use crate::status;
 
 /// The way to the client of one streaming call, for the handler and whoever it gives a clone to, on the same thread.
 ///
@@ -230,7 +231,7 @@ impl Outlet {
             Half::Open(mut stream) if self.left.get() > 0 => stream.send_reset(Reason::REFUSED_STREAM),
             Half::Open(mut stream) => {
                 let mut trailers = HeaderMap::with_capacity(2);
-                status.write_to(&mut trailers);
+                status::write_to(status, &mut trailers);
                 note_departure(stream.send_trailers(trailers));
             }
             Half::Ended => {}

@@ -3,10 +3,10 @@
 use std::fmt;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use net::{Code, Status};
 
 use crate::frame::{Frame, Response, prefix};
 use crate::replies::Replies;
-use crate::status::{Code, Status};
 
 /// The answer of a unary call.
 #[derive(Debug)]

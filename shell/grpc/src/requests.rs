@@ -7,12 +7,12 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
 use h2::RecvStream;
+use net::{Code, Status};
 
 use crate::activity::{Activity, Partial};
 use crate::call::MessageLimits;
 use crate::frame::Assembler;
 use crate::services::Method;
-use crate::status::{Code, Status};
 
 /// The messages of one streaming call, taken from the connection only when they are asked for: what nobody asks for
 /// waits with the client once the windows of HTTP/2 are full.

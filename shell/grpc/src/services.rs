@@ -3,8 +3,6 @@
 use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
-use std::net::SocketAddr;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,16 +10,14 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::HeaderMap;
+use net::{Code, HttpRequest, HttpResponse, LocalFuture, Peer, Status, text_error};
 
-use crate::http1::{HttpConnection, HttpRequest, HttpResponse, text_error};
+use crate::http_connection::HttpConnection;
 use crate::replies::Replies;
 use crate::reply::{Answer, Reply};
 use crate::requests::{Inbox, Requests};
 use crate::stats::MethodStats;
-use crate::status::{Code, Status, quote};
-
-/// A future that stays on its thread.
-pub type LocalFuture<T> = Pin<Box<dyn Future<Output = T>>>;
+use crate::status::quote;
 
 /// The methods of one server on one thread. Handlers may hold `Rc`s: they never leave the thread.
 pub struct Services {
@@ -133,7 +129,7 @@ impl Services {
         methods.for_each(|(_, method)| method.may_pause.set(false));
     }
 
-    /// Sets what answers HTTP/1 requests on the same port.
+    /// Sets what answers plain HTTP requests on the same port.
     pub fn http<F>(&mut self, handler: impl Fn(HttpRequest, Rc<HttpConnection>) -> F + 'static)
     where
         F: Future<Output = HttpResponse> + 'static,
@@ -208,17 +204,6 @@ impl Context {
     pub fn metadata(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
-}
-
-/// The other end of a connection.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Peer {
-    /// Its address; none over a unix socket.
-    pub address: Option<SocketAddr>,
-    /// The common name of its certificate, which was verified.
-    pub common_name: Option<String>,
-    /// Whether the connection is.
-    pub is_encrypted: bool,
 }
 
 /// One method.

@@ -3,9 +3,9 @@
 use std::time::Instant;
 
 use metrics::{Counter, Histogram};
+use net::Code;
 
 use crate::services::EndSpan;
-use crate::status::Code;
 
 /// Counters of one method on one thread.
 #[derive(Debug)]

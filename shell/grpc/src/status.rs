@@ -1,122 +1,29 @@
-//! Status of a call: code, text, and their header form.
-
-use std::borrow::Cow;
-use std::fmt;
+//! The status of an RPC in its header form.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use net::{Code, Status};
 
-/// Status codes of gRPC, with their numbers on the wire.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-#[allow(missing_docs)]
-pub enum Code {
-    Ok = 0,
-    Cancelled = 1,
-    Unknown = 2,
-    InvalidArgument = 3,
-    DeadlineExceeded = 4,
-    NotFound = 5,
-    AlreadyExists = 6,
-    PermissionDenied = 7,
-    ResourceExhausted = 8,
-    FailedPrecondition = 9,
-    Aborted = 10,
-    OutOfRange = 11,
-    Unimplemented = 12,
-    Internal = 13,
-    Unavailable = 14,
-    DataLoss = 15,
-    Unauthenticated = 16,
+/// The value of the header `grpc-status`.
+pub(crate) fn header_value(code: Code) -> HeaderValue {
+    const NUMBERS: [&str; 17] =
+        ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16"];
+    HeaderValue::from_static(NUMBERS[usize::from(code.number())])
 }
 
-impl Code {
-    /// Every code, in the order of their numbers.
-    pub const ALL: [Code; 17] = [
-        Code::Ok,
-        Code::Cancelled,
-        Code::Unknown,
-        Code::InvalidArgument,
-        Code::DeadlineExceeded,
-        Code::NotFound,
-        Code::AlreadyExists,
-        Code::PermissionDenied,
-        Code::ResourceExhausted,
-        Code::FailedPrecondition,
-        Code::Aborted,
-        Code::OutOfRange,
-        Code::Unimplemented,
-        Code::Internal,
-        Code::Unavailable,
-        Code::DataLoss,
-        Code::Unauthenticated,
-    ];
-
-    /// The number on the wire, 0 to 16.
-    pub const fn number(self) -> u8 {
-        self as u8
-    }
-
-    /// The code of a number; what no code has is [`Code::Unknown`].
-    pub fn from_number(number: u32) -> Code {
-        usize::try_from(number).ok().and_then(|at| Code::ALL.get(at)).copied().unwrap_or(Code::Unknown)
-    }
-
-    /// The value of the header `grpc-status`.
-    pub(crate) fn header_value(self) -> HeaderValue {
-        const NUMBERS: [&str; 17] =
-            ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16"];
-        HeaderValue::from_static(NUMBERS[usize::from(self.number())])
+/// Writes `grpc-status` and `grpc-message`.
+pub(crate) fn write_to(status: &Status, headers: &mut HeaderMap) {
+    headers.insert(GRPC_STATUS, header_value(status.code));
+    if !status.message.is_empty() {
+        headers.insert(GRPC_MESSAGE, percent_encode(&status.message));
     }
 }
 
-/// Why a call failed: what the client sees.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Status {
-    /// The code.
-    pub code: Code,
-    /// The text, any UTF-8; it travels percent-encoded.
-    pub message: Cow<'static, str>,
+/// What [`write_to`] has written; `None` if these are not the headers that end a call.
+pub(crate) fn read_from(headers: &HeaderMap) -> Option<Status> {
+    let code = headers.get(GRPC_STATUS)?.to_str().ok().and_then(|number| number.parse().ok());
+    let message = headers.get(GRPC_MESSAGE).map_or(&b""[..], HeaderValue::as_bytes);
+    Some(Status::new(code.map_or(Code::Unknown, Code::from_number), percent_decode(message)))
 }
-
-impl Status {
-    /// A status of `code` with `message`.
-    pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Status {
-        Status { code, message: message.into() }
-    }
-
-    /// The caller's deadline has passed, in Go's words.
-    pub fn deadline_exceeded() -> Status {
-        Status::new(Code::DeadlineExceeded, "context deadline exceeded")
-    }
-
-    /// The caller has cancelled, in Go's words.
-    pub fn cancelled() -> Status {
-        Status::new(Code::Cancelled, "context canceled")
-    }
-
-    /// Writes `grpc-status` and `grpc-message`.
-    pub(crate) fn write_to(&self, headers: &mut HeaderMap) {
-        headers.insert(GRPC_STATUS, self.code.header_value());
-        if !self.message.is_empty() {
-            headers.insert(GRPC_MESSAGE, percent_encode(&self.message));
-        }
-    }
-
-    /// What [`Status::write_to`] has written; `None` if these are not the headers that end a call.
-    pub(crate) fn read_from(headers: &HeaderMap) -> Option<Status> {
-        let code = headers.get(GRPC_STATUS)?.to_str().ok().and_then(|number| number.parse().ok());
-        let message = headers.get(GRPC_MESSAGE).map_or(&b""[..], HeaderValue::as_bytes);
-        Some(Status::new(code.map_or(Code::Unknown, Code::from_number), percent_decode(message)))
-    }
-}
-
-impl fmt::Display for Status {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}: {}", self.code, self.message)
-    }
-}
-
-impl std::error::Error for Status {}
 
 /// The header that carries the code.
 pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -188,7 +95,7 @@ mod tests {
     fn every_code_comes_back_from_its_number_and_the_rest_is_unknown() {
         for code in Code::ALL {
             assert_eq!(Code::from_number(u32::from(code.number())), code);
-            assert_eq!(code.header_value(), code.number().to_string());
+            assert_eq!(header_value(code), code.number().to_string());
         }
         assert_eq!(Code::from_number(17), Code::Unknown);
         assert_eq!(Code::from_number(u32::MAX), Code::Unknown);
@@ -205,9 +112,9 @@ mod tests {
         for message in ["", "100%\n\u{e4}~\u{7f}", "%41%zz%", "\u{0}"] {
             let status = Status::new(Code::NotFound, message);
             let mut headers = HeaderMap::new();
-            assert_eq!(Status::read_from(&headers), None);
-            status.write_to(&mut headers);
-            assert_eq!(Status::read_from(&headers), Some(status));
+            assert_eq!(read_from(&headers), None);
+            write_to(&status, &mut headers);
+            assert_eq!(read_from(&headers), Some(status));
         }
         assert_eq!(percent_decode(b"%41%zz%4"), "A%zz%4");
     }

@@ -5,18 +5,17 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use net::{Code, Follower, LocalFuture, Phase, Status};
 use tokio::time::Sleep;
 
 use crate::activity::{Activity, OpenCall};
 use crate::call::{Incoming, Responder};
-use crate::drain::{Follower, Phase};
 use crate::gzip::Encoding;
 use crate::replies::{Outlet, Replies};
 use crate::reply::LongMessage;
 use crate::requests::Inbox;
-use crate::services::{LocalFuture, Method, StreamHandler};
+use crate::services::{Method, StreamHandler};
 use crate::stats::Began;
-use crate::status::{Code, Status};
 
 /// A streaming call in progress. As a future it runs until the call has ended, for whatever reason; what is left of its
 /// handler is dropped then.

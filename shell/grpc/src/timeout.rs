@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::status::{Code, Status, quote};
+use net::{Code, Status};
+
+use crate::status::quote;
 
 /// Reads a timeout: up to eight digits and one of the units `H M S m u n`.
 ///

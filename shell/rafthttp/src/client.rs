@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use dial::{Address, Proxies, RequestTarget, Route, SocketOptions};
-use grpc::{Body, BodyWriter, Status, WriteTimeout};
 use http::{HeaderMap, Method, Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use net::{Body, BodyWriter, Status, WriteTimeout};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -115,7 +115,7 @@ impl Client {
         let options = SocketOptions {
             source: self.dialing.source,
             timeout: self.dialing.timeout,
-            admit: |socket| grpc::Reserve::Files.check(&socket),
+            admit: |socket| net::Reserve::Files.check(&socket),
         };
         let tls = tls::Handshaker(self.dialing.tls.as_deref());
         let io = timeout(route.timeout(self.dialing.timeout), route.connect(options, &tls)).await;

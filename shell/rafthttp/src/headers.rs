@@ -1,8 +1,8 @@
 //! What members say about themselves in every request, and the checks of it.
 
-use grpc::HttpResponse;
 use http::header::HeaderName;
 use http::{HeaderMap, HeaderValue};
+use net::HttpResponse;
 use types::{ClusterId, MemberId, Version};
 
 /// The cluster, in requests and answers.

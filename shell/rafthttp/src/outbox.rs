@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use grpc::Body;
+use net::Body;
 use prost::Message as _;
 use proto::raftpb::Message;
 use tokio::sync::Notify;

@@ -19,7 +19,7 @@ use crate::frames::MESSAGE_BYTES_MAX;
 use crate::headers::Sender;
 use crate::peer::Peer;
 use crate::transport::Transport;
-use grpc::{HttpRequest, HttpResponse, text_error};
+use net::{HttpRequest, HttpResponse, text_error};
 
 /// Messages that may wait, as in etcd.
 const WAITING_MAX: usize = 64;

@@ -8,11 +8,11 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use grpc::{BodyWriter, Code, HttpRequest, HttpResponse, Status, text_error};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use net::{BodyWriter, Code, HttpRequest, HttpResponse, Status, text_error};
 use node::{Input, OutgoingSnapshot};
 use prost::Message as _;
 use proto::raftpb::{Message, MessageType};

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use grpc::{HttpConnection, HttpRequest, HttpResponse, text_error};
 use http::{HeaderMap, Method};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use net::{HttpConnection, HttpRequest, HttpResponse, text_error};
 use node::Input;
 use tokio::time::{Instant, sleep, timeout};
 use types::MemberId;

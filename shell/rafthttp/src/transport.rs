@@ -8,10 +8,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use grpc::{HttpConnection, HttpRequest, HttpResponse, text_error};
 use http::Method;
 use http::header::{ALLOW, HeaderValue};
 use membership::Cluster;
+use net::{HttpConnection, HttpRequest, HttpResponse, text_error};
 use node::{Input, OutgoingSnapshot};
 use prost::Message as _;
 use proto::raftpb::{Message, MessageType};

@@ -28,8 +28,8 @@ const CORE: &[&str] = &[
 
 /// Crates that touch the world and decide nothing; they stand on all of core.
 const SHELL: &[&str] = &[
-    "dial", "os", "log", "metrics", "profile", "tls", "jwt", "grpc", "spans", "rafthttp", "client", "v3rpc",
-    "gateway", "etcdhttp", "embed", "cli", "utl", "ctl", "proxy", "etcd", "etcdctl", "etcdutl",
+    "dial", "os", "log", "metrics", "profile", "tls", "jwt", "net", "grpc", "spans", "rafthttp", "client",
+    "v3rpc", "gateway", "etcdhttp", "embed", "cli", "utl", "ctl", "proxy", "etcd", "etcdctl", "etcdutl",
 ];
 
 /// Simulator, benchmark, tests and tasks; they stand on everything.

@@ -1,8 +1,8 @@
 //! `etcd_network_*`: bytes of clients, and other members.
 
 use super::{SECOND, Sources};
-use grpc::Counters;
 use metrics::{Distribution, Label, Page};
+use net::Counters;
 use rafthttp::OnePeer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

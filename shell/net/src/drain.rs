@@ -65,7 +65,7 @@ impl Drain {
     }
 
     /// Adds a connection; dropping the result removes it.
-    pub(crate) fn follow(&self) -> Follower {
+    pub fn follow(&self) -> Follower {
         let id = self.state.next.get();
         self.state.next.set(id + 1);
         self.state.wakers.borrow_mut().insert(id, Waker::noop().clone());
@@ -81,34 +81,34 @@ impl Default for Drain {
 
 /// One connection's view of [`Drain`].
 #[derive(Debug)]
-pub(crate) struct Follower {
+pub struct Follower {
     id: u64,
     state: Rc<State>,
 }
 
 impl Follower {
     /// The phase now.
-    pub(crate) fn phase(&self) -> Phase {
+    pub fn phase(&self) -> Phase {
         self.state.phase.get()
     }
 
     /// What it follows, for connections that belong to this one.
-    pub(crate) fn drain(&self) -> Drain {
+    pub fn drain(&self) -> Drain {
         Drain { state: self.state.clone() }
     }
 
     /// Makes changes of phase wake this task; needed once per task, as a task's waker stays the same.
-    pub(crate) fn register(&self, cx: &Context<'_>) {
+    pub fn register(&self, cx: &Context<'_>) {
         self.state.wakers.borrow_mut().insert(self.id, cx.waker().clone());
     }
 
     /// Resolves when the phase is no longer [`Phase::Serving`].
-    pub(crate) async fn stopping(&self) {
+    pub async fn stopping(&self) {
         self.reached(Phase::Draining).await;
     }
 
     /// Resolves when the phase is `phase` or a later one.
-    pub(crate) async fn reached(&self, phase: Phase) {
+    pub async fn reached(&self, phase: Phase) {
         poll_fn(|cx| {
             if self.phase() >= phase {
                 return Poll::Ready(());

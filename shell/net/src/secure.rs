@@ -2,38 +2,37 @@
 
 use std::io;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
-use crate::connection::Limits;
+use crate::connection::Peer;
 use crate::drain::Follower;
 use crate::http1::{Rewind, Upgraded};
 use crate::listen::Security;
 use crate::pool::Counters;
-use crate::services::Peer;
 
-/// What is said on `io` once its encryption, if any, is settled; `peer` learns what the client proved. `None` for a
-/// connection that ends with that: whoever was refused, said nothing in time, or is here when the server stops.
-pub(crate) async fn settle<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
-    io: IO,
+/// Runs the TLS handshake, if any, and returns the plain stream with the ALPN protocol; `peer` gets the client's identity.
+/// `None` if the client is rejected or silent, or the server shuts down.
+pub(crate) async fn settle(
+    io: Upgraded,
     security: &Security,
     peer: &mut Peer,
-    limits: &Limits,
+    timeout: Duration,
     follower: &Follower,
     counters: &Counters,
-) -> Option<Upgraded> {
+) -> Option<(Upgraded, Option<tls::Protocol>)> {
     let began = Instant::now();
     let settled = async {
         let (server, is_optional) = match security {
-            Security::Plain => return Some(Box::new(io) as Upgraded),
+            Security::Plain => return Some((io, None)),
             Security::Tls(server) => (server, false),
             Security::Either(server) => (server, true),
         };
         // Whoever says nothing costs no more than this.
-        let io = tokio::time::timeout(limits.first_bytes_timeout, begin(io)).await.ok()?.ok()?;
+        let io = tokio::time::timeout(timeout, begin(io)).await.ok()?.ok()?;
         if is_optional && io.first != [TLS_HANDSHAKE] {
-            return Some(Box::new(io) as Upgraded);
+            return Some((Box::new(io) as Upgraded, None));
         }
         Box::pin(accept(io, server, peer)).await
     };
@@ -41,7 +40,7 @@ pub(crate) async fn settle<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
         biased;
         settled = settled => {
             // A handshake has a deadline of its own, which is no shorter.
-            if settled.is_none() && began.elapsed() >= limits.first_bytes_timeout {
+            if settled.is_none() && began.elapsed() >= timeout {
                 counters.silent.fetch_add(1, Ordering::Relaxed);
             }
             settled
@@ -54,10 +53,10 @@ async fn accept<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     io: IO,
     server: &tls::Server,
     peer: &mut Peer,
-) -> Option<Upgraded> {
+) -> Option<(Upgraded, Option<tls::Protocol>)> {
     let accepted = server.accept(io, peer.address).await?;
     (peer.common_name, peer.is_encrypted) = (accepted.common_name, true);
-    Some(Box::new(accepted.stream))
+    Some((Box::new(accepted.stream), accepted.protocol))
 }
 
 /// Reads the first byte, which can be read again.

@@ -1,4 +1,4 @@
-//! Plain HTTP/1 on the same port.
+//! Serving HTTP/1, by hyper.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -7,12 +7,10 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::HeaderMap;
 use http::header::{self, HeaderName, HeaderValue};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -20,14 +18,10 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-use crate::activity::{Activity, Partial};
+use crate::LocalFuture;
 use crate::body::Body;
-use crate::connection::Limits;
+use crate::connection::Peer;
 use crate::drain::{Follower, Phase};
-use crate::loopback::{CallAnswers, CallRequests, Loopback};
-use crate::pool::Counters;
-use crate::services::{LocalFuture, Peer, Services};
-use crate::status::Status;
 use crate::write_timeout::WriteTimeout;
 
 /// A request; its body is read by the handler.
@@ -39,8 +33,6 @@ pub type HttpResponse = http::Response<Body>;
 pub struct HttpConnection {
     /// The other end.
     pub peer: Rc<Peer>,
-    loopback: Loopback,
-    activity: Rc<Activity>,
     /// Whether the present request ends when its client leaves.
     ends_with_client: Cell<bool>,
     /// What takes over behind the present response.
@@ -50,7 +42,7 @@ pub struct HttpConnection {
 
 /// The bytes of a connection that speaks HTTP no more.
 pub type Upgraded = Box<dyn ByteStream>;
-type Successor = Box<dyn FnOnce(Upgraded, Rc<HttpConnection>) -> LocalFuture<()>>;
+type Successor = Box<dyn FnOnce(Upgraded) -> LocalFuture<()>>;
 
 /// Bytes in both directions.
 pub trait ByteStream: AsyncRead + AsyncWrite + Unpin {}
@@ -58,28 +50,14 @@ pub trait ByteStream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> ByteStream for T {}
 
 impl HttpConnection {
-    /// Begins a call of the method `path` of the same server, as a gRPC client of this connection's peer would.
-    ///
-    /// `metadata` is what HTTP/2 can carry; the names that gRPC itself uses are set here, but for `grpc-timeout`.
-    ///
-    /// # Errors
-    /// UNAVAILABLE when the server stops, INTERNAL for metadata that it cannot carry.
-    pub async fn call(
-        &self,
-        path: &'static str,
-        metadata: HeaderMap,
-    ) -> Result<(CallRequests, CallAnswers), Status> {
-        self.loopback.call(path, metadata).await
-    }
-
-    /// The largest message that a method takes, in bytes.
-    pub fn message_received_max(&self) -> usize {
-        self.loopback.limits.message_received_max
-    }
-
-    /// Counts what a request holds before it is complete, with that of all others.
-    pub fn partial(&self) -> Partial {
-        Partial::new(self.activity.clone())
+    /// The state of a new connection from `peer`.
+    pub fn new(peer: Rc<Peer>) -> Self {
+        Self {
+            peer,
+            ends_with_client: Cell::new(false),
+            successor: RefCell::new(None),
+            write_timeout: Rc::default(),
+        }
     }
 
     /// From now on the connection ends, and what answers the present request is dropped, when the client sends no more.
@@ -94,12 +72,11 @@ impl HttpConnection {
     }
 
     /// Hands the connection over to `successor` once the present request is answered, which has to be with status 101.
-    pub fn upgrade<F>(&self, successor: impl FnOnce(Upgraded, Rc<HttpConnection>) -> F + 'static)
+    pub fn upgrade<F>(&self, successor: impl FnOnce(Upgraded) -> F + 'static)
     where
         F: Future<Output = ()> + 'static,
     {
-        *self.successor.borrow_mut() =
-            Some(Box::new(move |io, connection| Box::pin(successor(io, connection))));
+        *self.successor.borrow_mut() = Some(Box::new(move |io| Box::pin(successor(io))));
     }
 }
 
@@ -123,34 +100,24 @@ pub fn text_error(status: u16, text: &str) -> HttpResponse {
 }
 
 /// Serves HTTP/1 on `io`, of which `first` was read already, until either side ends.
-pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
-    io: IO,
+pub async fn serve_http1(
+    io: Upgraded,
     first: Vec<u8>,
-    services: Rc<Services>,
-    limits: &Limits,
-    peer: Rc<Peer>,
+    http: &HttpConnection,
+    read_header_timeout: Duration,
     follower: Follower,
-    counters: Arc<Counters>,
+    handler: impl Fn(HttpRequest) -> LocalFuture<HttpResponse>,
 ) {
-    let http = Rc::new(HttpConnection {
-        activity: Activity::new(limits, counters.clone()),
-        loopback: Loopback::new(services.clone(), limits.clone(), &peer, follower.drain(), counters),
-        peer,
-        ends_with_client: Cell::new(false),
-        successor: RefCell::new(None),
-        write_timeout: Rc::default(),
-    });
-    let known = http.clone();
-    let service = service_fn(move |request: HttpRequest| {
-        known.ends_with_client.set(false);
-        let response = services.answer_http(request, known.clone());
+    let service = service_fn(|request: HttpRequest| {
+        http.ends_with_client.set(false);
+        let response = handler(request);
         Box::pin(async move { Ok::<_, Infallible>(response.await) })
     });
     let io = WriteTimeout::adjustable(io, http.write_timeout.clone());
     let io = Rc::new(RefCell::new(Rewind { first, io }));
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(limits.read_header_timeout)
+        .header_read_timeout(read_header_timeout)
         .half_close(true)
         // As Go writes names; scripts that grep for them expect it.
         .title_case_headers(true)
@@ -185,7 +152,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     };
     io.borrow_mut().first.splice(..0, unread);
     tokio::select! {
-        () = successor(Box::new(Shared(io)), http) => {}
+        () = successor(Box::new(Shared(io))) => {}
         () = follower.reached(Phase::Closing) => {}
     }
 }

@@ -1,4 +1,4 @@
-//! Bodies of HTTP/1 responses: whole, or written while the client takes them.
+//! Bodies of HTTP responses: whole, or written while the client takes them.
 
 use std::cell::Cell;
 use std::fmt;
@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 
-use crate::services::LocalFuture;
+use crate::LocalFuture;
 use crate::status::Status;
 
 /// What a response carries.

@@ -1,0 +1,100 @@
+//! The connection of an HTTP handler, with access to the gRPC methods of the same server.
+
+use std::fmt;
+use std::ops::Deref;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::HeaderMap;
+use net::{Counters, Drain, Peer, Status, Upgraded};
+
+use crate::activity::{Activity, Partial};
+use crate::connection::Limits;
+use crate::loopback::{CallAnswers, CallRequests, Loopback};
+use crate::services::Services;
+
+/// A [`net::HttpConnection`] whose handlers can make RPCs to their own server.
+pub struct HttpConnection {
+    /// The other end.
+    pub peer: Rc<Peer>,
+    http: net::HttpConnection,
+    loopback: Loopback,
+    activity: Rc<Activity>,
+    this: Weak<Self>,
+}
+
+impl HttpConnection {
+    pub(crate) fn new(
+        services: Rc<Services>,
+        limits: &Limits,
+        peer: Rc<Peer>,
+        drain: Drain,
+        counters: Arc<Counters>,
+    ) -> Rc<Self> {
+        Rc::new_cyclic(|this| Self {
+            activity: Activity::new(limits, counters.clone()),
+            loopback: Loopback::new(services, limits.clone(), &peer, drain, counters),
+            http: net::HttpConnection::new(peer.clone()),
+            peer,
+            this: this.clone(),
+        })
+    }
+
+    /// Begins a call of the method `path` of the same server, as a gRPC client of this connection's peer would.
+    ///
+    /// `metadata` is what HTTP/2 can carry; the names that gRPC itself uses are set here, but for `grpc-timeout`.
+    ///
+    /// # Errors
+    /// UNAVAILABLE when the server stops, INTERNAL for metadata that it cannot carry.
+    pub async fn call(
+        &self,
+        path: &'static str,
+        metadata: HeaderMap,
+    ) -> Result<(CallRequests, CallAnswers), Status> {
+        self.loopback.call(path, metadata).await
+    }
+
+    /// The largest message that a method takes, in bytes.
+    pub fn message_received_max(&self) -> usize {
+        self.loopback.limits.message_received_max
+    }
+
+    /// Counts what a request holds before it is complete, with that of all others.
+    pub fn partial(&self) -> Partial {
+        Partial::new(self.activity.clone())
+    }
+
+    /// See [`net::HttpConnection::end_with_client`].
+    pub fn end_with_client(&self) {
+        self.http.end_with_client();
+    }
+
+    /// See [`net::HttpConnection::set_write_timeout`].
+    pub fn set_write_timeout(&self, timeout: Duration) {
+        self.http.set_write_timeout(timeout);
+    }
+
+    /// See [`net::HttpConnection::upgrade`].
+    pub fn upgrade<F>(&self, successor: impl FnOnce(Upgraded, Rc<HttpConnection>) -> F + 'static)
+    where
+        F: Future<Output = ()> + 'static,
+    {
+        let this = self.this.clone();
+        self.http.upgrade(move |io| successor(io, this.upgrade().expect("it lives while it is served")));
+    }
+}
+
+impl Deref for HttpConnection {
+    type Target = net::HttpConnection;
+
+    fn deref(&self) -> &Self::Target {
+        &self.http
+    }
+}
+
+impl fmt::Debug for HttpConnection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.http.fmt(f)
+    }
+}
