@@ -8,17 +8,18 @@ use net::{Connection, Drain, Peer, Version};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::http_connection::HttpConnection;
+use crate::http_streams::HttpStreams;
 use crate::http2;
 use crate::services::Services;
 
 /// What a listener speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocols {
-    /// HTTP/2 is gRPC, HTTP/1 is HTTP.
+    /// gRPC and plain HTTP.
     Both,
     /// gRPC only, as client listeners beside `--listen-client-http-urls`.
     GrpcOnly,
-    /// HTTP/1 only.
+    /// Plain HTTP only: HTTP/1, and HTTP/2 over TLS.
     HttpOnly,
 }
 
@@ -85,14 +86,23 @@ pub async fn serve_connection<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
 
 /// Serves `connection` if the listener offers its protocol.
 pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits: &Limits) {
-    let Connection { io, version, peer, follower, counters, .. } = connection;
+    let Connection { io, version, negotiated_h2, peer, follower, counters, .. } = connection;
+    let connect = {
+        let (services, limits, peer) = (services.clone(), limits.clone(), peer.clone());
+        let (drain, counters) = (follower.drain(), counters.clone());
+        move || HttpConnection::new(services.clone(), &limits, peer.clone(), drain.clone(), counters.clone())
+    };
     // Boxed, so that a connection takes only the memory of its own protocol.
     match (version, limits.protocols) {
+        (Version::Http2, protocols) if negotiated_h2 => {
+            let http = Some(HttpStreams::new(protocols, connect));
+            Box::pin(http2::serve(io, services, limits, peer, follower, counters, http)).await;
+        }
         (Version::Http2, Protocols::Both | Protocols::GrpcOnly) => {
-            Box::pin(http2::serve(io, services, limits, peer, follower, counters)).await;
+            Box::pin(http2::serve(io, services, limits, peer, follower, counters, None)).await;
         }
         (Version::Http1(first), Protocols::Both | Protocols::HttpOnly) => {
-            let http = HttpConnection::new(services.clone(), limits, peer, follower.drain(), counters);
+            let http = connect();
             let handler = |request| services.answer_http(request, http.clone());
             Box::pin(net::serve_http1(io, first, &http, limits.read_header_timeout, follower, handler)).await;
         }

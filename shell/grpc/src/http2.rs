@@ -20,6 +20,7 @@ use crate::call::{GRPC_ENCODING, Incoming, MessageLimits, Responder, UnaryCall};
 use crate::connection::Limits;
 use crate::gzip::Encoding;
 use crate::headers;
+use crate::http_streams::HttpStreams;
 use crate::keepalive::{Keepalive, KeepalivePolicy, Stall};
 use crate::meter::{Meter, PingPolicy, Violation};
 use crate::services::{self, Kind, Life, Services};
@@ -28,7 +29,7 @@ use crate::stream::StreamCall;
 use crate::timeout;
 use crate::wire::Wire;
 
-/// Serves gRPC on `io`, whose preface was read already, until either side ends.
+/// Serves gRPC on `io`, whose preface was read already, until either side ends. `http` takes the requests that are not gRPC.
 pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     io: IO,
     services: Rc<Services>,
@@ -36,6 +37,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     peer: Rc<Peer>,
     follower: Follower,
     counters: Arc<Counters>,
+    http: Option<Rc<HttpStreams>>,
 ) {
     let activity = Activity::new(limits, counters.clone());
     // As in Go, whose port for TLS is served by another library, which counts no pings.
@@ -54,6 +56,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
         connection,
         wire: wire.clone(),
         services,
+        http,
         message_max: limits.message_received_max,
         peer,
         activity,
@@ -136,6 +139,7 @@ struct Driver<IO> {
     connection: Connection<Wire<IO>, Outgoing>,
     wire: Wire<IO>,
     services: Rc<Services>,
+    http: Option<Rc<HttpStreams>>,
     message_max: usize,
     peer: Rc<Peer>,
     activity: Rc<Activity>,
@@ -215,6 +219,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
 
     /// Starts a call: checks in the order of grpc-go, runs it, and gives it a task if it has to wait.
     fn start(&self, request: http::Request<RecvStream>, stream: SendResponse<Outgoing>) {
+        if let Some(http) = self.http.as_ref().filter(|http| http.serves(&request)) {
+            return http.clone().start(request, stream, self.services.clone(), self.activity.clone());
+        }
         let (head, body) = request.into_parts();
         headers::show(&head);
         let content_type = head.headers.get(header::CONTENT_TYPE);

@@ -2,8 +2,8 @@
 //!
 //! Layer: shell. It moves bytes and decides nothing: what a method does is a closure in [`Services`].
 //!
-//! * One port (contract C25): the first 24 bytes decide. The HTTP/2 preface means gRPC, anything else HTTP/1; where a
-//!   listener takes connections with and without TLS ([`Security`]), the very first byte tells which it is.
+//! * One port (contract C25): HTTP/1 is plain HTTP and cleartext HTTP/2 is gRPC. With `h2` over TLS the content type of
+//!   each request decides.
 //! * A unary call whose handler does not wait is answered inside the poll that read it; one that waits becomes one task.
 //!   Responses of one poll leave in one write (`wire`).
 //! * A unary answer that is too large to be kept for one client is made while it is taken ([`LongMessage`]).
@@ -28,6 +28,7 @@ mod gzip;
 mod headers;
 mod http2;
 mod http_connection;
+mod http_streams;
 mod keepalive;
 mod loopback;
 mod meter;

@@ -104,7 +104,7 @@ impl Loopback {
         let (follower, counters) = (self.drain.follow(), self.counters.clone());
         async move {
             if io.read_exact(&mut [0; PREFACE.len()]).await.is_ok() {
-                http2::serve(io, services, &limits, peer, follower, counters).await;
+                http2::serve(io, services, &limits, peer, follower, counters, None).await;
             }
         }
     }

@@ -6,6 +6,7 @@
 //!   nothing on the way of a request is shared or locked (contract C12). Sockets are handed out in turn.
 //! * A [`Listener`] accepts with or without TLS ([`Security`]). The first bytes of a [`Connection`] tell its HTTP version.
 //! * [`serve_http1`] runs an HTTP handler, which may stream its response ([`Body`]) or take the connection over.
+//!   [`serve_http2_stream`] runs the same handler for one stream of an HTTP/2 connection.
 //! * [`Outbox`] collects what the handlers of a thread send to another one, [`Mailbox`] takes it there with one lock and
 //!   one wake-up and brings completions back likewise, [`Waiters`] gives each to its handler.
 //!
@@ -18,6 +19,7 @@ mod drain;
 mod error;
 mod handshake_limit;
 mod http1;
+mod http2;
 mod listen;
 mod mailbox;
 mod outbox;
@@ -34,6 +36,7 @@ pub use connection_limit::{ConnectionLimit, Reserve};
 pub use drain::{Drain, Follower, Phase};
 pub use error::Error;
 pub use http1::{ByteStream, HttpConnection, HttpRequest, HttpResponse, Upgraded, serve_http1, text_error};
+pub use http2::serve_http2_stream;
 pub use listen::{Listener, Security, SocketOptions, prepare_connection};
 pub use mailbox::{Mailbox, MailboxReceiver, Received, mailbox};
 pub use outbox::Outbox;

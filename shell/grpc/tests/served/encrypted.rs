@@ -18,14 +18,14 @@ use tls::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Certificates in a directory that is removed at the end.
-struct Certificates(PathBuf);
+pub struct Certificates(PathBuf);
 
 impl Certificates {
-    fn new(name: &str) -> Self {
+    pub fn new(name: &str) -> Self {
         Certificates(std::env::temp_dir().join(format!("grpc-tls-{}-{name}", std::process::id())))
     }
 
-    fn server(&self, role: Role) -> Arc<tls::Server> {
+    pub fn server(&self, role: Role) -> Arc<tls::Server> {
         let identity = self_signed::identity(&self.0, &["127.0.0.1".to_owned()], 1).unwrap();
         let server = tls::Server::new(ServerOptions {
             role,
@@ -45,7 +45,7 @@ impl Drop for Certificates {
     }
 }
 
-async fn dial(address: SocketAddr, protocol: Option<Protocol>) -> ClientStream<tokio::net::TcpStream> {
+pub async fn dial(address: SocketAddr, protocol: Option<Protocol>) -> ClientStream<tokio::net::TcpStream> {
     let options = ClientOptions { trust: Trust::Anybody, protocol, ..ClientOptions::default() };
     let socket = tokio::net::TcpStream::connect(address).await.unwrap();
     Client::new(options).unwrap().connect(socket, "127.0.0.1").await.unwrap()

@@ -10,4 +10,5 @@ mod encrypted;
 mod ends;
 mod floods;
 mod gzip;
+mod http_streams;
 mod streams;
