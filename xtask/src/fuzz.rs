@@ -30,6 +30,7 @@ const TARGETS: &[Target] = &[
     Target { name: "grpc", input_max: 1024 },
     Target { name: "gateway", input_max: 1024 },
     Target { name: "certificate", input_max: 2048 },
+    Target { name: "tls_input", input_max: 1024 },
     Target { name: "dns", input_max: 1024 },
     Target { name: "tokens", input_max: 512 },
     Target { name: "flags", input_max: 512 },

@@ -120,8 +120,19 @@ impl<'a> Flags<'a> {
             settings.text("tls-min-version"),
             settings.text("tls-max-version"),
             &self.cipher_suites(),
-        )?;
-        let given = Identity::from_flags(self.certificate, self.key)?;
+        );
+        let given = Identity::from_flags(self.certificate, self.key);
+        // Without a TLS listener, leftover settings do not prevent the start.
+        let is_needed = urls.clone().any(|url| url.scheme().is_tls());
+        let is_unused = !is_needed && (self.role == Role::Clients || given == Ok(None));
+        let parameters = match parameters {
+            Err(tls::Error::UnsupportedSuite(..) | tls::Error::NoSuite(_)) if is_unused => {
+                Parameters::default()
+            }
+            parameters => parameters?,
+        };
+        let unless_unused = |error| if is_unused { Ok(None) } else { Err(error) };
+        let given = given.or_else(unless_unused)?;
         let is_given = given.is_some();
         let identity = match given {
             None if self.is_automatic => Some(self.make_certificate(urls.clone())?),
@@ -130,7 +141,9 @@ impl<'a> Flags<'a> {
         if is_given && self.is_automatic {
             tracing::warn!("ignoring {} auto TLS since certs given", self.name());
         }
-        let own = Identity::from_flags(self.own_certificate, self.own_key)?.or_else(|| identity.clone());
+        let own = Identity::from_flags(self.own_certificate, self.own_key)
+            .or_else(unless_unused)?
+            .or_else(|| identity.clone());
         let allowed = self.allowed()?;
         let authorities = some_path(self.authorities);
         let is_restricted = allowed != Allowed::All || !self.revoked.is_empty();
@@ -170,7 +183,6 @@ impl<'a> Flags<'a> {
             // Asked for `h2`, Go's members agree and then do not speak it.
             protocol: None,
         };
-        let is_needed = urls.clone().any(|url| url.scheme().is_tls());
         let server = identity.filter(|_| is_needed).map(|identity| tls::ServerOptions {
             role: self.role,
             identity,

@@ -1,7 +1,7 @@
 //! The side that connects.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 
@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::error_text::words;
 use crate::files::Identity;
 use crate::parameters::Parameters;
-use crate::reloading::Reloading;
+use crate::reloading::{Load, Reloading};
 use crate::verify::{AnyServer, Verifier};
 use crate::x509::path::TrustStore;
 
@@ -62,7 +62,7 @@ pub struct Client {
 
 struct Configs {
     usual: Arc<ClientConfig>,
-    for_absolute_names: Arc<ClientConfig>,
+    verifier: Option<Verifier>,
 }
 
 impl Client {
@@ -75,7 +75,7 @@ impl Client {
         if let Trust::File(path) = &options.trust {
             paths.push(path.clone());
         }
-        Ok(Client { config: Reloading::new(paths, move || config(&options))?, server_name: None })
+        Ok(Client { config: Reloading::new(paths, move |load| config(&options, load))?, server_name: None })
     }
 
     /// Expects every server to be `name`, whichever host is dialled. An empty name changes nothing.
@@ -87,7 +87,7 @@ impl Client {
     /// One that verifies servers by the authorities of the system and shows nothing. It is made once for the process.
     ///
     /// # Errors
-    /// There are none on this machine.
+    /// As [`Client::new`].
     pub fn of_system() -> Result<&'static Client, Error> {
         static CLIENT: LazyLock<Result<Client, Error>> =
             LazyLock::new(|| Client::new(ClientOptions::default()));
@@ -107,43 +107,43 @@ impl Client {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         // A zone says which way to go, not where.
         let host = host.split_once('%').map_or(host, |(address, _)| address);
-        let name = match host.parse::<IpAddr>() {
-            Ok(address) => ServerName::from(address),
-            Err(_) => ServerName::try_from(host.to_owned()).map_err(|_| {
-                io::Error::new(io::ErrorKind::InvalidInput, format!("bad host name {host:?}"))
-            })?,
-        };
+        let name = ServerName::try_from(host.to_owned());
         let configs = self.config.newest_usable();
-        let config = if host.ends_with('.') { &configs.for_absolute_names } else { &configs.usual };
-        let connector = TlsConnector::from(config.clone());
-        let connected = connector.connect(name, io).await;
+        let mut config = configs.usual.clone();
+        if let Some(verifier) = configs.verifier.as_ref().filter(|_| name.is_err() || host.ends_with('.')) {
+            Arc::make_mut(&mut config)
+                .dangerous()
+                .set_certificate_verifier(Arc::new(verifier.for_host(host)));
+        }
+        // rustls cannot send a name such as `etcd.1`. Given an address, it sends no SNI.
+        let name = name.unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
+        let connected = TlsConnector::from(config).connect(name, io).await;
         connected.map_err(|error| io::Error::new(error.kind(), words(&error)))
     }
 }
 
-fn config(options: &ClientOptions) -> Result<Configs, Error> {
+fn config(options: &ClientOptions, load: Load) -> Result<Configs, Error> {
     let Parameters { provider, versions } = &options.parameters;
-    let verify = |trusted| -> [Arc<dyn ServerCertVerifier>; 2] {
-        let verifier = Verifier::new(trusted, &options.allowed);
-        [Arc::new(verifier.for_absolute_names()), Arc::new(verifier)]
+    let trusted = match &options.trust {
+        Trust::System => Some(TrustStore::read(None, load)?),
+        Trust::File(path) => Some(TrustStore::read(Some(path), load)?),
+        Trust::Anybody => None,
     };
-    let [absolute_verifier, verifier] = match &options.trust {
-        Trust::System => verify(TrustStore::read(None)?),
-        Trust::File(path) => verify(TrustStore::read(Some(path))?),
-        Trust::Anybody => [Arc::new(AnyServer) as _, Arc::new(AnyServer) as _],
+    let verifier = trusted.map(|trusted| Verifier::new(trusted, &options.allowed));
+    let installed: Arc<dyn ServerCertVerifier> = match verifier.clone() {
+        Some(verifier) => Arc::new(verifier),
+        None => Arc::new(AnyServer),
     };
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(versions)
         .expect("there are suites for each version that is left")
         .dangerous()
-        .with_custom_certificate_verifier(verifier);
+        .with_custom_certificate_verifier(installed);
     let mut config = match &options.identity {
         Some(identity) => builder.with_client_cert_resolver(Arc::new(identity.load(provider)?)),
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = options.protocol.iter().map(|protocol| protocol.name()).collect();
     config.resumption = Resumption::disabled();
-    let usual = Arc::new(config.clone());
-    config.dangerous().set_certificate_verifier(absolute_verifier);
-    Ok(Configs { usual, for_absolute_names: Arc::new(config) })
+    Ok(Configs { usual: Arc::new(config), verifier })
 }

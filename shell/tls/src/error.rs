@@ -39,14 +39,16 @@ pub enum Error {
     /// A name that nobody has given to a cipher suite.
     #[error("unexpected TLS cipher suite {0:?}")]
     UnknownSuite(String),
-    /// A cipher suite of Go's that there is not here.
-    #[error("TLS cipher suite {0:?} is not supported; supported are {1}")]
+    /// The first of a list of cipher suites that only Go has, and the supported ones.
+    #[error(
+        "TLS cipher suite {0:?} is not supported (weak cipher or no forward secrecy), nor is any other in the list; add one of {1}"
+    )]
     UnsupportedSuite(String, String),
     /// Neither version is left.
     #[error("TLS 1.2 is the highest version allowed, and the cipher suites {0} do not belong to it")]
     NoSuite(String),
     /// No authorities on this machine.
-    #[error("no certificates of authorities on this machine: name a file")]
+    #[error("the system has no CA certificates; install them or name a CA file")]
     NoAuthorities,
     /// A certificate that could not be made.
     #[error("cannot make a certificate: {0}")]

@@ -28,9 +28,13 @@ fn of_tls(error: &Error) -> String {
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "first record does not look like a TLS handshake"
         }
-        Error::PeerIncompatible(
-            PeerIncompatible::NoCipherSuitesInCommon | PeerIncompatible::NoKxGroupsInCommon,
-        ) => "no cipher suite supported by both client and server",
+        Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
+            "no cipher suite supported by both client and server; the client needs TLS 1.3, or an allowed ECDHE suite \
+             with AES-GCM or ChaCha20 (CBC and RSA key exchange are not supported)"
+        }
+        Error::PeerIncompatible(PeerIncompatible::NoKxGroupsInCommon) => {
+            "no key exchanges supported by both client and server; the client needs ECDHE with X25519, P-256 or P-384"
+        }
         Error::PeerIncompatible(
             PeerIncompatible::SupportedVersionsExtensionRequired
             | PeerIncompatible::Tls12NotOffered
@@ -38,7 +42,12 @@ fn of_tls(error: &Error) -> String {
             | PeerIncompatible::Tls13RequiredForQuic,
         ) => "client offered only unsupported versions",
         Error::NoApplicationProtocol => "client requested unsupported application protocols",
-        error => return format!("tls: {error}"),
+        Error::PeerIncompatible(cause) => &format!("peer is incompatible: {}", spelled(cause)),
+        Error::PeerMisbehaved(cause) => &format!("protocol violation: {}", spelled(cause)),
+        Error::InvalidMessage(cause) => &format!("malformed message: {}", spelled(cause)),
+        Error::General(text) => text,
+        Error::Other(cause) => &cause.0.to_string(),
+        error => &spelled(error),
     };
     format!("tls: {text}")
 }
@@ -60,7 +69,7 @@ pub(crate) fn of_certificate(error: &CertificateError) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "certificate specifies an incompatible key usage"
         }
-        error => &error.to_string(),
+        error => &spelled(error),
     };
     format!("x509: {text}")
 }
@@ -91,7 +100,39 @@ fn of_alert(alert: AlertDescription) -> String {
         AlertDescription::DecryptError => "error decrypting message",
         AlertDescription::InternalError => "internal error",
         AlertDescription::NoApplicationProtocol => "no application protocol",
-        other => return format!("{other:?}"),
+        other => return spelled(&other),
     };
     text.to_owned()
+}
+
+/// The name of a variant as lower-case words. rustls displays most of its errors in debug form.
+fn spelled(variant: &dyn std::fmt::Debug) -> String {
+    let (mut words, mut previous) = (String::new(), 'A');
+    for letter in format!("{variant:?}").chars().take_while(char::is_ascii_alphanumeric) {
+        if letter.is_ascii_uppercase() && !previous.is_ascii_uppercase() {
+            words.push(' ');
+        }
+        words.push(letter.to_ascii_lowercase());
+        previous = letter;
+    }
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rare_errors_are_words_too() {
+        for (error, text) in [
+            (
+                Error::AlertReceived(AlertDescription::IllegalParameter),
+                "remote error: tls: illegal parameter",
+            ),
+            (InvalidMessage::MissingData("u8").into(), "tls: malformed message: missing data"),
+            (CertificateError::BadSignature.into(), "tls: failed to verify certificate: x509: bad signature"),
+        ] {
+            assert_eq!(of_tls(&error), text);
+        }
+    }
 }

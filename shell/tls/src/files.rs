@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::certificate::Certificate;
 use crate::error::Error;
+use crate::pem::Pem;
+use crate::private_key;
 use crate::x509::signature;
 
 /// Files with a certificate, the ones that vouch for it behind it, and its key; both PEM.
@@ -54,8 +55,8 @@ impl Identity {
 
     pub(crate) fn read(&self) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {
         let certificates = certificates(&self.certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(&read(&self.key)?)
-            .map_err(|_| Error::content(&self.key, "tls: failed to find PEM block with a private key"))?;
+        let key =
+            private_key::from_pem(&read(&self.key)?).map_err(|reason| Error::content(&self.key, reason))?;
         Ok((certificates, key))
     }
 
@@ -65,28 +66,40 @@ impl Identity {
         let unusable = |error| Error::certificate(&self.certificate, &error);
         let leaf = Certificate::read(&certificates[0]).map_err(unusable)?;
         signature::check_key(&leaf).map_err(unusable)?;
-        let key = provider.key_provider.load_private_key(key).map_err(|error| match error {
-            rustls::Error::General(text) => Error::content(&self.key, format!("unusable key: {text}")),
-            error => Error::content(&self.key, error.to_string()),
-        })?;
+        let key = provider
+            .key_provider
+            .load_private_key(key)
+            .map_err(|_| Error::content(&self.key, private_key::UNUSABLE))?;
         if key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
-            return Err(Error::content(&self.key, "tls: private key does not match public key"));
+            let reason = format!(
+                "expected the key of the first certificate in {}: tls: private key does not match public key",
+                self.certificate.display()
+            );
+            return Err(Error::content(&self.key, reason));
         }
         Ok(CertifiedKey::new(certificates, key).into())
     }
 }
 
 /// The certificates of a PEM file, at least one.
-pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let text = read(path)?;
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    match certificates {
-        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        Ok(_) => Err(Error::content(path, "tls: failed to find any PEM data in certificate input")),
-        Err(error) => Err(Error::content(path, error.to_string())),
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let pem = Pem::parse(&read(path)?);
+    let blocks = pem.blocks.iter().filter(|block| block.label == "CERTIFICATE");
+    let certificates: Vec<_> = blocks.map(|block| block.der.clone().into()).collect();
+    if certificates.is_empty() {
+        let reason = format!("{}: tls: failed to find any PEM data in certificate input", pem.diagnosis());
+        return Err(Error::content(path, reason));
     }
+    warn_of_damage(path, &pem);
+    Ok(certificates)
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
     std::fs::read(path).map_err(|error| Error::open(path, &error))
+}
+
+pub(crate) fn warn_of_damage(path: &Path, pem: &Pem) {
+    if pem.damaged > 0 {
+        tracing::warn!(path = %path.display(), count = pem.damaged, "ignoring truncated or damaged PEM blocks");
+    }
 }

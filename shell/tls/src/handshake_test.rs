@@ -12,7 +12,7 @@ use crate::{
     Server, ServerOptions, Trust, self_signed,
 };
 
-fn server_options(identity: Identity) -> ServerOptions {
+pub(crate) fn server_options(identity: Identity) -> ServerOptions {
     ServerOptions {
         role: Role::Clients,
         identity,
@@ -27,7 +27,7 @@ fn server_options(identity: Identity) -> ServerOptions {
 type Outcome = (Result<(), String>, Option<(Option<String>, Option<Protocol>)>);
 
 /// Connects, sends a word there and back.
-async fn meet(server: &Server, client: &Client, host: &str) -> Outcome {
+pub(crate) async fn meet(server: &Server, client: &Client, host: &str) -> Outcome {
     let remote: SocketAddr = "127.0.0.1:4000".parse().unwrap();
     let (near, far) = duplex(1 << 16);
     let serving = async {
@@ -49,11 +49,11 @@ async fn meet(server: &Server, client: &Client, host: &str) -> Outcome {
     (called.map_err(|error| error.to_string()), served)
 }
 
-fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
-fn client(authority: &Authority, identity: Option<Identity>) -> ClientOptions {
+pub(crate) fn client(authority: &Authority, identity: Option<Identity>) -> ClientOptions {
     ClientOptions { identity, trust: Trust::File(authority.file()), ..ClientOptions::default() }
 }
 
@@ -309,4 +309,15 @@ fn a_fixed_server_name_replaces_the_dialled_host() {
     let named = |name| Client::new(client(&authority, None)).unwrap().with_server_name(name);
     assert!(block_on(meet(&server, &named("a"), "b")).0.is_ok());
     assert!(block_on(meet(&server, &named("b"), "a")).0.is_err());
+}
+
+#[test]
+fn hosts_that_rustls_rejects_are_verified_like_others() {
+    let authority = Authority::new("ca");
+    let hosts = ["etcd.1", "etcd-.test", "0.0.0.0"];
+    let server = Server::new(server_options(authority.sign("server", "server", &hosts, 1))).unwrap();
+    let client = Client::new(client(&authority, None)).unwrap();
+    let connect = |host| block_on(meet(&server, &client, host)).0;
+    assert_eq!(hosts.map(connect), [Ok(()), Ok(()), Ok(())]);
+    assert!(connect("etcd.2").unwrap_err().ends_with("valid for etcd.1, etcd-.test, not etcd.2"));
 }

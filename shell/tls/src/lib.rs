@@ -25,19 +25,26 @@
 mod allowed;
 mod certificate;
 mod client;
+mod der;
 mod error;
 mod error_text;
 mod files;
 mod handshaker;
+mod hello;
 mod origin;
 mod parameters;
+mod pem;
+mod private_key;
 mod reloading;
 mod revoked;
 pub mod self_signed;
 mod server;
+mod sni;
 mod verify;
 mod x509;
 
+#[cfg(test)]
+mod files_test;
 #[cfg(test)]
 mod handshake_test;
 #[cfg(test)]
@@ -52,6 +59,17 @@ pub use parameters::Parameters;
 pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions, ServerStream};
 #[doc(hidden)]
 pub use x509::path::fuzz_certificate;
+
+/// For the fuzz target: whether `bytes` are a private key, a CRL or a ClientHello with a server name, in PEM or not.
+#[doc(hidden)]
+pub fn fuzz_input(bytes: &[u8]) -> bool {
+    let masked = sni::toggled(bytes);
+    assert_eq!(sni::toggled(&masked), bytes, "the transcript must get the bytes that were sent");
+    (masked != bytes)
+        | private_key::from_pem(bytes).is_ok()
+        | private_key::normalize(bytes).is_some()
+        | revoked::Revoked::parse(bytes).is_some()
+}
 
 /// A protocol that is negotiated within the handshake (ALPN).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

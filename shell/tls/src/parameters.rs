@@ -23,10 +23,10 @@ impl Default for Parameters {
 impl Parameters {
     /// The parameters of `--tls-min-version`, `--tls-max-version` and `--cipher-suites`. A version is `TLS1.2`, `TLS1.3`
     /// or empty, which sets no limit; other texts count as empty. `suites` are IANA names; those of TLS 1.3 are always
-    /// allowed and need not be named.
+    /// allowed and need not be named. Those that only Go has are skipped with a warning.
     ///
     /// # Errors
-    /// [`Error::UnknownSuite`], [`Error::UnsupportedSuite`], and [`Error::NoSuite`] if nothing is left.
+    /// [`Error::UnknownSuite`]; [`Error::UnsupportedSuite`] or [`Error::NoSuite`] if nothing is left.
     pub fn new(version_min: &str, version_max: &str, suites: &[String]) -> Result<Parameters, Error> {
         let mut parameters = Parameters::default();
         if version_min == "TLS1.3" {
@@ -38,7 +38,19 @@ impl Parameters {
         if suites.is_empty() {
             return Ok(parameters);
         }
-        let allowed = suites.iter().map(|name| suite(name)).collect::<Result<Vec<_>, _>>()?;
+        let (weak, rest): (Vec<_>, Vec<_>) =
+            suites.iter().partition(|name| OTHER_SUITES_OF_GO.contains(&name.as_str()));
+        let allowed = rest.iter().map(|name| suite(name)).collect::<Result<Vec<_>, _>>()?;
+        if allowed.is_empty() && version_min != "TLS1.3" {
+            let names: Vec<_> = SUITES.iter().filter(|suite| suite.tls13().is_none()).map(name_of).collect();
+            return Err(Error::UnsupportedSuite(suites[0].clone(), names.join(", ")));
+        }
+        if !weak.is_empty() {
+            tracing::warn!(
+                "cipher-suites" = log::Json::strings(weak).value(),
+                "ignoring unsupported cipher suites (weak cipher or no forward secrecy); using the rest"
+            );
+        }
         let mut provider = provider();
         provider.cipher_suites.retain(|suite| suite.tls13().is_some() || allowed.contains(&suite.suite()));
         if provider.cipher_suites.iter().all(|suite| suite.tls13().is_some()) {
@@ -63,14 +75,7 @@ fn provider() -> CryptoProvider {
 
 fn suite(name: &str) -> Result<CipherSuite, Error> {
     let found = SUITES.iter().find(|suite| name_of(suite) == name || short_name_of(suite) == Some(name));
-    if let Some(suite) = found {
-        return Ok(suite.suite());
-    }
-    if !OTHER_SUITES_OF_GO.contains(&name) {
-        return Err(Error::UnknownSuite(name.to_owned()));
-    }
-    let names: Vec<_> = SUITES.iter().filter(|suite| suite.tls13().is_none()).map(name_of).collect();
-    Err(Error::UnsupportedSuite(name.to_owned(), names.join(", ")))
+    found.map(SupportedCipherSuite::suite).ok_or_else(|| Error::UnknownSuite(name.to_owned()))
 }
 
 /// The IANA name.
@@ -133,6 +138,14 @@ mod tests {
         assert_eq!(check("TLS1.2", "", one), Ok((2, 4)));
         assert_eq!(check("TLS1.2", "", &format!("{one},TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305")), Ok((2, 5)));
         assert_eq!(check("TLS1.2", "", "TLS_AES_128_GCM_SHA256"), Ok((1, 3)), "nothing is left for TLS 1.2");
+    }
+
+    #[test]
+    fn suites_that_only_go_has_are_skipped() {
+        let weak = OTHER_SUITES_OF_GO.join(",");
+        assert_eq!(check("", "", &format!("{weak},TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256")), Ok((2, 4)));
+        assert_eq!(check("", "", &format!("TLS_AES_128_GCM_SHA256,{weak}")), Ok((1, 3)));
+        assert_eq!(check("", "", &format!("{weak},TLS_X")), check("", "", "TLS_X"));
     }
 
     #[test]

@@ -9,7 +9,14 @@ use parking_lot::Mutex;
 
 use crate::error::Error;
 
-type Make<T> = Box<dyn Fn() -> Result<T, Error> + Send + Sync>;
+/// Whether there is an earlier value to fall back on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Load {
+    First,
+    Again,
+}
+
+type Make<T> = Box<dyn Fn(Load) -> Result<T, Error> + Send + Sync>;
 
 /// A value made of files. Whoever asks for it looks at the files' times and sizes first, which costs microseconds; so
 /// nobody has to be told of a change, and there is nothing to watch.
@@ -34,11 +41,11 @@ impl<T> Reloading<T> {
     /// Makes the first value with `make`, which reads `paths`.
     pub(crate) fn new(
         paths: Vec<PathBuf>,
-        make: impl Fn() -> Result<T, Error> + Send + Sync + 'static,
+        make: impl Fn(Load) -> Result<T, Error> + Send + Sync + 'static,
     ) -> Result<Reloading<T>, Error> {
         // Before the files are read: a change in between is seen the next time.
         let stamps = stamps(&paths);
-        let state = State { value: Arc::new(make()?), stamps, complaint: None };
+        let state = State { value: Arc::new(make(Load::First)?), stamps, complaint: None };
         Ok(Reloading { paths, make: Box::new(make), state: Mutex::new(state) })
     }
 
@@ -66,7 +73,7 @@ impl<T> Reloading<T> {
         if state.stamps == stamps && state.complaint.is_none() {
             return;
         }
-        match (self.make)() {
+        match (self.make)(Load::Again) {
             Ok(value) => *state = State { value: Arc::new(value), stamps, complaint: None },
             Err(error) => state.complaint = Some(error),
         }

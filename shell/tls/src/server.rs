@@ -7,20 +7,24 @@ use std::time::Duration;
 
 use log::Json;
 use rustls::ServerConfig;
-use rustls::server::{Acceptor, NoServerSessionStorage};
+use rustls::crypto::CryptoProvider;
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::SingleCertAndKey;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::StartHandshake;
 
 use crate::Protocol;
 use crate::allowed::Allowed;
 use crate::certificate::Certificate;
 use crate::error::Error;
-use crate::error_text::words;
+use crate::error_text::{of_certificate, words};
 use crate::files::Identity;
+use crate::hello::{self, Hello};
 use crate::origin;
 use crate::parameters::Parameters;
-use crate::reloading::Reloading;
+use crate::reloading::{Load, Reloading};
 use crate::revoked::Revoked;
+use crate::sni;
 use crate::verify::Verifier;
 use crate::x509::path::TrustStore;
 
@@ -61,7 +65,7 @@ pub struct ServerOptions {
     pub client_authentication: ClientAuthentication,
     /// Names that these certificates must carry.
     pub allowed: Allowed,
-    /// A list of revoked certificates, in DER. While it cannot be read nobody gets in who shows a certificate.
+    /// A CRL, in DER or PEM. While it is unreadable, every client certificate is rejected.
     pub revoked: Option<PathBuf>,
     /// Versions and cipher suites.
     pub parameters: Parameters,
@@ -76,7 +80,7 @@ pub struct Server {
     checks_address: bool,
     /// The same for [`Server::for_metrics`].
     metrics_check_address: bool,
-    config: Arc<Reloading<ServerConfig>>,
+    config: Arc<Reloading<Configs>>,
     revoked: Option<Arc<Reloading<Revoked>>>,
 }
 
@@ -112,13 +116,16 @@ impl Server {
         if let ClientAuthentication::File(path) = &options.client_authentication {
             paths.push(path.clone());
         }
-        let list = |path: PathBuf| Reloading::new(vec![path.clone()], move || Revoked::read(&path));
+        let list = |path: PathBuf| Reloading::new(vec![path.clone()], move |_| Revoked::read(&path));
+        // As in Go, the CRL is not needed unless clients present certificates.
+        let crl =
+            options.revoked.clone().filter(|_| options.client_authentication != ClientAuthentication::None);
         Ok(Server {
             role: options.role,
             checks_address: options.role == Role::Peers { checks_address: true },
             metrics_check_address: false,
-            revoked: options.revoked.clone().map(list).transpose()?.map(Arc::new),
-            config: Arc::new(Reloading::new(paths, move || config(&options))?),
+            revoked: crl.map(list).transpose()?.map(Arc::new),
+            config: Arc::new(Reloading::new(paths, move |load| configs(&options, load))?),
         })
     }
 
@@ -151,7 +158,11 @@ impl Server {
         None
     }
 
-    async fn handshake<IO>(&self, io: IO, remote: Option<SocketAddr>) -> Result<Accepted<IO>, Box<Rejected>>
+    async fn handshake<IO>(
+        &self,
+        mut io: IO,
+        remote: Option<SocketAddr>,
+    ) -> Result<Accepted<IO>, Box<Rejected>>
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
@@ -160,11 +171,19 @@ impl Server {
             let has_left = reason == "EOF";
             Box::new(Rejected { server_name: server_name.into(), reason, has_left, ..Rejected::default() })
         };
-        let begun = LazyConfigAcceptor::new(Acceptor::default(), io).await;
-        let begun = begun.map_err(|error| failed("", &error))?;
-        let server_name = begun.client_hello().server_name().unwrap_or_default().to_owned();
-        let config = self.config.newest_usable();
-        let stream = begun.into_stream(config).await.map_err(|error| failed(&server_name, &error))?;
+        let hello = hello::read(&mut io).await.map_err(|error| failed("", &error))?;
+        let configs = self.config.newest_usable();
+        let (server_name, stream) = match hello {
+            Hello::Accepted(hello) => (
+                hello.client_hello().server_name().unwrap_or_default().to_owned(),
+                StartHandshake::from_parts(*hello, io).into_stream(configs.usual.clone()).await,
+            ),
+            Hello::InvalidName(received) => (
+                String::new(),
+                Box::pin(hello::accept_masked(io, &received, configs.unmasking.clone())).await,
+            ),
+        };
+        let stream = stream.map_err(|error| failed(&server_name, &error))?;
         let connection = stream.get_ref().1;
         let protocol = match connection.alpn_protocol() {
             Some(b"h2") => Some(Protocol::Http2),
@@ -176,7 +195,7 @@ impl Server {
         };
         // It was read before, or the handshake had failed.
         let certificate = Certificate::read(first)
-            .map_err(|error| Box::new(Rejected { reason: error.to_string(), ..Rejected::default() }))?;
+            .map_err(|error| Box::new(Rejected { reason: of_certificate(&error), ..Rejected::default() }))?;
         let checked =
             self.check(connection.peer_certificates().unwrap_or_default(), &certificate, remote).await;
         let common_name = certificate.common_name();
@@ -229,33 +248,50 @@ impl Server {
     }
 }
 
-fn config(options: &ServerOptions) -> Result<ServerConfig, Error> {
-    let Parameters { provider, versions } = &options.parameters;
-    let builder = ServerConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(versions)
-        .expect("there are suites for each version that is left");
+struct Configs {
+    usual: Arc<ServerConfig>,
+    /// For clients whose server name has to be masked.
+    unmasking: Arc<ServerConfig>,
+}
+
+fn configs(options: &ServerOptions, load: Load) -> Result<Configs, Error> {
     let trusted = match &options.client_authentication {
         ClientAuthentication::None => None,
-        ClientAuthentication::System => Some(TrustStore::read(None)?),
-        ClientAuthentication::File(path) => Some(TrustStore::read(Some(path))?),
+        ClientAuthentication::System => Some(TrustStore::read(None, load)?),
+        ClientAuthentication::File(path) => Some(TrustStore::read(Some(path), load)?),
     };
-    let builder = match trusted {
-        Some(trusted) => {
-            let verifier = Verifier::new(trusted, &options.allowed);
-            builder.with_client_cert_verifier(Arc::new(verifier))
-        }
+    let verifier = trusted.map(|trusted| Verifier::new(trusted, &options.allowed));
+    let provider = &options.parameters.provider;
+    let identity = Arc::new(options.identity.load(provider)?);
+    let unmasking = verifier.as_ref().map(Verifier::unmasking);
+    Ok(Configs {
+        usual: config(options, provider.clone(), verifier, identity.clone()),
+        unmasking: config(options, Arc::new(sni::unmasking(provider)), unmasking, identity),
+    })
+}
+
+fn config(
+    options: &ServerOptions,
+    provider: Arc<CryptoProvider>,
+    verifier: Option<Verifier>,
+    identity: Arc<SingleCertAndKey>,
+) -> Arc<ServerConfig> {
+    let builder = ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&options.parameters.versions)
+        .expect("there are suites for each version that is left");
+    let builder = match verifier {
+        Some(verifier) => builder.with_client_cert_verifier(Arc::new(verifier)),
         None => builder.with_no_client_auth(),
     };
-    let mut config = builder.with_cert_resolver(Arc::new(options.identity.load(provider)?));
-    // The first that both know is taken. Clients of gRPC name `h2` alone; those that name both want pages, which are
-    // served by HTTP/1.
+    let mut config = builder.with_cert_resolver(identity);
+    // The server's order decides. A proxy that offers both needs `h2` for gRPC.
     config.alpn_protocols = match options.role {
-        Role::Clients => vec![Protocol::Http1.name(), Protocol::Http2.name()],
+        Role::Clients => vec![Protocol::Http2.name(), Protocol::Http1.name()],
         Role::Peers { .. } => vec![Protocol::Http1.name()],
     };
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
-    Ok(config)
+    Arc::new(config)
 }
 
 /// As in etcd; until then the connection costs a socket and little memory.

@@ -11,26 +11,34 @@ use rustls::{
 
 use crate::allowed::Allowed;
 use crate::certificate::{Certificate, Purpose};
+use crate::sni;
 use crate::x509::path::TrustStore;
-use crate::x509::{hostname, signature};
+use crate::x509::{hostname, rejected, signature};
 
 /// Verifies the other side of a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Verifier {
     trusted: Arc<TrustStore>,
     allowed: Allowed,
-    host_suffix: &'static str,
+    /// The host to verify, if it is not the one that rustls was given.
+    host: Option<String>,
+    is_sni_masked: bool,
 }
 
 impl Verifier {
     pub(crate) fn new(trusted: TrustStore, allowed: &Allowed) -> Self {
-        Self { trusted: Arc::new(trusted), allowed: allowed.clone(), host_suffix: "" }
+        Self { trusted: Arc::new(trusted), allowed: allowed.clone(), host: None, is_sni_masked: false }
     }
 
-    /// The same for hosts that were dialled with a trailing dot. rustls strips it, but in Go only such a host matches an
-    /// alternative name that has one.
-    pub(crate) fn for_absolute_names(&self) -> Self {
-        Self { host_suffix: ".", ..self.clone() }
+    /// The same for a host that rustls would reject, or strip of its trailing dot: in Go only a host with that dot
+    /// matches an alternative name that has one.
+    pub(crate) fn for_host(&self, host: &str) -> Self {
+        Self { host: Some(host.to_owned()), ..self.clone() }
+    }
+
+    /// The same for handshakes with a masked server name: a TLS 1.2 client signs the transcript itself, not its hash.
+    pub(crate) fn unmasking(&self) -> Self {
+        Self { is_sni_masked: true, ..self.clone() }
     }
 }
 
@@ -57,6 +65,7 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
+        let message = if self.is_sni_masked { &sni::toggled(message) } else { message };
         signature::check_tls12(message, certificate, signed)
     }
 
@@ -85,8 +94,13 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, TlsError> {
         let leaf = Certificate::read(end_entity)?;
         self.trusted.verify(&leaf, intermediates, now, Purpose::Server)?;
-        if !hostname::covers(&leaf, &(server_name.to_str() + self.host_suffix)) {
+        let host = self.host.as_deref().map_or_else(|| server_name.to_str(), Into::into);
+        if !hostname::covers(&leaf, &host) {
             let presented = match server_name {
+                _ if self.host.is_some() => {
+                    let names = leaf.dns_names().join(", ");
+                    return Err(rejected(format!("certificate is valid for {names}, not {host}")).into());
+                }
                 ServerName::IpAddress(_) => leaf.addresses().iter().map(ToString::to_string).collect(),
                 _ => leaf.dns_names(),
             };

@@ -15,6 +15,6 @@ use std::sync::Arc;
 use rustls::{CertificateError, OtherError};
 
 /// A rejection for which rustls has no variant.
-fn rejected(reason: impl Into<String>) -> CertificateError {
+pub(crate) fn rejected(reason: impl Into<String>) -> CertificateError {
     CertificateError::Other(OtherError(Arc::new(std::io::Error::other(reason.into()))))
 }

@@ -12,6 +12,8 @@ use super::{name_constraints, policies, rejected, signature, well_formed};
 use crate::certificate::{Certificate, Purpose};
 use crate::error::Error;
 use crate::files;
+use crate::pem::Pem;
+use crate::reloading::Load;
 
 /// Issuers tried for one leaf, as in Go. It bounds the signature checks and the recursion that a stranger can cause.
 const CANDIDATES_MAX: usize = 100;
@@ -22,33 +24,74 @@ pub(crate) struct TrustStore {
     certificates: Vec<CertificateDer<'static>>,
     /// Their subjects, in the same order.
     subjects: Vec<DistinguishedName>,
+    /// Why there are none.
+    empty: Option<Error>,
 }
 
 impl TrustStore {
-    /// Those of a PEM file, or of the system without one.
-    pub(crate) fn read(path: Option<&Path>) -> Result<Self, Error> {
-        let certificates = match path {
-            Some(path) => files::certificates(path)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        };
+    /// Those of a PEM file, under any label, or of the system without one.
+    ///
+    /// As in Go, finding none does not prevent the start, since they may never be needed. On a reload it is an error: the
+    /// file is probably being written.
+    pub(crate) fn read(path: Option<&Path>, load: Load) -> Result<Self, Error> {
         let mut store = Self::default();
-        let mut unusable = None;
-        for der in certificates {
-            match Certificate::read(&der).map(|read| read.subject().as_raw().to_vec()) {
-                Ok(subject) => {
-                    store.subjects.push(subject.into());
-                    store.certificates.push(der);
-                }
-                Err(error) => unusable = path.map(|path| Error::certificate(path, &error)),
+        let if_empty = match path {
+            Some(path) => {
+                let pem = Pem::parse(&files::read(path)?);
+                store.add_file(path, &pem)?;
+                Error::content(path, format!("no CA certificate: {}", pem.diagnosis()))
             }
-        }
+            None => {
+                for der in rustls_native_certs::load_native_certs().certs {
+                    if let Ok(certificate) = Certificate::read(&der) {
+                        store.add(&certificate);
+                    }
+                }
+                Error::NoAuthorities
+            }
+        };
         if store.certificates.is_empty() {
-            return Err(unusable.unwrap_or(Error::NoAuthorities));
-        }
-        if let Some(error) = unusable {
-            tracing::warn!(%error, "ignoring a malformed CA certificate");
+            if load == Load::Again {
+                return Err(if_empty);
+            }
+            tracing::warn!(error = %if_empty, "no CA is trusted; every certificate will be rejected");
+            store.empty = Some(if_empty);
         }
         Ok(store)
+    }
+
+    fn add_file(&mut self, path: &Path, pem: &Pem) -> Result<(), Error> {
+        files::warn_of_damage(path, pem);
+        let mut malformed = None;
+        for block in &pem.blocks {
+            match Certificate::read(&block.der.as_slice().into()) {
+                Ok(certificate) => {
+                    if let Err(error) = signature::check_key(&certificate) {
+                        let error = Error::certificate(path, &error);
+                        tracing::warn!(%error, "certificates issued by this CA will be rejected");
+                    }
+                    self.add(&certificate);
+                }
+                Err(error) => {
+                    let (label, cause) = (&block.label, crate::error_text::of_certificate(&error));
+                    malformed = Some(Error::content(
+                        path,
+                        format!("a {label:?} block must be replaced by a plain CA certificate: {cause}"),
+                    ));
+                }
+            }
+        }
+        match malformed {
+            Some(error) if self.certificates.is_empty() => return Err(error),
+            Some(error) => tracing::warn!(%error, "ignoring a malformed CA certificate"),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, certificate: &Certificate<'_>) {
+        self.subjects.push(certificate.subject().as_raw().to_vec().into());
+        self.certificates.push(certificate.as_raw().to_vec().into());
     }
 
     pub(crate) fn subjects(&self) -> &[DistinguishedName] {
@@ -63,6 +106,9 @@ impl TrustStore {
         now: UnixTime,
         purpose: Purpose,
     ) -> Result<(), CertificateError> {
+        if let Some(cause) = &self.empty {
+            return Err(rejected(format!("certificate signed by unknown authority ({cause})")));
+        }
         let intermediates = intermediates.iter().map(Certificate::read).collect::<Result<Vec<_>, _>>()?;
         if self.certificates.iter().any(|trusted| trusted.as_ref() == leaf.as_raw()) {
             return validate(&[leaf], now, purpose);

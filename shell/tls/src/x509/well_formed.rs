@@ -11,6 +11,7 @@ use x509_parser::prelude::{X509Certificate, X509Version};
 
 use super::name_constraints::{is_supported, is_valid_constraint, is_valid_name};
 use super::rejected;
+use crate::der::{FIELD_0, OCTET_STRING, OID, Reader, SEQUENCE};
 
 /// The extensions that path validation evaluates.
 const EVALUATED: &[Oid<'static>] = &[
@@ -58,6 +59,7 @@ pub(crate) fn check(certificate: &X509Certificate<'_>) -> Result<(), Certificate
 
 fn is_valid(extension: &X509Extension<'_>) -> bool {
     match extension.parsed_extension() {
+        _ if read_informational(extension).is_none() => false,
         _ if NEVER_CRITICAL.contains(&extension.oid) => !extension.critical,
         ParsedExtension::ParseError { .. } => !EVALUATED.contains(&extension.oid),
         ParsedExtension::SubjectAlternativeName(names) => names.general_names.iter().all(is_valid_name),
@@ -75,11 +77,43 @@ fn is_valid(extension: &X509Extension<'_>) -> bool {
     }
 }
 
+/// Reads as much of a key identifier, an authority information access or CRL distribution points as Go does.
+fn read_informational(extension: &X509Extension<'_>) -> Option<()> {
+    const KEY_IDENTIFIER: u8 = 0x80;
+    const URI: u8 = 0x86;
+    let mut value = Reader(extension.value);
+    if extension.oid == oid::OID_X509_EXT_SUBJECT_KEY_IDENTIFIER {
+        value.take(OCTET_STRING)?;
+    } else if extension.oid == oid::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER {
+        value.take(SEQUENCE)?.optional(KEY_IDENTIFIER)?;
+    } else if extension.oid == oid::OID_PKIX_AUTHORITY_INFO_ACCESS {
+        for mut access in value.take(SEQUENCE)?.sequences()? {
+            access.take(OID).filter(|method| is_valid_oid(method.0))?;
+            access.optional(URI)?;
+        }
+    } else if extension.oid == oid::OID_X509_EXT_CRL_DISTRIBUTION_POINTS {
+        for mut point in value.take(SEQUENCE)?.sequences()?.into_iter().filter(|point| point.is_at(FIELD_0)) {
+            let mut names = point.take(FIELD_0)?.take(FIELD_0)?;
+            while names.is_at(URI) {
+                names.take(URI)?;
+            }
+        }
+    }
+    Some(())
+}
+
+/// Whether every arc is complete, minimally encoded and below 2^31.
+fn is_valid_oid(contents: &[u8]) -> bool {
+    let mut arcs = contents.split_inclusive(|byte| *byte < 0x80);
+    contents.last().is_some_and(|byte| *byte < 0x80)
+        && arcs.all(|arc| arc[0] != 0x80 && (arc.len(), arc[0]) < (5, 0x88))
+}
+
 pub(super) fn has_unhandled_critical_extension(certificate: &X509Certificate<'_>) -> bool {
     let is_handled = |extension: &X509Extension<'_>| match extension.parsed_extension() {
         ParsedExtension::SubjectAlternativeName(names) => names.general_names.iter().any(is_supported),
         ParsedExtension::NameConstraints(constraints) => bases(constraints).all(is_supported),
-        ParsedExtension::CRLDistributionPoints(_) => true,
+        _ if extension.oid == oid::OID_X509_EXT_CRL_DISTRIBUTION_POINTS => true,
         _ => EVALUATED.contains(&extension.oid),
     };
     certificate.extensions().iter().any(|extension| extension.critical && !is_handled(extension))

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
@@ -30,27 +31,29 @@ func main() {
 	_, unrelated := new(pki).issue("unrelated", newKey(), nil, true)
 	for range *count {
 		p := newPKI(stranger, unrelated)
-		key := must(x509.MarshalPKCS8PrivateKey(p.key))
-		err := json.NewEncoder(os.Stdout).Encode(sample{
-			Traits:        p.traits,
-			Trusted:       encode("CERTIFICATE", p.trusted...),
-			Chain:         encode("CERTIFICATE", p.sent...),
-			Key:           encode("PRIVATE KEY", key),
-			Host:          p.host,
-			ClientVerdict: verdict(p, x509.ExtKeyUsageClientAuth, ""),
-			ServerVerdict: verdict(p, x509.ExtKeyUsageServerAuth, p.host),
-		})
-		if err != nil {
+		s := p.files()
+		s.ClientVerdict = s.verdict(x509.ExtKeyUsageClientAuth, "")
+		s.ServerVerdict = s.verdict(x509.ExtKeyUsageServerAuth, p.host)
+		if err := json.NewEncoder(os.Stdout).Encode(s); err != nil {
 			log.Fatal(err)
 		}
 	}
 }
 
-func verdict(p *pki, usage x509.ExtKeyUsage, host string) string {
+func (s sample) verdict(usage x509.ExtKeyUsage, host string) string {
 	roots, intermediates := x509.NewCertPool(), x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(encode("CERTIFICATE", p.trusted...)))
+	// etcd takes a CA under any label.
+	for block, rest := pem.Decode([]byte(s.Trusted)); block != nil; block, rest = pem.Decode(rest) {
+		if root, err := x509.ParseCertificate(block.Bytes); err == nil {
+			roots.AddCert(root)
+		}
+	}
+	pair, err := tls.X509KeyPair([]byte(s.Chain), []byte(s.Key))
+	if err != nil {
+		return err.Error()
+	}
 	var leaf *x509.Certificate
-	for _, der := range p.sent {
+	for _, der := range pair.Certificate {
 		switch parsed, err := x509.ParseCertificate(der); {
 		case err != nil:
 			return err.Error()

@@ -26,6 +26,7 @@ var themes = []theme{
 	{traits: limits, rarity: 12},
 	{traits: limits, rarity: 7},
 	{traits: encodings, rarity: 14},
+	{traits: informational, rarity: 3},
 	{traits: policies, rarity: 1},
 	{traits: policies, rarity: 2},
 	{traits: names(dnsName, dnsNames, domains), rarity: 1},
@@ -121,6 +122,21 @@ var encodings = []trait{
 		}
 	}},
 }
+
+// Extensions that verification does not use but parsing checks, mostly with one byte changed.
+var informational = []trait{{"informational extension", func(d *draft) {
+	location := element(uri, []byte("a"))
+	extension := pick(
+		pkix.Extension{Id: []int{2, 5, 29, subjectKeyID}, Value: small(asn1.TagOctetString)},
+		pkix.Extension{Id: []int{2, 5, 29, 35}, Value: element(sequence, small(0x80), small(0x82))},
+		pkix.Extension{Id: []int{1, 3, 6, 1, 5, 5, 7, 1, 1}, Value: element(sequence, element(sequence, oid(1, 2, 3), location))},
+		pkix.Extension{Id: []int{2, 5, 29, crlPoints}, Critical: oneIn(3), Value: element(sequence, element(sequence, element(0xa0, element(0xa0, location, location))))},
+	)
+	if !oneIn(5) {
+		extension.Value[random.Intn(len(extension.Value))] = pick[byte](0, 1, 4, sequence, 0x80, 0x81, uri, 0xa1)
+	}
+	d.ExtraExtensions = append(d.ExtraExtensions, extension)
+}}}
 
 var policies = []trait{{"policies", func(d *draft) {
 	one, two, anything := oid(1, 2, 1), oid(1, 2, 2), oid(2, 5, 29, 32, 0)
