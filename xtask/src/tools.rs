@@ -37,6 +37,7 @@ const OWN_GO_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "differ", module: "interop/go/v3.7", package: "./cmd/differ" },
     GoProgram { name: "chains", module: "interop/go/v3.7", package: "./cmd/chains" },
     GoProgram { name: "values", module: "interop/go/v3.7", package: "./cmd/values" },
+    GoProgram { name: "protocols", module: "interop/go/v3.7", package: "./cmd/protocols" },
     GoProgram { name: "recipes", module: "interop/go/v3.7", package: "./cmd/recipes" },
     GoProgram { name: "access", module: "interop/go/v3.7", package: "./cmd/access" },
     GoProgram { name: "witness", module: "interop/go/v3.7", package: "./cmd/witness" },

@@ -31,6 +31,7 @@ mod mirror;
 mod monitoring;
 mod other_clients;
 mod preflight;
+mod protocols;
 mod refusals;
 mod session;
 mod snapshots;
