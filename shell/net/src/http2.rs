@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::future::{pending, poll_fn};
 use std::pin::Pin;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, Bytes};
 use h2::server::SendResponse;
@@ -22,6 +22,8 @@ use crate::body::Body;
 use crate::http1::{HttpRequest, HttpResponse};
 
 const PIPE_BYTES: usize = 16 << 10;
+/// How long a client may keep sending a request that already has its response.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Forbidden in HTTP/2. Source: RFC 9113, section 8.2.2.
 const CONNECTION_HEADERS: [&str; 5] =
     ["connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"];
@@ -34,7 +36,7 @@ pub async fn serve_http2_stream<B: Buf>(
     buffer: impl Fn(Bytes) -> B,
     handler: impl AsyncFnOnce(HttpRequest) -> HttpResponse,
 ) {
-    let (head, data) = request.into_parts();
+    let (head, mut data) = request.into_parts();
     let (sender, mut receiver) = mpsc::channel(1);
     let responding = async {
         let Some(body) = receiver.recv().await else { return Ok(()) };
@@ -50,11 +52,18 @@ pub async fn serve_http2_stream<B: Buf>(
     };
     tokio::select! {
         biased;
-        never = convert_body(data, sender) => match never {},
+        never = convert_body(&mut data, sender) => match never {},
         result = responding => if let Err(error) = result {
             tracing::debug!(%error, "http2 stream ended");
         },
     }
+    // Dropping an unfinished request resets the stream, and curl then discards the response.
+    let discarding = async {
+        while let Some(Ok(piece)) = data.data().await {
+            let _closed = data.flow_control().release_capacity(piece.len());
+        }
+    };
+    let _expired = tokio::time::timeout(DISCARD_TIMEOUT, discarding).await;
 }
 
 /// Moves the authority to `Host`, where handlers find it with HTTP/1.
@@ -72,7 +81,7 @@ fn origin_form(mut head: request::Parts) -> request::Parts {
 ///
 /// [`HttpRequest`] has this type of body, which only a hyper connection can construct. So the data passes through one, in
 /// memory.
-async fn convert_body(data: RecvStream, sender: mpsc::Sender<Incoming>) -> Infallible {
+async fn convert_body(data: &mut RecvStream, sender: mpsc::Sender<Incoming>) -> Infallible {
     let (near, far) = duplex(PIPE_BYTES);
     let service = service_fn(move |request: HttpRequest| {
         drop(sender.try_send(request.into_body()));
@@ -84,17 +93,17 @@ async fn convert_body(data: RecvStream, sender: mpsc::Sender<Incoming>) -> Infal
     pending().await
 }
 
-async fn write_chunked(mut data: RecvStream, mut pipe: DuplexStream) -> Result<(), Box<dyn Error>> {
+async fn write_chunked(data: &mut RecvStream, mut pipe: DuplexStream) -> Result<(), Box<dyn Error>> {
     if data.is_end_stream() {
         return Ok(pipe.write_all(b"POST / HTTP/1.1\r\n\r\n").await?);
     }
     pipe.write_all(b"POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n").await?;
     while let Some(piece) = data.data().await.transpose()? {
+        data.flow_control().release_capacity(piece.len())?;
         if !piece.is_empty() {
             for part in [format!("{:x}\r\n", piece.len()).as_bytes(), &piece, b"\r\n"] {
                 pipe.write_all(part).await?;
             }
-            data.flow_control().release_capacity(piece.len())?;
         }
     }
     Ok(pipe.write_all(b"0\r\n\r\n").await?)

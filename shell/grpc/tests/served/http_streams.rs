@@ -8,7 +8,7 @@ use grpc::{Body, HttpRequest, HttpResponse, Limits, Protocols, Security, Status,
 use http_body_util::BodyExt as _;
 use tls::{Protocol, Role};
 
-use crate::common::{Client, connected_by, exchange, listen, put, services, start};
+use crate::common::{Client, connected_by, exchange, listen, put, receive, services, start};
 use crate::encrypted::{Certificates, dial};
 
 /// Counts the pieces that `/endless` has made. Each running handler holds a reference.
@@ -146,5 +146,16 @@ fn requests_in_flight_are_limited() {
         streams.pop();
         until(&client, || Arc::strong_count(pieces) == 4096).await;
         assert_eq!(exchange(&client, post("/target"), Bytes::new()).await.unwrap().http_status, 200);
+    });
+}
+
+#[test]
+fn an_early_response_does_not_reset_the_request() {
+    check("early", Protocols::Both, async |client, _| {
+        let (response, mut sending) = open(&client, "/missing").await;
+        assert_eq!(receive(response).await.unwrap().http_status, 404);
+        // A reset would arrive before this response.
+        put(&client, "k", Bytes::new()).await;
+        sending.send_data("late".into(), true).unwrap();
     });
 }
