@@ -33,7 +33,7 @@ fn of_tls(error: &Error) -> String {
              with AES-GCM or ChaCha20 (CBC and RSA key exchange are not supported)"
         }
         Error::PeerIncompatible(PeerIncompatible::NoKxGroupsInCommon) => {
-            "no key exchanges supported by both client and server; the client needs ECDHE with X25519, P-256 or P-384"
+            "no key exchanges supported by both client and server; the client needs ECDHE with X25519, P-256, P-384 or P-521"
         }
         Error::PeerIncompatible(
             PeerIncompatible::SupportedVersionsExtensionRequired

@@ -35,6 +35,7 @@ fn an_unusable_key_is_reported_with_file_cause_and_remedy() {
         (pem("EC PRIVATE KEY", b"x").replacen('\n', "\nProc-Type: 4,ENCRYPTED\n\n", 1), "encrypted; remove"),
         (pem("OPENSSH PRIVATE KEY", b"x"), "unsupported type; use RSA"),
         (pem("CERTIFICATE", b"x"), "paths are not swapped"),
+        (String::new(), "is empty"),
         (key[..100].to_owned(), "truncated or damaged; restore"),
         (format!("  {key}"), "remove any indentation"),
     ] {

@@ -32,6 +32,7 @@ mod files;
 mod handshaker;
 mod hello;
 mod origin;
+mod p521;
 mod parameters;
 mod pem;
 mod private_key;

@@ -70,7 +70,9 @@ impl Parameters {
 
 /// The only place that chooses an implementation of the algorithms, but for the keys that `self_signed` makes.
 fn provider() -> CryptoProvider {
-    aws_lc_rs::default_provider()
+    let mut provider = aws_lc_rs::default_provider();
+    provider.kx_groups.push(&crate::p521::P521);
+    provider
 }
 
 fn suite(name: &str) -> Result<CipherSuite, Error> {

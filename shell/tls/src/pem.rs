@@ -20,6 +20,7 @@ pub(crate) struct Pem {
     pub(crate) blocks: Vec<Block>,
     /// Blocks that begin but cannot be decoded.
     pub(crate) damaged: usize,
+    is_blank: bool,
 }
 
 impl Pem {
@@ -38,12 +39,13 @@ impl Pem {
                 lines.push(line);
             }
         }
-        Self { damaged: begun - blocks.len(), blocks }
+        Self { damaged: begun - blocks.len(), blocks, is_blank: text.trim().is_empty() }
     }
 
     /// What the file holds in place of the expected block, with the remedy.
     pub(crate) fn diagnosis(&self) -> String {
         match self.blocks.first() {
+_ if self.is_blank => "the file is empty; restore it".into(),
             _ if self.damaged > 0 => "a PEM block is truncated or damaged; restore the file".into(),
             Some(block) => format!("the file holds a {:?} block; check that the paths are not swapped", block.label),
             None => "no line starts with -----BEGIN; remove any indentation, and convert DER, PKCS #12 or UTF-16 to plain PEM".into(),

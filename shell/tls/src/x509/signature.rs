@@ -61,7 +61,7 @@ pub(crate) fn check_key(certificate: &Certificate<'_>) -> Result<(), Certificate
         _ if !ALGORITHMS.all.iter().any(|algorithm| fits(*algorithm, certificate)) => {
             "an unsupported type of key".to_owned()
         }
-        Ok(PublicKey::RSA(key)) => match without_zeros(key.modulus).len() * 8 {
+        Ok(PublicKey::RSA(key)) => match bit_length(without_zeros(key.modulus)) {
             2048..=8192 => return Ok(()),
             bits => format!("a {bits}-bit RSA key"),
         },
@@ -71,6 +71,10 @@ pub(crate) fn check_key(certificate: &Certificate<'_>) -> Result<(), Certificate
         "certificate \"{}\" has {key}; reissue it with RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519",
         certificate.subject()
     )))
+}
+
+fn bit_length(number: &[u8]) -> usize {
+    number.first().map_or(0, |first| number.len() * 8 - first.leading_zeros() as usize)
 }
 
 fn verify(

@@ -91,8 +91,8 @@ func serverNames(url string, config *tls.Config) {
 	for _, name := range []string{"localhost:2379", "[::1]:2379", "a,b c", "/run/etcd.sock", "etcd.1", "é", strings.Repeat("a", 20000)} {
 		tls12, retry := config.Clone(), config.Clone()
 		tls12.MaxVersion = tls.VersionTLS12
-		// Only the first gets a key share.
-		retry.CurvePreferences = []tls.CurveID{tls.SecP384r1MLKEM1024, tls.X25519}
+		// Only the first gets a key share. The second is one that rustls lacks by default.
+		retry.CurvePreferences = []tls.CurveID{tls.SecP384r1MLKEM1024, tls.CurveP521}
 		for _, config := range []*tls.Config{config, tls12, retry} {
 			config.ServerName = name
 			response, err := newClient(config).Get(url + "/version")
