@@ -28,9 +28,7 @@ impl Received {
 
 fn judge(read: &io::Result<()>, bytes: &[u8]) -> Result<(), String> {
     match (read, bytes) {
-        (Err(error), _) if error.kind() == io::ErrorKind::InvalidData => {
-            Err(format!("remote error: tls: {error}"))
-        }
+        (Err(error), _) if error.kind() == io::ErrorKind::InvalidData => Err(tls::describe(error)),
         (Err(_), _) | (_, []) => Err(CLOSED.into()),
         (_, [_, _, _, kind, ..]) if *kind != SETTINGS => {
             Err("the response is not HTTP/2; check that this is a client port and whether it requires TLS"

@@ -54,7 +54,8 @@ pub enum Error {
 
 /// hyper's own text names only the operation, not the timeout or reset that failed it.
 fn with_cause(error: &hyper::Error) -> String {
-    std::error::Error::source(error).map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
+    std::error::Error::source(error)
+        .map_or_else(|| error.to_string(), |cause| format!("{error}: {}", tls::describe(cause)))
 }
 
 /// How connections are made.

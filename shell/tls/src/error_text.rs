@@ -14,6 +14,13 @@ pub(crate) fn words(error: &io::Error) -> String {
     }
 }
 
+/// The text of an error from a connection that may be encrypted. With TLS 1.3, a client learns only at its first read that
+/// the server rejected its certificate.
+pub fn describe(error: &(dyn std::error::Error + 'static)) -> String {
+    let inner = error.downcast_ref().and_then(io::Error::get_ref).and_then(|inner| inner.downcast_ref());
+    inner.map_or_else(|| error.to_string(), of_tls)
+}
+
 fn of_tls(error: &Error) -> String {
     let text = match error {
         Error::AlertReceived(alert) => return format!("remote error: tls: {}", of_alert(*alert)),
@@ -132,7 +139,7 @@ mod tests {
             (InvalidMessage::MissingData("u8").into(), "tls: malformed message: missing data"),
             (CertificateError::BadSignature.into(), "tls: failed to verify certificate: x509: bad signature"),
         ] {
-            assert_eq!(of_tls(&error), text);
+            assert_eq!(describe(&io::Error::other(error)), text);
         }
     }
 }
