@@ -1,6 +1,7 @@
 //! Standing for election, voting, and changing roles.
 
 use crate::config::{Error, Role};
+use crate::event::EventKind;
 use crate::log::EntryId;
 use crate::message::{CAMPAIGN_TRANSFER, message};
 use crate::raft::Raft;
@@ -31,13 +32,15 @@ impl Raft {
     }
 
     fn stand(&mut self, why: Campaign) {
-        let may_stand = self.role != Role::Leader
-            && self.is_promotable()
-            // The member may not be one any more, or not know who has a vote (contract C13).
-            && !self.log.has_unapplied_conf_change()
-            && self.term < u64::MAX;
-        if may_stand {
+        if self.role == Role::Leader || !self.is_promotable() || self.term == u64::MAX {
+            return;
+        }
+        // The member may not be one any more, or not know who has a vote (contract C13).
+        if !self.log.has_unapplied_conf_change() {
+            self.record(EventKind::ElectionStarted);
             self.ask_for_votes(why);
+        } else if !self.is_sole_voter() {
+            self.record(EventKind::ElectionPostponed);
         }
     }
 
@@ -65,6 +68,7 @@ impl Raft {
             }
             let (log_term, index, context) = (last.term, last.index, context.clone());
             self.send(Message { term, log_term, index, context, ..message(request, id) });
+            self.record(EventKind::VoteRequested { kind: request, to: id });
         }
     }
 
@@ -80,6 +84,7 @@ impl Raft {
             || kind == MessageType::MsgPreVote && request.term > self.term;
         let theirs = EntryId { term: request.log_term, index: request.index };
         let is_granted = can_vote && self.log.is_up_to_date(theirs);
+        self.record(EventKind::Voted { request: request.into(), is_granted });
         let response =
             if kind == MessageType::MsgVote { MessageType::MsgVoteResp } else { MessageType::MsgPreVoteResp };
         // A grant names the term that was asked about; for a pre-vote it is not the own one.
@@ -106,7 +111,11 @@ impl Raft {
     }
 
     fn count_vote(&mut self, response: &Message) -> Result<(), Error> {
-        match self.tracker.record_vote(response.from, !response.reject) {
+        let result = self.tracker.record_vote(response.from, !response.reject);
+        let (granted, rejected) = (self.tracker.votes(true), self.tracker.votes(false));
+        self.record(EventKind::VoteReceived { response: response.into(), is_granted: !response.reject });
+        self.record(EventKind::VotesCounted { kind: response.r#type(), granted, rejected });
+        match result {
             VoteResult::Pending => {}
             VoteResult::Won if self.role == Role::PreCandidate => self.ask_for_votes(Campaign::Real),
             VoteResult::Won => self.become_leader(),
@@ -115,10 +124,15 @@ impl Raft {
         Ok(())
     }
 
+    fn set_role(&mut self, role: Role) {
+        self.role = role;
+        self.record(EventKind::Became(role));
+    }
+
     pub(crate) fn become_follower(&mut self, term: u64, leader: u64) {
         self.reset(term);
         self.leader = leader;
-        self.role = Role::Follower;
+        self.set_role(Role::Follower);
     }
 
     fn become_pre_candidate(&mut self) {
@@ -126,21 +140,21 @@ impl Raft {
         // Neither term nor vote change: nothing has been decided.
         self.tracker.forget_votes();
         self.leader = 0;
-        self.role = Role::PreCandidate;
+        self.set_role(Role::PreCandidate);
     }
 
     fn become_candidate(&mut self) {
         assert_ne!(self.role, Role::Leader, "a leader does not stand for election");
         self.reset(self.term + 1);
         self.vote = self.id;
-        self.role = Role::Candidate;
+        self.set_role(Role::Candidate);
     }
 
     fn become_leader(&mut self) {
         assert_eq!(self.role, Role::Candidate, "only a candidate can win");
         self.reset(self.term);
         self.leader = self.id;
-        self.role = Role::Leader;
+        self.set_role(Role::Leader);
         if let Some(own) = self.tracker.progress_mut(self.id) {
             own.become_replicate();
             own.is_recently_active = true;

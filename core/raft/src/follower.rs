@@ -1,6 +1,7 @@
 //! What a follower does with the messages of its leader.
 
 use crate::config::{Error, ReadState, Role};
+use crate::event::EventKind;
 use crate::log::EntryId;
 use crate::message::message;
 use crate::raft::Raft;
@@ -32,6 +33,7 @@ impl Raft {
                 Ok(())
             }
             MessageType::MsgTimeoutNow => {
+                self.record(EventKind::TimeoutNowReceived { from: received.from });
                 self.campaign_for_transfer();
                 Ok(())
             }
@@ -63,6 +65,9 @@ impl Raft {
             return Err(Error::Malformed("entries of a future term"));
         }
         let prev = EntryId { term: received.log_term, index: received.index };
+        if prev.index < self.log.last() && self.log.matches(prev) {
+            self.record_conflict(received);
+        }
         if let Some(index) = self.log.maybe_append(prev, &received.entries, received.commit)? {
             self.send(Message { index, ..answer });
             return Ok(());
@@ -75,6 +80,14 @@ impl Raft {
         Ok(())
     }
 
+    fn record_conflict(&mut self, received: &Message) {
+        if let Some(entry) = received.entries.iter().find(|entry| !self.log.matches(EntryId::of(entry)))
+            && let Some(existing_term) = self.log.term(entry.index)
+        {
+            self.record(EventKind::Conflict { index: entry.index, existing_term, new_term: entry.term });
+        }
+    }
+
     fn take_heartbeat(&mut self, received: Message) -> Result<(), Error> {
         self.log.commit_to(received.commit)?;
         let answer = message(MessageType::MsgHeartbeatResp, received.from);
@@ -85,7 +98,12 @@ impl Raft {
     fn take_snapshot(&mut self, received: Message) -> Result<(), Error> {
         let answer = message(MessageType::MsgAppResp, received.from);
         let is_taken = match received.snapshot {
-            Some(snapshot) => self.restore(snapshot)?,
+            Some(snapshot) => {
+                let (index, term) = (snapshot.metadata.index, snapshot.metadata.term);
+                let is_restored = self.restore(snapshot)?;
+                self.record(EventKind::Snapshot { index, term, is_restored });
+                is_restored
+            }
             None => false,
         };
         let index = if is_taken { self.log.last() } else { self.log.committed() };

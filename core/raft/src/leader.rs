@@ -1,6 +1,7 @@
 //! What a leader does: replicating, committing, confirming reads, handing over.
 
 use crate::config::{Error, ReadState, Role};
+use crate::event::EventKind;
 use crate::log::{EntryId, Slice, payload_bytes};
 use crate::message::message;
 use crate::progress::ProgressState;
@@ -33,6 +34,7 @@ impl Raft {
     /// Steps down if no majority was heard from since the last time.
     fn check_quorum(&mut self) {
         if !self.tracker.is_quorum_active() {
+            self.record(EventKind::QuorumLost);
             self.become_follower(self.term, 0);
         }
         let own = self.id;
@@ -88,6 +90,7 @@ impl Raft {
             if pending > self.log.applied() {
                 // Another one may be under way: its place in the log stays, without effect.
                 *entry = Entry::default();
+                self.record(EventKind::ConfChangeIgnored { pending, applied: self.log.applied() });
             } else {
                 pending = index;
             }
@@ -298,6 +301,7 @@ impl Raft {
         let has_all = self.tracker.progress(from).is_some_and(|progress| progress.matched == self.log.last());
         if from == self.transferee && has_all {
             self.send(message(MessageType::MsgTimeoutNow, from));
+            self.record(EventKind::TimeoutNowSent { to: from, was_up_to_date: false });
         }
         Ok(())
     }
@@ -397,14 +401,19 @@ impl Raft {
             return;
         }
         let has_all = progress.matched == last;
+        if self.transferee != 0 {
+            self.record(EventKind::TransferAborted { to: self.transferee });
+        }
         self.transferee = 0;
         if to == self.id {
             return;
         }
         self.election_elapsed = 0;
         self.transferee = to;
+        self.record(EventKind::TransferStarted { to });
         if has_all {
             self.send(message(MessageType::MsgTimeoutNow, to));
+            self.record(EventKind::TimeoutNowSent { to, was_up_to_date: true });
         } else {
             self.send_append(to);
         }

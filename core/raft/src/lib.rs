@@ -21,6 +21,7 @@ mod bootstrap;
 mod config;
 pub mod describe;
 mod election;
+mod event;
 mod follower;
 mod leader;
 mod log;
@@ -32,5 +33,6 @@ mod tracker;
 
 pub use bootstrap::{Peer, bootstrap};
 pub use config::{Completion, Config, DiskRead, Error, Persist, ReadState, Restored, Role, Status};
+pub use event::{Cause, Event, EventKind};
 pub use progress::{InflightLimits, Inflights, Progress, ProgressState};
 pub use raft::Raft;

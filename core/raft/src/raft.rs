@@ -1,6 +1,7 @@
 //! The state machine: what goes in, what comes out, and the rules of terms.
 
 use crate::config::{Completion, Config, DiskRead, Error, Persist, ReadState, Restored, Role, Status};
+use crate::event::{Event, EventKind};
 use crate::log::{EntryId, Log, Slice};
 use crate::message::{has_no_term, is_from_leader, is_local, is_response, message, waits_for_disk};
 use crate::progress::Progress;
@@ -9,6 +10,7 @@ use crate::tracker::Tracker;
 use bytes::Bytes;
 use prost::Message as _;
 use proto::raftpb::{ConfChange, ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot};
+use std::collections::VecDeque;
 use stdx::prng::Prng;
 use types::{LogIndex, MemberId, Term};
 
@@ -54,6 +56,9 @@ pub struct Raft {
     pub(crate) apply_waits_for_disk: bool,
     /// The first entry of the read under way.
     disk_read_from: Option<u64>,
+    pub(crate) events: VecDeque<Event>,
+    /// The leader as of the last [`EventKind::LeaderChanged`].
+    pub(crate) reported_leader: u64,
 }
 
 impl Raft {
@@ -100,9 +105,13 @@ impl Raft {
             committed_from_disk: Vec::new(),
             apply_waits_for_disk: false,
             disk_read_from: None,
+            events: VecDeque::new(),
+            reported_leader: 0,
             config,
         };
+        raft.record(EventKind::Configured(raft.conf_state()));
         raft.become_follower(hard_state.term, 0);
+        raft.record(EventKind::Started { voters: conf_state.voters, applied: applied.0 });
         raft.evict();
         Ok(raft)
     }
@@ -226,12 +235,15 @@ impl Raft {
     fn take_up_term(&mut self, kind: MessageType, message: &Message) -> bool {
         let is_request = matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
         if is_request && self.is_lease_valid() && !Self::is_from_transfer(message) {
+            let remaining_ticks = self.config.election_ticks - self.election_elapsed;
+            self.record(EventKind::VoteIgnored { request: message.into(), remaining_ticks });
             return false;
         }
         // A pre-vote asks about a term that nobody is in yet, and so does its grant.
         let is_about_future =
             kind == MessageType::MsgPreVote || kind == MessageType::MsgPreVoteResp && !message.reject;
         if !is_about_future {
+            self.record(EventKind::HigherTerm(message.into()));
             let leader = if is_from_leader(kind) { message.from } else { 0 };
             self.become_follower(message.term, leader);
         }
@@ -253,8 +265,9 @@ impl Raft {
             MessageType::MsgPreVote => {
                 let rejection = message(MessageType::MsgPreVoteResp, received.from);
                 self.send(Message { term: self.term, reject: true, ..rejection });
+                self.record(EventKind::Voted { request: received.into(), is_granted: false });
             }
-            _ => {}
+            _ => self.record(EventKind::LowerTerm(received.into())),
         }
     }
 
@@ -313,7 +326,7 @@ impl Raft {
                 let forwarded = message(MessageType::MsgReadIndex, self.leader);
                 self.send(Message { entries: vec![entry], ..forwarded });
             }
-            _ => {}
+            _ => self.record(EventKind::ReadIndexDropped),
         }
     }
 
@@ -461,6 +474,7 @@ impl Raft {
     /// [`Error::Configuration`]: the member must stop.
     pub fn apply_conf_change(&mut self, change: &ConfChange) -> Result<ConfState, Error> {
         self.tracker.apply(change, self.log.last())?;
+        self.record(EventKind::Configured(self.conf_state()));
         self.configuration_changed();
         Ok(self.tracker.conf_state())
     }

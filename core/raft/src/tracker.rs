@@ -192,6 +192,11 @@ impl Tracker {
         self.count(|id| self.votes.iter().find(|(voter, _)| *voter == id).map(|(_, granted)| *granted))
     }
 
+    /// How many voters have granted their vote, or rejected it.
+    pub fn votes(&self, is_granted: bool) -> usize {
+        self.votes.iter().filter(|(id, vote)| *vote == is_granted && self.is_voter(*id)).count()
+    }
+
     fn count(&self, vote: impl Fn(u64) -> Option<bool>) -> VoteResult {
         let (mut granted, mut missing) = (0, 0);
         for id in &self.voters {
