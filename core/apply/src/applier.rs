@@ -4,6 +4,7 @@ use crate::alarm::{Alarm, AlarmKind};
 use crate::alarm_gate::Enforcement;
 use crate::answer::{Answer, Refusal, Reply};
 use crate::auth::TokensOf;
+use crate::auth_event::AuthEvent;
 use crate::counts::{Counts, RequestKind};
 use crate::entry::{Payload, decode_for_apply};
 use crate::flat_txn::FlatTxn;
@@ -135,6 +136,7 @@ pub struct Applier {
     pub(crate) cluster: Cluster,
     pub(crate) storage_version: Option<Version>,
     pub(crate) effects: Vec<Effect>,
+    pub(crate) auth_event: Option<Box<AuthEvent>>,
     frozen: VecDeque<Arc<Frozen>>,
     frozen_bytes: usize,
     file: FileState,
@@ -178,6 +180,7 @@ impl Applier {
             cluster,
             storage_version,
             effects: Vec::new(),
+            auth_event: None,
             frozen: VecDeque::new(),
             frozen_bytes: 0,
             file,

@@ -2,6 +2,7 @@
 
 use crate::answer::{Answer, Refusal, put_bytes};
 use crate::applier::{Applier, Effect};
+use crate::auth_event::AuthEvent;
 use crate::steps::STEP_KEYS;
 use auth::{Auth, Identity};
 use proto::etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest};
@@ -34,7 +35,9 @@ impl Applier {
             }
             // It may touch every user, or hash a password.
             self.effort += STEP_KEYS;
+            let event = AuthEvent::of(request, &self.auth);
             self.change_auth(index, request)?;
+            self.auth_event = event.map(Box::new);
             Ok(self.answer(Vec::new()))
         })
     }

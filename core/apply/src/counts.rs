@@ -55,6 +55,14 @@ macro_rules! request_kinds {
             /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name,)* Self::Unknown];
 
+            /// Its field in `InternalRaftRequest`.
+            pub(crate) fn field_name(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($field),)*
+                    Self::Unknown => "unknown",
+                }
+            }
+
             /// The kind of `request`.
             pub(crate) fn of(request: &InternalRaftRequest) -> Self {
                 $(if request.$field.is_some() {

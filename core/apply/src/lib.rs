@@ -15,6 +15,7 @@ mod alarm_gate;
 mod answer;
 mod applier;
 mod auth;
+mod auth_event;
 mod cluster;
 mod compact;
 mod compare;
@@ -32,6 +33,7 @@ mod range_guard;
 mod read_txn;
 mod response;
 mod steps;
+mod summary;
 mod txn;
 mod v2;
 
@@ -40,6 +42,7 @@ pub use access::{Access, authorise};
 pub use alarm::{Alarm, AlarmKind};
 pub use answer::{Answer, Refusal, Reply};
 pub use applier::{Applier, Effect, Options, Restored, View};
+pub use auth_event::AuthEvent;
 pub use counts::{Counts, Outcomes, RequestKind};
 pub use entry::{Payload, decode_payload};
 pub use inspect::Inspection;
@@ -47,6 +50,7 @@ pub use lease::Leases;
 pub use nested::{NestedError, TXN_LEVELS_MAX, TxnEncoder, merge_txn_field};
 pub use quota::{LEASE_GRANT_COST, Quota, put_cost, txn_cost};
 pub use read_txn::{ReadTxn, read_txn};
+pub use summary::{summarize, summarize_range, summarize_txn};
 pub use v2::writes_v2_key;
 
 /// Why a member cannot go on applying.

@@ -159,6 +159,11 @@ impl Writer {
         }
     }
 
+    /// See [`bolt::Db::pinned_states`]; `None` during a commit.
+    pub fn pinned_states(&self) -> Option<usize> {
+        self.db.as_ref().map(bolt::Db::pinned_states)
+    }
+
     /// Queues a task. The queue is bounded by apply, which stops at the buffer's hard limit.
     pub fn submit(&mut self, task: Task) {
         match task {

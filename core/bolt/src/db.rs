@@ -318,6 +318,11 @@ impl Db {
         Ok(Plan { meta, buckets, runs })
     }
 
+    /// How many committed states were pinned at the last commit, the newest included.
+    pub fn pinned_states(&self) -> usize {
+        self.older.len().max(1)
+    }
+
     /// The transactions whose states are read or may be, ascending, the newest one included.
     fn pins(&mut self) -> Vec<TxId> {
         // Nobody else has a state that can be had exclusively, and whoever had it has read it before we write.

@@ -1,14 +1,15 @@
 //! The apply stage: committed entries into the state machine, and when to cut, commit, compact and snapshot.
 
+use crate::event::{Event, Events};
 use crate::io::{Failure, Reply, Settings};
 use apply::{Answer, Applier, Effect, Refusal, TokensOf};
 use auth::Tokens;
-use backend::{Compaction, CompactionHash, Event, FileState, Task};
+use backend::{Compaction, CompactionHash, FileState, Task};
 use lease::Lessor;
 use mvcc::IndexCompaction;
 use prost::Message;
 use proto::etcdserverpb::LeaseTimeToLiveResponse;
-use proto::raftpb::{self, ConfChange, ConfState, Entry, SnapshotMetadata};
+use proto::raftpb::{self, ConfChange, ConfState, Entry, EntryType, SnapshotMetadata};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use types::{LeaseId, LogIndex, RequestId, Term};
@@ -72,6 +73,11 @@ pub struct ApplyStage {
     tokens: Arc<Tokens>,
     /// See [`crate::Booted::drops_v2_keys`].
     pub(crate) drops_v2_keys: bool,
+    pub(crate) events: Events,
+    /// The entry that apply has begun and not finished.
+    unfinished: Option<Entry>,
+    /// See [`crate::Member::take_costliest_entry`]; with its operations and its size.
+    costliest: Option<((usize, usize), Entry)>,
 }
 
 impl ApplyStage {
@@ -103,6 +109,9 @@ impl ApplyStage {
             lessor: Arc::new(lessor),
             tokens,
             drops_v2_keys: false,
+            events: Events::default(),
+            unfinished: None,
+            costliest: None,
         }
     }
 
@@ -127,19 +136,21 @@ impl ApplyStage {
         while !self.is_held_up() && operations < STEP_OPERATIONS {
             let before = self.applier.buffered_operations();
             let is_resumed = self.applier.is_amid_entry();
-            let reply = if is_resumed {
-                self.applier.go_on()?
-            } else {
-                let Some(entry) = self.waiting.pop_front() else { break };
-                self.applier.apply(&entry)?
-            };
+            let Some(entry) = self.unfinished.take().or_else(|| self.waiting.pop_front()) else { break };
+            let reply = if is_resumed { self.applier.go_on()? } else { self.applier.apply(&entry)? };
             if let Some(reply) = reply {
+                if let Err(refusal) = reply.result {
+                    self.record_failure(&entry, refusal);
+                }
                 replies.push(Reply { id: reply.id, result: reply.result.map_err(Failure::Refused) });
             }
             if self.applier.is_amid_entry() {
+                self.unfinished = Some(entry);
                 break;
             }
-            operations += self.applier.take_effort().max(self.applier.buffered_operations() - before);
+            let effort = self.applier.take_effort().max(self.applier.buffered_operations() - before);
+            operations += effort;
+            self.record_applied(entry, effort);
             self.follow_up(now);
             if self.applier.buffered_operations() > 0 {
                 self.dirty_since.get_or_insert(now);
@@ -155,6 +166,34 @@ impl ApplyStage {
             }
         }
         Ok(replies)
+    }
+
+    #[cold]
+    fn record_failure(&mut self, entry: &Entry, refusal: Refusal) {
+        if entry.r#type() == EntryType::EntryConfChange {
+            self.events.push(Event::ConfChangeInvalid(refusal));
+        } else if refusal != Refusal::Compacted && self.events.takes_failures() {
+            self.events.push(Event::ApplyFailed { request: apply::summarize(entry), refusal });
+        }
+    }
+
+    fn record_applied(&mut self, entry: Entry, effort: usize) {
+        if let Some(event) = self.applier.take_auth_event() {
+            self.events.push(Event::Auth(*event));
+        }
+        let cost = (effort, entry.data.as_ref().map_or(0, |data| data.len()));
+        if self.costliest.as_ref().is_none_or(|(most, _)| cost > *most) {
+            self.costliest = Some((cost, entry));
+        }
+    }
+
+    pub fn take_costliest(&mut self) -> Option<Entry> {
+        self.costliest.take().map(|(_, entry)| entry)
+    }
+
+    /// The index of the newest snapshot in the WAL.
+    pub fn last_snapshot(&self) -> LogIndex {
+        self.last_snapshot
     }
 
     /// Whether apply takes no entries until a commit is done (contract C7). One that was begun can only be committed as a
@@ -182,6 +221,7 @@ impl ApplyStage {
     /// Does a bounded part of a compaction's index work; true while more is left (contract C9).
     pub fn step_compaction(&mut self) -> bool {
         let Some(pending) = self.compactions.front_mut() else { return false };
+        self.events.push(Event::IndexCompactionStep);
         let Some(keep) = pending.index_part.step(self.applier.index(), INDEX_STEP_KEYS) else { return true };
         let (revision, hashes_from) = (pending.revision, pending.previous);
         self.compactions.pop_front();
@@ -194,6 +234,7 @@ impl ApplyStage {
     /// Starts the index part of a compaction that was accepted after one at `previous` (`None`: at boot, because it was
     /// interrupted).
     pub fn start_compaction(&mut self, revision: i64, previous: Option<i64>) {
+        self.events.push(Event::CompactionStarted { revision, is_resumed: previous.is_none() });
         let index_part = IndexCompaction::new(revision);
         self.compactions.push_back(PendingCompaction { revision, previous, index_part });
     }
@@ -233,18 +274,18 @@ impl ApplyStage {
     }
 
     /// Takes an event of the writer; returns replies that waited for it.
-    pub fn backend_event(&mut self, event: Event) -> Vec<Reply> {
+    pub fn backend_event(&mut self, event: backend::Event) -> Vec<Reply> {
         match event {
-            Event::Committed { file, index } => {
+            backend::Event::Committed { file, index } => {
                 self.commits_under_way -= 1;
                 self.applier.committed(file, index);
                 self.pass_barriers()
             }
-            Event::CompactionBatch { file, revision, .. } => {
+            backend::Event::CompactionBatch { file, revision, .. } => {
                 self.applier.compacted(file, revision);
                 Vec::new()
             }
-            Event::Compacted { file, revision, hash, .. } => {
+            backend::Event::Compacted { file, revision, hash, .. } => {
                 self.applier.compacted(file, revision);
                 hash.into_iter().for_each(|hash| self.keep_hash(hash));
                 let answer = self.empty_answer();
@@ -255,11 +296,11 @@ impl ApplyStage {
                 let done: Vec<(i64, RequestId)> = done;
                 done.into_iter().map(|(_, id)| Reply { id, result: Ok(answer.clone()) }).collect()
             }
-            Event::Defragmented { file } => {
+            backend::Event::Defragmented { file } => {
                 self.applier.file_replaced(file);
                 self.end_defragmentation(Ok(self.empty_answer()))
             }
-            Event::NotDefragmented { error } => {
+            backend::Event::NotDefragmented { error } => {
                 self.end_defragmentation(Err(Failure::NotDefragmented(error.to_string().into())))
             }
         }
@@ -429,12 +470,15 @@ impl ApplyStage {
 
     fn snapshot_if_due(&mut self) {
         let (index, term) = self.applier.applied();
-        let is_due = index.0 - self.last_snapshot.0 > self.settings.snapshot_count
+        let has_reached_count = index.0 - self.last_snapshot.0 > self.settings.snapshot_count;
+        let is_due = has_reached_count
             || self.applier.last_unreadable().is_some_and(|unreadable| unreadable > self.last_snapshot);
         if self.snapshot.is_some() || !is_due {
             return;
         }
         self.cut();
+        let (previous, is_forced) = (self.last_snapshot, !has_reached_count);
+        self.events.push(Event::SnapshotTriggered { applied: index, previous, is_forced });
         self.snapshot = Some(PendingSnapshot { index, snapshot: self.make_snapshot(index, term) });
     }
 

@@ -5,6 +5,7 @@
 
 use crate::apply_stage::ApplyStage;
 use crate::carry_over::CarryOver;
+use crate::event::Event;
 use crate::force_new_cluster::force_new_cluster;
 use crate::io::{Policy, Settings, Timing};
 use crate::log::{LogStage, Retention};
@@ -237,9 +238,11 @@ async fn open(
         // While it is open, nobody else writes to it or to the log.
         let old = open_to_read(&*disk, &paths, &paths.db)?;
         let log = read_log(&*disk, &paths)?;
-        finish_install(cx, &*disk, &paths, &log, old).await?;
+        let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
         let (db, scan) = open_backend(cx, &disk, &paths).await?;
-        restart(cx, disk, config, demands, &paths, (db, scan, log)).await
+        let mut booted = restart(cx, disk, config, demands, &paths, (db, scan, log)).await?;
+        recovered.into_iter().for_each(|event| booted.member.record(event));
+        Ok(booted)
     } else {
         create(cx, disk, config, demands, &paths).await
     }
@@ -350,10 +353,10 @@ async fn finish_install(
     paths: &Paths,
     log: &LogContent,
     old: bolt::Root,
-) -> Result<(), BootError> {
+) -> Result<Option<Event>, BootError> {
     let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
     if !disk.exists(&received)? {
-        return Ok(());
+        return Ok(None);
     }
     let mut scan = Scan::default();
     if let Some(meta) = old.bucket(Bucket::Meta.name().as_bytes())
@@ -364,8 +367,10 @@ async fn finish_install(
     if scan.consistent().0 < log.snapshot.index {
         cx.rename(&received, &paths.db).await?;
         cx.sync_dir(&paths.snap).await?;
+        let (consistent, snapshot) = (scan.consistent(), LogIndex(log.snapshot.index));
+        return Ok(Some(Event::SnapshotBackendRecovered { consistent, snapshot }));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Opens a database only to read it; other programs may do so too.

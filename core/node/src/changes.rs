@@ -1,5 +1,6 @@
 //! Changes of the membership: what is checked before one is proposed, and that they go one after the other.
 
+use crate::event::Event;
 use crate::io::Failure;
 use crate::proposals::AGE_NS_MAX;
 use crate::replica::Replica;
@@ -7,7 +8,7 @@ use apply::Refusal;
 use membership::{Change, Connections, StrictRefusal};
 use raft::Role;
 use std::collections::VecDeque;
-use types::{Dialect, MemberId, RequestId};
+use types::{Dialect, LogIndex, MemberId, RequestId};
 
 /// Changes that may wait for the one under way.
 const WAITING_MAX: usize = 100;
@@ -58,10 +59,26 @@ impl ConfChanges {
             && let Some(PendingConfChange { id, change, .. }) = self.queue.pop_front()
         {
             if let Err(failure) = propose_change(replica, now, id, &change) {
+                let event = rejection(replica, change, failure.clone());
+                replica.events.push(event);
                 replica.outbox.fail(id, failure);
             }
         }
     }
+}
+
+fn rejection(replica: &Replica, change: Change, failure: Failure) -> Event {
+    let index = |id| LogIndex(match_index(replica, id).unwrap_or_default());
+    match change {
+        Change::Promote(id) if failure == Failure::LearnerNotReady => {
+            Event::LearnerNotReady { matched: index(id), leader: index(replica.settings.own) }
+        }
+        _ => Event::ConfChangeRejected { change, failure, active_peers: replica.connections.len() },
+    }
+}
+
+fn match_index(replica: &Replica, id: MemberId) -> Option<u64> {
+    replica.raft.progress().iter().find(|progress| progress.id == id.0).map(|progress| progress.matched)
 }
 
 fn propose_change(replica: &mut Replica, now: u64, id: RequestId, change: &Change) -> Result<(), Failure> {
@@ -106,10 +123,7 @@ fn check_learner(replica: &Replica, id: MemberId) -> Result<(), Failure> {
     if replica.raft.status().role != Role::Leader {
         return Err(Failure::NotLeader);
     }
-    let matched = |id: MemberId| {
-        let progress = replica.raft.progress().iter().find(|progress| progress.id == id.0)?;
-        Some(u128::from(progress.matched))
-    };
+    let matched = |id| match_index(replica, id).map(u128::from);
     let Some(learner) = matched(id) else { return Err(Failure::Refused(Refusal::MemberNotFound)) };
     let leader = matched(replica.settings.own).unwrap_or_default();
     if learner * 10 < leader * 9 { Err(Failure::LearnerNotReady) } else { Ok(()) }

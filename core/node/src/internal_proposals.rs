@@ -2,6 +2,7 @@
 //! and the ends of leases, which carry the term they were decided in (contract C15).
 
 use crate::auto_compaction::AutoCompaction;
+use crate::event::Event;
 use crate::io::{Failure, Note, Output, Policy, Reply};
 use crate::leases::PrimaryLessor;
 use crate::replica::Replica;
@@ -11,6 +12,7 @@ use prost::Message;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest, alarm_request};
 use proto::membershippb;
 use raft::{Role, Status};
+use std::time::Duration;
 use types::{Dialect, LogIndex, RequestId, Version};
 
 /// Nanoseconds after which no answer to an own request is expected any more: as long as one of a client may take.
@@ -97,6 +99,9 @@ impl InternalProposals {
             && self.knows_dialect(replica)
             && self.propose_attributes(replica).is_ok()
         {
+            if self.published_at.is_some() {
+                replica.events.push(Event::PublishTimedOut(Duration::from_nanos(REQUEST_NS)));
+            }
             self.published_at = Some(now);
         }
         propose_alarm(replica);
@@ -242,6 +247,8 @@ impl InternalProposals {
         let proposed = replica.raft.propose_as_leader(status.term, data);
         if proposed.is_ok() {
             self.proposed_version = attempt;
+            let from = replica.cluster().version();
+            replica.events.push(Event::ClusterVersionProposed { from, to: target });
         }
     }
 
@@ -302,6 +309,7 @@ fn propose_alarm(replica: &mut Replica) {
     if !replica.apply.take_no_space_alarm() || replica.apply.applier().has_no_space_alarm() {
         return;
     }
+    replica.events.push(Event::QuotaExceeded);
     // Nobody waits for it; the next write that finds no space asks again.
     let _ = replica.propose_own(InternalRaftRequest {
         alarm: Some(AlarmRequest {

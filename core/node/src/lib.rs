@@ -18,6 +18,7 @@ pub mod boot;
 mod carry_over;
 mod changes;
 mod corruption;
+mod event;
 mod failover;
 mod force_new_cluster;
 mod forwarded;
@@ -48,6 +49,7 @@ pub use auto_compaction::HistoryKept;
 pub use boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
 pub use carry_over::{CarryOver, CarryOver as Heritage};
 pub use corruption::{Contradiction, PeerHash, minority};
+pub use event::{Event, SnapshotInstall};
 pub use from_snapshot::{Copied, RestoreConfig, RestoreError, Restored, restore_snapshot};
 pub use io::{
     BackendEvent, Failure, Input, Note, OutgoingSnapshot, Output, Policy, Reply, Settings, Timing, View,

@@ -3,6 +3,7 @@
 use crate::apply_stage::ApplyStage;
 use crate::carry_over::CarryOver;
 use crate::changes::ConfChanges;
+use crate::event::Event;
 use crate::failover::FastFailover;
 use crate::internal_proposals::InternalProposals;
 use crate::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings};
@@ -11,18 +12,17 @@ use crate::log::{LogStage, LogTask};
 use crate::persistence::Persistence;
 use crate::proposals::Proposals;
 use crate::publisher::Publisher;
-use crate::reads::Reads;
+use crate::reads::{self, Reads};
 use crate::replica::{Phase, Replica};
 use crate::shutdown::Shutdown;
 use crate::ticker::Ticker;
 use crate::transfer::Transfers;
 use auth::Tokens;
-use backend::Event;
 use lease::Lessor;
-use proto::raftpb::MessageType;
+use proto::raftpb::{Entry, MessageType};
 use raft::{Raft, Role, Status};
 use std::sync::Arc;
-use types::{LogIndex, RequestIds};
+use types::{LogIndex, MemberId, RequestId, RequestIds};
 
 /// Bytes proposed and not yet applied at which proposals are rejected (contract C7).
 pub(crate) const UNAPPLIED_BYTES_MAX: u64 = 256 << 20;
@@ -123,7 +123,7 @@ impl Member {
             Input::Releases { lowest, is_complete } => self.internal.releases = Some((lowest, is_complete)),
             Input::LogPerformed(result) => self.persistence.performed(replica, &mut self.transfers, result),
             Input::Backend(BackendEvent(event)) => {
-                if let Event::Compacted { revision, hash, .. } = &event {
+                if let backend::Event::Compacted { revision, hash, .. } = &event {
                     replica.outbox.push(Output::Note(Note::Compacted(*revision, *hash)));
                 }
                 replica.outbox.reply(replica.apply.backend_event(event));
@@ -148,6 +148,22 @@ impl Member {
             }
         }
         self.replica.outbox.pop()
+    }
+
+    /// Takes an event for the server log; call it after [`Member::poll_output`] until it returns `None`. Polling is optional:
+    /// only the newest events are kept.
+    pub fn poll_event(&mut self) -> Option<Event> {
+        let Replica { raft, apply, events, .. } = &mut self.replica;
+        raft.poll_event().map(Event::Raft).or_else(|| apply.events.pop()).or_else(|| events.pop())
+    }
+
+    /// Takes the entry that needed the most work among those applied since the last call: the one to name if apply was slow.
+    pub fn take_costliest_entry(&mut self) -> Option<Entry> {
+        self.replica.apply.take_costliest()
+    }
+
+    pub(crate) fn record(&mut self, event: Event) {
+        self.replica.events.push(event);
     }
 
     /// The source of request identities; the shell takes its own share by cloning ranges, the simulator draws here.
@@ -251,6 +267,8 @@ impl Member {
             has_news = true;
             if let Some(begun_at) = self.reads.answered(&state) {
                 self.primary_lessor.reads_confirmed(replica, begun_at);
+            } else {
+                replica.events.push(Event::ReadIndexOutdated(reads::id_of(&state.context)));
             }
         }
         let committed = replica.raft.take_committed();
@@ -266,6 +284,11 @@ impl Member {
         replica.outbox.reply(replies);
         for change in replica.apply.take_changes() {
             replica.raft.apply_conf_change(&change).map_err(|error| error.to_string())?;
+            let is_own = change.id.is_some_and(|id| RequestId(id).may_be_of(replica.settings.own));
+            if is_own && change.node_id != 0 {
+                let (kind, member) = (change.r#type(), MemberId(change.node_id));
+                replica.events.push(Event::ConfChangeApplied { kind, member });
+            }
         }
         replica.raft.applied(replica.applied());
         self.proposals.forwarded.fail_lost(replica);

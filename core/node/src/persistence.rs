@@ -1,5 +1,6 @@
 //! Between Raft and the WAL: one batch at a time, and one fsync in flight (contract C3).
 
+use crate::event::{Event, SnapshotInstall};
 use crate::io::{Note, Output};
 use crate::log::{LogEvent, LogStage, LogStep, LogTask};
 use crate::replica::{Phase, Replica};
@@ -66,9 +67,7 @@ impl Persistence {
     /// Takes the result of [`Output::PerformLog`].
     pub fn performed(&mut self, replica: &mut Replica, transfers: &mut Transfers, result: vfs::Result<()>) {
         match (self.waits.take(), result) {
-            (Some(Wait::Fsync), Err(error)) => {
-                replica.outbox.halt(format!("cannot make the log durable: {error}"))
-            }
+            (Some(Wait::Fsync), Err(error)) => replica.outbox.halt(format!("cannot fsync the WAL: {error}")),
             // The job knows what a failed rename or lock means.
             (_, result) => drop(self.step(replica, transfers, result)),
         }
@@ -108,7 +107,7 @@ impl Persistence {
                     break;
                 }
                 LogStep::Idle => break,
-                LogStep::Failed(error) => replica.outbox.halt(format!("cannot write the log: {error}")),
+                LogStep::Failed(error) => replica.outbox.halt(format!("cannot write the WAL: {error}")),
             }
         }
         has_news
@@ -135,12 +134,15 @@ fn take_event(replica: &mut Replica, transfers: &mut Transfers, event: LogEvent)
 }
 
 fn persisted(replica: &mut Replica, transfers: &mut Transfers, completion: raft::Completion) {
-    let has_snapshot = completion.snapshot().is_some();
+    let snapshot = completion.snapshot();
     match replica.raft.persisted(completion) {
         Ok(messages) => transfers.send(replica, messages),
         Err(error) => return replica.outbox.halt(error.to_string()),
     }
-    if has_snapshot {
+    if let Some(index) = snapshot {
+        let term = replica.raft.term_of(index).unwrap_or_default();
+        let (previous, applied) = (replica.apply.last_snapshot(), replica.applied());
+        replica.events.push(Event::SnapshotReceived(SnapshotInstall { index, term, previous, applied }));
         // A member that stops need not restart: its next boot finds the snapshot.
         let end = if replica.is_stopping() { Output::Stopped } else { Output::Restart };
         replica.enter(Phase::Ended);

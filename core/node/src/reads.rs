@@ -1,9 +1,11 @@
 //! Linearizable reads: all that wait share one round of consensus, which is asked for again until it answers.
 
+use crate::event::Event;
 use crate::io::Failure;
 use crate::replica::Replica;
 use bytes::Bytes;
 use raft::ReadState;
+use std::time::Duration;
 use types::{LogIndex, MemberId, RequestId};
 
 /// Nanoseconds after which a round is asked for again, by a new name: the question or the answer may have been lost.
@@ -20,6 +22,22 @@ struct Round {
     reads: Vec<RequestId>,
     begun_at: u64,
     asked_at: u64,
+}
+
+impl Round {
+    fn record_retry(&self, replica: &mut Replica, now: u64) {
+        let id = self.names.last().map(|name| id_of(name)).unwrap_or_default();
+        replica.events.push(Event::ReadIndexRetried { id, after: Duration::from_nanos(RETRY_NS) });
+        let timeout = PATIENCE_NS / 2 + 2 * replica.settings.timing.election_ns();
+        if (self.asked_at + 1..=now).contains(&(self.begun_at + timeout)) {
+            replica.events.push(Event::ReadIndexTimedOut(Duration::from_nanos(timeout)));
+        }
+    }
+}
+
+/// The request ID in the context of a ReadIndex message; 0 if it is malformed.
+pub(crate) fn id_of(context: &[u8]) -> RequestId {
+    RequestId(context.try_into().map_or(0, u64::from_be_bytes))
 }
 
 /// The reads of a member.
@@ -51,6 +69,9 @@ impl Reads {
         }
         // A draining leader would ignore the responses, and its heartbeats would delay the next election.
         if !replica.ignores_peers() && self.wants_to_ask(now) {
+            if let Some(round) = &self.round {
+                round.record_retry(replica, now);
+            }
             let context = self.ask(now, replica.ids.next_id());
             replica.raft.read_index(context);
         }

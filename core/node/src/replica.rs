@@ -1,6 +1,7 @@
 //! The state that every job of a member works on: Raft, the state machine, and the phase of the member.
 
 use crate::apply_stage::ApplyStage;
+use crate::event::Events;
 use crate::io::{Failure, Settings};
 use crate::outbox::Outbox;
 use bytes::Bytes;
@@ -34,6 +35,7 @@ pub(crate) struct Replica {
     pub raft: Raft,
     pub apply: ApplyStage,
     pub outbox: Outbox,
+    pub events: Events,
     /// The connected peers, and since when.
     pub connections: Vec<(MemberId, u64)>,
     phase: Phase,
@@ -42,7 +44,16 @@ pub(crate) struct Replica {
 impl Replica {
     pub fn new(settings: Settings, ids: RequestIds, raft: Raft, apply: ApplyStage) -> Self {
         let (outbox, connections) = (Outbox::default(), Vec::new());
-        Self { settings, ids, raft, apply, outbox, connections, phase: Phase::Starting }
+        Self {
+            settings,
+            ids,
+            raft,
+            apply,
+            outbox,
+            events: Events::default(),
+            connections,
+            phase: Phase::Starting,
+        }
     }
 
     pub fn phase(&self) -> Phase {

@@ -1,8 +1,10 @@
 //! How a member leaves: it hands the leadership over before it stops, and ends by itself when it was removed.
 
+use crate::event::Event;
 use crate::io::Output;
 use crate::replica::{Phase, Replica};
 use raft::Role;
+use std::time::Duration;
 use types::MemberId;
 
 /// Nanoseconds from the removal of a member until it ends.
@@ -35,6 +37,7 @@ impl Shutdown {
         let until = match self.transfer_deadline {
             None if leads_others => successor(replica).map(|to| {
                 replica.raft.transfer_leader(to);
+                replica.events.push(Event::TransferStarted(to));
                 // It is given up after one.
                 now + replica.settings.timing.election_ns()
             }),
@@ -44,6 +47,14 @@ impl Shutdown {
         // What is still proposed to it has to be passed on to somebody.
         let is_led = status.leader.is_some_and(|leader| leader != replica.settings.own);
         if until.is_none_or(|until| is_led || until <= now) {
+            replica.events.push(match (until, status.leader) {
+                (None, leader) if !leads_others => Event::TransferSkipped { leader },
+                (Some(until), Some(leader)) if is_led => {
+                    let began = until - replica.settings.timing.election_ns();
+                    Event::TransferFinished { leader, took: Duration::from_nanos(now.saturating_sub(began)) }
+                }
+                _ => Event::TransferFailed { has_timed_out: until.is_some() },
+            });
             self.transfer_deadline = None;
             replica.enter(Phase::Draining);
         }

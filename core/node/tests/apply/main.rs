@@ -4,6 +4,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod events;
 mod long_entries;
 mod old_releases;
 mod poison;
