@@ -48,7 +48,11 @@ pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateReque
     let AuthenticateRequest { name, password } = request;
     loop {
         let auth = read::linearizable_view(caller.host()).await?.state.auth.clone();
-        let stored = auth.stored_password(&name)?.clone();
+        let stored = auth.stored_password(&name).cloned().inspect_err(|refusal| {
+            if auth.is_enabled() {
+                caller.record(Event::LoginRejected(&name, &(*refusal).into()));
+            }
+        })?;
         if !caller.verify_password(&name, caller.address, password.clone(), stored).await? {
             caller.record(Event::WrongPassword(&name));
             return Err(error::AUTHENTICATION_FAILED.into());

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use api::Command;
-use proto::etcdserverpb::RangeRequest;
+use proto::etcdserverpb::{RangeRequest, TxnRequest};
 use std::time::Duration;
 use types::MemberId;
 
@@ -13,7 +13,7 @@ pub enum Event<'a> {
     ProposalPending,
     /// It waits no longer, also if its client cancelled.
     ProposalDone,
-    /// It had no result in time.
+    /// It had no result within the request timeout, or before its client gave up.
     ProposalTimedOut,
     /// A proposal has its result.
     Proposal {
@@ -35,6 +35,8 @@ pub enum Event<'a> {
     },
     /// A read-only transaction has ended.
     ReadTxn {
+        /// The request.
+        request: &'a TxnRequest,
         /// Whether it succeeded.
         is_ok: bool,
         /// Including the read index.
@@ -67,8 +69,10 @@ pub enum Event<'a> {
     InvalidToken,
     /// A wrong password was given for this user.
     WrongPassword(&'a str),
+    /// A login named a user who does not exist or has no password.
+    LoginRejected(&'a str, &'a Error),
     /// A leadership transfer to this member begins.
     TransferStarted(MemberId),
-    /// That member leads.
-    TransferFinished(MemberId),
+    /// That member leads, after so long.
+    TransferFinished(MemberId, Duration),
 }

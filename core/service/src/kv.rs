@@ -130,7 +130,7 @@ pub async fn txn(caller: &Caller<impl Host>, message: &TxnMessage) -> Result<Ans
     if check::is_read_only(request) {
         let began = caller.now();
         let answer = read_txn(caller, request).await;
-        caller.record(Event::ReadTxn { is_ok: answer.is_ok(), took: caller.since(began) });
+        caller.record(Event::ReadTxn { request, is_ok: answer.is_ok(), took: caller.since(began) });
         return answer;
     }
     caller.propose(Command::Txn, message).await

@@ -175,13 +175,14 @@ pub async fn move_leader(
     if target != caller.settings().id {
         drop(view);
         caller.record(Event::TransferStarted(target));
+        let began = caller.now();
         caller.transfer_leader(target);
         let mut leader = caller.leader();
         while leader != Some(target) {
             caller.leader_change(leader).await;
             leader = caller.leader();
         }
-        caller.record(Event::TransferFinished(target));
+        caller.record(Event::TransferFinished(target, caller.since(began)));
     }
     // The answer has no header.
     Ok(MoveLeaderResponse::default())

@@ -30,16 +30,14 @@ pub(crate) async fn propose(
 ) -> Result<Answer> {
     let (id, settings) = (host.next_id(), host.settings());
     let data = api::proposal(id, identity, command, request, settings.request_bytes_max)?;
-    let (_pending, began) = (Pending::new(host), host.now());
+    let (mut pending, began) = (Pending::new(host), host.now());
     let mut reply = pin!(host.submit(id, Submission::Propose(data)));
     let result = match timeout(host, settings.request_timeout, &mut reply).await {
         Some(result) => result,
         None if is_in_progress(&*host.view()?) => reply.await,
-        None => {
-            host.record(Event::ProposalTimedOut);
-            return Err(error::TIMEOUT.into());
-        }
+        None => return Err(error::TIMEOUT.into()),
     };
+    pending.has_result = true;
     let is_applied = matches!(result, Ok(_) | Err(Failure::Refused(_)));
     host.record(Event::Proposal { command, is_applied, took: host.since(began) });
     result.map_err(write_error)
@@ -102,17 +100,23 @@ pub(crate) async fn raise_alarm(host: &impl Host, member: MemberId, alarm: Alarm
 }
 
 /// Counts a proposal as pending for as long as it lives.
-struct Pending<'a, H: Host>(&'a H);
+struct Pending<'a, H: Host> {
+    host: &'a H,
+    has_result: bool,
+}
 
 impl<'a, H: Host> Pending<'a, H> {
     fn new(host: &'a H) -> Self {
         host.record(Event::ProposalPending);
-        Self(host)
+        Self { host, has_result: false }
     }
 }
 
 impl<H: Host> Drop for Pending<'_, H> {
     fn drop(&mut self) {
-        self.0.record(Event::ProposalDone);
+        if !self.has_result {
+            self.host.record(Event::ProposalTimedOut);
+        }
+        self.host.record(Event::ProposalDone);
     }
 }

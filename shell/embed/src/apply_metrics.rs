@@ -6,12 +6,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use types::MemberId;
-use v3rpc::stats::MemberStats;
+use v3rpc::Member;
 
 /// What the views before have told.
 #[derive(Debug, Default)]
 pub(crate) struct ApplyMetrics {
     counts: Counts,
+    /// Time spent on entries that no view has shown yet.
+    unshown: Duration,
     leader: Option<MemberId>,
     alarms: Arc<BTreeSet<Alarm>>,
 }
@@ -20,11 +22,19 @@ impl ApplyMetrics {
     /// The member has begun anew, and counts from zero.
     pub fn renew(&mut self) {
         self.counts = Counts::default();
+        self.unshown = Duration::ZERO;
     }
 
-    /// Counts what `view` has that the one before had not, and that took `took`. Requests that were applied together have
-    /// an equal share of it, for nobody looks at the clock between them; shares above `slow` are slow ones.
-    pub fn look(&mut self, view: &View, took: Duration, slow: Duration, stats: &MemberStats) {
+    /// Apply has paused after working for `took`; the time counts for the next view.
+    pub fn paused(&mut self, took: Duration) {
+        self.unshown += took;
+    }
+
+    /// Counts what is new in `view`, which took `took`. Requests that were applied together have an equal share of it, as the
+    /// clock is not read between them. If the batch was slow, its costliest request is logged.
+    pub fn look(&mut self, view: &View, took: Duration, node: &mut node::Member, member: &Member) {
+        let (slow, stats) = (member.limits.slow_read, &member.stats.member);
+        let (took, costliest) = (took + std::mem::take(&mut self.unshown), node.take_costliest_entry());
         // Also when the one that was lost leads again.
         if view.leader != self.leader {
             self.leader = view.leader;
@@ -38,10 +48,22 @@ impl ApplyMetrics {
         let (counts, before) = (&view.state.counts, std::mem::replace(&mut self.counts, view.state.counts));
         let applied = counts.total() - before.total();
         let Some(each) = u32::try_from(applied).ok().and_then(|applied| took.checked_div(applied)) else {
+            if node.applier().is_amid_entry() {
+                self.unshown = took;
+            }
             return;
         };
-        if each > slow {
-            stats.slow_applies.add(applied);
+        if took > slow {
+            stats.slow_applies.add(if each > slow { applied } else { 1 });
+            let request = costliest.as_ref().map(apply::summarize);
+            tracing::warn!(
+                ?took,
+                "expected-duration" = ?slow,
+                prefix = "",
+                request,
+                "batch-size" = applied,
+                "apply request took too long"
+            );
         }
         for kind in RequestKind::ALL.iter().copied() {
             let (now, then) = (counts.requests(kind), before.requests(kind));

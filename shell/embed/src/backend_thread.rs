@@ -1,5 +1,6 @@
 //! The thread that drives the backend's writer: its syncs do not hold up the log.
 
+use crate::backend_log::BackendLog;
 use crate::fail_points::WriterPoints;
 use backend::{Event, Task, Writer, WriterStep};
 use parking_lot::{Condvar, Mutex};
@@ -7,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use v3rpc::stats::{BackendStats, nanoseconds};
+use v3rpc::stats::{BackendStats, DebuggingStats, Stats, nanoseconds};
 use v3rpc::{Member, ToNode};
 use vfs::Disk;
 
@@ -61,10 +62,11 @@ pub(crate) fn spawn(
     member: Arc<Member>,
     disk: Arc<dyn Disk>,
     pause: Duration,
+    log: BackendLog,
 ) -> std::io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name("backend".into()).spawn(move || {
         let mut resume = Ok(());
-        let mut times = Times::new(&member.stats.backend);
+        let mut times = Times::new(&member.stats, log);
         loop {
             // A step writes pages, so it can hang as an fsync can.
             let operation = member.stats.disk.begin(Instant::now());
@@ -72,13 +74,15 @@ pub(crate) fn spawn(
             drop(operation);
             let runs = match step {
                 WriterStep::Perform(target) => {
-                    let _operation = member.stats.disk.begin(Instant::now());
+                    let began = Instant::now();
+                    let _operation = member.stats.disk.begin(began);
                     resume = times.points.before(&target).and_then(|()| target.perform_paced(&*disk));
+                    times.on_disk += began.elapsed();
                     true
                 }
                 WriterStep::Event(event) => {
                     times.ended(&event);
-                    log(&event);
+                    member.stats.debugging.pinned_states.set(writer.pinned_states().unwrap_or(1) as u64);
                     member.proposer.push(ToNode::Backend(node::BackendEvent(event)));
                     // Commits go between the parts of long work, also when that does not rest.
                     queue.wait(Some(Duration::ZERO), &mut writer, &mut times)
@@ -101,6 +105,10 @@ pub(crate) fn spawn(
 struct Times<'a> {
     points: WriterPoints,
     stats: &'a BackendStats,
+    debugging: &'a DebuggingStats,
+    log: BackendLog,
+    /// How much of the step in progress went into write-back and fsyncs.
+    on_disk: Duration,
     /// When the step under way began.
     step: Instant,
     /// When defragmentations were asked for that have not ended.
@@ -110,10 +118,13 @@ struct Times<'a> {
 }
 
 impl<'a> Times<'a> {
-    fn new(stats: &'a BackendStats) -> Self {
+    fn new(stats: &'a Stats, log: BackendLog) -> Self {
         Self {
             points: WriterPoints::default(),
-            stats,
+            stats: &stats.backend,
+            debugging: &stats.debugging,
+            log,
+            on_disk: Duration::ZERO,
             step: Instant::now(),
             defragmentations: VecDeque::new(),
             compactions: VecDeque::new(),
@@ -126,22 +137,30 @@ impl<'a> Times<'a> {
         match task {
             Task::Commit(_) => {}
             Task::Compact(_) => self.compactions.push_back(Instant::now()),
-            Task::Defragment(_) => self.defragmentations.push_back(Instant::now()),
+            Task::Defragment(_) => {
+                self.log.defragmentation_begins();
+                self.defragmentations.push_back(Instant::now());
+            }
         }
         self.count_open();
     }
 
     /// The writer goes on after it had nothing to do.
     fn work_begins(&mut self) {
+        self.on_disk = Duration::ZERO;
         self.step = Instant::now();
     }
 
     /// A step has led to `event`, and the next one begins.
     fn ended(&mut self, event: &Event) {
         let step = nanoseconds(self.step.elapsed());
-        let since = |began: Option<Instant>| began.map_or(0, |began| nanoseconds(began.elapsed()));
+        let mut took = Duration::ZERO;
+        let mut since = |began: Option<Instant>| {
+            took = began.map_or(Duration::ZERO, |began| began.elapsed());
+            nanoseconds(took)
+        };
         match event {
-            Event::Committed { .. } => self.stats.commits.observe(step),
+            Event::Committed { .. } => self.commit_ended(step),
             Event::CompactionBatch { deleted, .. } => self.batch_ended(step, *deleted),
             Event::Compacted { deleted, .. } => {
                 self.batch_ended(step, *deleted);
@@ -153,28 +172,25 @@ impl<'a> Times<'a> {
             }
         }
         self.count_open();
+        self.log.write(event, took);
         self.points.ended(event);
         self.step = Instant::now();
     }
 
-    fn batch_ended(&self, step: u64, deleted: usize) {
+    fn commit_ended(&self, step: u64) {
+        let on_disk = nanoseconds(self.on_disk);
         self.stats.commits.observe(step);
+        self.debugging.commit_spills.observe(step.saturating_sub(on_disk));
+        self.debugging.commit_writes.observe(on_disk);
+    }
+
+    fn batch_ended(&self, step: u64, deleted: usize) {
+        self.commit_ended(step);
         self.stats.compaction_batches.observe(step);
         self.stats.deleted_revisions.add(deleted as u64);
     }
 
     fn count_open(&self) {
         self.stats.open_defragmentations.set(self.defragmentations.len() as u64);
-    }
-}
-
-/// Writes a line about what an operator has asked for.
-fn log(event: &Event) {
-    match event {
-        Event::Defragmented { file, .. } => {
-            tracing::info!("current-db-size-bytes" = file.size_bytes(), "finished defragment");
-        }
-        Event::NotDefragmented { error } => tracing::warn!(%error, "failed to defragment"),
-        Event::Committed { .. } | Event::CompactionBatch { .. } | Event::Compacted { .. } => {}
     }
 }

@@ -1,5 +1,6 @@
 //! Lines of the log for what changes in the replicated state, in the words of etcd.
 
+use crate::node_log::level;
 use apply::{Alarm, View};
 use membership::Cluster;
 use std::collections::BTreeSet;
@@ -11,13 +12,34 @@ pub(crate) struct Changes {
     own: MemberId,
     id: ClusterId,
     alarms: Arc<BTreeSet<Alarm>>,
-    cluster: Option<Arc<Cluster>>,
+    cluster: Arc<Cluster>,
 }
 
 impl Changes {
-    /// Nothing was seen yet.
-    pub fn new(own: MemberId, id: ClusterId) -> Self {
-        Self { own, id, alarms: Arc::default(), cluster: None }
+    /// Logs the cluster as the backend held it at the start.
+    pub fn new(own: MemberId, id: ClusterId, cluster: &Cluster) -> Self {
+        for member in cluster.members() {
+            tracing::info!(
+                "cluster-id" = %id,
+                "local-member-id" = %own,
+                "recovered-remote-peer-id" = %member.id,
+                "recovered-remote-peer-urls" = log::Json::strings(&member.peer_urls).value(),
+                "recovered-remote-peer-is-learner" = member.is_learner,
+                "recovered/added member from store"
+            );
+        }
+        let version = cluster.version().map(level);
+        if version.is_some() {
+            tracing::info!("cluster-version" = version, "set cluster version from store");
+        }
+        tracing::info!(
+            "local-member-id" = %own,
+            "local-server-version" = %types::ETCD_VERSION,
+            "cluster-id" = %id,
+            "cluster-version" = version.as_deref().unwrap_or("to_be_decided"),
+            "starting etcd server"
+        );
+        Self { own, id, alarms: Arc::default(), cluster: Arc::new(cluster.clone()) }
     }
 
     /// Writes a line for each thing that changed since the last view. The first one shows what was there at the start.
@@ -26,11 +48,15 @@ impl Changes {
             log_alarms(&self.alarms, &view.alarms);
             self.alarms = view.alarms.clone();
         }
-        if self.cluster.as_ref().is_none_or(|cluster| !Arc::ptr_eq(cluster, &view.cluster)) {
-            let before = self.cluster.replace(view.cluster.clone());
-            if let Some(before) = before {
-                self.log_members(&before, &view.cluster);
-                self.log_version(before.version(), view.cluster.version());
+        if !Arc::ptr_eq(&self.cluster, &view.cluster) {
+            let before = std::mem::replace(&mut self.cluster, view.cluster.clone());
+            self.log_members(&before, &view.cluster);
+            self.log_version(before.version(), view.cluster.version());
+            if let Some(version) = view.storage_version
+                && view.cluster.version() == Some(version)
+                && before.version() != Some(version)
+            {
+                tracing::info!("new-storage-version" = %version, "updated storage version");
             }
         }
     }
@@ -47,19 +73,39 @@ impl Changes {
                 "added member"
             );
         }
+        for (old, member) in now.members().filter_map(|member| Some((before.member(member.id)?, member))) {
+            if old.is_learner && !member.is_learner {
+                tracing::info!(
+                    "cluster-id" = %cluster,
+                    "local-member-id" = %own,
+                    "promoted-member-id" = %member.id,
+                    "promote member"
+                );
+            }
+            if old.peer_urls != member.peer_urls {
+                tracing::info!(
+                    "cluster-id" = %cluster,
+                    "local-member-id" = %own,
+                    "updated-remote-peer-id" = %member.id,
+                    "updated-remote-peer-urls" = log::Json::strings(&member.peer_urls).value(),
+                    "updated-remote-peer-is-learner" = member.is_learner,
+                    "updated member"
+                );
+            }
+        }
         for member in before.members().filter(|member| now.member(member.id).is_none()) {
             tracing::info!(
                 "cluster-id" = %cluster,
                 "local-member-id" = %own,
                 "removed-remote-peer-id" = %member.id,
                 "removed-remote-peer-urls" = log::Json::strings(&member.peer_urls).value(),
+                "removed-remote-peer-is-learner" = member.is_learner,
                 "removed member"
             );
         }
     }
 
     fn log_version(&self, before: Option<Version>, now: Option<Version>) {
-        let level = |version: Version| format!("{}.{}", version.major, version.minor);
         let Some(now) = now.filter(|now| Some(*now) != before) else { return };
         let (own, cluster) = (self.own, self.id);
         match before {
@@ -77,6 +123,7 @@ impl Changes {
                 "updated cluster version"
             ),
         }
+        tracing::info!("cluster-version" = level(now), "enabled capabilities for version");
     }
 }
 

@@ -1,6 +1,5 @@
-//! Lines of the log for what a member does beside answering requests, in the words of etcd.
+//! etcd's log lines for each [`Note`]: local snapshots and auto-compaction.
 
-use backend::CompactionHash;
 use config::GoDuration;
 use node::{HistoryKept, Note};
 use std::time::Duration;
@@ -11,12 +10,8 @@ pub(crate) fn write(note: Note, kept: Option<HistoryKept>) {
         (Note::SnapshotSaved(index), _) => {
             tracing::info!("snapshot-index" = index.0, "saved snapshot to disk");
         }
-        (Note::Compacted(revision, hash), _) => {
-            tracing::info!("compact-revision" = revision, "finished scheduled compaction");
-            if let Some(CompactionHash { revision, compact_revision, hash }) = hash {
-                tracing::info!(hash, revision, "compact-revision" = compact_revision, "storing new hash");
-            }
-        }
+        // The backend's thread logs it, with the sizes.
+        (Note::Compacted(..), _) => {}
         (Note::CompactionBegins(revision), Some(HistoryKept::Period(period))) => {
             let period = GoDuration::from(period);
             tracing::info!(revision, "compact-period" = %period, "starting auto periodic compaction");

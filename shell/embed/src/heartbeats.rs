@@ -19,12 +19,16 @@ impl Heartbeats {
         let Some(exceeded) = since.checked_sub(2 * interval).filter(|exceeded| !exceeded.is_zero()) else {
             return;
         };
-        tracing::warn!(
-            "heartbeat-interval" = ?interval,
-            "exceeded-duration" = ?exceeded,
-            "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"
-        );
-        stats.late_heartbeats.add(messages.iter().filter(is_heartbeat).count() as u64);
+        for heartbeat in messages.iter().filter(is_heartbeat) {
+            tracing::warn!(
+                to = %types::MemberId(heartbeat.to),
+                "heartbeat-interval" = ?interval,
+                "expected-duration" = ?2 * interval,
+                "exceeded-duration" = ?exceeded,
+                "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"
+            );
+            stats.late_heartbeats.add(1);
+        }
     }
 }
 

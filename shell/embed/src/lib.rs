@@ -10,6 +10,8 @@
 //! [`v3rpc::Member`] and in the mailboxes of the net threads.
 
 mod apply_metrics;
+mod auth_log;
+mod backend_log;
 mod backend_thread;
 mod changes;
 mod corruption;
@@ -26,12 +28,14 @@ mod joining;
 mod lifecycle;
 mod measured_disk;
 mod member_thread;
+mod node_log;
 mod options;
 mod peers;
 mod program;
 mod running;
 mod security;
 mod srv_discovery;
+mod startup_log;
 
 pub use corruption::CorruptionChecks;
 pub use discovery::Discovery;

@@ -1,8 +1,9 @@
 //! The member from one boot to the next: a snapshot from the leader makes it begin anew (decision 7).
 
+use crate::backend_log::BackendLog;
 use crate::backend_thread::{self, BackendQueue};
 use crate::fail_points::reach;
-use node::{BootConfig, BootError, BootInfo, Booted, CarryOver};
+use node::{BootConfig, BootError, Booted, CarryOver};
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -48,6 +49,7 @@ impl NodeFactory {
         if self.disables_fast_failover {
             booted.member.disable_fast_failover();
         }
+        tracing::info!("current-rev" = booted.info.revision, "kvstore restored");
         let backend = Arc::new(BackendQueue::default());
         let writer = backend_thread::spawn(
             booted.writer,
@@ -55,6 +57,7 @@ impl NodeFactory {
             member.clone(),
             self.disk.clone(),
             self.compaction_pause,
+            BackendLog::new(self.config.data_dir.join("member/snap/db"), booted.member.applier().file()),
         )?;
         Ok(RunningNode { node: booted.member, backend, writer })
     }
@@ -63,11 +66,7 @@ impl NodeFactory {
     ///
     /// # Errors
     /// In words, for the log.
-    pub fn renew(
-        &self,
-        running_node: RunningNode,
-        member: &Arc<Member>,
-    ) -> Result<(RunningNode, BootInfo), String> {
+    pub fn renew(&self, running_node: RunningNode, member: &Arc<Member>) -> Result<RunningNode, String> {
         let carry_over = running_node.end();
         // What the writer has said concerns files that are there no more.
         drop(member.proposer.take_if(|it| matches!(it, ToNode::Backend(_) | ToNode::BackendFailed(_))));
@@ -75,12 +74,10 @@ impl NodeFactory {
         let (disk, config) = (self.disk.clone(), self.config());
         let job = Job::new(move |cx| async move { node::renew(&cx, disk, config, carry_over).await });
         let booted = vfs::drive(&*self.disk, job).map_err(|error| error.to_string())?;
+        tracing::info!("applySnapshot: opened snapshot backend");
         reach("applyAfterOpenSnapshot");
         member.replace_memory(Memory::of(&booted.member));
-        let info = booted.info.clone();
-        let running_node =
-            self.begin(booted, member).map_err(|error| format!("cannot start a thread: {error}"))?;
-        Ok((running_node, info))
+        self.begin(booted, member).map_err(|error| format!("cannot start a thread: {error}"))
     }
 }
 

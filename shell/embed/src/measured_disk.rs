@@ -1,12 +1,15 @@
 //! The disk, with a look at the clock before and after what the log costs.
 
 use crate::fail_points::{self, reach};
-use metrics::InFlight;
+use metrics::{Histogram, InFlight};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
-use v3rpc::stats::{LogStats, nanoseconds};
+use std::time::{Duration, Instant};
+use v3rpc::stats::{DebuggingStats, LogStats, nanoseconds};
 use vfs::{Disk, File, LockKind, OpenMode, Result, View};
+
+/// A longer fsync of the WAL logs a warning, as in etcd.
+const SLOW_FSYNC: Duration = Duration::from_secs(1);
 
 /// A disk that times writes and syncs of the log and of `.snap` files. The database has a thread of its own, which times
 /// whole commits.
@@ -14,12 +17,23 @@ pub(crate) struct MeasuredDisk {
     disk: Arc<dyn Disk>,
     stats: Arc<LogStats>,
     in_flight: Arc<InFlight>,
+    snapshot_saves: Arc<Histogram>,
 }
 
 impl MeasuredDisk {
     /// `disk`, counted in `stats`.
     pub fn new(disk: Arc<dyn Disk>, stats: Arc<LogStats>) -> Self {
-        Self { disk, stats, in_flight: Arc::default() }
+        Self {
+            disk,
+            stats,
+            in_flight: Arc::default(),
+            snapshot_saves: DebuggingStats::default().snapshot_saves,
+        }
+    }
+
+    /// How long `.snap` files took to save.
+    pub fn snapshot_saves(&self) -> Arc<Histogram> {
+        self.snapshot_saves.clone()
     }
 
     /// The operations that have not returned, for the health checks.
@@ -52,7 +66,8 @@ impl Disk for MeasuredDisk {
         if part == Some(Part::Snapshot) {
             fail_points::saves_snapshot(&*self.disk, path);
         }
-        let _operation = self.in_flight.begin(Instant::now());
+        let opened = Instant::now();
+        let _operation = self.in_flight.begin(opened);
         let file = self.disk.open(path, mode)?;
         Ok(match part {
             Some(part) => Arc::new(MeasuredFile {
@@ -60,6 +75,8 @@ impl Disk for MeasuredDisk {
                 part,
                 stats: self.stats.clone(),
                 in_flight: self.in_flight.clone(),
+                snapshot_saves: self.snapshot_saves.clone(),
+                opened,
             }),
             None => file,
         })
@@ -79,7 +96,11 @@ impl Disk for MeasuredDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> Result<()> {
         let _operation = self.in_flight.begin(Instant::now());
-        self.disk.rename(from, to)
+        self.disk.rename(from, to)?;
+        if to.extension().is_some_and(|extension| extension == "wal") {
+            tracing::info!(path = %to.display(), "created a new WAL segment");
+        }
+        Ok(())
     }
 
     fn free_bytes(&self, dir: &Path) -> Result<u64> {
@@ -88,7 +109,11 @@ impl Disk for MeasuredDisk {
 
     fn remove_file(&self, path: &Path) -> Result<()> {
         let _operation = self.in_flight.begin(Instant::now());
-        self.disk.remove_file(path)
+        self.disk.remove_file(path)?;
+        if path.extension().is_some_and(|extension| extension == "wal" || extension == "snap") {
+            tracing::info!(path = %path.display(), "purged");
+        }
+        Ok(())
     }
 
     fn remove_dir_all(&self, path: &Path) -> Result<()> {
@@ -104,8 +129,10 @@ impl Disk for MeasuredDisk {
 struct MeasuredFile {
     file: Arc<dyn File>,
     part: Part,
+    opened: Instant,
     stats: Arc<LogStats>,
     in_flight: Arc<InFlight>,
+    snapshot_saves: Arc<Histogram>,
 }
 
 impl File for MeasuredFile {
@@ -172,7 +199,13 @@ impl File for MeasuredFile {
             Part::Log => (&self.stats.syncs, "walAfterSync"),
             Part::Snapshot => (&self.stats.snapshot_syncs, "raftBeforeWALSaveSnaphot"),
         };
-        syncs.observe(nanoseconds(began.elapsed()));
+        let took = began.elapsed();
+        syncs.observe(nanoseconds(took));
+        if self.part == Part::Snapshot {
+            self.snapshot_saves.observe(nanoseconds(self.opened.elapsed()));
+        } else if took > SLOW_FSYNC {
+            tracing::warn!(?took, "expected-duration" = ?SLOW_FSYNC, "slow fdatasync");
+        }
         reach(point);
         synced
     }

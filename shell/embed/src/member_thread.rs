@@ -6,11 +6,12 @@ use crate::event_log;
 use crate::fail_points::{self, reach};
 use crate::heartbeats::Heartbeats;
 use crate::lifecycle::{NodeFactory, RunningNode};
+use crate::node_log;
 use crate::running::Ended;
 use apply::Answer;
 use grpc::{Mailbox, Ticket};
 use membership::Cluster;
-use node::{Failure, HistoryKept, Input, Output, Reply, View};
+use node::{Event, Failure, HistoryKept, Input, Output, Reply, SnapshotInstall, View};
 use rafthttp::ToPeers;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -44,7 +45,8 @@ pub(crate) struct Driver {
 pub(crate) fn spawn(driver: Driver, running_node: RunningNode) -> std::io::Result<JoinHandle<()>> {
     std::thread::Builder::new().name("member".into()).spawn(move || {
         let notices = driver.notices.clone();
-        let changes = Changes::new(driver.member.id, driver.member.cluster);
+        let changes =
+            Changes::new(driver.member.id, driver.member.cluster, running_node.node.applier().cluster());
         let driver_threads = driver.mailboxes.len();
         let mut running = Drive {
             driver,
@@ -57,6 +59,7 @@ pub(crate) fn spawn(driver: Driver, running_node: RunningNode) -> std::io::Resul
             wake_at: None,
             shows_views: vec![false; driver_threads],
             unshown: None,
+            install: SnapshotInstall::default(),
         };
         let ended = running.live(running_node);
         running.refuse_all(&Failure::Stopped);
@@ -80,6 +83,8 @@ struct Drive {
     shows_views: Vec<bool>,
     /// A view that these threads have not been sent yet: it goes with the replies, so that they are woken once.
     unshown: Option<Arc<View>>,
+    /// The last snapshot from the leader.
+    install: SnapshotInstall,
 }
 
 /// How one life of the member ends.
@@ -104,7 +109,7 @@ impl Drive {
             self.refuse_all(&Failure::LeaderChanged);
             self.wake_at = None;
             self.apply_metrics.renew();
-            tracing::info!("applying snapshot");
+            node_log::snapshot_install(&self.install, "applying snapshot");
             reach("raftAfterSaveSnap");
             reach("raftBeforeApplySnap");
             let snapshots_applied = &self.driver.member.stats.member.snapshots_in_progress;
@@ -113,12 +118,8 @@ impl Drive {
             let renewed = self.driver.factory.renew(running_node, &self.driver.member);
             snapshots_applied.set(0);
             match renewed {
-                Ok((new, info)) => {
-                    tracing::info!(
-                        "current-rev" = info.revision,
-                        "applied-index" = info.consistent_index.0,
-                        "applied snapshot"
-                    );
+                Ok(new) => {
+                    node_log::snapshot_install(&self.install, "applied snapshot");
                     running_node = new;
                     if began.elapsed() >= self.driver.member.limits.request_timeout {
                         self.refuse_queued();
@@ -137,6 +138,7 @@ impl Drive {
             self.take_messages(running_node, timeout)?;
             let mut began = Instant::now();
             while let Some(output) = running_node.node.poll_output(os::clock::monotonic_ns()) {
+                self.log_events(&mut running_node.node, began);
                 match output {
                     Output::PerformLog(target) => {
                         self.show_view();
@@ -152,8 +154,7 @@ impl Drive {
                     Output::Publish(view) => {
                         self.changes.look(&view.state);
                         let (member, now) = (&self.driver.member, Instant::now());
-                        let slow = member.limits.slow_read;
-                        self.apply_metrics.look(&view, now - began, slow, &member.stats.member);
+                        self.apply_metrics.look(&view, now - began, &mut running_node.node, member);
                         began = now;
                         self.publish(view);
                     }
@@ -174,6 +175,12 @@ impl Drive {
                     Output::Ready => drop(self.driver.notices.send(Notice::Ready)),
                     Output::WakeAt(at) => self.wake_at = Some(at),
                     Output::Continue => {
+                        let (applier, shown) = (running_node.node.applier(), self.driver.member.view());
+                        if applier.is_amid_entry()
+                            || shown.is_some_and(|view| view.state.applied < applier.applied().0)
+                        {
+                            self.apply_metrics.paused(began.elapsed());
+                        }
                         // Others have their turn between two parts of long work, and consensus its tick behind their messages.
                         self.show_view();
                         self.take_messages(running_node, Some(Duration::ZERO))?;
@@ -187,7 +194,18 @@ impl Drive {
                 }
             }
             self.show_view();
+            self.log_events(&mut running_node.node, began);
             timeout = self.sleep_time();
+        }
+    }
+
+    /// Logs what happened in the pass that `began` then.
+    fn log_events(&mut self, node: &mut node::Member, began: Instant) {
+        while let Some(event) = node.poll_event() {
+            if let Event::SnapshotReceived(install) = event {
+                self.install = install;
+            }
+            node_log::write(event, began.elapsed(), &self.driver.member, &self.driver.factory.config);
         }
     }
 

@@ -6,7 +6,7 @@ use grpc::{
     HttpConnection, HttpRequest, HttpResponse, Listener, Mailbox, NetPool, Server, Services, mailbox,
 };
 use node::{Input, View};
-use rafthttp::{Identity, Settings, ToPeers, Transport, lowest_release};
+use rafthttp::{Identity, Settings, ToPeers, Transport, lowest_release_with};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
 use std::rc::Rc;
@@ -125,7 +125,17 @@ async fn watch_releases(transport: Rc<Transport>, member: Arc<Member>) {
             continue;
         }
         drop(view);
-        let (lowest, is_complete) = lowest_release(transport.client(), others).await;
+        let urls = others.iter().map(|(_, urls)| urls.clone()).collect();
+        let failed = |position: usize, error: &rafthttp::Error| {
+            // Until the cluster has a version, peers are expected to be missing and are polled often.
+            if is_settled {
+                let (id, urls) = &others[position];
+                let address = urls.last().map(|url| format!("{url}/version"));
+                tracing::warn!(address, "remote-member-id" = %id, %error, "failed to reach the peer URL");
+                tracing::warn!("remote-member-id" = %id, %error, "failed to get version");
+            }
+        };
+        let (lowest, is_complete) = lowest_release_with(transport.client(), urls, failed).await;
         // Members that refuse ours, or cannot be reached from here, may reach us.
         let lowest = lowest.or_else(|| transport.lowest_caller());
         if let Some(lowest) = lowest {
@@ -136,7 +146,7 @@ async fn watch_releases(transport: Rc<Transport>, member: Arc<Member>) {
 }
 
 /// The peer URLs of each other member.
-fn others(view: &View, own: MemberId) -> Vec<Vec<String>> {
+fn others(view: &View, own: MemberId) -> Vec<(MemberId, Vec<String>)> {
     let others = view.state.cluster.members().filter(|member| member.id != own);
-    others.map(|member| member.peer_urls.clone()).collect()
+    others.map(|member| (member.id, member.peer_urls.clone())).collect()
 }

@@ -145,7 +145,7 @@ fn serve(
         tracing::warn!(error, "server error");
         tracing::warn!("data-dir" = %config.data_dir, "data-dir used by this member must be removed");
     }
-    tracing::info!(name = %config.name, "data-dir" = %config.data_dir, "closed etcd server");
+    crate::startup_log::shutdown(config, "closed etcd server");
     log.flush();
     // The signal is raised again with its default action, so that the parent sees what ended the process.
     match STOP_SIGNAL.get() {
@@ -177,7 +177,7 @@ fn begin(
     config.check_listeners().map_err(|error| error.to_string())?;
     let grace = Duration::from_secs(5) + 2 * config.election_timeout;
     watch_signals(signals, config, log.clone(), grace).map_err(|error| error.to_string())?;
-    announce(config, build);
+    crate::startup_log::starting(config, build);
     data_dir::look_at(&config.data_dir);
     let mut options = options(config)?;
     // What is allocated before is not in the profile of memory, and this program's own allocator can be told.
@@ -197,17 +197,18 @@ fn begin(
         if info.is_restart { "restarting local member" } else { "starting local member" }
     );
     if let Some(torn) = &info.repaired {
-        tracing::warn!(torn = %torn, "dropped a record that a crash had cut short at the end of the log");
+        tracing::warn!(torn = %torn, "repaired WAL");
     }
     if !info.corrected_members.is_empty() {
         tracing::warn!(
             members = ?info.corrected_members,
-            "corrected the records of members that an older release had left wrong in the database"
+            "repaired membership records that an older release left inconsistent in the backend"
         );
     }
     for url in &config.listen_peer_urls {
         tracing::info!(address = %url.address(), "serving peer traffic");
     }
+    crate::startup_log::listening(config, info.member);
     RUNNING.get_or_init(|| running.clone());
     match running.wait_ready() {
         Ok(()) => {}
@@ -220,34 +221,6 @@ fn begin(
     Ok(running)
 }
 
-fn announce(config: &Config, build: Build) {
-    let urls = |urls: &[config::Url]| {
-        let texts: Vec<_> = urls.iter().map(config::Url::as_str).collect();
-        Json::strings(&texts)
-    };
-    tracing::info!("listen-peer-urls" = urls(&config.listen_peer_urls).value(), "configuring peer listeners");
-    tracing::info!(
-        "listen-client-urls" = urls(&config.listen_client_urls).value(),
-        "configuring client listeners"
-    );
-    tracing::info!(
-        "etcd-version" = %types::ETCD_VERSION,
-        "oxetcd-version" = types::OWN_VERSION,
-        "git-sha" = build.git_sha,
-        name = %config.name,
-        "data-dir" = %config.data_dir,
-        "snapshot-count" = config.snapshot_count,
-        "snapshot-catchup-entries" = config.snapshot_catchup_entries,
-        "initial-advertise-peer-urls" = urls(&config.initial_advertise_peer_urls).value(),
-        "advertise-client-urls" = urls(&config.advertise_client_urls).value(),
-        "initial-cluster" = %config.initial_cluster(),
-        "initial-cluster-state" = config.initial_cluster_state.as_str(),
-        "initial-cluster-token" = %config.initial_cluster_token,
-        "v2-deprecation" = "write-only",
-        "starting an etcd server"
-    );
-}
-
 fn announce_ready(config: &Config, running: &Running) {
     if config.settings.bool("enable-pprof") {
         tracing::info!(path = "/debug/pprof", "pprof is enabled");
@@ -257,6 +230,7 @@ fn announce_ready(config: &Config, running: &Running) {
         "local-member-id" = %running.info().member,
         "local-member-attributes" = %format!("{{Name:{} ClientURLs:[{}]}}", config.name, urls.join(" ")),
         "cluster-id" = %running.info().cluster,
+        "publish-timeout" = ?running.member().limits.request_timeout,
         "published local member to cluster through raft"
     );
     tracing::info!("ready to serve client requests");
@@ -292,8 +266,7 @@ const SAME_SIGNAL: Duration = Duration::from_secs(1);
 /// Starts the thread that waits for signals. The first one stops the member in order; a later second one ends the
 /// program at once, a deliberate difference from etcd, which ignores it (docs/compat.md, stopping).
 fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -> std::io::Result<()> {
-    let name = config.name.clone();
-    let data_dir = config.data_dir.clone();
+    let config = config.clone();
     let watch = move || {
         let Ok(first) = signals.wait() else { return };
         STOP_SIGNAL.get_or_init(|| first);
@@ -303,7 +276,7 @@ fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -
             log.flush();
             os::signals::end_by(first)
         };
-        tracing::info!(name = %name, "data-dir" = %data_dir, "closing etcd server");
+        crate::startup_log::shutdown(&config, "closing etcd server");
         let stopping =
             std::thread::Builder::new().name("stop".into()).spawn(move || running.shut_down(grace));
         if stopping.is_err() {
@@ -314,7 +287,7 @@ fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -
             if first_at.elapsed() < SAME_SIGNAL {
                 continue;
             }
-            tracing::warn!(signal = second.name(), "received a second signal; ending at once");
+            tracing::warn!(signal = second.name(), "received a second signal; exiting immediately");
             log.flush();
             os::signals::end_by(second)
         }

@@ -156,6 +156,7 @@ pub fn start(options: Options) -> Result<Running, StartError> {
     );
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
+    member.stats.debugging.snapshot_saves = disk.snapshot_saves();
     let member = Arc::new(member);
     let net = NetPool::start(options.net_threads, "net")?;
     let peers = Peers::start(&options, &member, disk, introduction.members)?;

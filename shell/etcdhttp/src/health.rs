@@ -27,6 +27,7 @@ pub(crate) async fn health(query: &Query<'_>, local: &Local, site: &Site) -> Htt
             let mut body = String::from("{\"health\":\"false\",\"reason\":");
             push_string(&mut body, &reason);
             body.push('}');
+            tracing::warn!(output = body, "status-code" = 503, "/health error");
             text_error(503, &body)
         }
     }
@@ -44,6 +45,8 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
                 Ok(AlarmType::None) | Err(_) => "UNKNOWN",
             };
             if !query.values("exclude").any(|excluded| excluded == name) {
+                let alarm = format!("memberID:{} alarm:{name}", alarm.member);
+                tracing::warn!(alarm, "serving /health false due to an alarm");
                 return Err(format!("ALARM {name}"));
             }
         }
@@ -51,10 +54,14 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
     };
     let asks_this_member = query.values("serializable").next().is_some_and(|value| value == "true");
     if !asks_this_member && !has_leader {
+        tracing::warn!("serving /health false; no leader");
         return Err(no_leader());
     }
     let kind = if asks_this_member { ReadKind::Serializable } else { ReadKind::Linearizable };
-    read(local, kind).await.map_err(|reason| format!("RANGE ERROR:{reason}"))
+    read(local, kind).await.map_err(|error| {
+        tracing::warn!(error, "serving /health false; Range fails");
+        format!("RANGE ERROR:{error}")
+    })
 }
 
 /// One of `/livez` (restart me if it fails) and `/readyz` (send me requests while it does not).
@@ -179,6 +186,9 @@ impl Checkup {
             }
         }
         if has_failed {
+            let check = self.only.map(|check| format!("/{}", check.name())).unwrap_or_default();
+            let path = format!("/{}{check}", self.probe.name());
+            tracing::error!(path, reason = lines, "status-code" = 503, "Health check error");
             return text_error(503, &lines);
         }
         let mut response =

@@ -24,6 +24,8 @@ mod level;
 mod output;
 mod queue;
 mod rotation;
+mod sampler;
+mod size;
 
 use std::io;
 use std::panic::Location;
@@ -38,6 +40,8 @@ pub use json::Json;
 pub use layer::LogLayer;
 pub use level::{Level, ParseLevelError};
 pub use rotation::Rotation;
+pub use sampler::Sampler;
+pub use size::size;
 
 use encode::{Caller, Encoder, Head};
 use queue::Queue;

@@ -49,6 +49,14 @@ impl Kind {
             Self::Message => "message",
         }
     }
+
+    /// Its name in etcd's log.
+    pub fn log_name(self) -> &'static str {
+        match self {
+            Self::App => "stream MsgApp v2",
+            Self::Message => "stream Message",
+        }
+    }
 }
 
 /// The place in the log that both ends of a msgapp stream have come to.

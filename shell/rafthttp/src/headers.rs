@@ -15,6 +15,10 @@ const OWN_VERSION: HeaderName = HeaderName::from_static("x-oxetcd-version");
 const CLUSTER_VERSION_MIN: HeaderName = HeaderName::from_static("x-min-cluster-version");
 const PEER_URLS: HeaderName = HeaderName::from_static("x-peerurls");
 
+/// Bodies of status 412, which scripts also search the log for.
+pub(crate) const CLUSTER_MISMATCH: &str = "cluster ID mismatch";
+pub(crate) const INCOMPATIBLE: &str = "incompatible version";
+
 /// The oldest cluster version that this release takes part in.
 const OLDEST: Version = Version::new(3, 0, 0);
 /// What a member without headers about it is taken for.
@@ -64,23 +68,25 @@ impl Identity {
         let version = |name| text(name).map_or(Some(UNSAID), |text| text.parse::<Version>().ok());
         let fits = version(VERSION).is_some_and(|version| version.level() >= OLDEST)
             && version(CLUSTER_VERSION_MIN).is_some_and(|min| min.level() <= types::ETCD_VERSION.level());
-        if !fits {
+        let is_foreign = text(CLUSTER_ID).unwrap_or_default() != self.cluster.to_string();
+        if !fits || is_foreign {
+            let (message, reason) = if fits {
+                ("request cluster ID mismatch", CLUSTER_MISMATCH)
+            } else {
+                ("failed version compatibility check", INCOMPATIBLE)
+            };
             tracing::warn!(
-                "remote-peer-id" = text(FROM).unwrap_or_default(),
-                "remote-peer-server-version" = text(VERSION).unwrap_or_default(),
-                "local-member-server-version" = %types::ETCD_VERSION,
-                "failed to check version compatibility"
-            );
-            return Err((412, "incompatible version"));
-        }
-        if text(CLUSTER_ID).unwrap_or_default() != self.cluster.to_string() {
-            tracing::warn!(
+                "local-member-id" = %self.own,
                 "local-member-cluster-id" = %self.cluster,
-                "remote-peer-id" = text(FROM).unwrap_or_default(),
+                "local-member-server-version" = %types::ETCD_VERSION,
+                "local-member-server-minimum-cluster-version" = %OLDEST,
+                "remote-peer-server-name" = text(FROM).unwrap_or_default(),
+                "remote-peer-server-version" = text(VERSION).unwrap_or_default(),
+                "remote-peer-server-minimum-cluster-version" = text(CLUSTER_VERSION_MIN).unwrap_or_default(),
                 "remote-peer-cluster-id" = text(CLUSTER_ID).unwrap_or_default(),
-                "request cluster ID mismatch"
+                "{message}"
             );
-            return Err((412, "cluster ID mismatch"));
+            return Err((412, reason));
         }
         let urls = text(PEER_URLS).unwrap_or_default();
         let urls: Result<Vec<String>, _> = urls.split(',').map(membership::parse_url).collect();
@@ -105,6 +111,12 @@ pub(crate) struct Sender {
     /// Whom it takes us for.
     pub to: Option<String>,
     pub peer_urls: Vec<String>,
+}
+
+/// The cluster ID of a peer that rejected a request for having another.
+pub(crate) fn foreign_cluster(response: &http::Response<bytes::Bytes>) -> Option<&str> {
+    let is_foreign = response.status() == 412 && response.body().trim_ascii() == CLUSTER_MISMATCH.as_bytes();
+    is_foreign.then(|| response.headers().get(CLUSTER_ID).and_then(|id| id.to_str().ok()).unwrap_or_default())
 }
 
 pub(crate) fn parse_id(text: &str) -> Option<MemberId> {

@@ -17,6 +17,7 @@ mod outbox;
 mod peer;
 mod peer_api;
 mod pipeline;
+mod prober;
 mod snapshots;
 #[cfg(test)]
 mod stalls_test;
@@ -26,6 +27,6 @@ mod transport;
 
 pub use client::{Client, Dialing, Error};
 pub use headers::{CLUSTER_ID, Identity};
-pub use peer_api::{PeerVersion, lowest_release};
-pub use stats::{OnePeer, PeerStats};
+pub use peer_api::{PeerVersion, lowest_release, lowest_release_with};
+pub use stats::{OnePeer, PeerStats, PeerTransfers};
 pub use transport::{Deliver, PeerTimeouts, Settings, ToPeers, Transport, serves};

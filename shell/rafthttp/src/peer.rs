@@ -63,11 +63,14 @@ impl Peer {
         }
     }
 
-    pub fn set_urls(&self, urls: &[String]) {
-        if *self.urls.borrow() != urls {
+    /// Returns whether they changed.
+    pub fn set_urls(&self, urls: &[String]) -> bool {
+        let is_new = *self.urls.borrow() != urls;
+        if is_new {
             *self.urls.borrow_mut() = urls.to_vec();
             self.turn.set(0);
         }
+        is_new
     }
 
     /// The stream that `message` goes by, if there is one.

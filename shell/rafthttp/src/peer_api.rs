@@ -145,6 +145,15 @@ impl HashJson {
 
 /// The lowest release among members that have `urls`, and whether all of them have said theirs.
 pub async fn lowest_release(client: &Rc<Client>, members: Vec<Vec<String>>) -> (Option<Version>, bool) {
+    lowest_release_with(client, members, |_, _| {}).await
+}
+
+/// As [`lowest_release`]; `failed` gets the position and the error of each member that did not respond.
+pub async fn lowest_release_with(
+    client: &Rc<Client>,
+    members: Vec<Vec<String>>,
+    failed: impl Fn(usize, &Error),
+) -> (Option<Version>, bool) {
     // All at once: one that does not answer keeps nobody waiting.
     let ask = |urls: Vec<String>| {
         let client = client.clone();
@@ -153,8 +162,9 @@ pub async fn lowest_release(client: &Rc<Client>, members: Vec<Vec<String>>) -> (
     let asked: Vec<_> = members.into_iter().map(ask).collect();
     let mut lowest: Option<Version> = None;
     let mut is_complete = true;
-    for answer in asked {
-        let version = answer.await.ok().and_then(Result::ok);
+    for (position, answer) in asked.into_iter().enumerate() {
+        let version =
+            answer.await.ok().and_then(|result| result.inspect_err(|error| failed(position, error)).ok());
         let release = version.and_then(|version| version.etcdserver.parse::<Version>().ok());
         is_complete &= release.is_some();
         lowest = lowest.into_iter().chain(release.map(Version::level)).min();

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
+use types::MemberId;
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -16,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::client::{Error, request};
 use crate::frames::MESSAGE_BYTES_MAX;
-use crate::headers::Sender;
+use crate::headers::{Sender, foreign_cluster};
 use crate::peer::Peer;
 use crate::transport::Transport;
 use net::{HttpRequest, HttpResponse, text_error};
@@ -78,6 +79,14 @@ async fn post(transport: &Transport, url: &str, message: &Message) -> Result<(),
     let request = request(Method::POST, "/raft", headers, Bytes::from(message.encode_to_vec()));
     let asked = transport.client().ask(url, request, ANSWER_BYTES_MAX);
     let response = timeout(ANSWER_TIMEOUT, asked).await.unwrap_or(Err(Error::Timeout))?;
+    if let Some(cluster) = foreign_cluster(&response) {
+        tracing::error!(
+            "remote-peer-id" = %MemberId(message.to),
+            "remote-peer-cluster-id" = cluster,
+            "local-member-cluster-id" = %transport.identity().cluster,
+            "request sent was ignored due to cluster ID mismatch"
+        );
+    }
     match response.status().as_u16() {
         204 => Ok(()),
         // Nothing else is answered so. What is passed on for somebody else says nothing about this member.
@@ -95,9 +104,11 @@ async fn post(transport: &Transport, url: &str, message: &Message) -> Result<(),
 pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender: Sender) -> HttpResponse {
     transport.meet(&sender);
     let Some(body) = read_body(request, transport.timeouts().read).await else {
+        receive_failed(transport, &sender, "read");
         return text_error(400, "error reading raft message");
     };
     let Ok(message) = Message::decode(body) else {
+        receive_failed(transport, &sender, "unmarshal");
         return text_error(400, "error unmarshalling raft message");
     };
     match transport.check(&message) {
@@ -108,6 +119,13 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
             response
         }
         Err(text) => refuse(transport, &sender, text),
+    }
+}
+
+fn receive_failed(transport: &Transport, sender: &Sender, verb: &str) {
+    tracing::warn!("local-member-id" = %transport.identity().own, "failed to {verb} Raft message");
+    if let Some(stats) = sender.id.and_then(|id| transport.transfers(id)) {
+        stats.message_failures.add(1);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Snapshots: the message and behind it the database, in one POST.
 
+use crate::stats::Raised;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -44,7 +45,14 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
     let to = MemberId(snapshot.message.to);
     let size = snapshot.file.root.image().size_bytes();
     let index = snapshot.message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
-    tracing::info!("remote-peer-id" = %to, "snapshot-index" = index, bytes = size, "sending database snapshot");
+    tracing::info!(
+        "snapshot-index" = index,
+        "remote-peer-id" = %to,
+        bytes = size,
+        size = log::size(size),
+        "sending database snapshot"
+    );
+    let _in_flight = transport.transfers(to).map(|stats| Raised::new(&stats.sending));
     let is_delivered = match transport.peer(to) {
         None => false,
         Some(peer) => {
@@ -61,10 +69,23 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
             }
             match &sent {
                 Ok(()) => {
-                    tracing::info!("remote-peer-id" = %to, "snapshot-index" = index, "sent database snapshot")
+                    tracing::info!(
+                        "snapshot-index" = index,
+                        "remote-peer-id" = %to,
+                        bytes = size,
+                        size = log::size(size),
+                        "sent database snapshot"
+                    )
                 }
                 Err(error) => {
-                    tracing::warn!("remote-peer-id" = %to, "snapshot-index" = index, %error, "failed to send database snapshot");
+                    tracing::warn!(
+                        "snapshot-index" = index,
+                        "remote-peer-id" = %to,
+                        bytes = size,
+                        size = log::size(size),
+                        %error,
+                        "failed to send database snapshot"
+                    );
                     transport.unreachable(to);
                 }
             }
@@ -121,20 +142,34 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
         return text_error(400, "wrong raft message type");
     }
     if let Err(text) = transport.check(&message) {
-        tracing::warn!(from = %MemberId(message.from), "refused a snapshot: {text}");
+        tracing::warn!(from = %MemberId(message.from), "rejected a snapshot: {text}");
         return text_error(400, text);
     }
     let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
     let from = MemberId(message.from);
-    tracing::info!("remote-snapshot-sender-id" = %from, "incoming-snapshot-index" = index, "receiving database snapshot");
+    let (own, message_bytes) = (transport.identity().own, message.encoded_len() as u64);
+    let stats = transport.transfers(from);
+    let _in_flight = stats.map(|stats| Raised::new(&stats.receiving));
+    tracing::info!(
+        "local-member-id" = %own,
+        "remote-snapshot-sender-id" = %from,
+        "incoming-snapshot-index" = index,
+        "incoming-snapshot-message-size-bytes" = message_bytes,
+        "incoming-snapshot-message-size" = log::size(message_bytes),
+        "receiving database snapshot"
+    );
     let began = Instant::now();
     match save(transport, LogIndex(index), &mut body).await {
-        Ok(bytes) => {
+        Ok((bytes, fsync_ns)) => {
+            stats.into_iter().for_each(|stats| stats.fsyncs.observe(fsync_ns));
             transport.count(from, |peer| peer.snapshots_received.observe(nanoseconds(began)));
             tracing::info!(
+                "local-member-id" = %own,
                 "remote-snapshot-sender-id" = %from,
                 "incoming-snapshot-index" = index,
-                bytes,
+                "incoming-snapshot-size-bytes" = bytes,
+                "incoming-snapshot-size" = log::size(bytes),
+                "download-took" = ?began.elapsed(),
                 "received and saved database snapshot"
             );
             transport.tell(Input::Snapshot(Box::new(message)));
@@ -143,7 +178,14 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
             response
         }
         Err(error) => {
-            tracing::warn!("remote-snapshot-sender-id" = %from, "incoming-snapshot-index" = index, %error, "failed to save incoming database snapshot");
+            tracing::warn!(
+                "local-member-id" = %own,
+                "remote-snapshot-sender-id" = %from,
+                "incoming-snapshot-index" = index,
+                %error,
+                "failed to save incoming database snapshot"
+            );
+            stats.into_iter().for_each(|stats| stats.snapshot_failures.add(1));
             text_error(500, &format!("failed to save KV snapshot ({error})"))
         }
     }
@@ -153,8 +195,9 @@ fn nanoseconds(since: Instant) -> u64 {
     u64::try_from(since.elapsed().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Writes the rest of `body` to the file of a snapshot at `index`, durably; returns its length.
-async fn save(transport: &Transport, index: LogIndex, body: &mut Arrivals) -> Result<u64, io::Error> {
+/// Writes the rest of `body` to the file of a snapshot at `index`, durably; returns its length and the nanoseconds of the
+/// fsync.
+async fn save(transport: &Transport, index: LogIndex, body: &mut Arrivals) -> Result<(u64, u64), io::Error> {
     let (disk, dir) = transport.snapshots();
     let unfinished = Unfinished { disk: disk.clone(), path: dir.join(transport.temporary_name()) };
     let (path, opener) = (unfinished.path.clone(), disk.clone());
@@ -171,8 +214,9 @@ async fn save(transport: &Transport, index: LogIndex, body: &mut Arrivals) -> Re
     let written = writing.await?;
     let (from, to) = (unfinished.path.clone(), dir.join(snap::database_name(index)));
     let finish = move || finish(&*disk, file, &from, &to, &dir);
+    let began = Instant::now();
     in_background(finish).await?;
-    Ok(written)
+    Ok((written, nanoseconds(began)))
 }
 
 /// Writes the frames of a body as they arrive, and returns their length. The device begins with them at once, so that the

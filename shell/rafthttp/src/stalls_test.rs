@@ -15,7 +15,9 @@ use tokio::time::{sleep, timeout};
 use types::MemberId;
 
 use crate::client::{Client, Dialing, Error, STALL_TIMEOUT, request, upload};
+use crate::frames::Kind;
 use crate::headers::Identity;
+use crate::streams::await_frame;
 use crate::transport::tests::transport_to;
 use crate::transport::{ToPeers, Transport};
 
@@ -82,6 +84,20 @@ async fn a_request_whose_body_stalls_is_rejected() {
         }
     };
     LocalSet::new().run_until(test).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_keep_alive_is_reported_to_raft_before_the_stream_times_out() {
+    let tasks = LocalSet::new();
+    let _entered = tasks.enter();
+    for (silence_ms, is_reported, survives) in
+        [(1700, false, true), (2100, true, true), (4900, true, true), (5100, true, false)]
+    {
+        let (transport, told) = transport_to(Vec::new());
+        let frame = sleep(Duration::from_millis(silence_ms));
+        assert_eq!(await_frame(&transport, MemberId(2), Kind::Message, frame).await.is_ok(), survives);
+        assert_eq!(matches!(told.borrow()[..], [Input::Unreachable(MemberId(2))]), is_reported);
+    }
 }
 
 /// How an upload of `kib` KiB ends whose receiver never reads.

@@ -5,7 +5,51 @@ use types::MemberId;
 
 /// Counters of each other member; the transport's thread changes them.
 #[derive(Debug, Default)]
-pub struct PeerStats(Series<MemberId, OnePeer, 64>);
+pub struct PeerStats(Series<MemberId, OnePeer, 64>, Series<MemberId, PeerTransfers, 64>);
+
+/// Snapshots in flight to and from one peer, and what could not be received from it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct PeerTransfers {
+    /// Snapshots being sent.
+    pub sending: Counter,
+    /// Snapshots being received.
+    pub receiving: Counter,
+    /// Snapshots that could not be saved.
+    pub snapshot_failures: Counter,
+    /// Raft messages that could not be read or decoded.
+    pub message_failures: Counter,
+    /// Fsyncs of received snapshots, in nanoseconds.
+    pub fsyncs: Histogram,
+}
+
+impl Default for PeerTransfers {
+    fn default() -> Self {
+        Self {
+            sending: Counter::default(),
+            receiving: Counter::default(),
+            snapshot_failures: Counter::default(),
+            message_failures: Counter::default(),
+            fsyncs: Histogram::new(&FSYNC_NS),
+        }
+    }
+}
+
+/// Raises a gauge for as long as it lives.
+pub(crate) struct Raised<'a>(&'a Counter);
+
+impl<'a> Raised<'a> {
+    pub fn new(gauge: &'a Counter) -> Self {
+        gauge.add(1);
+        Self(gauge)
+    }
+}
+
+impl Drop for Raised<'_> {
+    fn drop(&mut self) {
+        self.0.set(self.0.get() - 1);
+    }
+}
 
 /// Counters of one other member.
 #[derive(Debug)]
@@ -32,6 +76,7 @@ pub struct OnePeer {
 
 /// Source: etcd's `rafthttp/metrics.go`.
 static ROUND_TRIP_NS: [u64; 16] = doubling(100_000);
+static FSYNC_NS: [u64; 14] = doubling(1_000_000);
 static SNAPSHOT_NS: [u64; 10] = doubling(100_000_000);
 
 impl Default for OnePeer {
@@ -54,6 +99,15 @@ impl PeerStats {
     /// Those of all members that anything was counted of.
     pub fn iter(&self) -> impl Iterator<Item = (&MemberId, &OnePeer)> {
         self.0.iter()
+    }
+
+    /// Those of all peers that had a snapshot transfer or a failure.
+    pub fn transfers(&self) -> impl Iterator<Item = (&MemberId, &PeerTransfers)> {
+        self.1.iter()
+    }
+
+    pub(crate) fn transfers_of(&self, id: MemberId) -> Option<&PeerTransfers> {
+        self.1.find(|known| *known == id, || (id, PeerTransfers::default()))
     }
 
     /// Counts something about member `id`; what finds no place is not counted.

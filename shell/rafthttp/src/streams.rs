@@ -1,26 +1,26 @@
 //! Streams: who reads messages opens them, who writes them answers.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use http::{HeaderMap, Method};
+use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use net::{HttpConnection, HttpRequest, HttpResponse, text_error};
 use node::Input;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::error::Elapsed;
+use tokio::time::{sleep, timeout};
 use types::MemberId;
 
 use crate::client::{Error, read, request, send};
 use crate::frames::{Decoder, FrameError, Kind};
-use crate::headers::{Sender, parse_id};
+use crate::headers::{INCOMPATIBLE, Sender, foreign_cluster, parse_id};
 use crate::peer::Peer;
 use crate::transport::{STREAMS, Transport};
 
 /// The least time between two attempts to open a stream, unless the first fails and the peer calls then.
 const DIAL_PAUSE: Duration = Duration::from_millis(100);
-/// Between two probes, as in etcd.
-const PROBE_PAUSE: Duration = Duration::from_secs(4);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
 /// Why a stream from a peer ended.
@@ -28,15 +28,15 @@ const ANSWER_BYTES_MAX: usize = 64 << 10;
 enum End {
     #[error(transparent)]
     Failed(#[from] Error),
-    #[error("the peer answers {status}: {text}")]
+    #[error("the peer responded with {status}: {text}")]
     Refused { status: u16, text: String },
     #[error("the member has been permanently removed from the cluster")]
     Removed,
-    #[error("silent for too long")]
+    #[error("i/o timeout")]
     Silent,
     #[error(transparent)]
     Frame(#[from] FrameError),
-    #[error("closed by the peer")]
+    #[error("EOF")]
     Closed,
 }
 
@@ -65,9 +65,9 @@ pub(crate) async fn listen(transport: Rc<Transport>, peer: Rc<Peer>, kind: Kind)
                     tracing::warn!(
                         "local-member-id" = %transport.identity().own,
                         "remote-peer-id" = %peer.id,
-                        "stream-reader-type" = kind.name(),
+                        "stream-reader-type" = kind.log_name(),
                         error = %end,
-                        "failed to open a stream from a peer; trying again until it works"
+                        "failed to open a stream from remote peer; retrying"
                     );
                 }
                 end
@@ -102,6 +102,23 @@ async fn open(transport: &Transport, peer: &Peer, url: &str, kind: Kind) -> Resu
             let reading = timeout(transport.timeouts().read, read(response, ANSWER_BYTES_MAX));
             let response = reading.await.map_err(|_| End::Silent)??;
             let text = String::from_utf8_lossy(response.body()).trim().to_owned();
+            if let Some(cluster) = foreign_cluster(&response) {
+                tracing::warn!(
+                    "remote-peer-id" = %peer.id,
+                    "remote-peer-cluster-id" = cluster,
+                    "local-member-id" = %identity.own,
+                    "local-member-cluster-id" = %identity.cluster,
+                    error = text,
+                    "request sent was ignored by remote peer due to cluster ID mismatch"
+                );
+            } else if text == INCOMPATIBLE {
+                tracing::warn!(
+                    "local-member-id" = %identity.own,
+                    "remote-peer-id" = %peer.id,
+                    error = text,
+                    "request sent was ignored by remote peer due to server version incompatibility"
+                );
+            }
             Err(End::Refused { status, text })
         }
     }
@@ -110,16 +127,16 @@ async fn open(transport: &Transport, peer: &Peer, url: &str, kind: Kind) -> Resu
 /// Hands over what the peer says until it falls silent.
 async fn hear(transport: &Transport, peer: Rc<Peer>, mut body: Incoming, kind: Kind) -> End {
     let (own, id) = (transport.identity().own, peer.id);
-    let streams = Standing::begin(transport, peer);
+    let mut streams = Standing::begin(transport, peer);
     tracing::info!(
         "local-member-id" = %own,
         "remote-peer-id" = %id,
-        "stream-reader-type" = kind.name(),
+        "stream-reader-type" = kind.log_name(),
         "established TCP streaming connection with remote peer"
     );
     let mut decoder = Decoder::new(kind, own, id);
     let end = loop {
-        let bytes = match timeout(transport.timeouts().read, body.frame()).await {
+        let bytes = match await_frame(transport, id, kind, body.frame()).await {
             Err(_) => break End::Silent,
             Ok(None) => break End::Closed,
             Ok(Some(Err(error))) => break End::Failed(error.into()),
@@ -129,25 +146,52 @@ async fn hear(transport: &Transport, peer: Rc<Peer>, mut body: Incoming, kind: K
         decoder.feed(&bytes);
         let heard = take_all(transport, &mut decoder).await;
         if let Err(error) = heard {
+            if let Some(stats) = transport.transfers(id) {
+                stats.message_failures.add(1);
+            }
             break error.into();
         }
     };
+    streams.error = end.to_string();
     drop(streams);
     tracing::warn!(
         "local-member-id" = %own,
         "remote-peer-id" = %id,
-        "stream-reader-type" = kind.name(),
+        "stream-reader-type" = kind.log_name(),
         error = %end,
         "lost TCP streaming connection with remote peer"
     );
     end
 }
 
+/// Waits for the next frame of a stream, up to the read timeout.
+///
+/// A peer sends a keep-alive after a third of that time, even while its disk hangs. Once one is overdue, Raft is told that
+/// the peer is unreachable, so that a leader probes it instead of sending entries whose acknowledgements are being lost.
+pub(crate) async fn await_frame<T>(
+    transport: &Transport,
+    peer: MemberId,
+    kind: Kind,
+    frame: impl Future<Output = T>,
+) -> Result<T, Elapsed> {
+    let (mut frame, limit) = (pin!(frame), transport.timeouts().read);
+    let overdue = limit / 5 * 2;
+    if let Ok(frame) = timeout(overdue, &mut frame).await {
+        return Ok(frame);
+    }
+
+    // Acknowledgements come by this stream only.
+    if kind == Kind::Message {
+        transport.tell(Input::Unreachable(peer));
+    }
+    timeout(limit - overdue, frame).await
+}
+
 async fn take_all(transport: &Transport, decoder: &mut Decoder) -> Result<(), FrameError> {
     while let Some(message) = decoder.next()? {
         match transport.check(&message) {
             Ok(()) => transport.take(message).await,
-            Err(text) => tracing::warn!(from = %MemberId(message.from), "ignored a message: {text}"),
+            Err(text) => tracing::warn!(error = text, "failed to process Raft message"),
         }
     }
     Ok(())
@@ -157,46 +201,34 @@ async fn take_all(transport: &Transport, decoder: &mut Decoder) -> Result<(), Fr
 struct Standing<'a> {
     transport: &'a Transport,
     peer: Rc<Peer>,
+    /// Why it ended.
+    error: String,
 }
 
 impl<'a> Standing<'a> {
     fn begin(transport: &'a Transport, peer: Rc<Peer>) -> Self {
         if peer.stream_begins(os::clock::monotonic_ns()) {
-            tracing::info!("remote-peer-id" = %peer.id, "peer became active");
+            tracing::info!("peer-id" = %peer.id, "peer became active");
             transport.count(peer.id, |peer| peer.is_active.set(1));
             transport.tell_connections();
         }
-        Self { transport, peer }
+        Self { transport, peer, error: "context canceled".to_owned() }
     }
 }
 
 impl Drop for Standing<'_> {
     fn drop(&mut self) {
         if self.peer.stream_ends() {
-            tracing::warn!("remote-peer-id" = %self.peer.id, "peer became inactive (message send to peer failed)");
+            tracing::warn!(
+                "peer-id" = %self.peer.id,
+                error = self.error,
+                "peer became inactive (message send to peer failed)"
+            );
             self.transport.count(self.peer.id, |peer| {
                 peer.is_active.set(0);
                 peer.disconnects.add(1);
             });
             self.transport.tell_connections();
-        }
-    }
-}
-
-/// Measures how long a peer takes to answer.
-pub(crate) async fn probe(transport: Rc<Transport>, peer: Rc<Peer>) {
-    loop {
-        sleep(PROBE_PAUSE).await;
-        let request = request(Method::GET, "/raft/probing", HeaderMap::new(), bytes::Bytes::new());
-        let began = Instant::now();
-        let asked = timeout(
-            transport.timeouts().read,
-            transport.client().ask(&peer.url(), request, ANSWER_BYTES_MAX),
-        )
-        .await;
-        if matches!(asked, Ok(Ok(response)) if response.status() == 200) {
-            let took = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
-            transport.count(peer.id, |peer| peer.round_trips.observe(took));
         }
     }
 }
@@ -216,30 +248,57 @@ pub(crate) fn answer(
     };
     let Some((kind, id)) = kind else { return text_error(404, "invalid path") };
     let Some(from) = parse_id(id) else { return text_error(404, "invalid from") };
+    let (own, cluster) = (identity.own, identity.cluster);
     if transport.is_removed(from) {
-        tracing::warn!("remote-peer-id-from" = %from, "rejected stream from remote peer because it was removed");
+        tracing::warn!(
+            "local-member-id" = %own,
+            "remote-peer-id-stream-handler" = %own,
+            "remote-peer-id-from" = %from,
+            "rejected stream from remote peer because it was removed"
+        );
         return text_error(410, "removed member");
     }
     transport.meet(sender);
     let Some(peer) = transport.peer(from) else {
-        tracing::warn!("remote-peer-id-from" = %from, "failed to find remote peer in cluster");
+        tracing::warn!(
+            "local-member-id" = %own,
+            "remote-peer-id-stream-handler" = %own,
+            "remote-peer-id-from" = %from,
+            "cluster-id" = %cluster,
+            "failed to find remote peer in cluster"
+        );
         return text_error(404, "error sender not found");
     };
     if sender.to.as_deref() != Some(&*identity.own.to_string()) {
         tracing::warn!(
-            "remote-peer-id" = %from,
-            header = sender.to.as_deref().unwrap_or_default(),
+            "local-member-id" = %own,
+            "remote-peer-id-stream-handler" = %own,
+            "remote-peer-id-from" = %from,
+            "remote-peer-id-header" = sender.to.as_deref().unwrap_or_default(),
+            "cluster-id" = %cluster,
             "ignored streaming request; ID mismatch"
         );
         return text_error(412, "to field mismatch");
     }
     peer.has_called.notify_waiters();
     connection.end_with_client();
+    tracing::info!(
+        "stream-writer-type" = kind.log_name(),
+        "local-member-id" = %own,
+        "remote-peer-id" = %from,
+        "established TCP streaming connection with remote peer"
+    );
     let known = Rc::downgrade(transport);
     let counting = transport.clone();
     let writes = move |len| counting.count(from, |peer| peer.sent_bytes.add(len as u64));
     let body = peer.outbox_of(kind).clone().stream(writes, move |waiting| {
         if let Some(transport) = known.upgrade() {
+            tracing::warn!(
+                "stream-writer-type" = kind.log_name(),
+                "local-member-id" = %own,
+                "remote-peer-id" = %from,
+                "lost TCP streaming connection with remote peer"
+            );
             transport.unreachable(from);
             waiting.into_iter().for_each(|message| transport.was_not_sent(message));
         }

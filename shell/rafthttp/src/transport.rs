@@ -1,5 +1,6 @@
 //! All other members together.
 
+use log::{Json, Sampler};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,8 +24,8 @@ use crate::client::{Client, Dialing};
 use crate::frames::Kind;
 use crate::headers::{Identity, Sender};
 use crate::peer::Peer;
-use crate::stats::{OnePeer, PeerStats};
-use crate::{pipeline, snapshots, streams};
+use crate::stats::{OnePeer, PeerStats, PeerTransfers};
+use crate::{pipeline, prober, snapshots, streams};
 
 /// What members may have told us that ours has not looked at yet, in KiB.
 const INTAKE_KIB: usize = 64 << 10;
@@ -194,6 +195,10 @@ impl Transport {
         self.settings.stats.count(id, count);
     }
 
+    pub(crate) fn transfers(&self, id: MemberId) -> Option<&PeerTransfers> {
+        self.settings.stats.transfers_of(id)
+    }
+
     pub(crate) fn snapshots(&self) -> (Arc<dyn Disk>, PathBuf) {
         (self.settings.disk.clone(), self.settings.snapshot_dir.clone())
     }
@@ -220,7 +225,7 @@ impl Transport {
         let releases: Vec<_> = self.peers.borrow().values().filter_map(|peer| peer.release.get()).collect();
         if is_unsafe_mix(&releases) {
             tracing::warn!(
-                "members of Go etcd 3.7 run beside members of 3.5, and fail on what those write; end one of the two"
+                "Go etcd 3.7 members crash on entries from the 3.5 members of this cluster; stop one of the two"
             );
         }
     }
@@ -235,9 +240,20 @@ impl Transport {
 
     /// Whether a message is one for us, and what is wrong with it if not.
     pub(crate) fn check(&self, message: &Message) -> Result<(), &'static str> {
+        let own = self.settings.identity.own;
         if self.is_removed(MemberId(message.from)) {
+            tracing::warn!(
+                "local-member-id" = %own,
+                "removed-member-id" = %MemberId(message.from),
+                "rejected Raft message from removed member"
+            );
             Err("cannot process message from removed member")
-        } else if message.to != self.settings.identity.own.0 {
+        } else if message.to != own.0 {
+            tracing::warn!(
+                "local-member-id" = %own,
+                "mismatch-member-id" = %MemberId(message.to),
+                "rejected Raft message to mismatch member"
+            );
             Err("cannot process message to mismatch member")
         } else {
             Ok(())
@@ -300,6 +316,18 @@ impl Transport {
             None => peer.pipeline.push(message),
         };
         if let Some(message) = refused {
+            static DROPPED: Sampler = Sampler::new();
+            if DROPPED.admits() {
+                tracing::warn!(
+                    "message-type" = message.r#type().as_str_name(),
+                    "local-member-id" = %self.settings.identity.own,
+                    from = %MemberId(message.from),
+                    "remote-peer-id" = %to,
+                    "remote-peer-name" = peer.outbox(&message).map_or("pipeline", |it| it.kind.log_name()),
+                    "remote-peer-active" = peer.is_connected(),
+                    "dropped internal Raft message since sending buffer is full"
+                );
+            }
             self.unreachable(to);
             self.was_not_sent(message);
         }
@@ -309,7 +337,16 @@ impl Transport {
         let own = self.settings.identity.own;
         for member in cluster.members().filter(|member| member.id != own) {
             match self.peer(member.id) {
-                Some(peer) => peer.set_urls(&member.peer_urls),
+                Some(peer) => {
+                    if peer.set_urls(&member.peer_urls) {
+                        tracing::info!(
+                            "local-member-id" = %own,
+                            "updated-remote-peer-id" = %member.id,
+                            "updated-remote-peer-urls" = Json::strings(&member.peer_urls).value(),
+                            "updated remote peer"
+                        );
+                    }
+                }
                 None => self.add(member.id, member.peer_urls.clone()),
             }
         }
@@ -319,7 +356,11 @@ impl Transport {
         let gone: Vec<MemberId> = self.peers.borrow().keys().copied().filter(|id| is_gone(*id)).collect();
         for id in gone {
             if let Some(peer) = self.peers.borrow_mut().remove(&id) {
-                tracing::info!("local-member-id" = %own, "removed-remote-peer-id" = %id, "removed remote peer");
+                tracing::info!(
+                    "local-member-id" = %own,
+                    "removed-remote-peer-id" = %id,
+                    "removed remote peer"
+                );
                 // It may not know yet that its removal is committed; that is on its way.
                 tokio::task::spawn_local(async move {
                     tokio::time::sleep(REMOVAL_GRACE).await;
@@ -333,13 +374,18 @@ impl Transport {
     }
 
     fn add(self: &Rc<Self>, id: MemberId, urls: Vec<String>) {
-        tracing::info!("remote-peer-id" = %id, "remote-peer-urls" = ?urls, "added remote peer");
+        tracing::info!(
+            "local-member-id" = %self.settings.identity.own,
+            "remote-peer-id" = %id,
+            "remote-peer-urls" = Json::strings(&urls).value(),
+            "added remote peer"
+        );
         let peer = Peer::new(id, urls);
         let tasks = [
             tokio::task::spawn_local(streams::listen(self.clone(), peer.clone(), Kind::App)),
             tokio::task::spawn_local(streams::listen(self.clone(), peer.clone(), Kind::Message)),
             tokio::task::spawn_local(pipeline::run(self.clone(), peer.clone())),
-            tokio::task::spawn_local(streams::probe(self.clone(), peer.clone())),
+            tokio::task::spawn_local(prober::run(self.clone(), peer.clone())),
         ];
         *peer.tasks.borrow_mut() = tasks.iter().map(tokio::task::JoinHandle::abort_handle).collect();
         self.peers.borrow_mut().insert(id, peer);

@@ -3,9 +3,17 @@
 use crate::local::Local;
 use crate::stats::{RequestKind, nanoseconds};
 use api::error;
-use proto::etcdserverpb::RangeRequest;
+use log::Sampler;
 use service::Event;
 use std::time::Duration;
+use types::MemberId;
+
+/// How much is logged of the name in a rejected login, which any client can choose.
+const USER_CHARS_MAX: usize = 256;
+
+static REJECTED_LOGINS: Sampler = Sampler::new();
+static INVALID_TOKENS: Sampler = Sampler::new();
+static SLOW_READS: Sampler = Sampler::new();
 
 #[inline]
 pub(crate) fn record(local: &Local, event: Event<'_>) {
@@ -20,9 +28,14 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         }
         Event::Range { request, is_ok, took } => {
             stats.count_request(RequestKind::Range, is_ok, took);
-            warn_if_slow(local, took, request);
+            warn_if_slow(local, took, "read-only range ", || {
+                format!("{}limit:{}", apply::summarize_range(&request.key, &request.range_end), request.limit)
+            });
         }
-        Event::ReadTxn { is_ok, took } => stats.count_request(RequestKind::ReadonlyTxn, is_ok, took),
+        Event::ReadTxn { request, is_ok, took } => {
+            stats.count_request(RequestKind::ReadonlyTxn, is_ok, took);
+            warn_if_slow(local, took, "read-only txn ", || apply::summarize_txn(request));
+        }
         Event::Read { is_ok, took } => stats.count_read(is_ok, took),
         Event::TxnReads(reads) => {
             stats.txn_reads.add(reads as u64);
@@ -35,30 +48,58 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         Event::Promotion(failure) => stats.count_promotion(failure.map(reason_of)),
         Event::FileHashed(took) => stats.file_hashes.observe(nanoseconds(took)),
         Event::HistoryHashed(took) => stats.history_hashes.observe(nanoseconds(took)),
-        Event::InvalidToken => tracing::warn!("invalid auth token"),
-        Event::WrongPassword(user) => tracing::warn!(user, "invalid authentication was requested"),
-        Event::TransferStarted(to) => {
-            tracing::info!("caller-member-id" = %own, "transferee-member-id" = %to, "leadership transfer starting");
+        Event::InvalidToken if INVALID_TOKENS.admits() => tracing::warn!("invalid auth token"),
+        Event::InvalidToken => {}
+        Event::WrongPassword(user) => {
+            tracing::info!("user-name" = user, "invalid password");
+            let error = "auth: authentication failed, invalid user ID or password";
+            tracing::warn!(user, error, "invalid authentication was requested");
         }
-        Event::TransferFinished(to) => {
-            tracing::info!("old-leader-member-id" = %own, "new-leader-member-id" = %to, "leadership transfer finished");
+        Event::LoginRejected(user, error) if REJECTED_LOGINS.admits() => {
+            let user: String = user.chars().take(USER_CHARS_MAX).collect();
+            tracing::warn!(user, error = &*error.message, "invalid authentication was requested");
         }
+        Event::LoginRejected(..) => {}
+        Event::TransferStarted(to) => log_transfer_started(own, to),
+        Event::TransferFinished(to, took) => log_transfer_finished(own, to, took),
     }
 }
 
-/// Tells of a read that took long, by the line that operators of etcd look for (`--warning-apply-duration`).
-fn warn_if_slow(local: &Local, took: Duration, request: &RangeRequest) {
+/// Logs that the leader `own` begins a leadership transfer.
+pub fn log_transfer_started(own: MemberId, to: MemberId) {
+    tracing::info!(
+        "local-member-id" = %own,
+        "current-leader-member-id" = %own,
+        "transferee-member-id" = %to,
+        "leadership transfer starting"
+    );
+}
+
+/// Logs that `leader` has taken over from `own`.
+pub fn log_transfer_finished(own: MemberId, leader: MemberId, took: Duration) {
+    tracing::info!(
+        "local-member-id" = %own,
+        "old-leader-member-id" = %own,
+        "new-leader-member-id" = %leader,
+        ?took,
+        "leadership transfer finished"
+    );
+}
+
+/// Logs a read that took longer than `--warning-apply-duration`.
+fn warn_if_slow(local: &Local, took: Duration, prefix: &str, request: impl Fn() -> String) {
     let expected = local.member().limits.slow_read;
     if took > expected {
         local.stats().slow_reads.add(1);
-        let (key, end) = (request.key.escape_ascii(), request.range_end.escape_ascii());
-        tracing::warn!(
-            took = ?took,
-            "expected-duration" = ?expected,
-            prefix = "read-only range ",
-            request = %format_args!("key:\"{key}\" range_end:\"{end}\" limit:{}", request.limit),
-            "apply request took too long"
-        );
+        if SLOW_READS.admits() {
+            tracing::warn!(
+                ?took,
+                "expected-duration" = ?expected,
+                prefix,
+                request = request(),
+                "apply request took too long"
+            );
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use crate::stats::CallKind;
 use api::error;
 use grpc::{Context, Peer, Status};
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Checks whether this member answers `method`, and the metadata of the call.
 ///
@@ -44,27 +44,30 @@ pub(crate) async fn while_led(
     }
 }
 
-/// A call under way.
+/// A unary RPC in flight. If it takes longer than `--warning-unary-request-duration` it logs a warning on drop, so also
+/// when its client gives up.
 pub(crate) struct Call {
     method: &'static str,
     peer: Rc<Peer>,
     began: Instant,
+    expected: Duration,
 }
 
 impl Call {
-    /// The call of `method`, a path, begins.
-    pub fn begin(method: &'static str, context: &Context) -> Self {
-        Self { method, peer: context.peer.clone(), began: Instant::now() }
+    /// `method` is the path of the RPC.
+    pub fn begin(method: &'static str, context: &Context, local: &Local) -> Self {
+        let expected = local.member().limits.slow_call;
+        Self { method, peer: context.peer.clone(), began: Instant::now(), expected }
     }
+}
 
-    /// The call was answered. One that took long earns a line, by which operators find out who asks for too much
-    /// (`--warning-unary-request-duration`).
-    pub fn ended(self, local: &Local) {
+impl Drop for Call {
+    fn drop(&mut self) {
+        static SLOW_CALLS: log::Sampler = log::Sampler::new();
         let took = self.began.elapsed();
-        if took > local.member().limits.slow_call {
+        if took > self.expected && SLOW_CALLS.admits() {
             let remote = self.peer.address.map(|address| address.to_string()).unwrap_or_default();
-            let method = self.method;
-            tracing::warn!("time spent" = ?took, remote, "response type" = method, "request stats");
+            tracing::warn!("time spent" = ?took, remote, "response type" = self.method, "request stats");
         }
     }
 }

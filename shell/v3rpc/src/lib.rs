@@ -38,6 +38,7 @@ pub mod stats;
 mod watch;
 mod watches;
 
+pub use events::{log_transfer_finished, log_transfer_started};
 pub use lease::{lifetime as lease_lifetime, renew as renew_lease};
 pub use local::{Local, ToNet, error_of};
 pub use logins::{LoginSettings, Logins, TokenKind};

@@ -4,7 +4,7 @@ use crate::caller::JwtCache;
 use crate::forward_limit::ForwardLimit;
 use crate::logins::TokenKind;
 use crate::member::Member;
-use crate::stats::ThreadStats;
+use crate::stats::{ThreadStats, WatchStats};
 use crate::watches::Watches;
 use api::{Command, Header};
 use apply::Answer;
@@ -38,6 +38,7 @@ pub struct Local {
     pub(crate) waiters: Waiters<Result<Answer, Failure>>,
     watches: Rc<Watches>,
     stats: Arc<ThreadStats>,
+    pub(crate) watch_stats: Arc<WatchStats>,
     client: Rc<Client>,
     pub(crate) forward_limit: ForwardLimit,
     pub(crate) jwt_cache: RefCell<JwtCache>,
@@ -48,6 +49,7 @@ impl Local {
     /// The access of net thread `thread`.
     pub fn new(member: Arc<Member>, thread: usize) -> Self {
         let stats = member.stats.add_thread();
+        let watch_stats = member.stats.add_watches();
         let client = Client::new(member.limits.dialing.clone());
         Self {
             settings: settings_of(&member),
@@ -56,6 +58,7 @@ impl Local {
             waiters: Waiters::new(),
             watches: Rc::default(),
             stats,
+            watch_stats,
             client,
             forward_limit: ForwardLimit::new(os::process::fd_limit()),
             jwt_cache: RefCell::default(),

@@ -23,7 +23,7 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
             services.unary($service, $method, move |request, context| {
                 let (passed, local) =
                     (interceptor::pass(&context, &local, CallKind::Unary, $method), local.clone());
-                let call = interceptor::Call::begin(concat!("/", $service, "/", $method), &context);
+                let call = interceptor::Call::begin(concat!("/", $service, "/", $method), &context, &local);
                 let (caller, needs_leader) =
                     (caller_of(&local, &context), interceptor::needs_leader(&context));
                 async move {
@@ -32,7 +32,7 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
                         Box::pin(interceptor::see_leader(&local)).await?;
                     }
                     let answer = $handler(request, caller).await;
-                    call.ended(&local);
+                    drop(call);
                     answer
                 }
             });

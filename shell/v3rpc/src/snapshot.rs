@@ -31,6 +31,12 @@ pub(crate) async fn snapshot(
     drop(view);
     let (size, mut sent) = (image.size_bytes(), 0);
     let budget = Budget::new(size);
+    tracing::info!(
+        "total-bytes" = size,
+        size = log::size(size),
+        "storage-version" = version,
+        "sending database snapshot to client"
+    );
     let (blobs, mut read) = mpsc::channel(BLOBS_AHEAD);
     let (done, digest) = oneshot::channel();
     let work = move || {
@@ -49,6 +55,13 @@ pub(crate) async fn snapshot(
     }
     let digest = digest.await.expect("reading does not panic").map_err(|error| read_status(error.into()))?;
     caller.stats().snapshots.observe(nanoseconds(budget.begin.elapsed()));
+    tracing::info!(
+        "total-bytes" = size,
+        size = log::size(size),
+        took = ?budget.begin.elapsed(),
+        "storage-version" = version,
+        "successfully sent database snapshot to client"
+    );
     let blob = Bytes::copy_from_slice(digest.as_ref());
     replies.send(SnapshotResponse { remaining_bytes: 0, blob, version, header: None })
 }

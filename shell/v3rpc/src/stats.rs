@@ -2,6 +2,10 @@
 //!
 //! Each number is changed by one thread, without a lock, and read by whoever is asked for it.
 
+mod debugging;
+
+pub use debugging::{DebuggingStats, WatchStats};
+
 use api::Command;
 use grpc::MethodStats;
 use metrics::{Counter, Histogram, InFlight, Series, doubling};
@@ -14,6 +18,7 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub struct Stats {
     threads: Mutex<Vec<Arc<ThreadStats>>>,
+    watches: Mutex<Vec<Arc<WatchStats>>>,
     methods: Mutex<Vec<Arc<MethodStats>>>,
     connections: Mutex<Vec<Arc<grpc::Counters>>>,
     /// Of the thread that drives the member.
@@ -26,6 +31,8 @@ pub struct Stats {
     pub disk: Arc<InFlight>,
     /// Of the thread that speaks with other members.
     pub peers: Arc<PeerStats>,
+    /// Of inner steps.
+    pub debugging: DebuggingStats,
 }
 
 impl Stats {
@@ -52,6 +59,17 @@ impl Stats {
     /// Takes up the counters of a server of clients.
     pub fn add_connections(&self, counters: Arc<grpc::Counters>) {
         self.connections.lock().push(counters);
+    }
+
+    /// Those of the watch streams of all net threads.
+    pub fn watches(&self) -> Vec<Arc<WatchStats>> {
+        self.watches.lock().clone()
+    }
+
+    pub(crate) fn add_watches(&self) -> Arc<WatchStats> {
+        let watches = Arc::new(WatchStats::default());
+        self.watches.lock().push(watches.clone());
+        watches
     }
 
     /// The counters of another net thread.

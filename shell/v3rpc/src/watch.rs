@@ -2,6 +2,7 @@
 
 use crate::caller::Caller;
 use crate::local::status;
+use crate::stats::nanoseconds;
 use crate::watches::Stream;
 use grpc::{Replies, Requests, Status};
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -30,7 +31,11 @@ pub(crate) async fn watch(
         tokio::select! {
             request = request, if listens => match request? {
                 // Boxed, like the next: a stream mostly waits, and keeps no room for what it seldom does.
-                Some(request) => Box::pin(take(&stream, request, &replies, &caller)).await?,
+                Some(request) => {
+                    let began = Instant::now();
+                    Box::pin(take(&stream, request, &replies, &caller)).await?;
+                    caller.watch_stats.requests.observe(nanoseconds(began.elapsed()));
+                }
                 // As in etcd the watchers go on.
                 None => listens = false,
             },
@@ -38,7 +43,11 @@ pub(crate) async fn watch(
                 room?;
                 Box::pin(stream.go_on()).await?;
             }
-            _ = ticks.tick() => stream.tick(),
+            _ = ticks.tick() => {
+                let began = Instant::now();
+                stream.tick();
+                caller.watch_stats.progress_ticks.observe(nanoseconds(began.elapsed()));
+            }
         }
     }
 }

@@ -4,6 +4,7 @@ use crate::fail_points;
 use crate::local::Local;
 use crate::long_watch::LongAnswer;
 use crate::member::ToNode;
+use crate::stats::nanoseconds;
 use api::{ApiError, Header, Identity};
 use auth::{Auth, Kind};
 use bytes::Bytes;
@@ -124,9 +125,14 @@ impl Watches {
         let mut rests_until = Instant::now();
         loop {
             let begin = Instant::now();
+            let events_before = local.stats().watch_events.get();
             let outcome = self.step(&local);
-            rests_until =
-                (rests_until.max(begin) + begin.elapsed() * REST).min(Instant::now() + LONGEST_REST);
+            let (took, events) = (begin.elapsed(), local.stats().watch_events.get() - events_before);
+            if let Some(each) = nanoseconds(took).checked_div(events) {
+                local.watch_stats.sends.observe(nanoseconds(took));
+                local.watch_stats.sends_per_event.observe(each);
+            }
+            rests_until = (rests_until.max(begin) + took * REST).min(Instant::now() + LONGEST_REST);
             match outcome {
                 Ok(true) => yield_now().await,
                 Ok(false) => {

@@ -54,14 +54,15 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
             continue;
         }
         let labels = method.labels();
-        page.counter("grpc_server_started_total", "Calls that began.").labelled(&labels, started);
+        page.counter("grpc_server_started_total", "RPCs started.").labelled(&labels, started);
         let mut ended = 0;
         for code in Code::ALL {
             let count = method.sum(|stats| stats.handled(code));
             ended += count;
             if count > 0 || !is_late {
                 let labels = [&[("grpc_code", name(code))], &labels[..]].concat();
-                page.counter("grpc_server_handled_total", "Calls that ended.").labelled(&labels, count);
+                page.counter("grpc_server_handled_total", "RPCs completed, by status code.")
+                    .labelled(&labels, count);
             }
         }
         let (received, sent) = if method.kind == UNARY {
@@ -73,7 +74,7 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
         page.counter("grpc_server_msg_sent_total", "Messages to clients.").labelled(&labels, sent);
         let durations = method.stats.iter().filter_map(|stats| stats.durations());
         if let Some(times) = Distribution::of(durations) {
-            page.histogram("grpc_server_handling_seconds", "Time from the begin of a call to its end.")
+            page.histogram("grpc_server_handling_seconds", "RPC latency.")
                 .distribution(&labels, &times, SECOND);
         }
     }

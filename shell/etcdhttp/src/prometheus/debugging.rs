@@ -2,7 +2,8 @@
 
 use super::{MILLISECOND, SECOND, Sources};
 use apply::RequestKind;
-use metrics::{Distribution, Page, doubling};
+use metrics::{Distribution, Histogram, Page, doubling};
+use v3rpc::stats::WatchStats;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     store(page, sources);
@@ -10,14 +11,16 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     leases(page, sources);
     watches(page, sources);
     alarms(page, sources);
-    without_counterpart(page);
+    inner_steps(page, sources);
+    placeholders(page);
 }
 
 fn store(page: &mut Page, sources: &Sources<'_>) {
     let Some(view) = &sources.view else { return };
     let store = &view.state.store;
-    page.gauge("etcd_debugging_mvcc_keys_total", "Keys that are alive.").value(store.index().live_keys());
-    page.gauge("etcd_debugging_mvcc_current_revision", "The newest revision.").value(store.revision());
+    page.gauge("etcd_debugging_mvcc_keys_total", "Number of keys.").value(store.index().live_keys());
+    page.gauge("etcd_debugging_mvcc_current_revision", "Current revision of the store.")
+        .value(store.revision());
     page.gauge(
         "etcd_debugging_mvcc_compact_revision",
         "The revision compacted at, -1 before the first compaction.",
@@ -59,19 +62,25 @@ fn leases(page: &mut Page, sources: &Sources<'_>) {
         .value(applied(RequestKind::LeaseRevoke));
     page.counter("etcd_debugging_lease_renewed_total", "Renewals of leases by this member as leader.")
         .value(sources.sum(|thread| &thread.lease_renewals));
-    page.histogram("etcd_debugging_lease_ttl_total", "Times to live that were granted, in seconds.")
-        .distribution(&[], &sources.distribution(|thread| &thread.lease_ttls), 1.0);
-    page.counter("etcd_debugging_server_lease_expired_total", "Leases revoked because they had run out.")
+    page.histogram("etcd_debugging_lease_ttl_total", "TTLs of granted leases, in seconds.").distribution(
+        &[],
+        &sources.distribution(|thread| &thread.lease_ttls),
+        1.0,
+    );
+    page.counter("etcd_debugging_server_lease_expired_total", "Expired leases.")
         .value(sources.member.expired_leases());
 }
 
 fn watches(page: &mut Page, sources: &Sources<'_>) {
-    page.gauge("etcd_debugging_mvcc_watch_stream_total", "Open streams of watchers.")
+    page.gauge("etcd_debugging_mvcc_watch_stream_total", "Open watch streams.")
         .value(sources.sum(|thread| &thread.watch_streams));
     page.gauge("etcd_debugging_mvcc_watcher_total", "Watchers.")
         .value(sources.sum(|thread| &thread.watchers));
-    page.gauge("etcd_debugging_mvcc_slow_watcher_total", "Watchers that have not been told everything yet.")
-        .value(sources.sum(|thread| &thread.watchers_behind));
+    page.gauge(
+        "etcd_debugging_mvcc_slow_watcher_total",
+        "Unsynced watchers, which lag behind the current revision.",
+    )
+    .value(sources.sum(|thread| &thread.watchers_behind));
     page.counter("etcd_debugging_mvcc_events_total", "Events sent to watchers.")
         .value(sources.sum(|thread| &thread.watch_events));
 }
@@ -84,42 +93,98 @@ fn alarms(page: &mut Page, sources: &Sources<'_>) {
     }
     // It counts changes of users and roles, from 1 on.
     let auth_revision = sources.view.as_ref().map_or(1, |view| view.state.auth.revision());
-    page.gauge("etcd_debugging_auth_revision", "The revision of users and roles.").value(auth_revision);
+    page.gauge("etcd_debugging_auth_revision", "Revision of the auth store.").value(auth_revision);
 }
 
-/// What etcd measures inside parts that are built otherwise here. The families are there for those who look for them, and
-/// stay at zero (docs/compat.md, Metrics).
-fn without_counterpart(page: &mut Page) {
+fn inner_steps(page: &mut Page, sources: &Sources<'_>) {
+    let (stats, watches) = (&sources.member.stats.debugging, sources.member.stats.watches());
+    let watch = |part: fn(&WatchStats) -> &Histogram| {
+        let mut sum = Distribution::new(&SHORT_NS);
+        watches.iter().for_each(|thread| sum.add(part(thread)));
+        sum
+    };
+    for (name, help, times) in [
+        (
+            "etcd_debugging_disk_backend_commit_spill_duration_seconds",
+            "Time that a backend commit spent building pages.",
+            (&stats.commit_spills).into(),
+        ),
+        (
+            "etcd_debugging_disk_backend_commit_write_duration_seconds",
+            "Time that a backend commit spent in write-back and fsync.",
+            (&stats.commit_writes).into(),
+        ),
+        (
+            "etcd_debugging_server_watch_send_loop_control_stream_duration_seconds",
+            "Time to handle a create, cancel or progress request of a watch stream.",
+            watch(|it| &it.requests),
+        ),
+        (
+            "etcd_debugging_server_watch_send_loop_progress_duration_seconds",
+            "Time to schedule the periodic progress notifications of a watch stream.",
+            watch(|it| &it.progress_ticks),
+        ),
+        (
+            "etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds",
+            "Time to queue a batch of events for watchers, per event.",
+            watch(|it| &it.sends_per_event),
+        ),
+        (
+            "etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds",
+            "Time to queue a batch of events for watchers.",
+            watch(|it| &it.sends),
+        ),
+        (
+            "etcd_debugging_snap_save_total_duration_seconds",
+            "Time to write and fsync a .snap file.",
+            (&*stats.snapshot_saves).into(),
+        ),
+    ] {
+        page.histogram(name, help).distribution(&[], &times, SECOND);
+    }
+    page.histogram(
+        "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
+        "Duration of one step of a key index compaction.",
+    )
+    .distribution(&[], &(&stats.index_compaction_pauses).into(), MILLISECOND);
+}
+
+/// Families without a counterpart here, for dashboards that expect them (docs/compat.md, Metrics).
+fn placeholders(page: &mut Page) {
     for (name, help) in [
-        ("etcd_debugging_disk_backend_commit_rebalance_duration_seconds", "Always empty."),
-        ("etcd_debugging_disk_backend_commit_spill_duration_seconds", "Always empty."),
-        ("etcd_debugging_disk_backend_commit_write_duration_seconds", "Always empty."),
-        ("etcd_debugging_server_watch_send_loop_control_stream_duration_seconds", "Always empty."),
-        ("etcd_debugging_server_watch_send_loop_progress_duration_seconds", "Always empty."),
-        ("etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds", "Always empty."),
-        ("etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds", "Always empty."),
-        ("etcd_debugging_snap_save_marshalling_duration_seconds", "Always empty."),
-        ("etcd_debugging_snap_save_total_duration_seconds", "Always empty."),
+        (
+            "etcd_debugging_disk_backend_commit_rebalance_duration_seconds",
+            "Placeholder, always 0: rebalancing is part of the spill phase.",
+        ),
+        (
+            "etcd_debugging_snap_save_marshalling_duration_seconds",
+            "Placeholder, always 0: a .snap file holds no v2 keys to marshal.",
+        ),
     ] {
         page.histogram(name, help).distribution(&[], &Distribution::new(&SHORT_NS), SECOND);
     }
-    page.histogram("etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", "Always empty.")
-        .distribution(&[], &Distribution::new(&PAUSE_NS), MILLISECOND);
-    page.gauge("etcd_debugging_mvcc_pending_events_total", "Always 0: events do not queue.").value(0_u64);
+    page.gauge(
+        "etcd_debugging_mvcc_pending_events_total",
+        "Placeholder, always 0: watchers read the history, not a queue.",
+    )
+    .value(0_u64);
     for name in ["etcd_debugging_store_expires_total", "etcd_debugging_store_watch_requests_total"] {
-        page.counter(name, "Always 0: of the second API.").value(0_u64);
+        page.counter(name, "Placeholder, always 0: there is no v2 store.").value(0_u64);
     }
-    page.gauge("etcd_debugging_store_watchers", "Always 0: of the second API.").value(0_u64);
-    page.counter("etcd_grpc_proxy_events_coalescing_total", "Always 0: of the proxy.").value(0_u64);
+    page.gauge("etcd_debugging_store_watchers", "Placeholder, always 0: there is no v2 store.").value(0_u64);
+    page.counter(
+        "etcd_grpc_proxy_events_coalescing_total",
+        "Placeholder, always 0: this is not a gRPC proxy.",
+    )
+    .value(0_u64);
     for name in [
         "etcd_grpc_proxy_cache_hits_total",
         "etcd_grpc_proxy_cache_keys_total",
         "etcd_grpc_proxy_cache_misses_total",
         "etcd_grpc_proxy_watchers_coalescing_total",
     ] {
-        page.gauge(name, "Always 0: of the proxy.").value(0_u64);
+        page.gauge(name, "Placeholder, always 0: this is not a gRPC proxy.").value(0_u64);
     }
 }
 
 static SHORT_NS: [u64; 14] = doubling(1_000_000);
-static PAUSE_NS: [u64; 14] = doubling(500_000);

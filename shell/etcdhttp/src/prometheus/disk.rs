@@ -8,13 +8,9 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let mut timed = |name, help, times: Distribution| {
         page.histogram(name, help).distribution(&[], &times, SECOND);
     };
-    timed("etcd_disk_wal_fsync_duration_seconds", "Time that a sync of the log took.", (&log.syncs).into());
-    timed("etcd_disk_wal_write_duration_seconds", "Time that a write to the log took.", (&log.writes).into());
-    timed(
-        "etcd_disk_backend_commit_duration_seconds",
-        "Time that a commit of the database took.",
-        (&backend.commits).into(),
-    );
+    timed("etcd_disk_wal_fsync_duration_seconds", "WAL fsync latency.", (&log.syncs).into());
+    timed("etcd_disk_wal_write_duration_seconds", "WAL write latency.", (&log.writes).into());
+    timed("etcd_disk_backend_commit_duration_seconds", "Backend commit latency.", (&backend.commits).into());
     timed(
         "etcd_disk_backend_defrag_duration_seconds",
         "Time that a defragmentation took.",
@@ -25,25 +21,18 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
         "Time that sending a snapshot took.",
         sources.distribution(|thread| &thread.snapshots),
     );
-    timed(
-        "etcd_snap_fsync_duration_seconds",
-        "Time that a sync of a .snap file took.",
-        (&log.snapshot_syncs).into(),
-    );
+    timed("etcd_snap_fsync_duration_seconds", "Fsync latency of .snap files.", (&log.snapshot_syncs).into());
     let mut received = Distribution::new(&SAVE_NS);
     sources.member.stats.peers.iter().for_each(|(_, peer)| received.add(&peer.snapshots_received));
-    // The sync of a received database is part of saving it.
-    timed(
-        "etcd_snap_db_fsync_duration_seconds",
-        "Time that a sync of a received database took.",
-        Distribution::new(&SYNC_NS),
-    );
+    let mut fsyncs = Distribution::new(&SYNC_NS);
+    sources.member.stats.peers.transfers().for_each(|(_, peer)| fsyncs.add(&peer.fsyncs));
+    timed("etcd_snap_db_fsync_duration_seconds", "Fsync latency of received .snap.db files.", fsyncs);
     timed(
         "etcd_snap_db_save_total_duration_seconds",
         "Time that receiving and saving a database took.",
         received,
     );
-    page.gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the log.").value(log.written_bytes.get());
+    page.gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the WAL.").value(log.written_bytes.get());
     page.gauge("etcd_disk_defrag_inflight", "Whether the database is being defragmented.")
         .value(backend.open_defragmentations.get() > 0);
 }

@@ -3,7 +3,7 @@
 use super::{SECOND, Sources};
 use metrics::{Distribution, Label, Page};
 use net::Counters;
-use rafthttp::OnePeer;
+use rafthttp::{OnePeer, PeerTransfers};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -26,9 +26,12 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
                 .peers
                 .iter()
                 .any(|(id, peer)| *id == member.id && peer.is_active.get() > 0);
-            page.gauge("etcd_network_active_peers", "Whether another member is connected.")
+            page.gauge("etcd_network_active_peers", "Whether the peer is connected.")
                 .labelled(&labels, is_active);
         }
+    }
+    for (id, transfers) in sources.member.stats.peers.transfers() {
+        write_transfers(page, &id.to_string(), transfers);
     }
     for (id, peer) in sources.member.stats.peers.iter() {
         write_peer(page, &own, &id.to_string(), peer);
@@ -42,7 +45,7 @@ fn write_ended(page: &mut Page, servers: &[Arc<Counters>]) {
     };
     let family = page.counter(
         "oxetcd_network_client_connections_ended_total",
-        "Connections of clients that were ended for what the client did, or did not do.",
+        "Client connections closed for exceeding a limit or timeout.",
     );
     for (reason, count) in [
         ("crowd", sum(|counters| &counters.crowded_out)),
@@ -55,14 +58,34 @@ fn write_ended(page: &mut Page, servers: &[Arc<Counters>]) {
     }
 }
 
+fn write_transfers(page: &mut Page, id: &str, peer: &PeerTransfers) {
+    let from = [("From", id)];
+    page.gauge("etcd_network_snapshot_send_inflights_total", "Snapshots being sent.")
+        .labelled(&[("To", id)], peer.sending.get());
+    page.gauge("etcd_network_snapshot_receive_inflights_total", "Snapshots being received.")
+        .labelled(&from, peer.receiving.get());
+    page.counter("etcd_network_snapshot_receive_failures", "Incoming snapshots that could not be saved.")
+        .labelled(&from, peer.snapshot_failures.get());
+    page.counter(
+        "etcd_network_peer_received_failures_total",
+        "Raft messages that could not be read or decoded.",
+    )
+    .labelled(&from, peer.message_failures.get());
+}
+
 fn write_peer(page: &mut Page, own: &str, id: &str, peer: &OnePeer) {
     let (to, from, both) = ([("To", id)], [("From", id)], [("Local", own), ("Remote", id)]);
     // Each comes with its first event.
     let snapshots = |times| Distribution::from(times).count();
     let counters: [(_, _, &[Label<'_>], u64); 7] = [
-        ("etcd_network_peer_sent_bytes_total", "Bytes to it.", &to, peer.sent_bytes.get()),
-        ("etcd_network_peer_received_bytes_total", "Bytes from it.", &from, peer.received_bytes.get()),
-        ("etcd_network_peer_sent_failures_total", "Messages given up.", &to, peer.send_failures.get()),
+        ("etcd_network_peer_sent_bytes_total", "Bytes sent to the peer.", &to, peer.sent_bytes.get()),
+        (
+            "etcd_network_peer_received_bytes_total",
+            "Bytes received from the peer.",
+            &from,
+            peer.received_bytes.get(),
+        ),
+        ("etcd_network_peer_sent_failures_total", "Failed sends to the peer.", &to, peer.send_failures.get()),
         ("etcd_network_disconnected_peers_total", "Connections lost.", &both, peer.disconnects.get()),
         ("etcd_network_snapshot_send_failures", "Snapshots not sent.", &to, peer.snapshot_failures.get()),
         ("etcd_network_snapshot_send_success", "Snapshots sent.", &to, snapshots(&peer.snapshots_sent)),
@@ -77,11 +100,16 @@ fn write_peer(page: &mut Page, own: &str, id: &str, peer: &OnePeer) {
         page.counter(name, help).labelled(labels, value);
     }
     let times: [(_, _, &[Label<'_>], _); 3] = [
-        ("etcd_network_peer_round_trip_time_seconds", "Time until an answer.", &to, &peer.round_trips),
-        ("etcd_network_snapshot_send_total_duration_seconds", "Sending them.", &to, &peer.snapshots_sent),
+        ("etcd_network_peer_round_trip_time_seconds", "Round-trip time to the peer.", &to, &peer.round_trips),
+        (
+            "etcd_network_snapshot_send_total_duration_seconds",
+            "Time to send a snapshot.",
+            &to,
+            &peer.snapshots_sent,
+        ),
         (
             "etcd_network_snapshot_receive_total_duration_seconds",
-            "Receiving them.",
+            "Time to receive a snapshot.",
             &from,
             &peer.snapshots_received,
         ),

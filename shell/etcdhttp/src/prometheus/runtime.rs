@@ -34,23 +34,24 @@ const MEMORY: &[&str] = &[
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let usage = os::process::usage();
     for name in MEMORY {
-        page.gauge(name, "Memory in use that belongs to no file.").value(usage.private_bytes);
+        page.gauge(name, "Anonymous resident memory.").value(usage.private_bytes);
     }
     for name in NOTHING {
-        page.gauge(name, "Of Go's runtime; always 0.").value(0_u64);
+        page.gauge(name, "Placeholder, always 0: there is no Go runtime.").value(0_u64);
     }
     for name in ["go_memstats_alloc_bytes_total", "go_memstats_frees_total", "go_memstats_mallocs_total"] {
-        page.counter(name, "Of Go's runtime; always 0.").value(0_u64);
+        page.counter(name, "Placeholder, always 0: there is no Go runtime.").value(0_u64);
     }
     let quantiles = ["0", "0.25", "0.5", "0.75", "1"].map(|quantile| (quantile, 0.0));
-    page.summary("go_gc_duration_seconds", "Pauses to collect garbage; there are none.")
+    page.summary("go_gc_duration_seconds", "Placeholder, always 0: there is no garbage collector.")
         .quantiles(&quantiles, 0.0, 0);
-    page.gauge("go_gc_gogc_percent", "Of Go's runtime; always 0.").value(0_u64);
-    page.gauge("go_gc_gomemlimit_bytes", "Limit of memory; there is none.").value(i64::MAX);
-    page.gauge("go_goroutines", "Threads of the program.").value(usage.thread_count);
-    page.gauge("go_threads", "Threads of the program.").value(usage.thread_count);
+    page.gauge("go_gc_gogc_percent", "Placeholder, always 0: there is no Go runtime.").value(0_u64);
+    page.gauge("go_gc_gomemlimit_bytes", "Placeholder, always unlimited: there is no Go runtime.")
+        .value(i64::MAX);
+    page.gauge("go_goroutines", "OS threads.").value(usage.thread_count);
+    page.gauge("go_threads", "OS threads.").value(usage.thread_count);
     let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    page.gauge("go_sched_gomaxprocs_threads", "Processors that may be used.").value(processors);
+    page.gauge("go_sched_gomaxprocs_threads", "Available CPUs.").value(processors);
     let compiler = sources.site.settings.compiler;
-    page.gauge("go_info", "What the program was compiled by.").labelled(&[("version", compiler)], 1_u64);
+    page.gauge("go_info", "The Rust compiler version, as a label.").labelled(&[("version", compiler)], 1_u64);
 }

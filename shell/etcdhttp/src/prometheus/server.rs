@@ -16,9 +16,9 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
 fn identity(page: &mut Page, sources: &Sources<'_>) {
     let settings = &sources.site.settings;
     let version = types::ETCD_VERSION.to_string();
-    page.gauge("etcd_server_version", "The release that runs, as a label.")
+    page.gauge("etcd_server_version", "The server version, as a label.")
         .labelled(&[("server_version", &version)], true);
-    page.gauge("etcd_server_go_version", "What the program was compiled by, as a label.")
+    page.gauge("etcd_server_go_version", "The Rust compiler version, as a label.")
         .labelled(&[("server_go_version", settings.compiler)], true);
     page.gauge("etcd_server_id", "The id of this member, as a label.")
         .labelled(&[("server_id", &sources.member.id.to_string())], true);
@@ -29,7 +29,7 @@ fn identity(page: &mut Page, sources: &Sources<'_>) {
     let cluster = sources.view.as_ref().map(|view| &view.state.cluster);
     if let Some(version) = cluster.and_then(|cluster| cluster.version()) {
         let version = format!("{}.{}", version.major, version.minor);
-        page.gauge("etcd_cluster_version", "The version that the cluster has agreed on, as a label.")
+        page.gauge("etcd_cluster_version", "The cluster version, as a label.")
             .labelled(&[("cluster_version", &version)], true);
     }
     let own = cluster.and_then(|cluster| cluster.member(sources.member.id));
@@ -40,29 +40,30 @@ fn identity(page: &mut Page, sources: &Sources<'_>) {
 fn consensus(page: &mut Page, sources: &Sources<'_>) {
     let leader = sources.view.as_ref().and_then(|view| view.leader);
     page.gauge("etcd_server_has_leader", "Whether this member knows a leader.").value(leader.is_some());
-    page.gauge("etcd_server_is_leader", "Whether this member leads.")
+    page.gauge("etcd_server_is_leader", "Whether this member is the leader.")
         .value(leader == Some(sources.member.id));
     let changes = sources.member.stats.member.leader_changes.get();
-    page.counter("etcd_server_leader_changes_seen_total", "Times that another leader was seen.")
-        .value(changes);
+    page.counter("etcd_server_leader_changes_seen_total", "Leader changes seen.").value(changes);
     let (commit, applied) =
         sources.view.as_ref().map_or((0, 0), |view| (view.commit.0, view.state.applied.0));
-    page.gauge("etcd_server_proposals_committed_total", "The last entry known to be committed.")
-        .value(commit);
-    page.gauge("etcd_server_proposals_applied_total", "The last entry applied.").value(applied);
-    page.gauge("etcd_server_proposals_pending", "Proposals that wait for their outcome.")
+    page.gauge("etcd_server_proposals_committed_total", "Raft commit index.").value(commit);
+    page.gauge("etcd_server_proposals_applied_total", "Raft applied index.").value(applied);
+    page.gauge("etcd_server_proposals_pending", "Proposals in flight.")
         .value(sources.sum(|thread| &thread.pending_proposals));
     page.counter(
         "etcd_server_proposals_failed_total",
-        "Proposals refused by consensus, or without an outcome in time.",
+        "Proposals that were dropped, timed out or were cancelled.",
     )
     .value(sources.sum(|thread| &thread.failed_proposals));
     page.counter(
         "etcd_server_slow_read_indexes_total",
-        "Rounds for linearizable reads without an answer in time.",
+        "ReadIndex requests that timed out or had a late response.",
     )
-    .value(sources.sum(|thread| &thread.slow_read_indexes));
-    page.counter("etcd_server_read_indexes_failed_total", "Rounds for linearizable reads that failed.")
+    .value(
+        sources.sum(|thread| &thread.slow_read_indexes)
+            + sources.member.stats.debugging.slow_read_rounds.get(),
+    );
+    page.counter("etcd_server_read_indexes_failed_total", "Failed ReadIndex requests.")
         .value(sources.sum(|thread| &thread.failed_read_indexes));
     page.counter(
         "etcd_server_learner_promote_successes",
@@ -82,27 +83,22 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
         .value(member.late_heartbeats.get());
     page.gauge(
         "etcd_server_snapshot_apply_in_progress_total",
-        "Snapshots from the leader that are being taken up.",
+        "Whether a snapshot from the leader is being applied.",
     )
     .value(member.snapshots_in_progress.get());
 }
 
 fn requests(page: &mut Page, sources: &Sources<'_>) {
     let quota = sources.member.limits.quota.reported();
-    page.gauge("etcd_server_quota_backend_bytes", "Size of the database at which writes are refused.")
-        .value(quota);
+    page.gauge("etcd_server_quota_backend_bytes", "Backend quota.").value(quota);
     let slow = sources.member.stats.member.slow_applies.get() + sources.sum(|thread| &thread.slow_reads);
-    page.counter(
-        "etcd_server_slow_apply_total",
-        "Requests applied, and ranges read, in more time than expected.",
-    )
-    .value(slow);
+    page.counter("etcd_server_slow_apply_total", "Applies and reads slower than --warning-apply-duration.")
+        .value(slow);
     let mut calls = BTreeMap::<_, u64>::new();
     for ((kind, version), counter) in sources.threads.iter().flat_map(|thread| thread.calls.iter()) {
         *calls.entry((version.as_str(), *kind)).or_default() += counter.get();
     }
-    let family =
-        page.counter("etcd_server_client_requests_total", "Calls by the API version that clients speak.");
+    let family = page.counter("etcd_server_client_requests_total", "Client requests by API version.");
     for ((version, kind), count) in calls {
         let kind = match kind {
             CallKind::Unary => "unary",
@@ -117,8 +113,7 @@ fn durations(page: &mut Page, sources: &Sources<'_>) {
     let timed = threads().flat_map(|thread| thread.requests.iter());
     let requests =
         by_label(timed.map(|((kind, has_succeeded), times)| ((kind.name(), *has_succeeded), times)));
-    let family =
-        page.histogram("etcd_server_request_duration_seconds", "Time from request to answer at this member.");
+    let family = page.histogram("etcd_server_request_duration_seconds", "Request latency at this member.");
     for ((kind, has_succeeded), times) in &requests {
         family.distribution(&[("success", truth(*has_succeeded)), ("type", kind)], times, SECOND);
     }
@@ -152,11 +147,10 @@ fn by_label<'a, L: Ord>(histograms: impl Iterator<Item = (L, &'a Histogram)>) ->
 
 fn health(page: &mut Page, sources: &Sources<'_>) {
     let counts = &sources.counts;
-    page.counter("etcd_server_health_success", "Answers of /health that all is well.").value(counts.healthy);
-    page.counter("etcd_server_health_failures", "Answers of /health that something is wrong.")
-        .value(counts.unhealthy);
+    page.counter("etcd_server_health_success", "Successful /health checks.").value(counts.healthy);
+    page.counter("etcd_server_health_failures", "Failed /health checks.").value(counts.unhealthy);
     for ((probe, name), checks) in &counts.checks {
-        page.gauge("etcd_server_healthcheck", "Whether a check of /livez or /readyz went well last time.")
+        page.gauge("etcd_server_healthcheck", "Whether the last /livez or /readyz check passed.")
             .labelled(&[("name", name), ("type", probe)], checks.is_well);
         let family = page.counter("etcd_server_healthchecks_total", "Checks of /livez and /readyz.");
         for (status, count) in [("error", checks.failed), ("success", checks.succeeded)] {

@@ -9,7 +9,7 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let reads: u64 = reads.map(|(_, times)| metrics::Distribution::from(times).count()).sum();
     let reads = reads + counts.ranges + sources.sum(|thread| &thread.txn_reads);
     page.counter("etcd_mvcc_range_total", "Ranges read from the store.").value(reads);
-    page.counter("etcd_mvcc_put_total", "Pairs written to the store.").value(counts.puts);
+    page.counter("etcd_mvcc_put_total", "Puts applied to the store.").value(counts.puts);
     page.counter("etcd_mvcc_delete_total", "Ranges deleted from the store.").value(counts.deletes);
     page.counter("etcd_mvcc_txn_total", "Transactions of several operations.")
         .value(counts.txns + sources.sum(|thread| &thread.read_txns));
@@ -19,9 +19,8 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
         page.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the database without its free pages.")
             .value(file.in_use_bytes);
     }
-    // Readers hold views, of which there is one for all.
-    page.gauge("etcd_mvcc_db_open_read_transactions", "Read transactions of the database that are open.")
-        .value(0_u64);
+    page.gauge("etcd_mvcc_db_open_read_transactions", "Backend states pinned by readers at the last commit.")
+        .value(sources.member.stats.debugging.pinned_states.get());
     page.histogram("etcd_mvcc_hash_duration_seconds", "Time that a hash of the database took.").distribution(
         &[],
         &sources.distribution(|thread| &thread.file_hashes),

@@ -1,0 +1,91 @@
+//! Probes of a peer: round-trip time, reachability and clock drift.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use http::{HeaderMap, Method};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::client::{Error, request};
+use crate::peer::Peer;
+use crate::transport::Transport;
+
+// The three durations are etcd's.
+const INTERVAL: Duration = Duration::from_secs(4);
+const DRIFT_MAX: Duration = Duration::from_secs(1);
+const DRIFT_WARNING_INTERVAL: Duration = Duration::from_secs(30);
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
+const ROUND_TRIPPER: &str = "ROUND_TRIPPER_RAFT_MESSAGE";
+
+/// Probes `peer` until the task is aborted.
+pub(crate) async fn run(transport: Rc<Transport>, peer: Rc<Peer>) {
+    let (mut rtt, mut warns_from) = (Duration::ZERO, Instant::now());
+    loop {
+        sleep(INTERVAL).await;
+        let (began, sent_at) = (Instant::now(), OffsetDateTime::now_utc());
+        match probe(&transport, &peer.url()).await {
+            Ok(body) => {
+                rtt = began.elapsed();
+                let rtt_ns = u64::try_from(rtt.as_nanos()).unwrap_or(u64::MAX);
+                transport.count(peer.id, |peer| peer.round_trips.observe(rtt_ns));
+                if let Some(drift) = high_drift(&body, sent_at, rtt).filter(|_| began >= warns_from) {
+                    warns_from = began + DRIFT_WARNING_INTERVAL;
+                    tracing::warn!(
+                        "round-tripper-name" = ROUND_TRIPPER,
+                        "remote-peer-id" = %peer.id,
+                        "clock-drift" = ?drift,
+                        ?rtt,
+                        "prober found high clock drift"
+                    );
+                }
+            }
+            Err(error) => tracing::warn!(
+                "round-tripper-name" = ROUND_TRIPPER,
+                "remote-peer-id" = %peer.id,
+                ?rtt,
+                %error,
+                "prober detected unhealthy status"
+            ),
+        }
+    }
+}
+
+async fn probe(transport: &Transport, url: &str) -> Result<bytes::Bytes, Error> {
+    let request = request(Method::GET, "/raft/probing", HeaderMap::new(), bytes::Bytes::new());
+    let asked = transport.client().ask(url, request, RESPONSE_BYTES_MAX);
+    let response = timeout(transport.timeouts().read, asked).await.unwrap_or(Err(Error::Timeout))?;
+    match response.status().as_u16() {
+        200 => Ok(response.into_body()),
+        status => Err(Error::Status(status)),
+    }
+}
+
+/// How far the time in a response is off, if that is too far even when the round trip is allowed for.
+fn high_drift(body: &[u8], sent_at: OffsetDateTime, rtt: Duration) -> Option<Duration> {
+    let response: serde_json::Value = serde_json::from_slice(body).ok()?;
+    let theirs = OffsetDateTime::parse(response.get("Now")?.as_str()?, &Rfc3339).ok()?;
+    let drift = (theirs - (sent_at + rtt / 2)).unsigned_abs();
+    (drift > DRIFT_MAX + rtt / 2).then_some(drift)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn drift_counts_both_ways_and_a_slow_response_is_none() {
+        let drift = |now: &str, rtt| {
+            let body = format!("{{\"OK\":true,\"Now\":\"{now}\"}}");
+            high_drift(body.as_bytes(), OffsetDateTime::UNIX_EPOCH, Duration::from_secs(rtt))
+                .map(|it| it.as_secs())
+        };
+        assert_eq!(drift("1970-01-01T00:00:04Z", 0), Some(4));
+        assert_eq!(drift("1969-12-31T23:59:57Z", 0), Some(3));
+        assert_eq!(drift("1970-01-01T00:00:04Z", 4), None);
+        assert_eq!(drift("1970-01-01T02:00:00.9+02:00", 0), None);
+        assert_eq!(drift("noon", 0), None);
+        assert!(drift("9999-12-31T23:59:59-23:59", 0).is_some());
+    }
+}
