@@ -147,6 +147,13 @@ impl Cluster {
         member.server = Some(Server::spawn(command, member.place.path()));
     }
 
+    /// As [`Cluster::spawn`], with `extra` flags instead of variables.
+    pub fn spawn_with_flags(&mut self, index: usize, program: &Path, extra: &[&str]) {
+        let command = self.command(index, program, extra);
+        let member = &mut self.members[index];
+        member.server = Some(Server::spawn(command, member.place.path()));
+    }
+
     /// Ends member `index` in order.
     ///
     /// # Panics

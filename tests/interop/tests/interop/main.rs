@@ -30,6 +30,8 @@ mod lock_command;
 mod mirror;
 mod monitoring;
 mod other_clients;
+mod outage;
+mod outage_logs;
 mod preflight;
 mod protocols;
 mod refusals;
