@@ -5,7 +5,7 @@ use crate::fail_points;
 use crate::from_config::options;
 use crate::running::{Ended, Running, StartError, start};
 use config::{Action, Build, Config, Field, Notice};
-use log::{Json, Log, Value};
+use log::{Log, Value};
 use os::signals::{Signal, Signals};
 use std::io::{Read as _, Write as _};
 use std::sync::{Arc, OnceLock};
@@ -123,7 +123,7 @@ fn serve(
 ) -> i32 {
     let program = std::env::args_os().next().unwrap_or_default().to_string_lossy().into_owned();
     let words: Vec<&str> = std::iter::once(program.as_str()).chain(args.iter().map(String::as_str)).collect();
-    tracing::info!(args = Json::strings(&words).value(), "Running: ");
+    tracing::info!(args = crate::startup_log::arguments(&words).value(), "Running: ");
     write_notices(log, notices);
     advertise_own_address(config);
     let running = match begin(config, build, log, signals) {

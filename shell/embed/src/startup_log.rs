@@ -104,3 +104,26 @@ pub(crate) fn shutdown(config: &Config, message: &str) {
         "{message}"
     );
 }
+
+/// The command line, without the value of `--discovery-password`.
+pub(crate) fn arguments(words: &[&str]) -> Json {
+    let is_secret = |flag: &str| matches!(flag, "--discovery-password" | "-discovery-password");
+    let previous = std::iter::once(&"").chain(words);
+    Json::strings(words.iter().zip(previous).map(|(word, previous)| match word.split_once('=') {
+        _ if is_secret(previous) => "***".to_owned(),
+        Some((flag, _)) if is_secret(flag) => format!("{flag}=***"),
+        _ => (*word).to_owned(),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_password_on_the_command_line_is_masked() {
+        let shown = super::arguments(&["--discovery-password=a", "-discovery-password", "b=c", "--name=d"]);
+        assert_eq!(
+            shown.to_string(),
+            r#"["--discovery-password=***","-discovery-password","***","--name=d"]"#
+        );
+    }
+}
