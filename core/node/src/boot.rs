@@ -158,7 +158,7 @@ pub struct Booted {
 
 /// The log as read before it was opened for writing.
 pub(crate) struct LogContent {
-    metadata: walpb::Metadata,
+    pub metadata: walpb::Metadata,
     /// What the log is opened at; all zero without a snapshot.
     pub snapshot: walpb::Snapshot,
     pub hard_state: HardState,

@@ -57,5 +57,5 @@ pub use io::{
 pub use log::Retention;
 pub use member::Member;
 pub use migrate::{MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version};
-pub use survey::survey;
+pub use survey::{survey, survey_wal, survey_with_topology};
 pub use v2_keys::V2Keys;

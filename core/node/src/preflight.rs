@@ -1,7 +1,10 @@
-//! Whether Go etcd and this program can change places, on a data directory or in a running cluster, and what it takes.
+//! Whether a data directory or a running cluster can migrate between Go etcd and oxetcd, and by which steps.
 //!
-//! Whoever asks collects the facts; the judgement is here. It errs on the side of "no": an obstacle says what to do about it.
+//! The caller collects the facts; the verdict is here. It errs on the side of "no", and an obstacle names its remedy.
 
+mod setup;
+
+pub use setup::{Handshake, Setup, Topology};
 use types::{ETCD_VERSION, Version};
 
 /// How much a finding matters.
@@ -28,6 +31,15 @@ impl Finding {
     /// A finding of `grade`.
     pub fn new(grade: Grade, text: impl Into<String>) -> Self {
         Self { grade, text: text.into() }
+    }
+
+    /// `subject`, a member or its configuration, turns the v2 API on.
+    pub fn v2_enabled(subject: &str) -> Self {
+        let text = format!(
+            "{subject} enables the v2 API, which oxetcd does not serve; move its clients to the v3 API, then restart \
+             Go etcd without --enable-v2 and --experimental-enable-v2v3"
+        );
+        Self::new(Grade::Obstacle, text)
     }
 }
 
@@ -93,23 +105,22 @@ impl ClusterFacts {
         let mut findings = vec![self.version_finding()];
         if let Some(target) = self.downgrade {
             let text = format!(
-                "a downgrade to {} is under way; finish it, or `etcdctl downgrade cancel`",
+                "a downgrade to {} is in progress; finish it, or `etcdctl downgrade cancel`",
                 short(target)
             );
             findings.push(Finding::new(Grade::Obstacle, text));
         }
         for learner in self.members.iter().filter(|member| member.is_learner) {
             let text = format!(
-                "{} is a learner; promote or remove it before, if it is not to stay one",
+                "{} is a learner; promote or remove it first, if it is not to stay one",
                 learner.name
             );
             findings.push(Finding::new(Grade::Remark, text));
         }
         let voters = self.members.iter().filter(|member| !member.is_learner).count();
         if (1..=2).contains(&voters) {
-            let text = format!(
-                "clients wait while a member is exchanged, because the majority of {voters} is {voters}"
-            );
+            let text =
+                format!("clients wait while a member restarts, because the quorum of {voters} is {voters}");
             findings.push(Finding::new(Grade::Remark, text));
         }
         findings.extend(self.alarms.iter().map(|(kind, member)| {
@@ -133,17 +144,18 @@ impl ClusterFacts {
             .filter_map(|member| member.release.as_ref().err().map(|why| format!("{} ({why})", member.name)))
             .collect();
         if !silent.is_empty() {
-            let text = format!("no answer from {}; all members have to be healthy", silent.join(", "));
+            let text = format!("no response from {}; all members have to be healthy", silent.join(", "));
             return Finding::new(Grade::Obstacle, text);
         }
         match self.members.iter().find(|member| member.is_leader) {
             Some(leader) => Finding::new(
                 Grade::Fine,
-                format!("all {} members answer; {} leads", self.members.len(), leader.name),
+                format!("all {} members respond; {} is the leader", self.members.len(), leader.name),
             ),
-            None => {
-                Finding::new(Grade::Obstacle, "no member leads; wait until one does, or restore the majority")
-            }
+            None => Finding::new(
+                Grade::Obstacle,
+                "there is no leader; wait for an election, or restore the quorum",
+            ),
         }
     }
 
@@ -154,7 +166,7 @@ impl ClusterFacts {
         releases.dedup();
         let shown = releases.iter().map(Version::to_string).collect::<Vec<_>>().join(" and ");
         let Some(newest) = releases.last().copied() else {
-            return Finding::new(Grade::Obstacle, "no member has told its release");
+            return Finding::new(Grade::Obstacle, "no member reported its version");
         };
         if newest.level() > ETCD_VERSION.level() {
             let text = format!("members run {shown}, and oxetcd is no later than {ETCD_VERSION}");
@@ -167,20 +179,20 @@ impl ClusterFacts {
             && let Some(agreeing) = AGREEING.into_iter().find(is_before)
         {
             let text = format!(
-                "members run {shown}: before {agreeing} they decide differently about some changes; bring all of them to \
+                "members run {shown}: before {agreeing} they apply some entries differently; upgrade all of them to \
                  {agreeing} or later first, with Go etcd"
             );
             return Finding::new(Grade::Obstacle, text);
         }
         if releases[0].level() <= OLDEST && newest.level() >= ETCD_VERSION.level() {
             let text = format!(
-                "members run {shown}: fine if those of {newest} run oxetcd; Go etcd 3.7 must not run beside 3.5"
+                "members run {shown}: fine if those of {newest} run oxetcd; Go etcd 3.7 must not share a cluster with 3.5"
             );
             return Finding::new(Grade::Remark, text);
         }
         if releases.len() > 1 {
             let text = format!(
-                "members run {shown}: fine while they are being exchanged; else bring them to one release before"
+                "members run {shown}: fine during a rolling migration; otherwise upgrade them to one release first"
             );
             return Finding::new(Grade::Remark, text);
         }
@@ -197,9 +209,12 @@ impl ClusterFacts {
             Some(version) if version.level() > level => {
                 Finding::new(Grade::Obstacle, format!("cluster version {version} is above {level}"))
             }
-            Some(version) if version < OLDEST => {
+            // A sole member never runs next to its old release.
+            Some(version)
+                if version < OLDEST && (self.members.len() > 1 || version < Version::new(3, 4, 0)) =>
+            {
                 let text =
-                    format!("cluster version {version}: bring it to {} with Go etcd before", short(OLDEST));
+                    format!("cluster version {version}: upgrade to {} with Go etcd first", short(OLDEST));
                 Finding::new(Grade::Obstacle, text)
             }
             Some(version) => Finding::new(Grade::Fine, format!("cluster version {version}")),
@@ -233,9 +248,10 @@ impl ClusterFacts {
         let order = order.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
         let hold = self.held().map(|version| format!(" and --hold-cluster-version={}", short(version)));
         let mut steps = vec![
+            "run preflight on every member's host, with its flags after `--`".to_owned(),
             "save a snapshot: etcdctl snapshot save FILE".to_owned(),
             format!("for one member after the other, in the order {order}:"),
-            "  stop it with SIGTERM and wait until it has ended".to_owned(),
+            "  stop it with SIGTERM and wait until it has exited".to_owned(),
             format!(
                 "  start oxetcd's etcd on the same directory with the same flags{}",
                 hold.unwrap_or_default()
@@ -244,12 +260,14 @@ impl ClusterFacts {
         ];
         steps.extend(match self.held() {
             Some(version) => vec![
-                format!("back: the same with etcd {} and without --hold-cluster-version", short(version)),
-                "to stay: start all members once more without --hold-cluster-version; the way back ends there".to_owned(),
+                format!("rollback: the same with etcd {} and without --hold-cluster-version", short(version)),
+                "to stay: start all members once more without --hold-cluster-version; rollback ends there"
+                    .to_owned(),
             ],
             None => vec![
-                format!("back: the same with etcd {}", short(ETCD_VERSION)),
-                "back to 3.6: `etcdctl downgrade enable 3.6` first, then the same with etcd 3.6".to_owned(),
+                format!("rollback: the same with etcd {}", short(ETCD_VERSION)),
+                "rollback to 3.6: `etcdctl downgrade enable 3.6` first, then the same with etcd 3.6"
+                    .to_owned(),
             ],
         });
         steps
@@ -287,9 +305,9 @@ mod tests {
 
     #[test]
     fn what_is_in_the_way_is_said() {
-        check(|_| {}, Grade::Fine, "all 3 members answer; m1 leads");
+        check(|_| {}, Grade::Fine, "all 3 members respond; m1 is the leader");
         check(|facts| facts.members[1].release = Err("timeout".into()), Grade::Obstacle, "m2 (timeout)");
-        check(|facts| facts.members[0].is_leader = false, Grade::Obstacle, "no member leads");
+        check(|facts| facts.members[0].is_leader = false, Grade::Obstacle, "no leader");
         check(
             |facts| facts.members[2].release = Ok(Version::new(3, 8, 0)),
             Grade::Obstacle,
@@ -300,6 +318,11 @@ mod tests {
         check(|facts| facts.members[2].release = run(13), Grade::Obstacle, "to 3.6.14 or later");
         check(|facts| facts.version = None, Grade::Obstacle, "no version yet");
         check(|facts| facts.version = Some(Version::new(3, 4, 0)), Grade::Obstacle, "to 3.5 with Go etcd");
+        let sole_member_of_34 = |facts: &mut ClusterFacts| {
+            *facts = cluster(4);
+            facts.members.truncate(1);
+        };
+        check(sole_member_of_34, Grade::Remark, "quorum of 1");
         check(|facts| facts.downgrade = Some(Version::new(3, 6, 0)), Grade::Obstacle, "downgrade to 3.6");
         check(|facts| facts.alarms = vec![("NOSPACE".into(), "m1".into())], Grade::Obstacle, "NOSPACE of m1");
         check(|facts| facts.members[2].is_learner = true, Grade::Remark, "m3 is a learner");

@@ -1,18 +1,18 @@
-//! What the data directory of a stopped member says for a [preflight](crate::preflight); nothing is changed.
+//! What a data directory says for a [preflight](crate::preflight); nothing is changed.
 
 use crate::boot::{
     BootError, Demands, LogContent, check, check_backend_file, load_cluster, open_to_read, read_log,
 };
 use crate::membership_repair;
 use crate::paths::Paths;
-use crate::preflight::{ClusterFacts, Finding, Grade, MemberFacts};
+use crate::preflight::{ClusterFacts, Finding, Grade, MemberFacts, Topology};
 use crate::restore::Scan;
 use crate::v2_keys;
 use backend::Bucket;
 use bolt::Root;
 use membership::Cluster;
 use std::path::Path;
-use types::LogIndex;
+use types::{ClusterId, LogIndex, MemberId};
 use vfs::Disk;
 
 /// Free space below which no member should start: two segments of the log, and what the database grows by.
@@ -28,12 +28,43 @@ pub fn survey(
     data_dir: &Path,
     wal_dir: Option<&Path>,
 ) -> Result<(ClusterFacts, Vec<Finding>), BootError> {
+    survey_with_topology(disk, data_dir, wal_dir).map(|(facts, _, findings)| (facts, findings))
+}
+
+/// Reads what needs no lock, so the member may be running: the IDs in its WAL, free space, and v2 keys.
+///
+/// # Errors
+/// [`BootError`] if the WAL is missing or cannot be read.
+pub fn survey_wal(
+    disk: &dyn Disk,
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+) -> Result<((ClusterId, MemberId), Vec<Finding>), BootError> {
     let paths = Paths::new(data_dir, wal_dir);
+    let log = read_existing_log(disk, &paths)?;
+    let findings = vec![space(disk, &paths, 0)?, old_data(disk, &paths, &log)?];
+    Ok(((ClusterId(log.metadata.cluster_id), log.own()), findings))
+}
+
+fn read_existing_log(disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
     if !wal::exists(disk, &paths.wal)? {
-        return Err(paths.refused(format!("there is no log in {}", paths.wal.display())));
+        return Err(paths.refused(format!("there is no WAL in {}", paths.wal.display())));
     }
-    check_backend_file(disk, &paths)?;
-    let log = read_log(disk, &paths)?;
+    check_backend_file(disk, paths)?;
+    read_log(disk, paths)
+}
+
+/// [`survey`], with the members' peer URLs.
+///
+/// # Errors
+/// As [`survey`].
+pub fn survey_with_topology(
+    disk: &dyn Disk,
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+) -> Result<(ClusterFacts, Topology, Vec<Finding>), BootError> {
+    let paths = Paths::new(data_dir, wal_dir);
+    let log = read_existing_log(disk, &paths)?;
     let (root, scan) = read_backend(disk, &paths, &log)?;
     let mut cluster = load_cluster(&paths, &scan)?;
     membership_repair::correct(&mut cluster, disk, &paths, &scan, &log);
@@ -42,8 +73,8 @@ pub fn survey(
         MemberFacts { is_learner: member.is_learner, ..MemberFacts::new(name, Err(String::new())) }
     };
     let name_of = |id: u64| {
-        let known = cluster.member(types::MemberId(id)).filter(|member| !member.name.is_empty());
-        known.map_or_else(|| types::MemberId(id).to_string(), |member| member.name.clone())
+        let known = cluster.member(MemberId(id)).filter(|member| !member.name.is_empty());
+        known.map_or_else(|| MemberId(id).to_string(), |member| member.name.clone())
     };
     let facts = ClusterFacts {
         members: cluster.members().map(member).collect(),
@@ -56,7 +87,8 @@ pub fn survey(
         space(disk, &paths, root.size_bytes())?,
         old_data(disk, &paths, &log)?,
     ];
-    Ok((facts, findings))
+    let members = cluster.members().map(|member| (member.id, member.peer_urls.clone())).collect();
+    Ok((facts, Topology { cluster: ClusterId(log.metadata.cluster_id), members }, findings))
 }
 
 /// The backend, or that of a snapshot from the leader which waits to take its place.
@@ -97,7 +129,7 @@ fn can_be_served(
 ) -> Finding {
     let demands = Demands { hold: facts.held(), max_learners: usize::MAX };
     match check(&demands, paths, root, scan, cluster, log) {
-        Ok(()) => Finding::new(Grade::Fine, "oxetcd reads the directory, its log included"),
+        Ok(()) => Finding::new(Grade::Fine, "oxetcd can read the database and the WAL"),
         Err(error) => Finding::new(Grade::Obstacle, error.to_string()),
     }
 }
@@ -106,7 +138,7 @@ fn space(disk: &dyn Disk, paths: &Paths, database_bytes: u64) -> Result<Finding,
     let free = disk.free_bytes(&paths.snap)?.min(disk.free_bytes(&paths.wal)?);
     let (free_mib, database_mib) = (free >> 20, database_bytes >> 20);
     Ok(if free < FREE_BYTES_MIN {
-        Finding::new(Grade::Obstacle, format!("only {free_mib} MiB are free on the disk; make room before"))
+        Finding::new(Grade::Obstacle, format!("only {free_mib} MiB are free on the disk; make room first"))
     } else if free < database_bytes {
         let text = format!(
             "{free_mib} MiB are free on the disk; a snapshot from the leader would need {database_mib} MiB"
@@ -118,14 +150,16 @@ fn space(disk: &dyn Disk, paths: &Paths, database_bytes: u64) -> Result<Finding,
 }
 
 fn old_data(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Result<Finding, BootError> {
-    Ok(if v2_keys::are_in_snapshot(disk, paths)? {
-        let text =
-            "there is data of the API v2, which is lost: copy it to the API v3 with etcdctl 3.4 before";
-        Finding::new(Grade::Obstacle, text)
+    let found = if v2_keys::are_in_snapshot(disk, paths)? {
+        "the snapshot has v2 keys"
     } else if v2_keys::are_in_wal(log) {
-        let text = "the WAL has writes to the v2 store, whose keys will be lost: first copy any that are left to the v3 API";
-        Finding::new(Grade::Remark, text)
+        "the WAL has writes to the v2 store"
     } else {
-        Finding::new(Grade::Fine, "no data of the API v2")
-    })
+        return Ok(Finding::new(Grade::Fine, "no v2 keys"));
+    };
+    let text = format!(
+        "{found}, which oxetcd would drop; copy the keys to the v3 API, delete them, and restart Go etcd once with \
+         --snapshot-count=1"
+    );
+    Ok(Finding::new(Grade::Obstacle, text))
 }

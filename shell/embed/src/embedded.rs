@@ -111,7 +111,7 @@ impl Builder {
 }
 
 /// Why flags are refused: a line for standard error, or the error in a line of the log.
-fn reason(failure: &config::Failure) -> String {
+pub(crate) fn reason(failure: &config::Failure) -> String {
     let fields = failure.notices.iter().flat_map(|notice| &notice.fields);
     let error = fields.filter(|(name, _)| *name == "error").find_map(|(_, value)| match value {
         config::Field::Text(text) => Some(text.as_str()),

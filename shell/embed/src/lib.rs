@@ -19,6 +19,7 @@ mod data_dir;
 mod defragment;
 mod descriptors;
 mod discovery;
+pub mod dry_run;
 mod embedded;
 mod event_log;
 mod fail_points;

@@ -39,6 +39,7 @@ pub use encode::Style;
 pub use json::Json;
 pub use layer::LogLayer;
 pub use level::{Level, ParseLevelError};
+pub use output::file_path;
 pub use rotation::Rotation;
 pub use sampler::Sampler;
 pub use size::size;

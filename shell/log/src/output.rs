@@ -45,7 +45,7 @@ fn open_one(place: &str, rotation: Option<Rotation>, clock: Clock) -> Result<Out
 }
 
 /// An output is a path or, as zap allows, a `file:` URL.
-fn file_path(output: &str) -> PathBuf {
+pub fn file_path(output: &str) -> PathBuf {
     let prefixes = ["file://localhost", "file://", "file:"];
     let in_url =
         prefixes.iter().find_map(|prefix| output.strip_prefix(prefix)).filter(|path| path.starts_with('/'));

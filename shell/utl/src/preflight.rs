@@ -1,25 +1,28 @@
-//! `preflight`: whether Go etcd and oxetcd can change places, and how. A command of our own.
+//! `preflight`: whether a cluster can migrate between Go etcd and oxetcd, and how. Go's etcdutl has no such command.
 
-mod flags;
+mod member;
 mod running;
 
 use crate::cli::{Command, Failure, Flag, Invocation, Kind, code, print};
 use crate::print::Format;
-use node::preflight::{ClusterFacts, Finding, Grade};
+use node::preflight::{ClusterFacts, Finding, Grade, Topology};
 use os::RealDisk;
+use std::io::IsTerminal as _;
 use std::path::Path;
+use tokio::runtime::{Builder, LocalOptions};
 
 pub(crate) const COMMAND: Command = Command {
     name: "preflight",
     usage: "(--data-dir DIR | --endpoints LIST) [-- flags of the member]",
-    about: "Says whether Go etcd and oxetcd can change places, and how",
-    details: "Looks at the data directory of a stopped member or at a running cluster, changes nothing, and prints \
-              what is in the way of exchanging Go etcd for oxetcd, or oxetcd for Go etcd. Ends with 0 if nothing is, \
-              and then says how it is done. Behind two dashes it takes the flags that the member is started with.",
+    about: "Checks whether a cluster can migrate between Go etcd and oxetcd",
+    details: "Checks a running cluster or the data directory of a stopped member, and changes nothing. Exits with 0 and \
+              prints the migration steps if there is no obstacle. After two dashes it takes the member's flags, and \
+              ETCD_* variables from the environment: it then runs the server's start-up validation and connects to \
+              each peer with the member's certificates. Run it on the member's host, as its user.",
     flags: &[
-        Flag::text("cacert", "verify servers by the certificates of this file"),
-        Flag::text("cert", "show servers the certificate of this file"),
-        Flag::duration("command-timeout", "5s", "bound of each question to a member"),
+        Flag::text("cacert", "CA bundle to verify servers with"),
+        Flag::text("cert", "client certificate file"),
+        Flag::duration("command-timeout", "5s", "timeout of each request"),
         Flag::text("data-dir", "the data directory of a stopped member"),
         Flag { kind: Kind::List, ..Flag::text("endpoints", "addresses of members of a running cluster") },
         Flag::switch(
@@ -27,10 +30,10 @@ pub(crate) const COMMAND: Command = Command {
             "do not verify the certificates of servers (for tests only)",
         ),
         Flag::switch("insecure-transport", "connect in plain text").default("true"),
-        Flag::text("key", "the key of the certificate --cert"),
+        Flag::text("key", "private key file for --cert"),
         Flag::text("password", "the password of --user, which then is the name alone"),
         Flag::text("user", "authenticate as username:password; root sees everything"),
-        Flag::text("wal-dir", "the directory of the log, if it is elsewhere"),
+        Flag::text("wal-dir", "the WAL directory, if it is outside the data directory"),
     ],
     run: Some(run),
     ..Command::EMPTY
@@ -42,37 +45,76 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         _ => return Err(Failure::feature("preflight is printed as simple or json")),
     };
     if invocation.dashes_at.unwrap_or(invocation.args.len()) > 0 {
-        return Err(Failure::arguments("the flags of the member stand behind two dashes"));
+        return Err(Failure::arguments("put the member's flags after two dashes"));
     }
-    let (data_dir, endpoints) = (invocation.flags.text("data-dir"), invocation.flags.list("endpoints"));
-    let (facts, mut findings) = match (data_dir.as_str(), endpoints.as_slice()) {
-        ("", []) => return Err(Failure::arguments("one of --data-dir and --endpoints is needed")),
-        (directory, []) => stopped(invocation, directory)?,
-        ("", endpoints) => {
-            let facts = running::ask(endpoints, &invocation.flags)?;
-            let findings = facts.findings();
-            (facts, findings)
-        }
-        _ => return Err(Failure::arguments("--data-dir and --endpoints do not go together")),
-    };
-    findings.extend(flags::findings(&invocation.args));
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
+    let runtime = runtime.map_err(|error| Failure::error(format!("cannot start: {error}")))?;
+    let checked = runtime.block_on(check(invocation));
+    progress("");
+    let (facts, findings) = checked?;
     let is_safe = findings.iter().all(|finding| finding.grade < Grade::Obstacle);
     let steps = if is_safe { facts.steps() } else { Vec::new() };
     print(if format == Format::Json { json(&findings, &steps) } else { text(&findings, &steps) });
     if is_safe { Ok(()) } else { Err(Failure { code: code::ERROR, message: String::new() }) }
 }
 
-fn stopped(invocation: &Invocation, directory: &str) -> Result<(ClusterFacts, Vec<Finding>), Failure> {
-    let log = Some(invocation.flags.text("wal-dir")).filter(|path| !path.is_empty());
-    let surveyed = node::survey(&RealDisk::new(), Path::new(directory), log.as_deref().map(Path::new));
-    let (facts, own) = surveyed.map_err(Failure::error)?;
+async fn check(invocation: &Invocation) -> Result<(ClusterFacts, Vec<Finding>), Failure> {
+    let (data_dir, endpoints) = (invocation.flags.text("data-dir"), invocation.flags.list("endpoints"));
+    let parsed = match invocation.dashes_at {
+        Some(_) => member::parse(&invocation.args),
+        None => Err(Finding::new(
+            Grade::Remark,
+            "flags, TLS files and peers were not checked: add `--` and the member's flags",
+        )),
+    };
+    let wal_dir = Some(invocation.flags.text("wal-dir")).filter(|path| !path.is_empty());
+    let wal_dir = wal_dir.or_else(|| parsed.as_ref().ok()?.0.wal_dir.clone());
+    let (facts, topology, mut findings) = match (data_dir.as_str(), endpoints.as_slice()) {
+        ("", []) => return Err(Failure::arguments("one of --data-dir and --endpoints is needed")),
+        (directory, []) => stopped(directory, wal_dir.as_deref())?,
+        ("", endpoints) => running::ask(endpoints, &invocation.flags).await?,
+        _ => return Err(Failure::arguments("--data-dir and --endpoints are mutually exclusive")),
+    };
+    match parsed {
+        Ok((mut config, warnings)) => {
+            let is_live = data_dir.is_empty();
+            if !is_live && !config.settings.is_given("data-dir") {
+                (config.data_dir, config.wal_dir) = (data_dir, wal_dir);
+            }
+            findings.extend(warnings);
+            findings.extend(member::check(&config, &facts, &topology, is_live).await);
+        }
+        Err(finding) => findings.push(finding),
+    }
+    Ok((facts, findings))
+}
+
+/// Replaces the status line on a terminal.
+fn progress(step: &str) {
+    if std::io::stderr().is_terminal() {
+        eprint!("\r\x1b[K{}", printable(step));
+    }
+}
+
+/// Escapes control characters: member names and URLs come from the cluster.
+fn printable(text: &str) -> String {
+    text.chars().map(|it| if it.is_control() { it.escape_default().to_string() } else { it.into() }).collect()
+}
+
+fn stopped(
+    directory: &str,
+    wal_dir: Option<&str>,
+) -> Result<(ClusterFacts, Topology, Vec<Finding>), Failure> {
+    progress("reading the database and the WAL");
+    let surveyed = node::survey_with_topology(&RealDisk::new(), Path::new(directory), wal_dir.map(Path::new));
+    let (facts, topology, own) = surveyed.map_err(Failure::error)?;
     let mut findings = facts.common_findings();
     findings.extend(own);
     if facts.members.len() > 1 {
         let text = format!("it is one of {} members; ask the cluster too (--endpoints)", facts.members.len());
         findings.push(Finding::new(Grade::Remark, text));
     }
-    Ok((facts, findings))
+    Ok((facts, topology, findings))
 }
 
 fn text(findings: &[Finding], steps: &[String]) -> String {
@@ -82,15 +124,15 @@ fn text(findings: &[Finding], steps: &[String]) -> String {
             Grade::Remark => "note",
             Grade::Obstacle => "NO  ",
         };
-        format!("{grade}  {}\n", finding.text)
+        format!("{grade}  {}\n", printable(&finding.text))
     };
     let mut text: String = findings.iter().map(line).collect();
     if steps.is_empty() {
-        text.push_str("\nGo etcd and oxetcd cannot change places yet: see the lines with NO.\n");
+        text.push_str("\nNot ready to migrate: see the lines with NO.\n");
         return text;
     }
-    text.push_str("\nGo etcd and oxetcd can change places:\n");
-    steps.iter().for_each(|step| text.push_str(&format!("  {step}\n")));
+    text.push_str("\nReady to migrate:\n");
+    steps.iter().for_each(|step| text.push_str(&format!("  {}\n", printable(step))));
     text
 }
 

@@ -3,13 +3,12 @@
 use crate::cli::{Failure, Flags};
 use crate::{Security, credentials};
 use client::{Client, Config, Credentials};
-use node::preflight::{ClusterFacts, MemberFacts};
+use node::preflight::{ClusterFacts, Finding, MemberFacts, Topology};
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tls::Protocol;
-use tokio::runtime::{Builder, LocalOptions};
-use types::{MemberId, Version};
+use types::{ClusterId, MemberId, Version};
 
 /// How members are asked.
 struct Way {
@@ -22,7 +21,10 @@ struct Way {
 }
 
 /// Asks every member of the cluster that one of `endpoints` belongs to, as `flags` say.
-pub(super) fn ask(endpoints: &[String], flags: &Flags) -> Result<ClusterFacts, Failure> {
+pub(super) async fn ask(
+    endpoints: &[String],
+    flags: &Flags,
+) -> Result<(ClusterFacts, Topology, Vec<Finding>), Failure> {
     let way = Way {
         calls: Security::new(flags, "")?,
         pages: Security::speaking(Protocol::Http1, flags, "")?,
@@ -31,12 +33,10 @@ pub(super) fn ask(endpoints: &[String], flags: &Flags) -> Result<ClusterFacts, F
         })?,
         timeout: flags.duration("command-timeout"),
     };
-    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
-    let runtime = runtime.map_err(|error| Failure::error(format!("cannot start: {error}")))?;
-    runtime.block_on(gather(endpoints, &way))
+    gather(endpoints, &way).await
 }
 
-async fn gather(endpoints: &[String], way: &Way) -> Result<ClusterFacts, Failure> {
+async fn gather(endpoints: &[String], way: &Way) -> Result<(ClusterFacts, Topology, Vec<Finding>), Failure> {
     let client = |endpoints: &[String]| {
         Client::new(Config {
             endpoints: endpoints.to_vec(),
@@ -48,9 +48,14 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<ClusterFacts, Failure
         })
     };
     let any = client(endpoints).map_err(Failure::error)?;
-    let members = any.member_list(pb::MemberListRequest::default()).await.map_err(Failure::error)?.members;
+    super::progress("listing the members");
+    let pb::MemberListResponse { header, members } =
+        any.member_list(pb::MemberListRequest::default()).await.map_err(Failure::error)?;
+    let dialing = rafthttp::Dialing { timeout: way.timeout, source: None, tls: way.pages.client.clone() };
+    let pages = rafthttp::Client::new(dialing);
     let mut asked = Vec::new();
     for member in &members {
+        super::progress(&format!("checking member {}", name_of(member)));
         let client = client(&member.client_ur_ls).map_err(|error| error.to_string());
         let status = match &client {
             Ok(client) => client.status().await.map_err(|error| error.to_string()),
@@ -62,7 +67,7 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<ClusterFacts, Failure
     let revisions =
         asked.iter().filter_map(|(_, _, status)| status.as_ref().ok()?.header.map(|header| header.revision));
     let revision = revisions.min().unwrap_or(0);
-    let mut facts = ClusterFacts { version: version(&members, way).await, ..ClusterFacts::default() };
+    let mut facts = ClusterFacts { version: version(&members, &pages).await, ..ClusterFacts::default() };
     for (member, client, status) in &asked {
         let mut found = MemberFacts::new(name_of(member), release(status.as_ref()));
         found.is_learner = member.is_learner;
@@ -88,7 +93,29 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<ClusterFacts, Failure
             )
         })
         .collect();
-    Ok(facts)
+    let mut findings = facts.findings();
+    for (member, _, status) in &asked {
+        if status.is_ok() && serves_v2(member, &pages, way.timeout).await {
+            findings.push(Finding::v2_enabled(&name_of(member)));
+        }
+    }
+    let topology = Topology {
+        cluster: ClusterId(header.unwrap_or_default().cluster_id),
+        members: members.iter().map(|member| (MemberId(member.id), member.peer_ur_ls.clone())).collect(),
+    };
+    Ok((facts, topology, findings))
+}
+
+/// The v2 handler names its cluster in every response, also when it requires a password.
+async fn serves_v2(member: &pb::Member, pages: &rafthttp::Client, timeout: Duration) -> bool {
+    for url in &member.client_ur_ls {
+        let mut request = http::Request::default();
+        *request.uri_mut() = http::Uri::from_static("/v2/members");
+        if let Ok(Ok(response)) = tokio::time::timeout(timeout, pages.ask(url, request, 1 << 20)).await {
+            return response.headers().contains_key(rafthttp::CLUSTER_ID);
+        }
+    }
+    false
 }
 
 fn name_of(member: &pb::Member) -> String {
@@ -101,9 +128,7 @@ fn release(status: Result<&pb::StatusResponse, &String>) -> Result<Version, Stri
 }
 
 /// The cluster version, which no call tells, only the page `/version`.
-async fn version(members: &[pb::Member], way: &Way) -> Option<Version> {
-    let dialing = rafthttp::Dialing { timeout: way.timeout, source: None, tls: way.pages.client.clone() };
-    let pages = rafthttp::Client::new(dialing);
+async fn version(members: &[pb::Member], pages: &rafthttp::Client) -> Option<Version> {
     for member in members {
         if let Ok(version) = pages.version(&member.client_ur_ls).await
             && let Ok(version) = version.etcdcluster.parse()

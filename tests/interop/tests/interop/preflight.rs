@@ -1,6 +1,6 @@
 //! `etcdutl preflight`: says no when it is no, and yes with the steps for just this cluster.
 
-use interop::{Cluster, Outcome, Place, Programs, ours};
+use interop::{Authority, Cluster, Outcome, Place, Programs, Scratch, contents, ours};
 
 fn check(outcome: &Outcome, code: i32, texts: &[&str]) {
     assert_eq!(outcome.code(), code, "{outcome:?}");
@@ -15,9 +15,9 @@ fn a_cluster_is_told_whether_and_how_it_can_be_switched_over() {
         let mut cluster = Cluster::start(&format!("preflight-{name}"), &[&theirs, &theirs, &theirs], &[]);
         let endpoint = format!("--endpoints={}", cluster.endpoint(0));
         let ask = || programs.run("etcdutl", &["preflight", &endpoint, "--command-timeout=1s"]);
-        check(&ask(), 0, &["all 3 members answer", "can change places", hold]);
+        check(&ask(), 0, &["all 3 members respond", "Ready to migrate", hold]);
         cluster.stop(2);
-        check(&ask(), 1, &["NO    no answer from m3", "cannot change places yet"]);
+        check(&ask(), 1, &["NO    no response from m3", "Not ready to migrate"]);
         let data = format!("--data-dir={}", cluster.data(2).display());
         check(&programs.run("etcdutl", &["preflight", &data]), 0, &["one of 3 members", hold]);
     }
@@ -35,7 +35,7 @@ fn a_cluster_with_users_answers_whoever_logs_in() {
         }
         let ask = |flags: &[&str]| programs.run("etcdutl", &[&["preflight", &endpoint], flags].concat());
         for flags in [&["--user=root:secret"][..], &["--user=root", "--password=secret"]] {
-            check(&ask(flags), 0, &["all 1 members answer", "all members have the same data"]);
+            check(&ask(flags), 0, &["all 1 members respond", "all members have the same data"]);
         }
         for (flags, why) in [
             (&[][..], "user name is empty"),
@@ -63,16 +63,16 @@ fn a_member_without_space_is_not_exchanged() {
     server.stop();
     check(&programs.run("etcdutl", &["preflight", &data]), 1, &["NO    alarm NOSPACE of m1"]);
     let with_flags = ["preflight", &data, "--", "--no-such-flag"];
-    check(&programs.run("etcdutl", &with_flags), 1, &["oxetcd refuses the flags"]);
+    check(&programs.run("etcdutl", &with_flags), 1, &["oxetcd rejects the flags"]);
 }
 
 #[test]
 fn v2_keys_in_the_wal_or_a_snapshot_are_reported_before_they_are_dropped() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcd-3.5", "etcdctl-3.5"]) else { return };
     for (request, flag, code, finding) in [
-        (&["ls", "--quorum"][..], "--snapshot-count=1000", 0, "no data of the API v2"),
-        (&["set", "k", "v"], "--snapshot-count=1000", 0, "the WAL has writes to the v2 store"),
-        (&["set", "k", "v"], "--snapshot-count=1", 1, "there is data of the API v2"),
+        (&["ls", "--quorum"][..], "--snapshot-count=1000", 0, "no v2 keys"),
+        (&["set", "k", "v"], "--snapshot-count=1000", 1, "the WAL has writes to the v2 store"),
+        (&["set", "k", "v"], "--snapshot-count=1", 1, "the snapshot has v2 keys"),
     ] {
         let place = Place::new("preflight-v2");
         let server = place.start(&programs.path("etcd-3.5"), &["--enable-v2", flag]);
@@ -80,6 +80,7 @@ fn v2_keys_in_the_wal_or_a_snapshot_are_reported_before_they_are_dropped() {
         let mut v2 = std::process::Command::new(programs.path("etcdctl-3.5"));
         programs.run_command(v2.env("ETCDCTL_API", "2").arg(&endpoint).args(request)).expect_success();
         programs.run("etcdctl-3.5", &[&endpoint, "put", "k", "v"]).expect_success();
+        check(&programs.run("etcdutl", &["preflight", &endpoint]), 1, &["m1 enables the v2 API"]);
         server.stop();
         let data = format!("--data-dir={}", place.data().display());
         check(&programs.run("etcdutl", &["preflight", &data]), code, &[finding]);
@@ -89,5 +90,88 @@ fn v2_keys_in_the_wal_or_a_snapshot_are_reported_before_they_are_dropped() {
         );
         let log = place.start(&ours("etcd"), &[]).log();
         assert_eq!(log.contains("has keys of the v2 store"), request[0] == "set", "{log}");
+    }
+}
+
+/// Seeded combinations of harmless and harmful flags for one member of a Go cluster with peer mTLS.
+#[test]
+fn an_approved_member_starts_and_rejoins() {
+    let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7"]) else { return };
+    let files = Scratch::new("preflight-files");
+    let (ca, other_ca) = (Authority::new(files.path(), "ca"), Authority::new(files.path(), "other"));
+    let pair = |ca: &Authority, name, host| {
+        let signed = ca.sign(name, &[host], 1);
+        format!("--peer-cert-file={} --peer-key-file={}", signed.certificate, signed.key)
+    };
+    let (go, mut cluster) = (programs.path("etcd-3.7"), Cluster::with_places("preflight-rejoin", 3, &[]));
+    let tls = format!(
+        "{} --peer-trusted-ca-file={} --peer-client-cert-auth",
+        pair(&ca, "peer", "127.0.0.1"),
+        ca.file()
+    );
+    let flags = [0, 1, 2].map(|index| {
+        let (url, all, client) =
+            (cluster.peer_url(index), cluster.initial_cluster(), cluster.endpoint(index));
+        let peers =
+            format!("--listen-peer-urls={url} --initial-advertise-peer-urls={url} --initial-cluster={all}");
+        let clients = format!("--listen-client-urls=http://{client} --advertise-client-urls=http://{client}");
+        let own = format!("--name={} --data-dir={}", cluster.name(index), cluster.data(index).display());
+        format!("{} {clients} {own} {tls}", peers.replace("http:", "https:"))
+    });
+    let words = flags.each_ref().map(|flags| flags.split(' ').collect::<Vec<_>>());
+    cluster.begin(&words.each_ref().map(|words| (&go, &words[..])));
+    let stranger = Place::new("preflight-stranger");
+    stranger.start(&ours("etcd"), &[]).stop();
+    let harmless = [
+        &*pair(&ca, "renewed", "127.0.0.1"),
+        "--cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_128_CBC_SHA",
+        "--tls-max-version=TLS1.2",
+        "--peer-cert-allowed-cn=peer",
+        "--hold-cluster-version=3.7",
+        "--auto-tls",
+    ];
+    let harmful = [
+        (&*pair(&other_ca, "foreign", "127.0.0.1"), "no handshake"),
+        (&pair(&ca, "elsewhere", "127.0.0.9"), "no handshake"),
+        (&format!("--peer-trusted-ca-file={}", other_ca.file()), "no handshake"),
+        ("--peer-cert-allowed-cn=stranger", "no handshake"),
+        ("--peer-key-file=/missing/key", "/missing/key"),
+        ("--peer-crl-file=/missing/crl", "/missing/crl"),
+        ("--cipher-suites=TLS_NONSENSE", "TLS_NONSENSE"),
+        ("--auth-token=jwt,sign-method=RS256,priv-key=/missing/jwt", "would not start"),
+        ("--config-file=/missing/yaml", "/missing/yaml"),
+        ("--log-outputs=/missing/log", "/missing/log"),
+        ("--listen-metrics-urls=unix:///missing/socket", "/missing/socket"),
+        ("--hold-cluster-version=3.6", "below the cluster version"),
+        ("--force-new-cluster", "would split"),
+        ("--enable-v2", "v2 API"),
+        ("--wal-dir=/missing/wal", "no WAL"),
+        (&format!("--data-dir={}", stranger.data().display()), "not a member"),
+    ];
+    let mut prng = stdx::prng::Prng::new(30);
+    let mut draw = || {
+        [
+            words[2].clone(),
+            harmless.into_iter().filter(|_| prng.below(2) == 0).flat_map(|flags| flags.split(' ')).collect(),
+        ]
+        .concat()
+    };
+    let preflight = |subject: &str, flags: &[&str]| {
+        programs.run("etcdutl", &[&["preflight", subject, "--"], flags].concat())
+    };
+    let (live, stopped) =
+        (format!("--endpoints={}", cluster.endpoint(2)), format!("--data-dir={}", cluster.data(2).display()));
+    for (flags, why) in harmful {
+        check(&preflight(&live, &[draw(), flags.split(' ').collect()].concat()), 1, &[why]);
+    }
+    for flags in [[&words[2][..], &harmless].concat(), draw(), draw(), draw()] {
+        let flags: Vec<_> = flags.iter().flat_map(|flags| flags.split(' ')).collect();
+        check(&preflight(&live, &flags), 0, &["accepts this member"]);
+        cluster.stop(2);
+        let before = contents(&cluster.data(2));
+        check(&preflight(&stopped, &flags), 0, &["accepts this member"]);
+        assert!(before == contents(&cluster.data(2)), "preflight wrote to the data directory");
+        cluster.run(2, &ours("etcd"), &flags);
+        programs.run("etcdctl-3.7", &[&live, "put", "k", "v"]).expect_success();
     }
 }
