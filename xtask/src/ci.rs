@@ -1,6 +1,6 @@
 //! Every check and test of the project, in the order in which a mistake is cheapest to find.
 
-use crate::{advisories, codegen, compare, fuzz, go_lint, interop, oracle, process, tidy};
+use crate::{codegen, compare, dist, fuzz, go_lint, interop, oracle, process, script_lint, tidy};
 use anyhow::{Context, bail};
 use std::time::Instant;
 
@@ -13,7 +13,7 @@ struct Step {
 const STEPS: &[Step] = &[
     Step { name: "fmt", run: || cargo(&["fmt", "--all", "--check"]) },
     Step { name: "tidy", run: tidy::run },
-    Step { name: "advisories", run: advisories::run },
+    Step { name: "scripts", run: script_lint::run },
     Step { name: "codegen", run: codegen::check },
     Step { name: "go", run: go_lint::run },
     Step {
@@ -26,7 +26,7 @@ const STEPS: &[Step] = &[
     Step { name: "interop", run: || interop::run(None) },
     Step { name: "bench", run: compare::ci },
     Step { name: "fuzz", run: fuzz::ci },
-    Step { name: "build", run: build },
+    Step { name: "build", run: dist::ci },
 ];
 
 /// Runs all steps, or the one that `only` names, and prints the seconds each took.
@@ -57,10 +57,4 @@ fn cargo(arguments: &[&str]) -> anyhow::Result<()> {
 fn doc() -> anyhow::Result<()> {
     let mut command = process::cargo(&["doc", "--profile=ci", "--workspace", "--no-deps"]);
     process::run(command.env("RUSTDOCFLAGS", "-Dwarnings"))
-}
-
-/// The first command of the README, into a directory of its own.
-fn build() -> anyhow::Result<()> {
-    let mut command = std::process::Command::new(process::root().join("build"));
-    process::run(command.current_dir(process::root()).env("BINDIR", process::root().join("target/ci-bin")))
 }

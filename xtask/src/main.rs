@@ -7,6 +7,8 @@ mod advisories;
 mod ci;
 mod codegen;
 mod compare;
+mod conda;
+mod dist;
 mod fuzz;
 mod go_lint;
 mod go_tests;
@@ -14,6 +16,7 @@ mod interop;
 mod oracle;
 mod process;
 mod robustness;
+mod script_lint;
 mod sim;
 mod suites;
 mod tidy;
@@ -40,8 +43,14 @@ enum Task {
     },
     /// Checks layers, dependencies, file lengths and other rules that the compiler does not know.
     Tidy,
-    /// Checks Cargo.lock against the dated list in xtask/advisories.toml.
-    Advisories,
+    /// Checks the lock files against the RustSec database with cargo-audit.
+    Advisories {
+        /// For `cargo audit`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
+    /// Builds static binaries as a tarball, an OCI image and a Debian package, into target/dist.
+    Dist(dist::Options),
     /// Builds the reference programs (Go etcd 3.5, 3.6, 3.7; 3.4 from a package; bbolt) into target/interop/bin.
     InteropTools,
     /// Builds our programs and the reference programs, then runs the tests in tests/interop.
@@ -133,7 +142,8 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Codegen { check: false } => codegen::write(),
         Task::Codegen { check: true } => codegen::check(),
         Task::Tidy => tidy::run(),
-        Task::Advisories => advisories::run(),
+        Task::Advisories { arguments } => advisories::run(&arguments),
+        Task::Dist(options) => dist::run(&options),
         Task::InteropTools => tools::run(),
         Task::Interop { filter } => interop::run(filter.as_deref()),
         Task::Soak { minutes } => interop::soak(minutes),

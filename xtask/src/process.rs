@@ -42,7 +42,7 @@ pub fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
 
 /// The directory that cargo builds into.
 pub fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
+    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), |target| root().join(target))
 }
 
 /// Runs `command` to its end, with our own output streams.

@@ -24,7 +24,9 @@ impl<'a> Names<'a> {
         let load = |file: &File| {
             let data = ReadCache::new(std::fs::File::open(&file.path).ok()?);
             let stated = stated_address(&object::File::parse(&data).ok()?, file.offset)?;
-            Some((Loader::new(&file.path).ok()?, file.addresses.start.wrapping_sub(stated)))
+            // Release binaries are stripped; their symbols unpack next to them.
+            let loader = Loader::new(format!("{}.debug", file.name)).or_else(|_| Loader::new(&file.path));
+            Some((loader.ok()?, file.addresses.start.wrapping_sub(stated)))
         };
         Self { files: files.iter().map(|file| (file, load(file))).collect() }
     }

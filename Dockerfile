@@ -1,0 +1,11 @@
+# The same file system as the image archive of `cargo xtask dist`, built from source.
+FROM rust:1.95-bookworm AS build
+WORKDIR /src
+COPY . .
+RUN SOURCE_DATE_EPOCH=0 cargo xtask dist && mv target/dist-stage/*/rootfs /rootfs
+
+FROM scratch
+COPY --from=build /rootfs /
+WORKDIR /var/lib/etcd
+EXPOSE 2379 2380
+CMD ["/usr/local/bin/etcd"]

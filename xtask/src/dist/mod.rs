@@ -1,0 +1,211 @@
+//! `cargo xtask dist`: static binaries as a tarball, an OCI image and a Debian package, in `target/dist`.
+
+mod deb;
+mod files;
+mod image;
+mod licences;
+mod man;
+
+use crate::{process, tools};
+use anyhow::{Context, ensure};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const PROGRAMS: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const ETCD_BYTES_MAX: u64 = 25_000_000;
+
+/// A CPU architecture, as Debian, OCI and etcd's releases name it.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Arch {
+    #[value(alias = "x86_64")]
+    Amd64,
+    #[value(alias = "aarch64")]
+    Arm64,
+}
+
+impl Arch {
+    const HOST: Self = if cfg!(target_arch = "aarch64") { Self::Arm64 } else { Self::Amd64 };
+
+    fn name(self) -> &'static str {
+        if self == Self::Amd64 { "amd64" } else { "arm64" }
+    }
+
+    fn cpu(self) -> &'static str {
+        if self == Self::Amd64 { "x86_64" } else { "aarch64" }
+    }
+
+    fn triple(self) -> String {
+        format!("{}-unknown-linux-gnu", self.cpu())
+    }
+
+    /// The name of gcc or of one of the binutils.
+    fn tool(self, name: &str) -> String {
+        if self == Self::HOST { name.into() } else { format!("{}-linux-gnu-{name}", self.cpu()) }
+    }
+
+    /// What runs a binary of this architecture here.
+    fn runner(self) -> String {
+        if self == Self::HOST { "env".into() } else { format!("qemu-{}", self.cpu()) }
+    }
+
+    /// Where intermediate files go.
+    fn stage(self) -> PathBuf {
+        process::target().join("dist-stage").join(self.name())
+    }
+}
+
+/// What is built.
+#[derive(Default, clap::Args)]
+pub struct Options {
+    /// Builds for this architecture. A foreign one needs its Rust target, Debian's cross gcc and qemu-user.
+    #[arg(long)]
+    arch: Option<Arch>,
+    /// Then installs and runs each artifact in namespaces of its own. Needs root, skopeo and umoci.
+    #[arg(long)]
+    test: bool,
+    /// Further arguments for `cargo build`.
+    #[arg(last = true)]
+    cargo: Vec<String>,
+}
+
+/// What all artifacts are made of.
+struct Release {
+    arch: Arch,
+    /// The stripped binaries.
+    bin: PathBuf,
+    /// README, manual and licences.
+    docs: PathBuf,
+    /// The time of the commit, given to every file so that archives are reproducible.
+    epoch: u64,
+}
+
+impl Release {
+    fn name(&self) -> String {
+        format!("oxetcd-v{VERSION}-linux-{}", self.arch.name())
+    }
+
+    /// What a program prints on standard output.
+    fn output_of(&self, program: &str, arguments: &[&str]) -> anyhow::Result<String> {
+        let output = Command::new(self.arch.runner()).arg(self.bin.join(program)).args(arguments).output()?;
+        ensure!(output.status.success(), "{program} {arguments:?} failed: {output:?}");
+        Ok(String::from_utf8(output.stdout)?)
+    }
+}
+
+/// Builds the artifacts, and tests them if asked to.
+///
+/// # Errors
+/// When a tool is missing, or a build or test fails.
+pub fn run(options: &Options) -> anyhow::Result<()> {
+    let arch = options.arch.unwrap_or(Arch::HOST);
+    for tool in [&arch.tool("gcc"), &arch.tool("objcopy"), &arch.runner(), "dpkg-deb"] {
+        ensure!(process::is_installed(tool), "`{tool}` is not installed; see docs/install.md");
+    }
+    let release =
+        Release { arch, bin: build(arch, &options.cargo)?, docs: collect_docs(arch)?, epoch: epoch()? };
+    let out = process::target().join("dist");
+    std::fs::create_dir_all(&out)?;
+    eprintln!("dist: packing");
+    let artifacts = [
+        ("tarball", tarball(&release, &out)?),
+        ("image", image::build(&release, &out)?),
+        ("deb", deb::build(&release, &out)?),
+    ];
+    files::copy(&release.docs.join(licences::FILE), &out.join(licences::FILE))?;
+    files::write_checksums(&out)?;
+    for (kind, artifact) in &artifacts {
+        println!("{}", artifact.display());
+        // A chroot cannot run foreign binaries.
+        if options.test && (arch == Arch::HOST || *kind == "tarball") {
+            let mut test = Command::new(process::root().join(format!("tests/install/{kind}.sh")));
+            process::run(test.arg(artifact).env("RUNNER", arch.runner()))?;
+        }
+    }
+    Ok(())
+}
+
+/// The step of `cargo xtask ci`.
+///
+/// # Errors
+/// As [`run`].
+pub fn ci() -> anyhow::Result<()> {
+    if !tools::has("dpkg-deb", "packaging")? {
+        return binaries().map(drop);
+    }
+    let has_tools = tools::has("skopeo", "the install tests")? && tools::has("umoci", "the install tests")?;
+    let is_root = process::output(Command::new("id").arg("-u"))?.trim() == "0";
+    if !is_root {
+        ensure!(std::env::var_os("CI").is_none(), "the install tests need root");
+        eprintln!("dist: skipped the install tests, which need root");
+    }
+    run(&Options { test: has_tools && is_root, ..Options::default() })
+}
+
+/// Builds this machine's static, stripped binaries and returns their directory.
+///
+/// # Errors
+/// When the build fails.
+pub fn binaries() -> anyhow::Result<PathBuf> {
+    build(Arch::HOST, &[])
+}
+
+fn build(arch: Arch, cargo_arguments: &[String]) -> anyhow::Result<PathBuf> {
+    let stage = files::empty(arch.stage())?;
+    let (bin, symbols) = (stage.join("bin"), files::empty(stage.join("symbols"))?);
+    let mut command = Command::new(process::root().join("build"));
+    command.args(cargo_arguments).env("BINDIR", &bin).env("CARGO_BUILD_TARGET", arch.triple());
+    command.env("CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=+crt-static");
+    if arch != Arch::HOST {
+        let triple = arch.triple().to_uppercase().replace('-', "_");
+        command.env(format!("CARGO_TARGET_{triple}_LINKER"), arch.tool("gcc"));
+    }
+    if arch == Arch::Arm64 {
+        // jemalloc aborts on a kernel with larger pages than it was built for, and arm64 has up to 64 KiB.
+        command.env("JEMALLOC_SYS_WITH_LG_PAGE", "16");
+    }
+    process::run(&mut command)?;
+    for program in PROGRAMS {
+        let (binary, debug) = (bin.join(program), symbols.join(format!("{program}.debug")));
+        let objcopy = || Command::new(arch.tool("objcopy"));
+        process::run(objcopy().arg("--only-keep-debug").args([&binary, &debug]))?;
+        process::run(objcopy().args(["--strip-all", "--add-gnu-debuglink"]).args([&debug, &binary]))?;
+    }
+    let bytes = bin.join("etcd").metadata()?.len();
+    ensure!(bytes <= ETCD_BYTES_MAX, "etcd has {bytes} bytes, above the limit of {ETCD_BYTES_MAX}");
+    Ok(bin)
+}
+
+fn collect_docs(arch: Arch) -> anyhow::Result<PathBuf> {
+    let docs = arch.stage().join("docs");
+    for name in
+        ["README.md", "LICENSE", "CHANGELOG.md", "SECURITY.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "docs"]
+    {
+        files::copy(&process::root().join(name), &docs.join(name))?;
+    }
+    files::write(&docs.join(licences::FILE), licences::collect(arch)?)?;
+    Ok(docs)
+}
+
+fn epoch() -> anyhow::Result<u64> {
+    let mut git = Command::new("git");
+    git.current_dir(process::root()).args(["log", "-1", "--format=%ct"]);
+    let text = std::env::var("SOURCE_DATE_EPOCH").or_else(|_| process::output(&mut git));
+    text.ok()
+        .and_then(|text| text.trim().parse().ok())
+        .context("outside git, set SOURCE_DATE_EPOCH to Unix seconds")
+}
+
+/// One directory with the binaries at its top, as in etcd's releases. The symbols unpack into the same directory.
+fn tarball(release: &Release, out: &Path) -> anyhow::Result<PathBuf> {
+    let pack = |ending: &str, contents: &[&Path]| {
+        let root = files::empty(release.arch.stage().join("tarball"))?;
+        for directory in contents {
+            files::copy(directory, &root.join(release.name()))?;
+        }
+        let archive = out.join(release.name() + ending);
+        files::tar(&root, &archive, release.epoch).map(|()| archive)
+    };
+    pack(".symbols.tgz", &[&release.arch.stage().join("symbols")])?;
+    pack(".tar.gz", &[&release.bin, &release.docs])
+}
