@@ -164,7 +164,7 @@ fn members_are_called_where_they_say_that_they_are() {
         (Place::new("follow-member"), Place::new("follow-door"), Scratch::new("follow-data"));
     let mut running =
         start(&programs, "etcd", [&place, &door], &data, &["--endpoints-auto-sync-interval=100ms"]);
-    running.proxy.wait_for("the members have other endpoints now");
+    running.proxy.wait_for("updated endpoints from the member list");
     programs.run("etcdctl-3.7", &["--endpoints", &door.endpoint(), "put", "k", "v"]).expect_success();
     running.proxy.kill();
     running.member.kill();
