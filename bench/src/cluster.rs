@@ -24,14 +24,14 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
         let began = Instant::now();
         members[leader].kill()?;
         wait_for_a_put(&members[next(leader)].target)?;
-        run.add("", "writes again after the leader was killed, ms", ms(began));
+        run.add("", "SIGKILL of the leader until writes, ms", ms(began));
         members[leader].start_again()?;
         members[leader].wait_until_it_serves()?;
     }
     let leader = leader(&members)?;
     let began = Instant::now();
     members[leader].stop()?;
-    run.add("", "SIGTERM of the leader until it has ended, ms", ms(began));
+    run.add("", "SIGTERM of the leader until exit, ms", ms(began));
     wait_for_a_put(&members[next(leader)].target)?;
     run.add("", "SIGTERM of the leader until writes, ms", ms(began));
 
@@ -43,7 +43,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     members[leader].start_again()?;
     // A linearizable read shows that it has applied everything.
     members[leader].wait_until_it_serves()?;
-    run.add("", &format!("{} MB missed: until a member reads again, ms", missed * 16 / 1000), ms(began));
+    run.add("", &format!("{} MB missed: until the follower serves reads, ms", missed * 16 / 1000), ms(began));
     Ok(())
 }
 

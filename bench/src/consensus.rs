@@ -17,14 +17,12 @@ const KEPT: u64 = 5_000;
 /// Proposals at once, and how many in all.
 const SHAPES: [(u64, u64); 3] = [(1, 100_000), (16, 400_000), (256, 1_000_000)];
 
-/// Runs both sides in turn and prints the table of docs/benchmarks.md.
+/// Runs both sides in turn and prints the table of docs/internals/performance.md.
 ///
 /// # Errors
 /// If one of them does not commit everything.
 pub(crate) fn compare(theirs: &Path, rounds: usize) -> anyhow::Result<()> {
-    println!(
-        "| proposals at once | ours, entries per CPU-second | theirs | ours / theirs |\n|---|---|---|---|"
-    );
+    println!("| Batch | oxetcd, entries per CPU-second | Go | Ratio |\n|---|---|---|---|");
     for (batch, entries) in SHAPES {
         let (mut own, mut other) = (Vec::new(), Vec::new());
         for round in 0..rounds {

@@ -23,20 +23,19 @@ use crate::target::{Target, runtime};
 /// Measures all of them.
 pub(crate) fn measure(extent: &Extent) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
-    figures.add("sync of 4 KiB, ms".to_owned(), sync_ms(extent)?);
+    figures.add("fdatasync of 4 KiB, ms".to_owned(), sync_ms(extent)?);
     for (name, arguments) in [
-        ("calls that do nothing", &["null"][..]),
-        ("the same, answered by another thread", &["null", "--through-thread"]),
-        ("loader without a server", &["sink"]),
+        ("no-op RPCs", &["null"][..]),
+        ("no-op RPCs through a second thread", &["null", "--through-thread"]),
+        ("load generator alone", &["sink"]),
     ] {
         measure_calls(name, arguments, extent, &mut figures)?;
     }
     let path = extent.dir.join("synced");
     let synced = [OsStr::new("null"), OsStr::new("--sync-to"), path.as_os_str()];
-    for (name, arguments) in [
-        ("one client, calls that do nothing", &synced[..1]),
-        ("one client, another thread syncs 4 KiB and answers", &synced),
-    ] {
+    for (name, arguments) in
+        [("one client, no-op RPCs", &synced[..1]), ("one client, fdatasync on a second thread", &synced)]
+    {
         measure_one(name, arguments, extent, &mut figures)?;
     }
     std::fs::remove_file(path)?;
@@ -157,7 +156,7 @@ fn measure_calls(
     }))?;
     figures.add(format!("{name}: {OPERATIONS_PER_SECOND}"), calls / length.as_secs_f64());
     figures.add(format!("{name}: server CPU, us per operation"), cpu[0] * 1e6 / calls);
-    figures.add(format!("{name}: loader CPU, us per operation"), cpu[1] * 1e6 / calls);
+    figures.add(format!("{name}: load generator CPU, us per operation"), cpu[1] * 1e6 / calls);
     Ok(())
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn start(run: &mut Run<'_>) -> anyhow::Result<()> {
         let (before, begin) = (context_switches(server.pid()?)?, Instant::now());
         std::thread::sleep(run.rest(3.0));
         let switches = context_switches(server.pid()?)? - before;
-        run.add("", "context switches a second at rest", switches / begin.elapsed().as_secs_f64());
+        run.add("", "idle context switches per second", switches / begin.elapsed().as_secs_f64());
         run.add_memory("", &server)?;
     }
     Ok(())
@@ -62,7 +62,7 @@ fn start_again(run: &mut Run<'_>, part: &str, server: &mut Server) -> anyhow::Re
         server.start_again()?;
         server.wait_until_it_serves()?;
         run.add(part, FIRST_READ, begin.elapsed().as_secs_f64() * 1000.0);
-        run.add(part, "processor time until then, ms", cpu_seconds(server.pid()?)? * 1000.0);
+        run.add(part, "CPU time of the restart, ms", cpu_seconds(server.pid()?)? * 1000.0);
     }
     std::thread::sleep(run.rest(15.0));
     run.add_memory(if part.is_empty() { "after the restart" } else { part }, server)

@@ -85,7 +85,7 @@ pub(crate) fn expire(run: &mut Run<'_>) -> anyhow::Result<()> {
     let load = Load { key_space: 1000, ..Load::new(Kind::Put, target, 100, 10) };
     let runtime = runtime()?;
     runtime.block_on(grant(target, leases, ends_at))?;
-    run.add("", "leases granted a second", leases as f64 / begin.elapsed().as_secs_f64());
+    run.add("", "leases granted/s", leases as f64 / begin.elapsed().as_secs_f64());
     let length = run.length() / 4;
     let before = runtime.block_on(load.run(async |calls| {
         sleep(length).await;
@@ -101,7 +101,7 @@ pub(crate) fn expire(run: &mut Run<'_>) -> anyhow::Result<()> {
             // A list of them is work too.
             sleep(begin.elapsed() / 20).await;
         }
-        run.add("", "until all are gone, s", ends_at.elapsed().as_secs_f64());
+        run.add("", "until all are revoked, s", ends_at.elapsed().as_secs_f64());
         calls.take()
     }))?;
     run.add_latencies("puts of 100 clients meanwhile", &meanwhile);

@@ -1,15 +1,15 @@
 //! Load for one server, and two servers side by side.
 //!
-//! `bench compare` starts two programs in turn on empty directories, one scenario after the other, and writes the tables
-//! of docs/benchmarks.md; `cargo xtask compare` builds all that it needs. The figure that counts is server CPU per
-//! operation: on a small machine the loader takes part of the processor, so operations per second say as much about the
-//! loader as about the server.
+//! `bench compare` starts two programs in turn on empty directories, scenario by scenario, writes the results to a data
+//! file and renders docs/benchmarks.md from it; `cargo xtask compare` builds what it needs. The main figure is server CPU
+//! per operation: the load generator shares the CPUs, so throughput depends on it too.
 
 mod agree;
 mod client;
 mod cluster;
 mod compare;
 mod consensus;
+mod data;
 mod floors;
 mod frames;
 mod index;
@@ -20,6 +20,7 @@ mod load;
 mod null;
 mod objects;
 mod pace;
+mod page;
 mod process;
 mod profile;
 mod ranges;
@@ -53,13 +54,18 @@ struct Arguments {
 enum Command {
     /// Runs two servers in turn, one scenario after the other, and prints tables
     Compare(compare::Compare),
-    /// Says whether two pages that `compare` has written tell the same
+    /// Renders the tables and plots of a page from its data file
+    Render {
+        #[arg(default_value = "docs/benchmarks.md")]
+        page: PathBuf,
+    },
+    /// Lists the ratios on which two data files disagree
     Agree(agree::Agree),
-    /// Runs one server, and draws where its processor time and its allocations go
+    /// Runs one server, and draws where its CPU time and its allocations go
     Profile(profile::Profile),
     /// Measures the key index alone
     Index(index::IndexArguments),
-    /// Runs consensus alone and Go's raft library in turn, and prints a table
+    /// Runs the Raft core and Go's raft library in turn, and prints a table
     Consensus(Consensus),
     /// A server whose puts do nothing: a floor for `compare`
     #[command(hide = true)]
@@ -90,6 +96,7 @@ struct Consensus {
 fn main() -> anyhow::Result<()> {
     match Arguments::parse().command {
         Command::Compare(compare) => compare::run(compare),
+        Command::Render { page } => page::update(&page, Vec::new()),
         Command::Agree(agree) => agree::run(&agree),
         Command::Profile(profile) => profile::run(&profile),
         Command::Index(index) => index::run(&index),

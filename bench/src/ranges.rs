@@ -24,7 +24,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
         (b"/registry/pods/namespace-000"[..].into(), b"/registry/pods/namespace-001"[..].into());
     let hundredth = RangeRequest { key: begin, range_end: end, ..Default::default() };
     let reads = [
-        ("a hundredth", 1, "Range", hundredth),
+        ("1% of the keys", 1, "Range", hundredth),
         ("count only", 1, "Range", RangeRequest { count_only: true, ..all.clone() }),
         ("keys only", 1, "Range", RangeRequest { keys_only: true, ..all.clone() }),
         ("everything", 1, "Range", all.clone()),
@@ -40,7 +40,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
             run.add(part, "time, ms", seconds * 1000.0);
             run.add(part, "MiB/s", read.answer_bytes as f64 / MIB / seconds);
             run.add(part, "server CPU, ms", read.cpu_seconds * 1000.0);
-            run.add(part, "most extra memory, MiB", read.extra_bytes / MIB);
+            run.add(part, "peak extra memory, MiB", read.extra_bytes / MIB);
         }
     }
     Ok(())

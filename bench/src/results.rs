@@ -1,6 +1,5 @@
-//! Figures of runs: kept in a file for each scenario, and as tables.
+//! Raw figures of each run, one file per scenario, and their medians and intervals.
 
-use std::fmt::Write;
 use std::path::Path;
 
 use anyhow::Context;
@@ -8,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use stdx::prng::Prng;
 
-use crate::svg::Curve;
+use crate::data::{Row, shown};
 
 /// Figures by name, in the order in which they were first added. One that is added again has the median.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -36,10 +35,11 @@ impl Figures {
         medians.filter_map(|(_, values)| median(values)).min_by(f64::total_cmp)
     }
 
-    /// As rows of a table.
-    pub(crate) fn rows(&self) -> String {
-        let one =
-            |(name, values): &(String, Vec<f64>)| Some(format!("| {name} | {} |\n", shown(median(values)?)));
+    /// Medians without a counterpart in Go; the other columns are those of `base`.
+    pub(crate) fn rows(&self, base: &Row) -> Vec<Row> {
+        let one = |(name, values): &(String, Vec<f64>)| {
+            Some(Row { figure: name.clone(), oxetcd: rounded(median(values)?), ..base.clone() })
+        };
         self.0.iter().filter_map(one).collect()
     }
 
@@ -72,11 +72,15 @@ impl Pair {
 /// All that is known of a scenario.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Results {
-    /// What it does.
-    pub(crate) about: String,
+    /// The commit that was checked out.
+    #[serde(default)]
+    pub(crate) commit: String,
     /// Date, processors, kernel and file system.
     pub(crate) machine: String,
     pub(crate) pairs: Vec<Pair>,
+    /// Figures of the machine itself, which are not measured in pairs.
+    #[serde(default)]
+    pub(crate) unpaired: Figures,
     /// Theirs with settings that somebody who knows it might choose.
     pub(crate) tuned: Option<Figures>,
 }
@@ -93,56 +97,34 @@ impl Results {
         self.pairs.iter().filter(move |pair| are_all || pair.is_fair())
     }
 
-    /// What was done how often, when and where.
-    pub(crate) fn about(&self) -> String {
-        let (all, fair) = (self.pairs.len(), self.fair());
-        let pairs = match all - fair {
-            0 => format!("{all} pairs"),
-            _ if fair == 0 => format!("{all} pairs, though syncs never took the same time"),
-            discarded => {
-                format!("{fair} pairs, without {discarded} in which syncs did not take the same time")
-            }
+    /// One row for each figure.
+    pub(crate) fn rows(&self, scenario: &str) -> Vec<Row> {
+        let base = Row {
+            scenario: scenario.to_owned(),
+            pairs: self.counted().count(),
+            unsteady_pairs: self.pairs.len() - self.fair(),
+            commit: self.commit.clone(),
+            machine: self.machine.clone(),
+            ..Row::default()
         };
-        format!("{} {pairs}; {}", self.about, self.machine)
-    }
-
-    /// The medians of all figures, as markdown.
-    pub(crate) fn table(&self) -> String {
-        let mut text = String::from("| figure | ours | theirs | ours / theirs |");
-        text.push_str(if self.tuned.is_some() { " theirs, GOGC=400 |\n" } else { "\n" });
-        text.push_str(if self.tuned.is_some() { "|---|---|---|---|---|\n" } else { "|---|---|---|---|\n" });
-        for name in self.names() {
+        let row = |name: &str| {
             let values = self.values(name);
             let (ours, theirs): (Vec<f64>, Vec<f64>) = values.iter().copied().unzip();
-            let Some((own, other)) = median(&ours).zip(median(&theirs)) else { continue };
-            let ratios: Vec<f64> = values
-                .iter()
-                .filter(|(_, theirs)| *theirs != 0.0)
-                .map(|(ours, theirs)| ours / theirs)
-                .collect();
-            write!(text, "| {name} | {} | {} | {} |", shown(own), shown(other), ratio(&ratios))
-                .expect("a string grows");
-            if let Some(tuned) = &self.tuned {
-                write!(text, " {} |", tuned.get(name).map_or_else(String::new, shown))
-                    .expect("a string grows");
-            }
-            text.push('\n');
-        }
-        text
-    }
-
-    /// The medians of a figure over numbers of something: those of the parts `1 clients`, `10 clients` and so on.
-    pub(crate) fn curves(&self, counted: &str, figure: &str) -> [Curve; 2] {
-        let x_of = |name: &str| name.strip_suffix(&format!(" {counted}: {figure}"))?.parse().ok();
-        let points = |side: fn((f64, f64)) -> f64| {
-            let point = |name| {
-                let values: Vec<f64> = self.values(name).into_iter().map(side).collect();
-                // The axes are logarithmic.
-                Some((x_of(name)?, median(&values).filter(|median| *median > 0.0)?))
-            };
-            self.names().filter_map(point).collect()
+            let ratios: Vec<f64> =
+                values.iter().map(|(ours, theirs)| ours / theirs).filter(|ratio| ratio.is_finite()).collect();
+            let (low, high) = interval(&ratios).unzip();
+            Some(Row {
+                figure: name.to_owned(),
+                oxetcd: rounded(median(&ours)?),
+                go: median(&theirs).map(rounded),
+                ratio: median(&ratios).map(rounded),
+                ratio_low: low.map(rounded),
+                ratio_high: high.map(rounded),
+                go_gogc400: self.tuned.as_ref().and_then(|tuned| tuned.get(name)).map(rounded),
+                ..base.clone()
+            })
         };
-        [("ours", points(|(ours, _)| ours)), ("theirs", points(|(_, theirs)| theirs))]
+        self.names().filter_map(row).chain(self.unpaired.rows(&base)).collect()
     }
 
     fn names(&self) -> impl Iterator<Item = &str> {
@@ -174,19 +156,17 @@ pub(crate) fn write(directory: &Path, name: &str, kept: &impl Serialize) -> anyh
         .with_context(|| format!("write {}", path.display()))
 }
 
-/// The median of some ratios, and the interval that it has in 95 of 100 draws of as many.
-fn ratio(ratios: &[f64]) -> String {
-    let Some(middle) = median(ratios) else { return String::new() };
+/// The 95% bootstrap interval of the median of three or more ratios.
+fn interval(ratios: &[f64]) -> Option<(f64, f64)> {
     if ratios.len() < 3 {
-        return format!("{middle:.2}");
+        return None;
     }
     let mut prng = Prng::new(1);
     let mut draw = || ratios[usize::try_from(prng.below(ratios.len() as u64)).unwrap_or(0)];
     let mut medians: Vec<f64> =
         (0..DRAWS).filter_map(|_| median(&ratios.iter().map(|_| draw()).collect::<Vec<_>>())).collect();
     medians.sort_by(f64::total_cmp);
-    let (low, high) = (medians[DRAWS / 40], medians[DRAWS - 1 - DRAWS / 40]);
-    format!("{middle:.2} ({low:.2} to {high:.2})")
+    Some((medians[DRAWS / 40], medians[DRAWS - 1 - DRAWS / 40]))
 }
 
 pub(crate) fn median(values: &[f64]) -> Option<f64> {
@@ -196,8 +176,8 @@ pub(crate) fn median(values: &[f64]) -> Option<f64> {
     Some((values[(values.len() - 1) / 2] + upper) / 2.0)
 }
 
-fn shown(value: f64) -> String {
-    if value >= 100.0 { format!("{value:.0}") } else { format!("{value:.2}") }
+fn rounded(value: f64) -> f64 {
+    (value * 1e4).round() / 1e4
 }
 
 /// Largest of the times that a sync took in a pair, by the smallest.
@@ -228,10 +208,9 @@ mod tests {
         pairs.push(pair(900.0, 10.0, &[1.0, 1.0, 1.0, 1.4]));
         pairs[0].ours.add("only ours".to_owned(), 1.0);
         let results = Results { pairs, ..Results::default() };
-        assert!(results.about().contains("7 pairs, without 1 in which"), "{}", results.about());
-        let table = results.table();
-        let rows: Vec<_> = table.lines().skip(2).collect();
-        assert_eq!(rows, ["| cpu | 4.00 | 10.00 | 0.40 (0.20 to 0.60) |"]);
+        let rows = results.rows("put");
+        assert_eq!((rows[0].pairs, rows[0].unsteady_pairs), (7, 1));
+        assert_eq!(rows.iter().map(Row::cells).collect::<Vec<_>>(), ["4.00 | 10.0 | 0.40 (0.20 to 0.60)"]);
     }
 
     #[test]

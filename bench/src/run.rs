@@ -79,7 +79,7 @@ impl Run<'_> {
         for (name, one_in) in [(P50, 2), (P99, 100), ("p99.9, ms", 1000)] {
             self.add(part, name, latencies.exceeded_by_ms(one_in));
         }
-        self.add(part, "longest, ms", latencies.longest_ms());
+        self.add(part, "max, ms", latencies.longest_ms());
     }
 
     pub(crate) fn add_memory(&mut self, part: &str, server: &Server) -> anyhow::Result<()> {
@@ -134,12 +134,12 @@ impl Run<'_> {
         );
         self.add(
             part,
-            "loader CPU, us per operation",
+            "load generator CPU, us per operation",
             (after.own_seconds - before.own_seconds) * us / operations,
         );
         self.add(part, "bytes written per operation", (after.written_bytes - before.written_bytes) / of_each);
         self.add(part, "context switches per operation", (after.switches - before.switches) / of_each);
-        self.add(part, "syncs of the log per operation", syncs / of_each);
+        self.add(part, "WAL fsyncs per operation", syncs / of_each);
         Ok(result)
     }
 }

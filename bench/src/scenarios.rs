@@ -65,19 +65,19 @@ const fn drawn(scenario: Scenario) -> Scenario {
 
 /// In the order of the report.
 pub(crate) const SCENARIOS: &[Scenario] = &[
-    scenario("start", "Starts on an empty directory, and what the server takes at rest.", keys::start),
+    scenario("start", "Start on an empty directory, then idle.", keys::start),
     at_half_load(scenario("put", "1000 clients on 100 connections put values of 256 bytes.", |run| {
         calls(run, &ALONE, MANY, Kind::Put)
     })),
     scenario("put-one", "One client puts.", |run| calls(run, &ALONE, ONE, Kind::Put)),
-    scenario("put-pinned", "As `put`; the server has one processor, the loader the other.", |run| {
+    scenario("put-pinned", "As `put`; server and load generator on one CPU each.", |run| {
         calls(run, &PINNED, MANY, Kind::Put)
     }),
-    scenario("put-tls", "As `put`, encrypted.", |run| calls(run, &ENCRYPTED, MANY, Kind::Put)),
-    scenario("put-three", "As `put`, to the leader of three members; each figure is that of one.", |run| {
+    scenario("put-tls", "As `put`, over TLS.", |run| calls(run, &ENCRYPTED, MANY, Kind::Put)),
+    scenario("put-three", "As `put`, to the leader of three members; costs are per member.", |run| {
         calls(run, &THREE, MANY, Kind::Put)
     }),
-    scenario("put-slow-disk", "As `put-three`, and each sync takes 15 ms longer. Needs strace.", |run| {
+    scenario("put-slow-disk", "As `put-three`, and each fsync takes 15 ms longer. Needs strace.", |run| {
         calls(run, &SLOW, MANY, Kind::Put)
     }),
     reading(at_half_load(scenario(
@@ -91,14 +91,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     reading(scenario("get-serializable", "As `get`, serializable.", |run| {
         calls(run, &ALONE, MANY, Kind::GetSerializable)
     })),
-    reading(scenario("get-pinned", "As `get`; the server has one processor, the loader the other.", |run| {
+    reading(scenario("get-pinned", "As `get`; server and load generator on one CPU each.", |run| {
         calls(run, &PINNED, MANY, Kind::Get)
     })),
-    reading(scenario("get-tls", "As `get`, encrypted.", |run| calls(run, &ENCRYPTED, MANY, Kind::Get))),
-    reading(scenario("get-user", "As `get`, with users, each call by one.", users::get)),
+    reading(scenario("get-tls", "As `get`, over TLS.", |run| calls(run, &ENCRYPTED, MANY, Kind::Get))),
+    reading(scenario("get-user", "As `get`, with auth enabled.", users::get)),
     reading(scenario(
         "get-three",
-        "As `get`, from the leader of three members; each figure is that of one.",
+        "As `get`, from the leader of three members; costs are per member.",
         |run| calls(run, &THREE, MANY, Kind::Get),
     )),
     at_half_load(scenario(
@@ -115,23 +115,23 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     ),
     scenario(
         "catch-up",
-        "A watcher reads half a million events, again and again, while 100 clients put.",
+        "A watcher reads half a million events, repeatedly, while 100 clients put.",
         watch::catch_up,
     ),
     reading(scenario("keep-alive", "1000 streams on 10 connections renew a lease each.", leases::renew)),
-    long(scenario("expiry", "A tenth of a million leases run out within a second.", leases::expire)),
+    long(scenario("expiry", "100,000 leases expire within a second.", leases::expire)),
     reading(long(scenario(
         "ranges",
-        "Reads of many among a million keys of 64 bytes, values of 256.",
+        "Large ranges over a million keys of 64 bytes, values of 256.",
         ranges::run,
     ))),
     long(scenario("keys", "A million keys of 64 bytes, values of 256: memory and start.", keys::run)),
     long(scenario(
         "upkeep",
-        "100 clients put 1000 times a second into a million revisions of 900 bytes.",
+        "1000 puts/s during snapshot, defrag and compaction of a million revisions of 900 bytes.",
         upkeep::run,
     )),
-    long(scenario("cluster", "Three members of which one is lost.", cluster::run)),
+    long(scenario("cluster", "Three members: leader loss, and a follower's catch-up.", cluster::run)),
     drawn(scenario("clients", "1 to 1000 clients put, ten on a connection.", numbers_of_clients)),
     drawn(scenario("sizes", "Restarts on 10,000 to ten million keys, as in `keys`.", keys::sizes)),
 ];

@@ -30,7 +30,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     filling.call_all(revisions)?;
     let steady = Load { per_second: Some(1000.0), ..Load::new(Kind::Put, &server.target, 100, 100) };
     let chores = [
-        ("nothing else", Chore::Nothing),
+        ("baseline", Chore::Nothing),
         ("snapshot", Chore::Snapshot),
         ("defragment", Chore::Defragment),
         ("compact", Chore::Compact { revision: i64::try_from(revisions)? }),
@@ -54,7 +54,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
             run.add(part, "seconds", took.as_secs_f64());
         }
         // While Go etcd defragments, calls run out of time.
-        run.add(part, "calls that failed", failed as f64);
+        run.add(part, "failed puts", failed as f64);
         run.add_latencies(part, &latencies);
     }
     Ok(())

@@ -27,13 +27,13 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     let load = Load { key_space: 1, ..Load::new(Kind::Put, &server.target, 4, 4) };
     let steady = Load { per_second: Some(STEADY_PER_SECOND), clients: 100, connections: 100, ..load.clone() };
     let alone = puts_per_second(run, &load)?;
-    run.add("", "puts/s when nobody watches", alone);
+    run.add("", "puts/s without watchers", alone);
     let before = anonymous_bytes(server.pid()?)?;
     let watchers = Watchers::open(&server.target)?;
     let each = (anonymous_bytes(server.pid()?)? - before) / WATCHERS as f64;
-    run.add("", "KiB of memory for each watcher", each / 1024.0);
+    run.add("", "memory per watcher, KiB", each / 1024.0);
     let steadily = puts_per_second(run, &steady)?;
-    run.add("", "puts/s of 500 that are due", steadily);
+    run.add("", "puts/s of 500 offered", steadily);
     watchers.settle()?;
 
     let servers = [server];
@@ -81,7 +81,7 @@ pub(crate) fn catch_up(run: &mut Run<'_>) -> anyhow::Result<()> {
         Ok((alone, run.metered("", &servers, work).await?))
     });
     let (alone, meanwhile) = runtime()?.block_on(running)?;
-    run.add_latencies("puts when nobody watches", &alone);
+    run.add_latencies("puts without watchers", &alone);
     run.add_latencies("puts meanwhile", &meanwhile);
     Ok(())
 }

@@ -8,7 +8,8 @@ use std::process::{Command, Stdio};
 /// Scenarios that together use every part of the instrument.
 const CI_SCENARIOS: &str = "put,objects,get-tls,mixed,watch,keep-alive,ranges,keys";
 
-/// Measures ours and Go etcd in turn, and writes docs/benchmarks.md; `arguments` are those of `bench compare`.
+/// Measures oxetcd and Go etcd in turn, and updates docs/benchmarks.md with its data file and plots.
+/// `arguments` are those of `bench compare`.
 ///
 /// With `--short`, and for help, the programs of the tests are taken and nothing is written.
 ///

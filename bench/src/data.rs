@@ -1,0 +1,126 @@
+//! The data file of docs/benchmarks.md: CSV with one row per scenario and figure.
+
+use std::path::Path;
+
+use anyhow::Context;
+use serde::{Deserialize, Serialize};
+
+/// One figure of both servers. docs/benchmarks.md describes the columns.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Row {
+    pub(crate) scenario: String,
+    /// Contains `/s` if and only if higher is better.
+    pub(crate) figure: String,
+    pub(crate) oxetcd: f64,
+    pub(crate) go: Option<f64>,
+    pub(crate) ratio: Option<f64>,
+    pub(crate) ratio_low: Option<f64>,
+    pub(crate) ratio_high: Option<f64>,
+    pub(crate) go_gogc400: Option<f64>,
+    pub(crate) pairs: usize,
+    pub(crate) unsteady_pairs: usize,
+    pub(crate) commit: String,
+    pub(crate) machine: String,
+}
+
+impl Row {
+    pub(crate) fn interval(&self) -> Option<(f64, f64)> {
+        self.ratio_low.zip(self.ratio_high)
+    }
+
+    /// Whether the server is over 10% worse than Go's, with an interval, if there is one, that excludes parity.
+    pub(crate) fn is_worse(&self) -> bool {
+        let Some(ratio) = self.ratio else { return false };
+        let (low, high) = self.interval().unwrap_or((ratio, ratio));
+        let is_worse =
+            if self.figure.contains("/s") { ratio < 0.9 && high < 1.0 } else { ratio > 1.1 && low > 1.0 };
+        is_worse && !self.figure.contains("load generator")
+    }
+
+    /// The ratio and its interval.
+    pub(crate) fn ratio_text(&self) -> String {
+        let interval = self.interval().map(|(low, high)| format!(" ({} to {})", shown(low), shown(high)));
+        self.ratio.map(shown).into_iter().chain(interval).collect()
+    }
+
+    /// Both values and the ratio, as cells of a Markdown table.
+    pub(crate) fn cells(&self) -> String {
+        format!("{} | {} | {}", shown(self.oxetcd), self.go.map(shown).unwrap_or_default(), self.ratio_text())
+    }
+}
+
+pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Row>> {
+    let rows = csv::Reader::from_path(path).and_then(|reader| reader.into_deserialize().collect());
+    rows.with_context(|| format!("read the data file {}", path.display()))
+}
+
+pub(crate) fn to_csv(rows: &[Row]) -> anyhow::Result<String> {
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    rows.iter().try_for_each(|row| writer.serialize(row))?;
+    Ok(String::from_utf8(writer.into_inner()?)?)
+}
+
+/// Replaces the scenarios that were `measured`, and sorts by scenario.
+pub(crate) fn merged(mut rows: Vec<Row>, measured: Vec<Row>) -> Vec<Row> {
+    rows.retain(|row| measured.iter().all(|new| new.scenario != row.scenario));
+    rows.extend(measured);
+    rows.sort_by(|a, b| a.scenario.cmp(&b.scenario));
+    rows
+}
+
+pub(crate) fn find<'a>(rows: &'a [Row], scenario: &str, figure: &str) -> Option<&'a Row> {
+    rows.iter().find(|row| row.scenario == scenario && row.figure == figure)
+}
+
+/// Rows as Markdown.
+pub(crate) fn table<'a>(rows: impl IntoIterator<Item = &'a Row>) -> String {
+    let mut text =
+        String::from("| Scenario | Figure | oxetcd | Go | Ratio (95% interval) |\n|---|---|--:|--:|---|\n");
+    text.extend(
+        rows.into_iter().map(|row| format!("| `{}` | {} | {} |\n", row.scenario, row.figure, row.cells())),
+    );
+    text
+}
+
+pub(crate) fn shown(value: f64) -> String {
+    match value {
+        100.0.. => format!("{value:.0}"),
+        10.0.. => format!("{value:.1}"),
+        0.0..0.005 => "<0.01".to_owned(),
+        _ => format!("{value:.2}"),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    pub(crate) fn row(scenario: &str, figure: &str, ratios: [f64; 3]) -> Row {
+        let [ratio_low, ratio, ratio_high] = ratios.map(Some);
+        Row {
+            scenario: scenario.into(),
+            figure: figure.into(),
+            ratio_low,
+            ratio,
+            ratio_high,
+            ..Row::default()
+        }
+    }
+
+    #[test]
+    fn a_partial_run_replaces_only_its_scenarios() {
+        let row = |scenario, figure| row(scenario, figure, [1.0; 3]);
+        let merged = merged(vec![row("get", "old"), row("put", "old")], vec![row("get", "new")]);
+        assert_eq!(merged, [row("get", "new"), row("put", "old")]);
+    }
+
+    #[test]
+    fn worse_means_a_higher_cost_or_a_lower_rate_beyond_noise() {
+        let verdicts = |figure| {
+            [[0.4, 0.5, 0.6], [0.4, 0.5, 1.2], [0.9, 2.0, 3.0], [1.5, 2.0, 3.0]]
+                .map(|ratios| row("put", figure, ratios).is_worse())
+        };
+        assert_eq!(verdicts("operations/s"), [true, false, false, false]);
+        assert_eq!(verdicts("p99, ms"), [false, false, false, true]);
+    }
+}
