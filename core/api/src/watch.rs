@@ -1,4 +1,4 @@
-//! What a request for a watcher stands for, and the words in which one is refused. Source: `docs/formats/grpc.md`, Watch.
+//! What a request for a watcher stands for, and the words in which one is refused.
 //!
 //! A refusal does not end the stream: it is a message with a reason, and some reasons are errors as Go prints them.
 

@@ -3,7 +3,7 @@
 //! Layer: above `backend`, whose buckets `auth`, `authUsers` and `authRoles` hold all of it but the tokens. [`Auth`] is
 //! replicated state: changed by entries alone, and part of every view (contract C14). [`Tokens`] is what each member
 //! remembers by itself, shared between threads like the time of leases. What a request needs, operation by operation, is
-//! decided in `apply`. Source: `docs/formats/auth.md`.
+//! decided in `apply`. Source: `docs/internals/formats/auth.md`.
 
 mod accounts;
 mod grants;

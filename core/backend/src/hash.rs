@@ -1,6 +1,6 @@
 //! The hash that a compaction leaves for comparison with other members: over all it looks at, before it deletes any.
 //!
-//! Source: `docs/formats/backend.md 6`.
+//! Source: `docs/internals/formats/backend.md 6`.
 
 use types::Revision;
 

@@ -8,7 +8,7 @@
 //! those change no result.
 //!
 //! The tree ([`tree`]) is a packed one, which readers enter without a lock; they take that of one leaf at a time.
-//! Source: `docs/formats/backend.md 3`.
+//! Source: `docs/internals/formats/backend.md 3`.
 
 mod compaction;
 mod history;

@@ -5,7 +5,7 @@
 //! name; the log. As for any new member the log comes last and whole, because its presence is what makes a directory one
 //! of a member: a crash leaves all of the new member or none.
 //!
-//! Source: `docs/formats/backend.md 11`; what differs from etcd's tool stands in `docs/compat.md`.
+//! Source: `docs/internals/formats/backend.md 11`; what differs from etcd's tool stands in `docs/compat.md`.
 
 use crate::boot::{BootError, Identity};
 use crate::paths::{Paths, make_dirs, missing_dirs};

@@ -3,7 +3,7 @@
 //! It says which release wrote the database last; 3.5 and older have none. The releases from 3.5 to 3.7 differ in nothing
 //! else there. Cluster version and log stay as they are: going down, the downgrade of the running cluster comes first.
 //!
-//! Source: `docs/formats/backend.md 10`.
+//! Source: `docs/internals/formats/backend.md 10`.
 
 use backend::{Bucket, META_STORAGE_VERSION, META_TERM};
 use bytes::Bytes;

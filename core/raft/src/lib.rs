@@ -3,7 +3,7 @@
 //! Layer: above `proto` and `types`. It has no clock (the caller ticks), no randomness of its own (the caller gives a
 //! seed) and no storage (the caller persists what [`Persist`] says and reports back). It behaves as Go's raft library
 //! of etcd 3.7 does, message for message, so that members of both kinds can be in one cluster; where it differs on
-//! purpose is written in `docs/decisions/0006-own-raft-core-beside-gos.md`, and a test compares the two step by step.
+//! purpose is written in `docs/internals/decisions/0006-own-raft-core-beside-gos.md`, and a test compares the two step by step.
 //!
 //! The parts: [`Raft`] with the rules of terms (`raft.rs`), elections (`election.rs`), the leader's work
 //! (`leader.rs`) and the follower's (`follower.rs`); the log and what of it is in memory (`log.rs`); the members and

@@ -167,7 +167,7 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
     /// Counts or logs an event.
     fn record(&self, event: Event<'_>);
 
-    /// One of etcd's failpoints, at which tests delay a request (docs/failpoints.md).
+    /// One of etcd's failpoints, at which tests delay a request (docs/internals/failpoints.md).
     fn fail_point(&self, _name: &'static str) -> impl Future<Output = ()> {
         std::future::ready(())
     }

@@ -15,8 +15,6 @@
 //! Guarantees (contract C17), each watcher for itself: events in the order of their revisions, none twice, none
 //! missing; all events of a revision in one message unless it is cut on request; and a message of revision `r` without
 //! events says that everything up to `r` was told before. The one way out is a cancellation when history is compacted.
-//!
-//! Source of the protocol: `docs/formats/grpc.md`, Watch.
 
 mod event;
 mod hub;

@@ -1,4 +1,4 @@
-//! Fail points: named places at which a test has the program end, sleep or fail (docs/failpoints.md).
+//! Fail points: named places at which a test has the program end, sleep or fail (docs/internals/failpoints.md).
 //!
 //! They lie where this crate acts for the member, so the deterministic half knows nothing of them. Without the feature
 //! `failpoints` every function here is empty.

@@ -1,7 +1,7 @@
 //! JSON to protobuf: the request of a method, field by field into its encoded form.
 //!
 //! Nothing is built in between, so a request takes no more memory than its text. Source of the rules:
-//! `docs/formats/gateway.md`.
+//! `docs/internals/formats/gateway.md`.
 
 use std::fmt;
 

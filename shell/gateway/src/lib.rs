@@ -7,7 +7,7 @@
 //! * `from_json`, `to_json`: messages, by the table in `proto::schema`. Neither builds a message in memory.
 //! * `call`: one request and its answer, or as many as there are; `websocket`: the same for browsers.
 //!
-//! Source: `docs/formats/gateway.md`.
+//! Source: `docs/internals/formats/gateway.md`.
 
 mod call;
 mod from_json;

@@ -47,7 +47,7 @@ fn error_json(status: &Status) -> String {
     format!("{{\"code\":{},\"message\":{message}}}", status.code.number())
 }
 
-/// Source: docs/formats/gateway.md.
+/// Source: docs/internals/formats/gateway.md.
 fn http_status(code: Code) -> StatusCode {
     let number = match code {
         Code::Ok => 200,

@@ -39,7 +39,7 @@ const fn unary(path: &'static str, method: &'static str) -> Route {
     Route { path, method, flow: Flow::Unary }
 }
 
-/// Source: the paths that etcd 3.7.1 serves; docs/formats/gateway.md.
+/// Source: the paths that etcd 3.7.1 serves; docs/internals/formats/gateway.md.
 const ROUTES: &[Route] = &[
     unary("/v3/kv/range", "/etcdserverpb.KV/Range"),
     unary("/v3/kv/put", "/etcdserverpb.KV/Put"),

@@ -1,7 +1,7 @@
 //! Protobuf to JSON: an answer of this server, as it arrives.
 //!
 //! Nothing is built in between and nothing is kept but the value that has not arrived whole, so an answer of any size
-//! needs little memory. Source of the rules: `docs/formats/gateway.md`.
+//! needs little memory. Source of the rules: `docs/internals/formats/gateway.md`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -8,7 +8,7 @@
 //! Each member dials both streams to every other one and reads what that one writes into the answer. What has no stream
 //! goes by a POST of its own, and a snapshot always does.
 //!
-//! Source: etcd's rafthttp, as `docs/formats/peer-protocol.md` has it.
+//! Source: etcd's rafthttp, as `docs/internals/formats/peer-protocol.md` has it.
 
 mod client;
 mod frames;

@@ -1,4 +1,4 @@
-//! X.509 path validation with the results of Go's `crypto/x509` (see `docs/decisions`, certificate verification).
+//! X.509 path validation with the results of Go's `crypto/x509` (see `docs/internals/decisions`, certificate verification).
 //!
 //! `x509-parser` decodes and AWS-LC verifies signatures; these modules hold only the rules. Each is compared with Go on
 //! generated chains in `tests/interop`.

@@ -1,4 +1,4 @@
-//! Failpoints on the request path (docs/failpoints.md). A `sleep` here suspends one RPC, not its net thread.
+//! Failpoints on the request path (docs/internals/failpoints.md). A `sleep` here suspends one RPC, not its net thread.
 //!
 //! A binary with failpoints installs their table at start-up. A cargo feature would compile this crate and all above it twice.
 

@@ -2,7 +2,7 @@
 //!
 //! Layer: a test program beside the workspace's crates. The other side is `go/`, a program on go.etcd.io/raft/v3;
 //! `cargo xtask oracle` builds both and runs this. The protocol between the two is in `go/README.md`; the differences
-//! on purpose are in `docs/decisions/0006-own-raft-core-beside-gos.md`.
+//! on purpose are in `docs/internals/decisions/0006-own-raft-core-beside-gos.md`.
 
 mod node;
 mod oracle;

@@ -1,4 +1,4 @@
-//! Which crate may depend on which, and what core may not touch (ARCHITECTURE.md, "the wall").
+//! Which crate may depend on which, and what core may not touch (ARCHITECTURE.md, "Core and shell").
 
 use super::Package;
 

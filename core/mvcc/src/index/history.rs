@@ -36,7 +36,7 @@ pub struct NotFound;
 /// * Revisions grow strictly, within a generation and from one to the next.
 /// * No generation is empty, and all but the newest are ended.
 ///
-/// Source: `docs/formats/backend.md 3.1` and `3.2`.
+/// Source: `docs/internals/formats/backend.md 3.1` and `3.2`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum History {
     /// One generation, alive, of which only the newest revision is kept: most keys, and no allocation.

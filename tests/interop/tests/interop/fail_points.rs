@@ -1,4 +1,4 @@
-//! Members that end at every fail point (docs/failpoints.md): nothing that was acknowledged may be missing.
+//! Members that end at every fail point (docs/internals/failpoints.md): nothing that was acknowledged may be missing.
 
 use crate::clusters::{Witness, ask, check_hashes};
 use crate::hanging_disk::wait_until;
