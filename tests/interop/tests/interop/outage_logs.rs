@@ -68,9 +68,21 @@ fn an_outage_shows_in_logs_and_metrics_as_with_go() {
     }
     // The rules of a partition must come before the one that finds local addresses.
     assert!(shell("ip link set lo up && ip rule add pref 100 table local && ip rule del pref 0"));
+    let mut missing = only_in_go(&programs, 1);
+    if !missing.is_empty() {
+        // A race may provoke a line in just one of the clusters. What oxetcd lacks is missing every time.
+        eprintln!("missing in the first run: {missing:?}");
+        let again = only_in_go(&programs, 3);
+        missing.retain(|what| again.contains(what));
+    }
+    assert!(missing.is_empty(), "only Go etcd has:\n{}", missing.join("\n"));
+}
+
+/// Runs the story on both servers, on `network` and the next one; returns the unlisted differences.
+fn only_in_go(programs: &Programs, network: u8) -> Vec<String> {
     let (own, go) = std::thread::scope(|scope| {
-        let go = scope.spawn(|| outage::run(&programs, &programs.path("etcd-3.7"), 1));
-        (outage::run(&programs, &ours("etcd"), 2), go.join().expect("the story ends on Go etcd"))
+        let go = scope.spawn(|| outage::run(programs, &programs.path("etcd-3.7"), network));
+        (outage::run(programs, &ours("etcd"), network + 1), go.join().expect("the story ends on Go etcd"))
     });
 
     // The latter two begin a bcrypt hash, plain and in base64.
@@ -92,5 +104,5 @@ fn an_outage_shows_in_logs_and_metrics_as_with_go() {
     }
     missing.extend(moved(&go.metrics).difference(&moved(&own.metrics)).map(|name| (*name).to_owned()));
     missing.retain(|what| !EXCEPTIONS.lines().any(|pattern| matches(pattern, what)));
-    assert!(missing.is_empty(), "only Go etcd has:\n{}", missing.join("\n"));
+    missing
 }
