@@ -1,5 +1,5 @@
 #!/bin/bash
-# deb.sh FILE: installs the package into an overlay of this Debian system: fresh, then over Debian's etcd-server.
+# deb.sh FILE: installs the package into an overlay of this Debian system: fresh, then over Debian's etcd-server, and back.
 # systemd does not run there; the unit's command is started with the unit's user and environment.
 prepare() { apt-get download -qq -o APT::Sandbox::User=root etcd-server etcd-client; }
 . "$(dirname "$0")/common.sh"
@@ -58,8 +58,18 @@ run_dpkg -i oxetcd.deb
 grep -q 'was not started' dpkg.log
 run_dpkg --purge etcd-server etcd-client
 is_enabled
+inside /usr/bin/etcdutl preflight --data-dir /var/lib/etcd/default >preflight.log
+sed -n 's/.*--hold-cluster-version=/ETCD_HOLD_CLUSTER_VERSION=/p' preflight.log >>"$root/etc/default/etcd"
 start_unit
 grep -q oxetcd-version etcd.log
 [ "$(inside /usr/bin/etcdctl get written-by --print-value-only)" = go ]
 put_and_get inside /usr/bin/etcdctl
+stop
+
+run_dpkg --remove oxetcd
+run_dpkg -i 'etcd-*.deb'
+run_dpkg --purge oxetcd
+is_enabled
+start_unit
+[ -n "$(inside /usr/bin/etcdctl get greeting)" ]
 stop
