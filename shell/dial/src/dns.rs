@@ -139,8 +139,9 @@ impl Resolver {
         }
         let (done, pending) = watch::channel(None);
         let (shared, key) = (self.0.clone(), question.clone());
-        std::thread::Builder::new().name("lookup".into()).spawn(move || {
-            let outcome = Lookup::run(&shared, &question);
+        unwind::spawn_thread("lookup", move || {
+            // Members share the resolver, so a panic must not leave the question in flight.
+            let outcome = unwind::Scope::current().catch(|| Lookup::run(&shared, &question)).flatten();
             shared.in_flight.lock().remove(&question);
             done.send_replace(Some(outcome));
         })?;

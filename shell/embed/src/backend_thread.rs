@@ -64,7 +64,7 @@ pub(crate) fn spawn(
     pause: Duration,
     log: BackendLog,
 ) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name("backend".into()).spawn(move || {
+    unwind::spawn_thread("backend", move || {
         let mut resume = Ok(());
         let mut times = Times::new(&member.stats, log);
         loop {

@@ -54,10 +54,10 @@ pub(crate) fn watch(local: &Rc<Local>, checks: CorruptionChecks) {
     if let Some(every) = checks.of_data {
         let own = local.member().id;
         tracing::info!("local-member-id" = %own, interval = %GoDuration::from(every), "enabled corruption checking");
-        tokio::task::spawn_local(repeat(local.clone(), every, check_data));
+        unwind::spawn_local(repeat(local.clone(), every, check_data));
     }
     if let Some(every) = checks.of_compactions {
-        tokio::task::spawn_local(repeat(local.clone(), every, check_compactions));
+        unwind::spawn_local(repeat(local.clone(), every, check_compactions));
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) fn at_start(local: &Rc<Local>, threshold_bytes: u64) {
         return;
     }
     let local = local.clone();
-    tokio::task::spawn_local(async move {
+    unwind::spawn_local(async move {
         match local.defragment().await {
             Ok(()) => tracing::info!("current-db-size-bytes" = size, "defragmented at startup"),
             Err(status) => tracing::warn!(error = &*status.message, "failed to defragment at startup"),

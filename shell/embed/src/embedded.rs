@@ -98,6 +98,12 @@ impl Builder {
     /// # Errors
     /// [`StartError`]. Nothing of the member is left running then.
     pub fn start(self) -> Result<Etcd, StartError> {
+        // Discovery and joining block on runtimes of their own, which tokio forbids on a thread of the caller's runtime.
+        let start = || unwind::Scope::default().catch(|| self.start_here()).map_err(StartError::Failed)?;
+        unwind::spawn_thread("start", start)?.join().expect("panics are caught")
+    }
+
+    fn start_here(self) -> Result<Etcd, StartError> {
         self.config.check_listeners().map_err(|error| StartError::Flags(error.to_string()))?;
         let grace = Duration::from_secs(5) + 2 * self.config.election_timeout;
         let mut options = options(&self.config).map_err(StartError::Flags)?;
@@ -136,6 +142,12 @@ impl Etcd {
     /// The member, for its identity, its views and its stop.
     pub fn running(&self) -> &Running {
         &self.running
+    }
+
+    /// Blocks until the member ends: by an I/O error, a panic, its removal or [`Running::shut_down`]. To restart it, drop
+    /// this handle and start another with the same flags.
+    pub fn wait(&self) -> Ended {
+        self.running.wait_ended()
     }
 
     /// Stops the member in order: calls in flight are answered, everything is durable when this returns.

@@ -42,6 +42,7 @@ pub use corruption::CorruptionChecks;
 pub use discovery::Discovery;
 pub use embedded::{Builder, Etcd, Extensions};
 pub use from_config::options as options_from;
+pub use joining::JoinError;
 pub use options::{Address, Options};
 pub use program::{read_config_file, run as run_program};
 pub use running::{Ended, Running, StartError, start};

@@ -59,7 +59,11 @@ impl NodeFactory {
             self.compaction_pause,
             BackendLog::new(self.config.data_dir.join("member/snap/db"), booted.member.applier().file()),
         )?;
-        Ok(RunningNode { node: booted.member, backend, writer })
+        Ok(RunningNode {
+            writer: WriterThread { queue: backend.clone(), thread: Some(writer) },
+            node: booted.member,
+            backend,
+        })
     }
 
     /// Ends `running_node` and begins another one on the same directory.
@@ -83,17 +87,30 @@ impl NodeFactory {
 
 /// A booted member and the thread that writes its backend file.
 pub(crate) struct RunningNode {
+    /// Dropped first, so that the WAL stays locked while the backend is written.
+    writer: WriterThread,
     pub node: node::Member,
     pub backend: Arc<BackendQueue>,
-    writer: JoinHandle<()>,
 }
 
 impl RunningNode {
     /// Closes everything once the writer's step under way is done.
     pub fn end(self) -> CarryOver {
-        self.backend.stop();
-        // A panic was printed by its thread.
-        let _ = self.writer.join();
+        drop(self.writer);
         self.node.into_carry_over()
+    }
+}
+
+/// Stops the backend thread when dropped, also by a panic: it holds the database's lock.
+struct WriterThread {
+    queue: Arc<BackendQueue>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Drop for WriterThread {
+    fn drop(&mut self) {
+        self.queue.stop();
+        // Its own panic was reported to the scope.
+        drop(self.thread.take().map(JoinHandle::join));
     }
 }

@@ -43,7 +43,7 @@ pub(crate) struct Driver {
 
 /// Starts the thread.
 pub(crate) fn spawn(driver: Driver, running_node: RunningNode) -> std::io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name("member".into()).spawn(move || {
+    unwind::spawn_thread("member", move || {
         let notices = driver.notices.clone();
         let changes =
             Changes::new(driver.member.id, driver.member.cluster, running_node.node.applier().cluster());
@@ -61,7 +61,8 @@ pub(crate) fn spawn(driver: Driver, running_node: RunningNode) -> std::io::Resul
             unshown: None,
             install: SnapshotInstall::default(),
         };
-        let ended = running.live(running_node);
+        let ended =
+            unwind::Scope::current().catch(|| running.live(running_node)).unwrap_or_else(Ended::Failed);
         running.refuse_all(&Failure::Stopped);
         // Nobody listens any more if the process is going away anyhow.
         let _ = notices.send(Notice::Ended(ended));
@@ -100,6 +101,10 @@ impl Drive {
     fn live(&mut self, running_node: RunningNode) -> Ended {
         let mut running_node = running_node;
         loop {
+            // Installing a snapshot discards queued failures, that of a panic included.
+            if let Some(panic) = unwind::Scope::current().failure() {
+                return Ended::Failed(panic);
+            }
             let end = self.run(&mut running_node).unwrap_or_else(|reason| End::Ended(Ended::Failed(reason)));
             if let End::Ended(ended) = end {
                 running_node.end();
@@ -210,7 +215,7 @@ impl Drive {
     }
 
     fn tell_peers(&self, order: ToPeers) {
-        // The thread is gone only when the process ends.
+        // The thread is gone only when the member ends.
         let _ = self.driver.peers.push(order);
     }
 
@@ -270,7 +275,7 @@ impl Drive {
                 ToNode::ShowViews { thread, is_shown } => {
                     shows_views[thread] = is_shown;
                     if let Some(view) = driver.member.view().filter(|_| is_shown) {
-                        // A net thread is gone only when the process ends.
+                        // A net thread is gone only when the member ends.
                         let _ = driver.mailboxes[thread].push(ToNet::View(view));
                     }
                     continue;
@@ -311,7 +316,7 @@ impl Drive {
             }
         }
         for (mailbox, batch) in self.driver.mailboxes.iter().zip(batches) {
-            // A net thread is gone only when the process ends.
+            // A net thread is gone only when the member ends.
             let _ = mailbox.push_batch(batch);
         }
     }

@@ -69,8 +69,8 @@ impl Peers {
             let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
             let transport = Transport::new(settings, Box::new(deliver));
             TRANSPORT.set(Some(transport.clone()));
-            tokio::task::spawn_local(watch_releases(transport.clone(), member));
-            tokio::task::spawn_local(async move {
+            unwind::spawn_local(watch_releases(transport.clone(), member));
+            unwind::spawn_local(async move {
                 while let Some(batch) = received.next_batch().await {
                     batch.into_iter().for_each(|order| transport.obey(order));
                 }

@@ -277,8 +277,7 @@ fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -
             os::signals::end_by(first)
         };
         crate::startup_log::shutdown(&config, "closing etcd server");
-        let stopping =
-            std::thread::Builder::new().name("stop".into()).spawn(move || running.shut_down(grace));
+        let stopping = unwind::spawn_thread("stop", move || running.shut_down(grace));
         if stopping.is_err() {
             os::signals::end_by(first)
         }
@@ -292,5 +291,5 @@ fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -
             os::signals::end_by(second)
         }
     };
-    std::thread::Builder::new().name("signals".into()).spawn(watch).map(drop)
+    unwind::spawn_thread("signals", watch).map(drop)
 }

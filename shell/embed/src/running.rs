@@ -26,6 +26,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use types::RequestIds;
+use unwind::Scope;
 use v3rpc::stats::LogStats;
 use v3rpc::{Local, Logins, Member, Memory, ToNet, ToNode};
 
@@ -71,7 +72,7 @@ pub enum StartError {
 pub enum Ended {
     /// In order, with everything durable.
     Stopped,
-    /// Because log or backend are in doubt; one line that says why.
+    /// Because of a WAL or backend error, or a panic; with the reason.
     Failed(String),
     /// Because it was removed from its cluster; its data directory is of no use any more.
     Removed,
@@ -82,15 +83,17 @@ pub struct Running {
     member: Arc<Member>,
     info: BootInfo,
     notices: Mutex<Receiver<Notice>>,
-    early_end: Mutex<Option<Ended>>,
+    ended: Mutex<Option<Ended>>,
+    /// All threads and tasks of the member.
+    scope: Scope,
     net: NetPool,
     clients: Mutex<Vec<Server>>,
     client_addresses: Vec<SocketAddr>,
     /// Files of unix sockets.
-    socket_files: Vec<grpc::SocketFile>,
+    socket_files: Mutex<Vec<grpc::SocketFile>>,
     /// Drives the member.
     thread: Mutex<Option<JoinHandle<()>>>,
-    _peers: NetPool,
+    peers: NetPool,
     pending: Mutex<Option<Pending>>,
     /// Sends what is left when it is dropped.
     spans: Mutex<Option<spans::Exporter>>,
@@ -115,7 +118,20 @@ struct Pending {
 /// # Errors
 /// [`StartError`]; the data directory is unchanged if an address is taken or the directory is refused.
 pub fn start(options: Options) -> Result<Running, StartError> {
-    let mut options = options;
+    Scope::default().catch(|| assemble(options)).map_err(StartError::Failed)?
+}
+
+/// Makes a panic in the current scope halt the member thread. The network threads stop by themselves.
+fn halt_on_panic(member: &Arc<Member>) {
+    let member = Arc::downgrade(member);
+    Scope::current().on_panic(move |panic| {
+        if let Some(member) = member.upgrade() {
+            member.proposer.push(ToNode::BackendFailed(panic.to_owned()));
+        }
+    });
+}
+
+fn assemble(mut options: Options) -> Result<Running, StartError> {
     if let Some(discovery) = options.discovery.take().filter(|_| joining::is_new(&options.boot)) {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
@@ -158,6 +174,7 @@ pub fn start(options: Options) -> Result<Running, StartError> {
     member.stats.disk = disk.in_flight();
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();
     let member = Arc::new(member);
+    halt_on_panic(&member);
     let net = NetPool::start(options.net_threads, "net")?;
     let peers = Peers::start(&options, &member, disk, introduction.members)?;
     let (notices, received) = channel();
@@ -192,13 +209,14 @@ pub fn start(options: Options) -> Result<Running, StartError> {
         member,
         info,
         notices: Mutex::new(received),
-        early_end: Mutex::new(None),
+        ended: Mutex::new(None),
+        scope: Scope::current(),
         net,
         clients: Mutex::default(),
         client_addresses: clients.iter().filter_map(Listener::tcp_address).collect(),
-        socket_files,
+        socket_files: Mutex::new(socket_files),
         thread: Mutex::new(Some(thread)),
-        _peers: peers.pool,
+        peers: peers.pool,
         pending: Mutex::new(Some(Pending {
             listeners: clients,
             http_listeners: http_clients,
@@ -241,7 +259,7 @@ impl Running {
             Ok(Notice::Ended(ended)) => ended,
             Err(_) => Ended::Failed("the member's thread is gone".into()),
         };
-        *self.early_end.lock() = Some(ended.clone());
+        *self.ended.lock() = Some(ended.clone());
         match ended {
             Ended::Failed(reason) => Err(StartError::Failed(reason)),
             Ended::Stopped => Err(StartError::Stopped),
@@ -252,7 +270,7 @@ impl Running {
     /// Serves clients from now on.
     ///
     /// # Errors
-    /// [`StartError::Net`].
+    /// [`StartError::Net`]; [`StartError::Failed`] after a failed corruption check or a panic.
     pub fn serve_clients(&self) -> Result<(), StartError> {
         let Some(pending) = self.pending.lock().take() else { return Ok(()) };
         let (site, extensions, times_calls) = (pending.site, pending.extensions, pending.times_calls);
@@ -287,12 +305,27 @@ impl Running {
         servers.push(self.net.serve(pending.listeners, pending.limits, services)?);
         self.net.run_on(0, move || {
             corruption::watch(&local(), pending.checks);
-            tokio::task::spawn_local(descriptors::watch());
+            unwind::spawn_local(descriptors::watch());
             defragment::at_start(&local(), pending.defragments_from);
         });
         servers.iter().for_each(|server| self.member.stats.add_connections(server.counters().clone()));
         *self.clients.lock() = servers;
-        Ok(())
+        self.wait_for_net_threads();
+        self.scope.failure().map_or(Ok(()), |panic| Err(StartError::Failed(panic)))
+    }
+
+    /// Waits until each has run the commands sent so far, or has ended.
+    fn wait_for_net_threads(&self) {
+        let (pending, all_dropped) = channel::<()>();
+        for (thread, pending) in vec![pending; self.net.threads()].into_iter().enumerate() {
+            self.net.run_on(thread, move || drop(pending));
+        }
+        let _disconnected = all_dropped.recv();
+    }
+
+    /// Only once: a successor may use the same paths.
+    fn remove_socket_files(&self) {
+        self.socket_files.lock().drain(..).for_each(|file| file.remove());
     }
 
     /// Compares the data with that of other members.
@@ -301,9 +334,7 @@ impl Running {
         self.net.run_on(0, move || {
             let local = local();
             // Whoever waits may have gone away.
-            tokio::task::spawn_local(
-                async move { drop(done.send(corruption::check_at_start(&local).await)) },
-            );
+            unwind::spawn_local(async move { drop(done.send(corruption::check_at_start(&local).await)) });
         });
         let outcome = outcome.recv().unwrap_or_else(|_| Err("the corruption check has failed".into()));
         outcome.map_err(StartError::Failed)
@@ -313,7 +344,7 @@ impl Running {
     /// clients are gone; [`Running::wait_ended`] sees the end.
     pub fn shut_down(&self, grace: Duration) {
         // As in etcd; after a crash the next start replaces them.
-        self.socket_files.iter().for_each(grpc::SocketFile::remove);
+        self.remove_socket_files();
         let clients = std::mem::take(&mut *self.clients.lock());
         // All are told before anybody is waited for.
         let ending: Vec<Draining> = clients.iter().map(|server| server.shutdown(grace)).collect();
@@ -321,10 +352,12 @@ impl Running {
         self.member.proposer.push(ToNode::Stop);
     }
 
-    /// Waits for the end of the member, asked for or not.
+    /// Waits for the end of the member, asked for or not. After a panic its ports and file locks are free when this
+    /// returns. It may be called repeatedly.
     pub fn wait_ended(&self) -> Ended {
-        let ended = loop {
-            if let Some(ended) = self.early_end.lock().take() {
+        let mut known = self.ended.lock();
+        let mut ended = loop {
+            if let Some(ended) = known.take() {
                 break ended;
             }
             match self.notices.lock().recv() {
@@ -338,7 +371,14 @@ impl Running {
             let _ = thread.join();
         }
         drop(self.spans.lock().take());
-        ended
+        if let Some(panic) = self.scope.failure() {
+            self.remove_socket_files();
+            drop(self.pending.lock().take());
+            self.net.stop();
+            self.peers.stop();
+            ended = Ended::Failed(panic);
+        }
+        known.insert(ended).clone()
     }
 }
 
@@ -361,7 +401,7 @@ fn open_mailboxes(net: &NetPool, member: &Arc<Member>, first: usize) -> Vec<Mail
         net.run_on(thread, move || {
             let local = Rc::new(Local::new(member, first + thread));
             LOCAL.set(Some(local.clone()));
-            tokio::task::spawn_local(async move {
+            unwind::spawn_local(async move {
                 while let Some(batch) = receiver.next_batch().await {
                     batch.into_iter().for_each(|message| local.deliver(message));
                 }

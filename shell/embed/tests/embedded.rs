@@ -172,3 +172,16 @@ fn a_late_release_does_not_end_the_next_hold_of_the_same_session() {
     etcd.stop();
     std::fs::remove_dir_all(data).unwrap();
 }
+
+#[test]
+fn a_member_can_try_to_join_from_async_code() {
+    let data = new_directory("async-join");
+    let peer = TcpListener::bind("127.0.0.1:0").unwrap();
+    let flags = [
+        "--initial-cluster-state=existing".to_owned(),
+        format!("--initial-advertise-peer-urls={ANY_PORT}"),
+        format!("--initial-cluster=default={ANY_PORT},other=http://{}", peer.local_addr().unwrap()),
+    ];
+    std::thread::spawn(move || peer.incoming().for_each(drop));
+    assert!(matches!(run(async { builder_with(&data, &flags).start() }), Err(StartError::Join(_))));
+}

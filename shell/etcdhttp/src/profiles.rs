@@ -117,7 +117,7 @@ async fn off_the_network<T: Send + 'static>(
     }
     let asker = Asker(Arc::default());
     let is_abandoned = asker.0.clone();
-    let result = tokio::task::spawn_blocking(move || work(&is_abandoned)).await;
+    let result = unwind::spawn_blocking(move || work(&is_abandoned)).await;
     match result {
         Ok(result) => result.map_err(|error| format!("Could not enable profiling: {error}")),
         Err(_) => Err("Could not enable profiling: the server stops".to_owned()),

@@ -211,7 +211,7 @@ impl UnaryCall {
                 let began = self.began.take().expect("a handler has answered");
                 let (call, activity) = ((self.method.clone(), began), self.activity.clone());
                 let rest = StreamCall::of_long_answer(call, message, responder, self.deadline, activity);
-                tokio::task::spawn_local(rest);
+                unwind::spawn_local(rest);
             }
             Err(status) => {
                 self.count_end(status.code);

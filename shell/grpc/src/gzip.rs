@@ -98,7 +98,7 @@ pub(crate) async fn compress(frame: Frame) -> Result<Frame, Status> {
         let _turn = turn;
         compress_now(&frame)
     };
-    let compressed = tokio::task::spawn_blocking(work).await;
+    let compressed = unwind::spawn_blocking(work).await;
     compressed.unwrap_or_else(|_| Err(Status::new(Code::Unavailable, "transport is closing")))
 }
 

@@ -272,14 +272,14 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         if let Kind::Stream(handler, life) = &method.kind {
             let follower = (*life == Life::Endless).then(|| self.streams.follow());
             let call = StreamCall::new(method.clone(), handler, incoming, follower);
-            tokio::task::spawn_local(call);
+            unwind::spawn_local(call);
             return;
         }
         let mut call = UnaryCall::new(method, incoming);
         // Most requests have arrived whole by now, and many handlers need not wait: no task for those. What this poll
         // registers is void, because the task that takes over polls anew.
         if call.poll_run(&mut Context::from_waker(Waker::noop())).is_pending() {
-            tokio::task::spawn_local(call);
+            unwind::spawn_local(call);
         }
     }
 

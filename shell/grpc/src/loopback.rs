@@ -86,7 +86,7 @@ impl Loopback {
         builder.enable_push(false).data_frame_budget(usize::MAX);
         let (client, connection) = builder.handshake(near).await.map_err(|error| lost(&error))?;
         let served = self.serve(far);
-        tokio::task::spawn_local(async move {
+        unwind::spawn_local(async move {
             // Each end closes the pipe when it is done, which ends the other one.
             let driven = async {
                 if let Err(error) = connection.await {

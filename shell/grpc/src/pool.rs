@@ -26,6 +26,11 @@ impl NetPool {
         self.0.threads()
     }
 
+    /// See [`net::NetPool::stop`].
+    pub fn stop(&self) {
+        self.0.stop();
+    }
+
     /// See [`net::NetPool::run_on`].
     pub fn run_on(&self, index: usize, work: impl FnOnce() + Send + 'static) {
         self.0.run_on(index, work);

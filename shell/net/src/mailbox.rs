@@ -162,6 +162,10 @@ impl<T> Drop for MailboxReceiver<T> {
         let mut queue = self.shared.lock();
         queue.receiver = Receiver::Gone;
         queue.waker = None;
+        // Unread values may hold sockets or a waiter's wake-up, and senders of this mailbox, which take the lock.
+        let unread = std::mem::take(&mut queue.values);
+        drop(queue);
+        drop(unread);
     }
 }
 

@@ -40,7 +40,8 @@ pub struct AcceptLimits {
     pub connections_max: u64,
 }
 
-/// N threads that share nothing but their mailboxes. Dropping the pool ends the threads and every connection.
+/// N threads that share nothing but their mailboxes. Dropping the pool ends the threads and every connection, and so does
+/// a panic in the [`unwind::Scope`] that started it.
 #[derive(Debug)]
 pub struct NetPool {
     threads: Vec<Thread>,
@@ -52,7 +53,7 @@ pub struct NetPool {
 #[derive(Debug)]
 struct Thread {
     commands: Mailbox<Command>,
-    join: Option<JoinHandle<()>>,
+    join: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl NetPool {
@@ -117,23 +118,28 @@ impl NetPool {
         Ok(Server { id, mailboxes, counters })
     }
 
+    /// Ends the threads and waits until every listener and connection is closed. Not for net threads.
+    pub fn stop(&self) {
+        for index in 0..self.threads() {
+            self.send(index, Command::Stop);
+        }
+        for thread in &self.threads {
+            if let Some(join) = thread.join.lock().take() {
+                // A panic was printed by its thread.
+                let _panicked = join.join();
+            }
+        }
+    }
+
     fn send(&self, index: usize, command: Command) {
-        // A thread is gone only if it panicked, which ends the process.
+        // A thread is gone only once the pool has stopped.
         let _gone = self.threads[index].commands.push(command);
     }
 }
 
 impl Drop for NetPool {
     fn drop(&mut self) {
-        for index in 0..self.threads() {
-            self.send(index, Command::Stop);
-        }
-        for thread in &mut self.threads {
-            if let Some(join) = thread.join.take() {
-                // A panic was printed by its thread.
-                let _panicked = join.join();
-            }
-        }
+        self.stop();
     }
 }
 
@@ -257,6 +263,8 @@ fn check_nonblocking(listener: &Listener) -> io::Result<()> {
 
 fn start_thread(index: usize, name: String) -> Result<Thread, Error> {
     let (commands, receiver) = mailbox();
+    let stop = commands.clone();
+    unwind::Scope::current().on_panic(move |_| drop(stop.push(Command::Stop)));
     let (started, result) = std::sync::mpsc::sync_channel(1);
     let run = move || {
         let runtime = Builder::new_current_thread()
@@ -276,9 +284,9 @@ fn start_thread(index: usize, name: String) -> Result<Thread, Error> {
         }
     };
     let start = |source| Error::Start { name: name.clone(), source };
-    let join = std::thread::Builder::new().name(name.clone()).spawn(run).map_err(start)?;
+    let join = unwind::spawn_thread(&name, run).map_err(start)?;
     match result.recv() {
-        Ok(Ok(())) => Ok(Thread { commands, join: Some(join) }),
+        Ok(Ok(())) => Ok(Thread { commands, join: Mutex::new(Some(join)) }),
         Ok(Err(source)) => Err(start(source)),
         Err(_) => Err(start(io::Error::other("it ended at once"))),
     }
@@ -286,13 +294,15 @@ fn start_thread(index: usize, name: String) -> Result<Thread, Error> {
 
 fn run_thread(runtime: &LocalRuntime, index: usize, mut commands: MailboxReceiver<Command>) {
     runtime.block_on(async {
-        tokio::task::spawn_local(be_due_early());
-        let mut servers = BTreeMap::new();
+        unwind::spawn_local(be_due_early());
+        let (scope, mut servers) = (unwind::Scope::current(), BTreeMap::new());
         while let Some(batch) = commands.next_batch().await {
             for command in batch {
-                match command {
-                    Command::Stop => return,
-                    command => obey(command, index, &mut servers),
+                // A panic is recorded before the remaining commands are dropped, which wakes their senders.
+                if matches!(command, Command::Stop)
+                    || scope.catch(|| obey(command, index, &mut servers)).is_err()
+                {
+                    return;
                 }
             }
         }
@@ -330,7 +340,7 @@ fn obey(command: Command, index: usize, servers: &mut BTreeMap<ServerId, LocalSe
         }
         Command::Accept { acceptor, listener } => {
             if let Some(server) = servers.get_mut(&acceptor.id) {
-                server.acceptors.push(tokio::task::spawn_local(acceptor.run(listener)).abort_handle());
+                server.acceptors.push(unwind::spawn_local(acceptor.run(listener)).abort_handle());
             }
         }
         // A connection that arrives after the end is dropped with its socket.
@@ -387,7 +397,7 @@ impl LocalServer {
             }
             drop((open, permit));
         };
-        let start = |undecided| tokio::task::spawn_local(serve(undecided)).abort_handle();
+        let start = |undecided| unwind::spawn_local(serve(undecided)).abort_handle();
         if self.undecided.join(self.offer.limits.undecided_max, start) {
             self.counters.crowded_out.fetch_add(1, Ordering::Relaxed);
         }
@@ -396,7 +406,7 @@ impl LocalServer {
     fn end(self, grace: Duration, done: Done) {
         self.acceptors.iter().for_each(AbortHandle::abort);
         self.drain.advance(Phase::Draining);
-        tokio::task::spawn_local(async move {
+        unwind::spawn_local(async move {
             if tokio::time::timeout(grace, self.drain.emptied()).await.is_err() {
                 self.drain.advance(Phase::Closing);
                 self.drain.emptied().await;

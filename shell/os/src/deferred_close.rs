@@ -65,7 +65,7 @@ pub(crate) fn is_on_local_disk(file: BorrowedFd<'_>) -> bool {
 
 fn do_aside(work: impl FnOnce() + Send + 'static) {
     // Without a thread the closure is dropped here, and what it holds with it.
-    let _thread = std::thread::Builder::new().name("close".into()).spawn(work);
+    let _thread = unwind::spawn_thread("close", work);
 }
 
 #[cfg(test)]

@@ -123,7 +123,7 @@ impl Client {
         let io = io.unwrap_or_else(|_| Err(io::Error::other("i/o timeout"))).map_err(failed)?;
         let (requests, connection) = handshake(TokioIo::new(WriteTimeout::new(io, STALL_TIMEOUT))).await?;
         // Its failure is also that of the request in flight.
-        tokio::task::spawn_local(async { drop(connection.await) });
+        unwind::spawn_local(async { drop(connection.await) });
         Ok(Connection { requests, target: route.request_target() })
     }
 

@@ -157,7 +157,7 @@ pub async fn lowest_release_with(
     // All at once: one that does not answer keeps nobody waiting.
     let ask = |urls: Vec<String>| {
         let client = client.clone();
-        tokio::task::spawn_local(async move { client.version(&urls).await })
+        unwind::spawn_local(async move { client.version(&urls).await })
     };
     let asked: Vec<_> = members.into_iter().map(ask).collect();
     let mut lowest: Option<Version> = None;

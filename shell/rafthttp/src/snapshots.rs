@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -245,7 +244,7 @@ fn in_background<T: Send + 'static, E: std::error::Error + Send + Sync + 'static
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> impl Future<Output = Result<T, io::Error>> {
     let (done, result) = oneshot::channel();
-    let started = thread::Builder::new().name("snapshot".into()).spawn(move || done.send(work()));
+    let started = unwind::spawn_thread("snapshot", move || done.send(work()));
     async move {
         started?;
         result.await.map_err(io::Error::other)?.map_err(io::Error::other)

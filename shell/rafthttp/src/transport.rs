@@ -131,7 +131,7 @@ impl Transport {
         match order {
             ToPeers::Send(messages) => messages.into_iter().for_each(|message| self.send(message)),
             ToPeers::Snapshot(snapshot) => {
-                drop(tokio::task::spawn_local(snapshots::deliver(self.clone(), snapshot)));
+                drop(unwind::spawn_local(snapshots::deliver(self.clone(), snapshot)));
             }
             ToPeers::Members(cluster) => self.set_members(cluster),
         }
@@ -362,7 +362,7 @@ impl Transport {
                     "removed remote peer"
                 );
                 // It may not know yet that its removal is committed; that is on its way.
-                tokio::task::spawn_local(async move {
+                unwind::spawn_local(async move {
                     tokio::time::sleep(REMOVAL_GRACE).await;
                     peer.end();
                 });
@@ -382,10 +382,10 @@ impl Transport {
         );
         let peer = Peer::new(id, urls);
         let tasks = [
-            tokio::task::spawn_local(streams::listen(self.clone(), peer.clone(), Kind::App)),
-            tokio::task::spawn_local(streams::listen(self.clone(), peer.clone(), Kind::Message)),
-            tokio::task::spawn_local(pipeline::run(self.clone(), peer.clone())),
-            tokio::task::spawn_local(prober::run(self.clone(), peer.clone())),
+            unwind::spawn_local(streams::listen(self.clone(), peer.clone(), Kind::App)),
+            unwind::spawn_local(streams::listen(self.clone(), peer.clone(), Kind::Message)),
+            unwind::spawn_local(pipeline::run(self.clone(), peer.clone())),
+            unwind::spawn_local(prober::run(self.clone(), peer.clone())),
         ];
         *peer.tasks.borrow_mut() = tasks.iter().map(tokio::task::JoinHandle::abort_handle).collect();
         self.peers.borrow_mut().insert(id, peer);
@@ -462,7 +462,7 @@ pub(crate) mod tests {
                 let url = format!("http://{}", starting.local_addr().unwrap());
                 // The clock of the runtime stands still as long as this waits, so no pause ends.
                 let (start, started) = std::sync::mpsc::channel::<std::net::TcpListener>();
-                let is_called = tokio::task::spawn_blocking(move || {
+                let is_called = unwind::spawn_blocking(move || {
                     let listener = started.recv().unwrap();
                     let begin = std::time::Instant::now();
                     while listener.accept().is_err() && begin.elapsed() < Duration::from_secs(5) {

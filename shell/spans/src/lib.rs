@@ -56,8 +56,8 @@ impl Exporter {
         let (stop, stopped) = oneshot::channel();
         let per_million = options.per_million;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let thread = std::thread::Builder::new().name("spans".to_owned());
-        let thread = thread.spawn(move || runtime.block_on(export::run(&options, queue, stopped)))?;
+        let thread =
+            unwind::spawn_thread("spans", move || runtime.block_on(export::run(&options, queue, stopped)))?;
         Ok(Exporter { spans, per_million, stop: Some(stop), thread: Some(thread) })
     }
 

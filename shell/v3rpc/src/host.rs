@@ -112,7 +112,7 @@ impl Host for Local {
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         // Without a runtime the process is exiting.
         if tokio::runtime::Handle::try_current().is_ok() {
-            tokio::task::spawn_local(task);
+            unwind::spawn_local(task);
         }
     }
 

@@ -142,7 +142,7 @@ async fn aside<T: Send + 'static>(
         let _turn = turn;
         work()
     };
-    tokio::task::spawn_blocking(work).await.expect("checking a password does not panic")
+    unwind::spawn_blocking(work).await.expect("checking a password does not panic")
 }
 
 /// How many wait with the same login from one address: they take one place together.

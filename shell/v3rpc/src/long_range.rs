@@ -30,7 +30,7 @@ pub(crate) fn respond(
     let records = if answer.needs_records() { Records::In(view) } else { Records::Copied };
     let source = Source { local: local.clone(), records, revision, answer };
     let source = Rc::new(RefCell::new(source));
-    tokio::task::spawn_local(keep_renewing(Rc::downgrade(&source)));
+    unwind::spawn_local(keep_renewing(Rc::downgrade(&source)));
     let mut first = Some(first.freeze());
     LongMessage::new(length, move || match first.take() {
         Some(first) => Ok(first),

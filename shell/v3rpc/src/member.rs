@@ -116,7 +116,7 @@ pub enum ToNode {
     TransferLeader(MemberId),
     /// The backend's writer has finished something.
     Backend(node::BackendEvent),
-    /// The backend's file is in doubt.
+    /// The backend's file is in doubt, or another thread of the member has panicked.
     BackendFailed(String),
     /// Stop in order.
     Stop,

@@ -43,7 +43,7 @@ pub(crate) async fn snapshot(
         os::process::give_way();
         done.send(read_image(&image, &blobs))
     };
-    std::thread::Builder::new().name("backup".to_owned()).spawn(work).map_err(|error| {
+    unwind::spawn_thread("backup", work).map_err(|error| {
         Status::new(Code::Unavailable, format!("etcdserver: no thread for the snapshot: {error}"))
     })?;
     while let Some(blob) = read.recv().await {

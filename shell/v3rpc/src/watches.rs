@@ -253,7 +253,7 @@ impl Stream {
             Some(hub) => hub,
             none => {
                 let view = local.view()?;
-                tokio::task::spawn_local(watches.clone().drive(local.clone()));
+                unwind::spawn_local(watches.clone().drive(local.clone()));
                 let hub = none.insert(Hub::new(view.state.store.clone()));
                 // Nobody watches yet, and maybe nobody will.
                 hub.rest();

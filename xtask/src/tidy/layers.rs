@@ -28,12 +28,14 @@ const CORE: &[&str] = &[
 
 /// Crates that touch the world and decide nothing; they stand on all of core.
 const SHELL: &[&str] = &[
-    "dial", "os", "log", "metrics", "profile", "tls", "jwt", "net", "grpc", "spans", "rafthttp", "client",
-    "v3rpc", "gateway", "etcdhttp", "embed", "cli", "utl", "ctl", "proxy", "etcd", "etcdctl", "etcdutl",
+    "unwind", "dial", "os", "log", "metrics", "profile", "tls", "jwt", "net", "grpc", "spans", "rafthttp",
+    "client", "v3rpc", "gateway", "etcdhttp", "embed", "cli", "utl", "ctl", "proxy", "etcd", "etcdctl",
+    "etcdutl", "oxetcd",
 ];
 
 /// Simulator, benchmark, tests and tasks; they stand on everything.
-const TOP: &[&str] = &["sim", "bench", "interop", "raft-oracle", "xtask", "codegen"];
+const TOP: &[&str] =
+    &["sim", "bench", "interop", "compat", "library-user", "raft-oracle", "xtask", "codegen"];
 
 /// Crates that bring clocks, threads, sockets or files with them, by the beginning of their names.
 const NOT_IN_CORE: &[&str] = &[

@@ -2,6 +2,7 @@
 
 mod layers;
 mod sources;
+mod spawns;
 
 use crate::process;
 use anyhow::{Context, bail};

@@ -80,6 +80,7 @@ fn check_file(path: &str, text: &str, breaches: &mut Vec<String>) {
         breaches.push(format!("{path}: {length} lines, the limit is {FILE_LINES_MAX}; split it by subject"));
     }
     check_unsafe(path, text, breaches);
+    super::spawns::check(path, text, breaches);
 }
 
 /// Words that mean "not finished" and paths that exist on one machine only, spelt so that this file has none.

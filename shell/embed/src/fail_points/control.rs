@@ -28,7 +28,7 @@ pub(crate) fn start(env: &[(String, String)]) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("GOFAIL_HTTP={address}: {error}");
     let listener = dial::blocking::socket_address(address).and_then(TcpListener::bind).map_err(failed)?;
     let serve = move || listener.incoming().flatten().for_each(|stream| drop(serve(stream)));
-    std::thread::Builder::new().name("failpoints".into()).spawn(serve).map(drop).map_err(failed)
+    unwind::spawn_thread("failpoints", serve).map(drop).map_err(failed)
 }
 
 /// Sets several points: `POINT=TERMS;POINT=TERMS`. Unknown ones are passed over, as by gofail.
