@@ -262,7 +262,7 @@ impl<'a> Flags<'a> {
     }
 
     fn make_certificate(&self, urls: impl Iterator<Item = &'a Url>) -> Result<Identity, tls::Error> {
-        let directory = Path::new(&self.config.data_dir).join("fixtures").join(self.name());
+        let directory = self.config.data_path().join("fixtures").join(self.name());
         let mut hosts: Vec<_> = urls.filter_map(Url::host_port).map(|(host, _)| host.to_owned()).collect();
         hosts.dedup();
         self_signed::identity(&directory, &hosts, self.config.settings.uint("self-signed-cert-validity"))
@@ -284,5 +284,5 @@ impl<'a> Flags<'a> {
 }
 
 fn some_path(text: &str) -> Option<PathBuf> {
-    Some(text).filter(|text| !text.is_empty()).map(PathBuf::from)
+    Some(text).filter(|text| !text.is_empty()).map(gostd::arg::to_path)
 }

@@ -7,7 +7,6 @@ use aws_lc_rs::signature::{
     ED25519, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, ParsedPublicKey, RsaKeyPair, RsaSignatureEncoding,
     VerificationAlgorithm,
 };
-use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate};
 
 use crate::NotSigned;
@@ -154,7 +153,7 @@ fn pem(text: &[u8]) -> Result<Option<Vec<u8>>, OptionsError> {
     if text.is_empty() {
         return Ok(None);
     }
-    let block = parse_x509_pem(text)
-        .map_err(|_| OptionsError::Key("invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key"))?;
-    Ok(Some(block.1.contents))
+    let block = tls::first_pem_block(text)
+        .ok_or(OptionsError::Key("invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key"))?;
+    Ok(Some(block))
 }

@@ -35,7 +35,7 @@ pub(crate) fn read(options: &str) -> Result<Tokens, OptionsError> {
     let value = |name| options.get(name).copied().unwrap_or_default();
     let file = |name| match value(name) {
         "" => Ok(Vec::new()),
-        path => std::fs::read(path).map_err(|error| format!("open {path}: {error}")),
+        path => std::fs::read(gostd::arg::to_path(path)).map_err(|error| format!("open {path}: {error}")),
     };
     let files_and_more = || {
         let lifetime = match value("ttl") {

@@ -207,3 +207,25 @@ fn a_key_of_another_curve_starts_and_is_good_for_nothing() {
         assert!(tokens.sign("alice", 1, NOW).is_err() && tokens.verify(&token, NOW).is_err());
     }
 }
+
+#[test]
+fn pem_is_read_as_leniently_as_in_go() {
+    let keys = Keys::new("pem");
+    let edits: [fn(&str) -> Vec<u8>; 5] = [
+        |pem| pem.replacen('\n', "\nComment: a header\n\n", 1).into(),
+        |pem| pem.replace("\nM", "\n M\t").into(),
+        |pem| pem.replace('\n', " \r\n").into(),
+        |pem| format!("-----BEGIN X-----\n!\n-----END X-----\n{pem}").into(),
+        |pem| [b"caf\xe9\n", pem.as_bytes()].concat(),
+    ];
+    for (method, key) in [("RS256", "rsa"), ("ES256", "p256"), ("EdDSA", "ed25519")] {
+        for (index, edit) in edits.iter().enumerate() {
+            for kind in ["key", "pub"] {
+                let pem = std::fs::read_to_string(keys.0.join(format!("{key}.{kind}"))).unwrap();
+                std::fs::write(keys.0.join(kind), edit(&pem)).unwrap();
+            }
+            let tokens = keys.tokens(&format!("sign-method={method},priv-key=@key,pub-key=@pub"));
+            assert_eq!(tokens.err(), None, "{method}, edit {index}");
+        }
+    }
+}

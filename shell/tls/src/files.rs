@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use gostd::arg::to_path;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -22,14 +23,14 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The identity of two flags, none if both are empty.
+    /// The identity of two flags, none if both are empty. Bytes that are not UTF-8 are escaped as in [`gostd::arg`].
     ///
     /// # Errors
     /// [`Error::HalfIdentity`] if one is.
     pub fn from_flags(certificate: &str, key: &str) -> Result<Option<Identity>, Error> {
         match (certificate.is_empty(), key.is_empty()) {
             (true, true) => Ok(None),
-            (false, false) => Ok(Some(Identity { certificate: certificate.into(), key: key.into() })),
+            (false, false) => Ok(Some(Identity { certificate: to_path(certificate), key: to_path(key) })),
             _ => Err(Error::HalfIdentity { key: key.into(), certificate: certificate.into() }),
         }
     }

@@ -58,6 +58,7 @@ pub use error_text::describe;
 pub use files::Identity;
 pub use handshaker::Handshaker;
 pub use parameters::Parameters;
+pub use pem::first_pem_block;
 pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions, ServerStream};
 #[doc(hidden)]
 pub use x509::path::fuzz_certificate;

@@ -53,6 +53,13 @@ _ if self.is_blank => "the file is empty; restore it".into(),
     }
 }
 
+/// The DER of the first intact PEM block, whatever its label, like Go's `pem.Decode`. A private key is stripped of the
+/// fields that Go ignores.
+pub fn first_pem_block(bytes: &[u8]) -> Option<Vec<u8>> {
+    let der = Pem::parse(bytes).blocks.into_iter().next()?.der;
+    Some(crate::private_key::normalize(&der).map_or(der, |key| key.secret_der().to_vec()))
+}
+
 fn decode(label: &str, lines: &[&str]) -> Option<Block> {
     let (headers, body) = lines.split_at(lines.iter().take_while(|line| line.contains(':')).count());
     Some(Block {

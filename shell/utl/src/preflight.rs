@@ -5,10 +5,10 @@ mod running;
 
 use crate::cli::{Command, Failure, Flag, Invocation, Kind, code, print};
 use crate::print::Format;
+use gostd::arg::to_path;
 use node::preflight::{ClusterFacts, Finding, Grade, Topology};
 use os::RealDisk;
 use std::io::IsTerminal as _;
-use std::path::Path;
 use tokio::runtime::{Builder, LocalOptions};
 
 pub(crate) const COMMAND: Command = Command {
@@ -59,7 +59,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 }
 
 async fn check(invocation: &Invocation) -> Result<(ClusterFacts, Vec<Finding>), Failure> {
-    let (data_dir, endpoints) = (invocation.flags.text("data-dir"), invocation.flags.list("endpoints"));
+    let (data_dir, endpoints) = (invocation.flags.escaped("data-dir"), invocation.flags.list("endpoints"));
     let parsed = match invocation.dashes_at {
         Some(_) => member::parse(&invocation.args),
         None => Err(Finding::new(
@@ -67,7 +67,7 @@ async fn check(invocation: &Invocation) -> Result<(ClusterFacts, Vec<Finding>), 
             "flags, TLS files and peers were not checked: add `--` and the member's flags",
         )),
     };
-    let wal_dir = Some(invocation.flags.text("wal-dir")).filter(|path| !path.is_empty());
+    let wal_dir = Some(invocation.flags.escaped("wal-dir")).filter(|path| !path.is_empty());
     let wal_dir = wal_dir.or_else(|| parsed.as_ref().ok()?.0.wal_dir.clone());
     let (facts, topology, mut findings) = match (data_dir.as_str(), endpoints.as_slice()) {
         ("", []) => return Err(Failure::arguments("one of --data-dir and --endpoints is needed")),
@@ -106,7 +106,8 @@ fn stopped(
     wal_dir: Option<&str>,
 ) -> Result<(ClusterFacts, Topology, Vec<Finding>), Failure> {
     progress("reading the database and the WAL");
-    let surveyed = node::survey_with_topology(&RealDisk::new(), Path::new(directory), wal_dir.map(Path::new));
+    let surveyed =
+        node::survey_with_topology(&RealDisk::new(), &to_path(directory), wal_dir.map(to_path).as_deref());
     let (facts, topology, own) = surveyed.map_err(Failure::error)?;
     let mut findings = facts.common_findings();
     findings.extend(own);

@@ -34,7 +34,8 @@ impl Security {
                 return Err(Failure::arguments(format!("empty string is passed to --{name} option")));
             }
         }
-        let [certificate, key, authorities] = ["cert", "key", "cacert"].map(|flag| flags.text(&name(flag)));
+        let [certificate, key, authorities] =
+            ["cert", "key", "cacert"].map(|flag| flags.escaped(&name(flag)));
         let identity = Identity::from_flags(&certificate, &key).map_err(Failure::arguments)?;
         let is_default =
             identity.is_some() || !authorities.is_empty() || !flags.bool(&name("insecure-transport"));
@@ -47,7 +48,7 @@ impl Security {
             trust: match authorities {
                 _ if trusts_anybody => Trust::Anybody,
                 path if path.is_empty() => Trust::System,
-                path => Trust::File(path.into()),
+                path => Trust::File(gostd::arg::to_path(&path)),
             },
             protocol: Some(protocol),
             ..tls::ClientOptions::default()

@@ -204,7 +204,7 @@ fn some(duration: Duration) -> Duration {
 
 /// What encrypts connections of clients, if the flags ask for it.
 fn server_tls(flags: &Flags, listen: &str) -> Result<Option<tls::Server>, tls::Error> {
-    let given = Identity::from_flags(&flags.text("cert-file"), &flags.text("key-file"))?;
+    let given = Identity::from_flags(&flags.escaped("cert-file"), &flags.escaped("key-file"))?;
     let identity = match given {
         None if flags.bool("auto-tls") => {
             let host = listen.rsplit_once(':').map_or(listen, |(host, _)| host).to_owned();
@@ -214,7 +214,7 @@ fn server_tls(flags: &Flags, listen: &str) -> Result<Option<tls::Server>, tls::E
         None => return Ok(None),
         Some(identity) => identity,
     };
-    let path = |name: &str| Some(flags.text(name)).filter(|path| !path.is_empty()).map(Into::into);
+    let path = |name: &str| Some(flags.path(name)).filter(|path| !path.as_os_str().is_empty());
     let server = tls::Server::new(tls::ServerOptions {
         role: Role::Clients,
         identity,
@@ -232,7 +232,7 @@ fn server_tls(flags: &Flags, listen: &str) -> Result<Option<tls::Server>, tls::E
 }
 
 fn settings(flags: &Flags, endpoints: Vec<String>) -> Result<Settings, tls::Error> {
-    let identity = Identity::from_flags(&flags.text("cert"), &flags.text("key"))?;
+    let identity = Identity::from_flags(&flags.escaped("cert"), &flags.escaped("key"))?;
     identity.as_ref().map_or(Ok(()), Identity::expect_nameless)?;
     let authorities = flags.text("cacert");
     let trusts_anybody = flags.bool("insecure-skip-tls-verify");
@@ -248,7 +248,7 @@ fn settings(flags: &Flags, endpoints: Vec<String>) -> Result<Settings, tls::Erro
             trust: match authorities.as_str() {
                 _ if trusts_anybody => Trust::Anybody,
                 "" => Trust::System,
-                path => Trust::File(path.into()),
+                _ => Trust::File(flags.path("cacert")),
             },
             protocol: Some(protocol),
             ..tls::ClientOptions::default()

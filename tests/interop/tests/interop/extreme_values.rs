@@ -5,7 +5,7 @@
 
 use config::Kind;
 use gostd::arg::{escape, to_path};
-use interop::{Place, Programs, Server};
+use interop::{Authority, Place, Programs, Server};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -217,4 +217,36 @@ fn a_member_restarts_from_a_latin_1_directory_despite_v2_leftovers() {
         Server::start(command, place.path()).kill();
     }
     assert!(place.path().join(name).join("member/snap/db").exists());
+}
+
+#[test]
+fn tls_and_jwt_files_are_found_in_a_latin_1_directory() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
+    let place = Place::new("latin-1-tls");
+    let name = escape(b"caf\xe9");
+    let directory = place.path().join(to_path(&name));
+    std::fs::create_dir(&directory).unwrap();
+    let ca = Authority::new(place.path(), "ca");
+    let pair = ca.sign("server", &["127.0.0.1"], 1);
+    for (from, to) in [(ca.file(), "ca"), (pair.certificate, "cert"), (pair.key, "key")] {
+        std::fs::copy(from, directory.join(to)).unwrap();
+    }
+    let url = format!("https://{}", place.endpoint());
+    let args = |line: &str| -> Vec<_> {
+        line.replace('@', &name).replace("URL", &url).split(' ').map(to_path).collect()
+    };
+    let run = |program, line| {
+        let output =
+            Command::new(programs.path(program)).current_dir(place.path()).args(args(line)).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    let mut command = place.command(&programs.path("etcd"), &["--peer-auto-tls"]);
+    command.args(args("--data-dir=@/data --listen-client-urls=URL --advertise-client-urls=URL"));
+    command.args(args("--cert-file=@/cert --key-file=@/key --trusted-ca-file=@/ca"));
+    command.args(args("--auth-token=jwt,sign-method=HS256,priv-key=@/key"));
+    let server = Server::start(command, place.path());
+    run("etcdctl", "--endpoints=URL --cert=@/cert --key=@/key --cacert=@/ca put k v");
+    server.stop();
+    assert!(directory.join("data/fixtures/peer/cert.pem").exists());
+    run("etcdutl", "preflight --data-dir=@/data");
 }
