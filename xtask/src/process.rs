@@ -36,7 +36,8 @@ pub const PROGRAMS: [&str; 3] = ["--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"]
 /// # Errors
 /// When the build fails.
 pub fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
-    run(cargo(&["build", "--workspace", "--profile", PROFILE]).args(targets))?;
+    // The programs of `oxetcd` have the same names.
+    run(cargo(&["build", "--workspace", "--exclude=oxetcd", "--profile", PROFILE]).args(targets))?;
     Ok(target().join(PROFILE))
 }
 
