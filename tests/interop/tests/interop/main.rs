@@ -33,6 +33,7 @@ mod other_clients;
 mod outage;
 mod outage_logs;
 mod preflight;
+mod promises;
 mod protocols;
 mod refusals;
 mod session;

@@ -1,0 +1,74 @@
+//! The data and the examples of commit 5a6fe8d keep working. `tests/compat/record.sh` made the fixture with its programs.
+
+use interop::{Place, Programs};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn fixture(name: &str) -> PathBuf {
+    root().join("tests/compat/testdata/5a6fe8d").join(name)
+}
+
+fn unpack(programs: &Programs) -> Place {
+    let place = Place::new("promise");
+    programs
+        .run_command(Command::new("tar").current_dir(place.path()).arg("-xf").arg(fixture("files.tar.gz")))
+        .expect_success();
+    place
+}
+
+/// A member on `directory` serves what the release served, also after a restart, and accepts writes.
+fn assert_serves(programs: &Programs, place: &Place, directory: &str, recorded: &str) {
+    let expected = std::fs::read_to_string(fixture(recorded)).expect("the fixture exists");
+    for is_restart in [false, true] {
+        let server = place.start(&programs.path("etcd"), &["--data-dir", directory]);
+        let mut dump = Command::new(root().join("tests/compat/dump.sh"));
+        dump.arg(programs.path("etcdctl")).arg(place.endpoint());
+        assert_eq!(programs.run_command(&mut dump).expect_success(), expected);
+        if is_restart {
+            programs
+                .run("etcdctl", &["--endpoints", &place.endpoint(), "--user=root:secret", "put", "k", "v"])
+                .expect_success();
+        }
+        server.stop();
+    }
+}
+
+#[test]
+fn promise_a_released_data_directory_opens_whole() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = unpack(&programs);
+    let backend_has_tail = || {
+        let backend = std::fs::read(place.path().join("data/member/snap/db")).unwrap();
+        String::from_utf8_lossy(&backend).contains("only-in-the-wal")
+    };
+    assert!(!backend_has_tail());
+    assert_serves(&programs, &place, "data", "data.txt");
+    assert!(backend_has_tail());
+}
+
+#[test]
+fn promise_a_released_snapshot_restores_whole() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
+    let place = unpack(&programs);
+    let mut restore = Command::new(programs.path("etcdutl"));
+    restore.current_dir(place.path()).args(["snapshot", "restore", "snapshot.db", "--data-dir=restored"]);
+    programs.run_command(&mut restore).expect_success();
+    assert_serves(&programs, &place, "restored", "snapshot.txt");
+}
+
+/// `cargo xtask interop` compiles the examples. If one stops compiling, repair the API and leave the example alone.
+#[test]
+fn promise_the_released_examples_compile_unchanged() {
+    let hashes = fixture("examples.sha256");
+    let listed = std::fs::read_to_string(&hashes).unwrap();
+    let built: Vec<_> =
+        listed.lines().map(|line| line[line.find("examples/").unwrap()..].trim_end_matches(".rs")).collect();
+    let checked = Command::new("sha256sum").current_dir(root()).arg("--check").arg(hashes).output().unwrap();
+    assert!(checked.status.success(), "{checked:?}");
+    // In CI a missing program is a failure.
+    Programs::find(&built);
+}
