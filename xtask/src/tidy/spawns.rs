@@ -12,7 +12,8 @@ pub(super) fn check(path: &str, text: &str, breaches: &mut Vec<String>) {
         return;
     }
     for (number, line) in text.lines().take_while(|line| *line != "mod tests {").enumerate() {
-        if UNSUPERVISED.iter().any(|call| line.contains(call)) {
+        if UNSUPERVISED.iter().any(|call| line.match_indices(call).any(|(at, _)| !line[..at].ends_with('_')))
+        {
             breaches.push(format!(
                 "{path}:{}: spawn through `unwind`, so that a panic stops the member",
                 number + 1
@@ -25,7 +26,7 @@ pub(super) fn check(path: &str, text: &str, breaches: &mut Vec<String>) {
 mod tests {
     #[test]
     fn only_a_members_own_code_is_checked() {
-        let text = "unwind::spawn_local(a);\ntokio::task::spawn_local(b);\nmod tests {\nthread::spawn(c);";
+        let text = "member_thread::spawn(a);\ntokio::task::spawn_local(b);\nmod tests {\nthread::spawn(c);";
         let mut breaches = Vec::new();
         for path in ["shell/net/src/a.rs", "shell/net/src/a_test.rs", "shell/ctl/src/a.rs"] {
             super::check(path, text, &mut breaches);
