@@ -13,6 +13,7 @@ mod fuzz;
 mod go_lint;
 mod go_tests;
 mod interop;
+mod kubernetes;
 mod oracle;
 mod process;
 mod robustness;
@@ -69,6 +70,12 @@ enum Task {
         /// How often; the leader is killed, paused and given a hung disk in turn.
         #[arg(long, default_value_t = 20)]
         losses: u32,
+    },
+    /// Migrates the cluster of a real kube-apiserver from Go etcd to the dist build (or OXETCD_BIN) and back, under load.
+    Kubernetes {
+        /// The Go etcd release to start on and roll back to.
+        #[arg(long, default_value = "3.6", value_parser = ["3.5", "3.6", "3.7"])]
+        from: String,
     },
     /// Builds and runs the fuzz targets in fuzz/; what they find lands in target/fuzz/findings.
     Fuzz {
@@ -148,6 +155,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Interop { filter } => interop::run(filter.as_deref()),
         Task::Soak { minutes } => interop::soak(minutes),
         Task::LeaderLosses { losses } => interop::leader_losses(losses),
+        Task::Kubernetes { from } => kubernetes::run(&from),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),
         Task::Fuzz { target, seconds, .. } => {
             fuzz::run(target.as_deref(), &fuzz::Length { seconds, seed: None })

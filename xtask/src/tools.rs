@@ -89,11 +89,19 @@ pub fn etcd() -> anyhow::Result<Option<PathBuf>> {
     if !has("go", "the comparison with Go etcd")? {
         return Ok(None);
     }
+    go_reference("etcd-3.7").map(Some)
+}
+
+/// The path of a pinned program of Go etcd, built unless it is up to date.
+///
+/// # Errors
+/// As [`go_program`].
+pub fn go_reference(name: &str) -> anyhow::Result<PathBuf> {
+    let program = GO_PROGRAMS.iter().find(|program| program.name == name);
     let bin = directory().join("bin");
     std::fs::create_dir_all(&bin)?;
-    let program = &GO_PROGRAMS[0];
-    build_once(program, &bin)?;
-    Ok(Some(bin.join(program.name)))
+    build_once(program.with_context(|| format!("no Go program {name}"))?, &bin)?;
+    Ok(bin.join(name))
 }
 
 /// The directory that all tools are put in: `bin/`, `venv/`, `rust-client/`, `java/`, `node/`.
