@@ -34,7 +34,7 @@ pub fn audit(disk: &MemDisk) -> Result<(), String> {
         return Err(format!("the backend at {consistent} is ahead of the log at {}", log.last_index));
     }
     if log.hard_state.commit > log.last_index.0 {
-        return Err(format!("commit {} is behind the log at {}", log.hard_state.commit, log.last_index));
+        return Err(format!("commit {} is ahead of the WAL at {}", log.hard_state.commit, log.last_index));
     }
     if newest.index == 0 {
         return Ok(());

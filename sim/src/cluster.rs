@@ -521,7 +521,7 @@ impl Cluster {
         let driving = Driving { pace: self.pace, planted, rng: Prng::new(self.rng.next_u64()) };
         if let Err(reason) = node.start(self.now, &self.shape, driving) {
             // Nobody who was removed starts again: its own directory says so.
-            if reason.contains("was removed from its cluster") {
+            if reason.contains("removed from its cluster") {
                 (node.is_gone, node.starts_at) = (true, None);
                 return Ok(());
             }

@@ -31,7 +31,7 @@ impl Applier {
             let write = self.cluster.set_downgrade(Downgrade { target });
             self.write(write);
         } else if !changes_nothing(&request) {
-            return Err(unknown(index, "it is of a kind that this release does not know"));
+            return Err(unknown(index, "unknown request type; run the etcd release that wrote it"));
         }
         Ok(Ok(self.answer(Vec::new())))
     }

@@ -68,9 +68,7 @@ fn decode(
         Ok(EntryType::EntryNormal) if data.is_empty() => Ok(Payload::Empty),
         Ok(EntryType::EntryNormal) => decode_request(data, fallback),
         Ok(EntryType::EntryConfChange) => decode_change(data),
-        Ok(EntryType::EntryConfChangeV2) => {
-            Err("configuration changes of the second form are not supported".into())
-        }
+        Ok(EntryType::EntryConfChangeV2) => Err("a ConfChangeV2, which is not supported".into()),
         Err(_) => Err(format!("unknown entry type {}", entry.r#type)),
     }
 }

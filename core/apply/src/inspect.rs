@@ -52,7 +52,7 @@ impl Inspection {
             return Ok(());
         }
         let change = Change::from_conf_change(change)
-            .map_err(|error| format!("a malformed change of the membership: {error}"))?;
+            .map_err(|error| format!("a malformed membership change: {error}"))?;
         // A rejected change is no obstacle: it changes nothing here either.
         let _ = apply_change(&mut self.cluster, change, self.max_learners);
         Ok(())
@@ -61,28 +61,28 @@ impl Inspection {
     fn request(&mut self, request: &InternalRaftRequest) -> Result<(), String> {
         if let Some(set) = request.downgrade_info_set.as_ref().filter(|set| set.enabled) {
             let target: Result<Version, _> = set.ver.parse();
-            return target.map(drop).map_err(|error| format!("a downgrade: {error}"));
+            return target.map(drop).map_err(|error| format!("a malformed downgrade target: {error}"));
         }
         if let Some(set) = &request.cluster_version_set {
-            let version = set.ver.parse().map_err(|error| format!("a cluster version: {error}"))?;
+            let version = set.ver.parse().map_err(|error| format!("a malformed cluster version: {error}"))?;
             return self.version(version);
         }
         if let Some(set) = &request.cluster_member_attr_set {
             let attributes = set.member_attributes.clone().unwrap_or_default();
             return self.attributes(MemberId(set.member_id), attributes.name, attributes.client_urls);
         }
-        if is_known(request) { Ok(()) } else { Err("a request of a kind that is not known".into()) }
+        if is_known(request) { Ok(()) } else { Err("a request of an unknown type".into()) }
     }
 
     fn attributes(&mut self, id: MemberId, name: String, client_urls: Vec<String>) -> Result<(), String> {
         let set = self.cluster.set_attributes(id, name, client_urls);
-        set.map(drop).map_err(|error| format!("a change of attributes: {error}"))
+        set.map(drop).map_err(|error| format!("a malformed update of member attributes: {error}"))
     }
 
     fn version(&mut self, version: Version) -> Result<(), String> {
         let (max, why) = self.version_max;
         if version.level() > max.level() {
-            return Err(format!("a raise of the cluster version to {version}, above {why} {max}"));
+            return Err(format!("a cluster version upgrade to {version}, above {why} {max}"));
         }
         self.cluster.set_version(version);
         Ok(())

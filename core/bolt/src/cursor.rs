@@ -88,7 +88,7 @@ impl<'a> Cursor<'a> {
     ) -> Result<()> {
         loop {
             if self.pages_left == 0 || self.path.len() >= MAX_DEPTH {
-                return Err(page.corrupt("the pages of the tree form no tree"));
+                return Err(page.corrupt("the B+tree has a cycle or is too deep"));
             }
             self.pages_left -= 1;
             let index = choose(&page)?;

@@ -290,7 +290,9 @@ impl Db {
         let base = self.root.state().clone();
         let pins = self.pins();
         let txid = next_txid(base.meta.txid, self.meta_slot);
-        self.space.begin(&pins).map_err(|page| base.pages.corrupt(page, "used twice, seen when freed"))?;
+        self.space
+            .begin(&pins)
+            .map_err(|page| base.pages.corrupt(page, "referenced twice, detected when freed"))?;
         if let Some((first, count)) = self.stored_freelist.take() {
             self.space.free(txid, first, count);
         }

@@ -41,7 +41,7 @@ pub enum Error {
     },
     /// A batch holds a key or value outside of the format's limits. Nothing was written.
     #[error(
-        "bucket {bucket:?}: key of {key_len} bytes with value of {value_len} bytes is outside of the limits"
+        "bucket {bucket:?}: key of {key_len} bytes with value of {value_len} bytes is outside bbolt's size limits"
     )]
     PairSize {
         /// Name of the bucket.
@@ -58,7 +58,7 @@ pub enum Error {
         bucket: String,
     },
     /// An earlier commit failed, so what is on the disk is not known; only a new opening tells.
-    #[error("{path}: unusable since a commit failed", path = path.display())]
+    #[error("{path}: unusable since a commit failed; check the disk, then restart the member", path = path.display())]
     Unusable {
         /// The file.
         path: PathBuf,

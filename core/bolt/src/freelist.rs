@@ -26,7 +26,9 @@ impl StoredFreelist {
     pub fn read(pages: &Pages, id: PageId, used: &mut PageSet) -> Result<Self> {
         let (bytes, header) = pages.read(id)?;
         if header.flags != FLAG_FREELIST {
-            return Err(pages.corrupt(id, format!("flags {:#x} of no list of free pages", header.flags)));
+            return Err(
+                pages.corrupt(id, format!("flags {:#x} are not those of a freelist page", header.flags))
+            );
         }
         let page_count = u64::from(header.overflow) + 1;
         if !used.insert(id, page_count) {
@@ -46,8 +48,10 @@ impl StoredFreelist {
         let mut ids = Vec::with_capacity(list.len());
         for free in list.iter().map(|number| PageId(u64::from_le_bytes(*number))) {
             if free < FIRST_DATA_PAGE || used.contains(free) || !listed.insert(free, 1) {
-                return Err(pages
-                    .corrupt(id, format!("lists page {free} as free, which is none, used or listed twice")));
+                return Err(pages.corrupt(
+                    id,
+                    format!("the freelist has page {free}, which is out of range, in use or listed twice"),
+                ));
             }
             ids.push(free);
         }

@@ -78,7 +78,8 @@ impl Pages {
         }
         if header.overflow > 0 {
             if u64::from(header.overflow) >= self.high_water.0 - id.0 {
-                let what = format!("{} more pages reach beyond page {}", header.overflow, self.high_water);
+                let what =
+                    format!("{} overflow pages reach beyond page {}", header.overflow, self.high_water);
                 return Err(self.corrupt(id, what));
             }
             let len = (header.overflow as usize + 1) * page_size;
@@ -191,7 +192,7 @@ impl<'a> NodePage<'a> {
     pub fn pair(&self, index: usize) -> Result<(&[u8], &[u8])> {
         let element = self.leaf(index)?;
         if element.flags != 0 {
-            return Err(self.pages.unsupported("a bucket in a bucket"));
+            return Err(self.pages.unsupported("a nested bucket"));
         }
         Ok((element.key, element.value))
     }
@@ -200,7 +201,7 @@ impl<'a> NodePage<'a> {
     pub fn into_value(self, index: usize) -> Result<Value<'a>> {
         match self.raw_leaf(index).map(|(flags, _, value)| (flags, value)) {
             Some((0, range)) => Ok(Value { page: self.bytes, range }),
-            Some(_) => Err(self.pages.unsupported("a bucket in a bucket")),
+            Some(_) => Err(self.pages.unsupported("a nested bucket")),
             None => Err(self.bad_element(index)),
         }
     }
@@ -241,9 +242,11 @@ impl<'a> NodePage<'a> {
             if self.kind == Kind::Leaf {
                 match (self.leaf(index)?.flags, content) {
                     (0, Content::Pairs) | (ELEMENT_BUCKET, Content::Buckets) => {}
-                    (0, Content::Buckets) => return Err(self.pages.unsupported("a plain key in the root")),
+                    (0, Content::Buckets) => {
+                        return Err(self.pages.unsupported("a non-bucket key in the root bucket"));
+                    }
                     (ELEMENT_BUCKET, Content::Pairs) => {
-                        return Err(self.pages.unsupported("a bucket in a bucket"));
+                        return Err(self.pages.unsupported("a nested bucket"));
                     }
                     (flags, _) => return Err(self.corrupt(format!("element {index} has flags {flags:#x}"))),
                 }

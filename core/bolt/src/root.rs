@@ -171,7 +171,7 @@ impl State {
             for index in 0..leaf.count() {
                 let element = leaf.leaf(index)?;
                 let bucket = BucketRoot::decode(element.value)
-                    .ok_or_else(|| leaf.corrupt(format!("element {index} is no descriptor of a bucket")))?;
+                    .ok_or_else(|| leaf.corrupt(format!("element {index} is not a bucket header")))?;
                 buckets.insert(Bytes::copy_from_slice(element.key), bucket);
             }
         }
@@ -294,7 +294,7 @@ pub(crate) fn newest_meta(file: &dyn File) -> Result<(Meta, PageId)> {
     }
     let data_pages = FIRST_DATA_PAGE..meta.high_water;
     if !data_pages.contains(&meta.root) || meta.freelist.is_some_and(|id| !data_pages.contains(&id)) {
-        return corrupt(format!("root or list of free pages is not within 2..{}", meta.high_water));
+        return corrupt(format!("root or freelist page is not within 2..{}", meta.high_water));
     }
     if meta.txid.0 >= u64::MAX / 2 {
         return corrupt(format!("transaction {} is out of range", meta.txid));

@@ -188,7 +188,7 @@ impl<'a> Update<'a, '_, '_> {
                 self.join_small(left)?;
             }
             (Nodes::Leaf(_), Nodes::Branch(_)) | (Nodes::Branch(_), Nodes::Leaf(_)) => {
-                return Err(self.pages.corrupt(page, "a leaf beside a branch"));
+                return Err(self.pages.corrupt(page, "a leaf page has a branch page as its sibling"));
             }
         }
         Ok(())

@@ -199,7 +199,8 @@ fn other_kinds_of_buckets_are_refused_by_name() {
     let leaf = (4..root_leaf / 4096).find(|page| bytes[page * 4096 + 8] == 2).unwrap() * 4096;
     let mut nested = bytes;
     nested[leaf + 16] = 1;
-    for (bytes, what) in [(plain_in_root, "a plain key in the root"), (nested, "a bucket in a bucket")] {
+    for (bytes, what) in [(plain_in_root, "a non-bucket key in the root bucket"), (nested, "a nested bucket")]
+    {
         match open_visited(&disk_with(&bytes), 4096).map(drop) {
             Err(Error::Unsupported { what: found, .. }) => assert_eq!(found, what),
             other => panic!("{other:?}"),

@@ -56,7 +56,7 @@ pub enum Error {
         found: MemberId,
     },
     /// A configuration change of a kind that etcd does not know, or whose parts contradict each other.
-    #[error("configuration change of type {0} is not known in this form")]
+    #[error("unsupported ConfChange type {0}")]
     BadChange(i32),
     /// Attributes are for a member that never was in the cluster.
     #[error("member {0} is unknown")]

@@ -48,10 +48,10 @@ pub enum Error {
     #[error("key not found")]
     KeyNotFound,
     /// A compaction overtook a read that did not name its revision: read again on a fresh view.
-    #[error("a compaction has overtaken the read")]
+    #[error("the revision was compacted during the read; retry")]
     Overtaken,
     /// The read has kept its view for too long: read again on a fresh one.
-    #[error("the read has outlived its view")]
+    #[error("the read's backend view was released; retry")]
     Outlived,
     /// A stored record does not decode.
     #[error("malformed record: {0}")]

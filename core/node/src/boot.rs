@@ -91,10 +91,10 @@ pub enum BootError {
     #[error(transparent)]
     Disk(#[from] vfs::Error),
     /// Another process uses the directory.
-    #[error("data directory {0} is in use by another process")]
+    #[error("data directory {0} is in use by another process; stop that process or change --data-dir")]
     InUse(PathBuf),
     /// The log is unreadable or damaged.
-    #[error("log: {0}")]
+    #[error("WAL: {0}")]
     Log(#[from] wal::Error),
     /// The snapshot files.
     #[error("snapshots: {0}")]
@@ -261,7 +261,9 @@ async fn create(
     let (mut db, mut scan) = open_backend(cx, &disk, paths).await?;
     // A crash between backend and log leaves an empty file behind; anything else has lost its log.
     if scan.consistent() > LogIndex(0) || scan.last_revision > 0 {
-        return Err(paths.refused(format!("it has data but no log in {}", paths.wal.display())));
+        return Err(
+            paths.refused(format!("it has data but no WAL in {}; check --wal-dir", paths.wal.display()))
+        );
     }
     db.commit(cx, initial_buckets()).await?;
     scan.visit(Bucket::Auth.name().as_bytes(), backend::AUTH_REVISION, &FIRST_AUTH_REVISION);
@@ -304,7 +306,8 @@ async fn restart(
     check(demands, paths, &db.root(), &scan, &cluster, &log)?;
     let seized = if config.forces_new_cluster {
         let seized = force_new_cluster(&mut log, &cluster, scan.consistent().0);
-        let why = "it joined its cluster too late to know itself: force the new cluster from another member";
+        let why =
+            "the member has not yet replicated its own addition; use --force-new-cluster on another member";
         Some(seized.ok_or_else(|| paths.refused(why.to_owned()))?)
     } else {
         None
@@ -508,17 +511,22 @@ pub(crate) fn check(
     };
     for (what, version) in [("storage", storage), ("cluster", cluster.version())] {
         if let Some(version) = version.filter(|version| version.level() > level) {
-            return Err(paths.refused(format!("its {what} version {version} is above {level}")));
+            return Err(paths.refused(format!("its {what} version {version} is above {level}; downgrade it with the etcd release that wrote it")));
         }
     }
     if let (Some(hold), Some(version)) = (demands.hold, cluster.version())
         && version > hold
     {
-        let reason = format!("its cluster version is {version} already and cannot be held at {hold}");
+        let reason = format!(
+            "its cluster version is {version} already and cannot be held at {hold}; raise or remove --hold-cluster-version"
+        );
         return Err(paths.refused(reason));
     }
     if cluster.is_removed(log.own()) {
-        return Err(paths.refused(format!("member {} was removed from its cluster for good", log.own())));
+        return Err(paths.refused(format!(
+            "member {} was permanently removed from its cluster; add it again with an empty data directory",
+            log.own()
+        )));
     }
     check_log(paths, scan, log)?;
     check_entries(demands, paths, scan, cluster, log)
@@ -531,13 +539,15 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootErr
     if consistent < snapshot {
         // The first words are etcd's.
         let reason = format!(
-            "failed to find database snapshot file (snap: snapshot file doesn't exist): the backend is at entry \
-             {consistent}, before the log's snapshot at {snapshot}"
+            "failed to find database snapshot file (snap: snapshot file doesn't exist): backend consistent index \
+             {consistent} is older than the WAL's snapshot index {snapshot}; check --wal-dir, or replace the member"
         );
         return Err(paths.inconsistent(reason));
     }
     if consistent > last {
-        let reason = format!("the backend is at entry {consistent}, behind the end of the log at {last}");
+        let reason = format!(
+            "backend consistent index {consistent} is ahead of the last WAL index {last}; check --wal-dir, or replace the member"
+        );
         return Err(paths.inconsistent(reason));
     }
     Ok(())
@@ -554,14 +564,14 @@ fn check_entries(
     let level = types::ETCD_VERSION.level();
     let mut inspection = Inspection {
         cluster: cluster.clone(),
-        version_max: demands.hold.map_or((level, "our own level"), |hold| (hold, "the held version")),
+        version_max: demands.hold.map_or((level, "the supported version"), |hold| (hold, "the held version")),
         max_learners: demands.max_learners,
     };
     let consistent = scan.consistent().0;
     for entry in log.entries.iter().filter(|entry| entry.index > consistent) {
         let inspected = apply::decode_payload(entry).and_then(|payload| inspection.take(&payload));
         if let Err(reason) = inspected {
-            return Err(paths.refused(format!("log entry {} is {reason}", entry.index)));
+            return Err(paths.refused(format!("WAL entry {} is {reason}", entry.index)));
         }
     }
     Ok(())
@@ -627,7 +637,9 @@ fn assemble(
     let own = log.own();
     let index = scan.consistent();
     let Some(term) = log.term(index) else {
-        return Err(paths.inconsistent(format!("entry {index} of the backend is not in the log")));
+        return Err(paths.inconsistent(format!(
+            "backend consistent index {index} is not in the WAL; check --wal-dir, or replace the member"
+        )));
     };
     let scheduled = scan.compaction(backend::META_SCHEDULED_COMPACT);
     let finished = scan.compaction(backend::META_FINISHED_COMPACT);

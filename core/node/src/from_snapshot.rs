@@ -88,7 +88,7 @@ pub enum RestoreError {
         found: [u8; DIGEST_BYTES],
     },
     /// The file is not the database of a member, or one that is damaged.
-    #[error("{path} is no usable snapshot: {reason}", path = path.display())]
+    #[error("{path} is not a valid snapshot: {reason}", path = path.display())]
     Unusable {
         /// The file.
         path: PathBuf,

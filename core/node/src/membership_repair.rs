@@ -105,7 +105,7 @@ fn replay<'a>(
     } else {
         V2Membership::parse(snapshot?.data.as_deref()?).ok()?.into()
     };
-    let version_max = (types::ETCD_VERSION.level(), "our own level");
+    let version_max = (types::ETCD_VERSION.level(), "the supported version");
     let mut told = Inspection { cluster, version_max, max_learners: usize::MAX };
     for payload in applied.filter_map(|entry| apply::decode_payload(entry).ok()) {
         let has_left_nothing = |cluster: &Cluster, id| cluster.member(id).or(records.member(id)).is_none();

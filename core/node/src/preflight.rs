@@ -169,7 +169,7 @@ impl ClusterFacts {
             return Finding::new(Grade::Obstacle, "no member reported its version");
         };
         if newest.level() > ETCD_VERSION.level() {
-            let text = format!("members run {shown}, and oxetcd is no later than {ETCD_VERSION}");
+            let text = format!("members run {shown}, and oxetcd supports releases up to {ETCD_VERSION}");
             return Finding::new(Grade::Obstacle, text);
         }
         let is_before = |agreeing: &Version| {
@@ -236,7 +236,7 @@ impl ClusterFacts {
             return Finding::new(Grade::Obstacle, text);
         }
         if others.count() < self.members.len() {
-            return Finding::new(Grade::Remark, "not all members could be compared; ask again");
+            return Finding::new(Grade::Remark, "not all members could be compared; run preflight again");
         }
         Finding::new(Grade::Fine, "all members have the same data")
     }
@@ -256,12 +256,12 @@ impl ClusterFacts {
                 "  start oxetcd's etcd on the same directory with the same flags{}",
                 hold.unwrap_or_default()
             ),
-            "  go on when `etcdctl endpoint health --cluster` is good".to_owned(),
+            "  continue when `etcdctl endpoint health --cluster` succeeds".to_owned(),
         ];
         steps.extend(match self.held() {
             Some(version) => vec![
                 format!("rollback: the same with etcd {} and without --hold-cluster-version", short(version)),
-                "to stay: start all members once more without --hold-cluster-version; rollback ends there"
+                "to finish: restart each member without --hold-cluster-version; rollback ends there"
                     .to_owned(),
             ],
             None => vec![
@@ -327,8 +327,8 @@ mod tests {
         check(|facts| facts.alarms = vec![("NOSPACE".into(), "m1".into())], Grade::Obstacle, "NOSPACE of m1");
         check(|facts| facts.members[2].is_learner = true, Grade::Remark, "m3 is a learner");
         check(|facts| facts.members[2].hash = Some((-1, 8)), Grade::Obstacle, "m1 and m3 differs");
-        check(|facts| facts.members[2].hash = Some((5, 8)), Grade::Remark, "ask again");
-        check(|facts| facts.members[2].hash = None, Grade::Remark, "ask again");
+        check(|facts| facts.members[2].hash = Some((5, 8)), Grade::Remark, "run preflight again");
+        check(|facts| facts.members[2].hash = None, Grade::Remark, "run preflight again");
     }
 
     #[test]

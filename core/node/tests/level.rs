@@ -125,7 +125,7 @@ fn entries_that_cannot_be_served_are_refused_before_anything_is_touched() {
     };
     let normal = EntryType::EntryNormal;
     check_refused(&held_at(6), normal, version("3.7.0"), "above the held version 3.6.0");
-    check_refused(&config(), normal, version("3.8.0"), "above our own level 3.7.0");
+    check_refused(&config(), normal, version("3.8.0"), "above the supported version 3.7.0");
     check_refused(&config(), normal, version("three"), "not a version");
     let old = V2Request::ClusterVersion(Version::new(3, 6, 0)).to_message(RequestId(1)).encode_to_vec();
     check_refused(&held_at(5), normal, old, "above the held version 3.5.0");
@@ -137,13 +137,13 @@ fn entries_that_cannot_be_served_are_refused_before_anything_is_touched() {
     let stranger = Some(ClusterMemberAttrSetRequest { member_id: 7, member_attributes: None });
     let attributes =
         InternalRaftRequest { cluster_member_attr_set: stranger, ..InternalRaftRequest::default() };
-    check_refused(&config(), normal, attributes.encode_to_vec(), "a change of attributes");
+    check_refused(&config(), normal, attributes.encode_to_vec(), "update of member attributes");
     // Field 5000, which no release has.
-    check_refused(&config(), normal, vec![0xc2, 0xb8, 0x02, 0x00], "of a kind that is not known");
+    check_refused(&config(), normal, vec![0xc2, 0xb8, 0x02, 0x00], "of an unknown type");
     check_refused(&config(), normal, vec![0xff], "malformed request");
     let change = EntryType::EntryConfChange;
     check_refused(&config(), change, vec![0xff], "malformed configuration change");
     let bad = ConfChange { node_id: 7, context: Some(Bytes::from_static(b"{")), ..ConfChange::default() };
-    check_refused(&config(), change, bad.encode_to_vec(), "a malformed change of the membership");
-    check_refused(&config(), EntryType::EntryConfChangeV2, vec![], "second form");
+    check_refused(&config(), change, bad.encode_to_vec(), "a malformed membership change");
+    check_refused(&config(), EntryType::EntryConfChangeV2, vec![], "ConfChangeV2");
 }

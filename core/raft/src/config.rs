@@ -73,22 +73,22 @@ pub struct Restored {
 pub enum Error {
     /// The log does not fit the hard state, the snapshot, the applied index, or what a leader says is committed. The
     /// member must stop: something that was acknowledged is lost.
-    #[error("the log does not fit its state: {0}")]
+    #[error("the Raft log is inconsistent with the hard state: {0}")]
     BrokenLog(String),
     /// The configuration cannot be. The member must stop.
-    #[error("the configuration is not valid: {0}")]
+    #[error("invalid Raft configuration: {0}")]
     Configuration(String),
     /// There is no leader, or it cannot take proposals now.
-    #[error("no leader takes proposals")]
+    #[error("proposal dropped: no leader is accepting proposals")]
     NoLeader,
     /// Too much is proposed and not applied yet.
-    #[error("too many bytes are proposed and not applied")]
+    #[error("proposal dropped: too many bytes are waiting to be applied")]
     TooMuchUncommitted,
     /// A message that no member sends.
     #[error("malformed message: {0}")]
     Malformed(&'static str),
     /// An answer from a member outside of the configuration.
-    #[error("answer from {0}, which is not a member")]
+    #[error("response from {0}, which is not a member")]
     UnknownMember(MemberId),
 }
 

@@ -119,7 +119,7 @@ impl Raft {
             return Ok(false);
         }
         if id.index > INDEX_MAX {
-            return Err(Error::Malformed("an index that no log reaches"));
+            return Err(Error::Malformed("index out of range"));
         }
         let conf_state = &metadata.conf_state;
         let mut members =

@@ -73,7 +73,7 @@ impl Raft {
     /// [`Error::TooMuchUncommitted`]; [`Error::Malformed`] for what cannot be proposed.
     pub(crate) fn append_proposals(&mut self, mut entries: Vec<Entry>) -> Result<(), Error> {
         if entries.is_empty() {
-            return Err(Error::Malformed("a proposal of nothing"));
+            return Err(Error::Malformed("a proposal without entries"));
         }
         if self.tracker.progress(self.id).is_none() || self.transferee != 0 {
             return Err(Error::NoLeader);
@@ -459,8 +459,10 @@ fn check_proposal(entry: &Entry) -> Result<(), Error> {
         Ok(EntryType::EntryNormal) => Ok(()),
         Ok(EntryType::EntryConfChange) => {
             let data = entry.data.clone().unwrap_or_default();
-            ConfChange::decode(data).map(drop).map_err(|_| Error::Malformed("a change that cannot be read"))
+            ConfChange::decode(data)
+                .map(drop)
+                .map_err(|_| Error::Malformed("a ConfChange that does not decode"))
         }
-        _ => Err(Error::Malformed("a proposal of a kind that is not supported")),
+        _ => Err(Error::Malformed("a proposal with an unsupported entry type")),
     }
 }

@@ -115,7 +115,7 @@ impl Log {
         let last = log.last();
         (log.durable, log.persisting) = (last, last);
         if committed > last {
-            let text = format!("commit index {committed} is behind the last entry {last}");
+            let text = format!("commit index {committed} is ahead of the last index {last}");
             return Err(Error::BrokenLog(text));
         }
         if applied < start.index || applied > committed {
@@ -234,7 +234,10 @@ impl Log {
     pub fn append(&mut self, entries: &[Entry]) -> Result<(), Error> {
         let Some(first) = entries.first() else { return Ok(()) };
         if first.index <= self.committed {
-            let text = format!("entry {} would replace one up to {}, committed", first.index, self.committed);
+            let text = format!(
+                "entry {} conflicts with entries committed up to index {}",
+                first.index, self.committed
+            );
             return Err(Error::BrokenLog(text));
         }
         self.truncate(first.index);

@@ -188,10 +188,10 @@ impl Raft {
     /// # Errors
     /// A fatal error means that the member must stop ([`Error::is_fatal`]); after any other the message was dropped.
     pub fn step(&mut self, message: Message) -> Result<(), Error> {
-        let kind = MessageType::try_from(message.r#type)
-            .map_err(|_| Error::Malformed("a kind that is not known"))?;
+        let kind =
+            MessageType::try_from(message.r#type).map_err(|_| Error::Malformed("unknown message type"))?;
         if is_local(kind) {
-            return Err(Error::Malformed("a kind that no member sends"));
+            return Err(Error::Malformed("local message type received from a peer"));
         }
         // A proposal or a read may come back to who passed it on, and the one who is to lead is the sender of that wish.
         // But what this member has made durable, or does as a leader, it knows itself.

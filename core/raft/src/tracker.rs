@@ -66,7 +66,7 @@ impl Tracker {
     pub fn apply(&mut self, change: &ConfChange, last: u64) -> Result<(), Error> {
         let id = change.node_id;
         let kind = ConfChangeType::try_from(change.r#type)
-            .map_err(|_| Error::Configuration(format!("unknown kind {} of change", change.r#type)))?;
+            .map_err(|_| Error::Configuration(format!("unknown ConfChange type {}", change.r#type)))?;
         let (mut voters, mut learners) = (self.voters.clone(), self.learners.clone());
         let is_known = self.progress(id).is_some();
         match kind {

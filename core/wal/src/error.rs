@@ -13,19 +13,19 @@ pub enum Error {
     #[error(transparent)]
     Disk(#[from] vfs::Error),
     /// Another process has the log open.
-    #[error("lock {}: another process has the log open", path.display())]
+    #[error("lock {}: another process has the WAL open; stop that process or change --wal-dir", path.display())]
     InUse {
         /// The locked segment.
         path: PathBuf,
     },
     /// There is a log already where one was to be made.
-    #[error("create log {}: it exists", dir.display())]
+    #[error("create WAL {}: it already exists", dir.display())]
     AlreadyExists {
         /// The directory of the log.
         dir: PathBuf,
     },
     /// No run of consecutive segments reaches back to the wanted index.
-    #[error("open log {}: no consecutive segments from index {index} on", dir.display())]
+    #[error("open WAL {}: segments are missing from index {index} on; replace the member, or restore a snapshot if quorum is lost", dir.display())]
     NoSegment {
         /// The directory of the log.
         dir: PathBuf,
@@ -33,7 +33,7 @@ pub enum Error {
         index: LogIndex,
     },
     /// The bytes are not a log, or not the one they claim to be.
-    #[error("read log {} at offset {offset}: expected {expected}, found {found}", path.display())]
+    #[error("read WAL {} at offset {offset}: expected {expected}, found {found}; the WAL is corrupt: replace the member, or restore a snapshot if quorum is lost", path.display())]
     Corrupt {
         /// The segment.
         path: PathBuf,
@@ -45,7 +45,7 @@ pub enum Error {
         found: String,
     },
     /// The log has the wanted snapshot's index under another term.
-    #[error("read log at snapshot {index}: expected term {expected_term}, found {found_term}")]
+    #[error("read WAL at snapshot {index}: expected term {expected_term}, found {found_term}")]
     SnapshotMismatch {
         /// Index of the snapshot.
         index: LogIndex,
@@ -55,7 +55,7 @@ pub enum Error {
         found_term: u64,
     },
     /// An earlier write or sync failed, so nothing is known about what is durable. The member must stop.
-    #[error("write log {}: an earlier write failed", dir.display())]
+    #[error("write WAL {}: an earlier write failed; check the disk, then restart the member", dir.display())]
     Poisoned {
         /// The directory of the log.
         dir: PathBuf,

@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
                 // Reserved space that is no multiple of a frame's alignment, or comes behind a frame without padding.
                 return Ok(Frame::None);
             }
-            let expected = format!("a length word of {WORD_LEN} bytes");
+            let expected = format!("a length field of {WORD_LEN} bytes");
             return Ok(Frame::CutShort { expected, found: format!("{left} bytes") });
         };
         self.load(self.offset, WORD_LEN as u64)?;

@@ -226,7 +226,7 @@ impl Collected {
         let term_before = self.hard_state.term;
         if state.term < term_before {
             return Err(record.corrupt(
-                format!("a state of term {term_before} or higher"),
+                format!("a hard state of term {term_before} or higher"),
                 format!("term {}", state.term),
             ));
         }

@@ -19,7 +19,7 @@ pub enum Error {
     #[error("etcdclient: bad endpoint {0:?}")]
     BadEndpoint(String),
     /// The token has characters that cannot be sent.
-    #[error("etcdclient: the token has other than visible characters")]
+    #[error("etcdclient: the auth token must be printable ASCII")]
     BadToken,
     /// No certificates to verify the server by.
     #[error(transparent)]
@@ -44,7 +44,7 @@ pub enum Error {
     #[error("sha256 checksum not found [bytes: {0}]")]
     SnapshotWithoutDigest(u64),
     /// A snapshot is not what the server has sent.
-    #[error("snapshot is damaged: its sha256 checksum does not match [bytes: {0}]")]
+    #[error("snapshot is corrupt: its sha256 checksum does not match [bytes: {0}]")]
     SnapshotDamaged(u64),
     /// The server, or the transport to it, answered with an error.
     #[error("{}", status_text(*.code, .message))]

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
 /// Why a call was not made: the connection had ended before.
-pub(crate) const ENDED: &str = "the connection has ended";
+pub(crate) const ENDED: &str = "the connection was closed";
 pub(crate) const CLOSED: &str =
     "the server closed the connection; check whether it requires TLS or a client certificate";
 /// The type of the frame that an HTTP/2 server begins with.

@@ -131,7 +131,7 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
     pub async fn receive(&mut self) -> Result<R> {
         match self.answers.receive().await? {
             Some(message) => Ok(message),
-            None => Err(Error::unavailable("the server has ended the stream")),
+            None => Err(Error::unavailable("the server closed the stream")),
         }
     }
 }

@@ -120,6 +120,6 @@ fn log(own: MemberId, finding: Finding) {
             "peer-id" = %member,
             "Detected compaction hash mismatch"
         ),
-        Finding::AlarmFailed(error) => tracing::warn!(%error, "failed to raise the alarm for corruption"),
+        Finding::AlarmFailed(error) => tracing::warn!(%error, "failed to raise the CORRUPT alarm"),
     }
 }

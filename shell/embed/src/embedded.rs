@@ -71,7 +71,7 @@ impl Builder {
                 Ok(Self { extensions: Extensions::of(&config), config, pages: Pages::default() })
             }
             Ok((Action::PrintHelp | Action::PrintVersion, _)) => {
-                Err(StartError::Flags("they ask for a text and not for a member".to_owned()))
+                Err(StartError::Flags("--help and --version start no member".to_owned()))
             }
             Err(failure) => Err(StartError::Flags(reason(&failure))),
         }

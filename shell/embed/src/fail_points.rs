@@ -119,7 +119,7 @@ fn perform(point: &str, act: Act) -> Option<String> {
         }
         Act::Panic => {
             let _answered = ANSWERING.lock();
-            let _closed = writeln!(std::io::stderr(), "fail point: the program ends at {point}");
+            let _closed = writeln!(std::io::stderr(), "fail point: exiting at {point}");
             // As a panic ends a program of Go. Ours would only end its thread.
             std::process::exit(2);
         }

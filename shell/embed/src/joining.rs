@@ -23,7 +23,7 @@ pub enum JoinError {
     #[error("{0}")]
     Discovery(String),
     /// The system gives no network.
-    #[error("cannot ask other members: {0}")]
+    #[error("cannot query peers: {0}")]
     Runtime(#[from] io::Error),
 }
 

@@ -136,7 +136,11 @@ fn serve(
     };
     let ended = running.wait_ended();
     if let Ended::Failed(reason) = &ended {
-        log.write(log::Level::Fatal, "the member cannot go on and stops", &[("error", Value::Text(reason))]);
+        log.write(
+            log::Level::Fatal,
+            "stopping the member after a fatal error",
+            &[("error", Value::Text(reason))],
+        );
         log.flush();
         return 1;
     }

@@ -257,7 +257,7 @@ impl Running {
         let ended = match notice {
             Ok(Notice::Ready) => return Ok(()),
             Ok(Notice::Ended(ended)) => ended,
-            Err(_) => Ended::Failed("the member's thread is gone".into()),
+            Err(_) => Ended::Failed("the member thread exited unexpectedly".into()),
         };
         *self.ended.lock() = Some(ended.clone());
         match ended {
@@ -363,7 +363,7 @@ impl Running {
             match self.notices.lock().recv() {
                 Ok(Notice::Ended(ended)) => break ended,
                 Ok(Notice::Ready) => {}
-                Err(_) => break Ended::Failed("the member's thread is gone".into()),
+                Err(_) => break Ended::Failed("the member thread exited unexpectedly".into()),
             }
         };
         if let Some(thread) = self.thread.lock().take() {
@@ -439,7 +439,11 @@ fn listen(
             _ if !has_twin && !address.is_tls() => Security::Plain,
             Some(tls) if has_twin => Security::Either(tls.clone()),
             Some(tls) => Security::Tls(tls.clone()),
-            None => return Err(listen("there is no certificate".into())),
+            None => {
+                return Err(listen(
+                    "no TLS certificate is configured; set the certificate and key flags".into(),
+                ));
+            }
         };
         listeners.push(
             listener.map_err(|error| listen(os::words(&error)))?.secured(security).limited(limit.clone()),

@@ -26,7 +26,7 @@ pub async fn handle(
         return refusal;
     }
     if settings.cors.refuses(request.headers()) {
-        return text_error(403, "pages of this origin may not call; see --cors");
+        return text_error(403, "origin not allowed; add it to --cors");
     }
     let headers = request.headers().clone();
     let path = request.uri().path();

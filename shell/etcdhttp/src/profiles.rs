@@ -29,13 +29,13 @@ const INDEX: &str = "<html>
 <body>
 <h1>/debug/pprof/</h1>
 <ul>
-<li><a href=\"allocs\">allocs</a>: who allocated memory since the start</li>
+<li><a href=\"allocs\">allocs</a>: allocations since startup</li>
 <li><a href=\"block\">block</a>: empty, as etcd's</li>
-<li><a href=\"cmdline\">cmdline</a>: the command line, its words with a zero byte between them</li>
+<li><a href=\"cmdline\">cmdline</a>: the command line, NUL-separated</li>
 <li><a href=\"goroutine?debug=1\">goroutine</a>: what each thread is doing now; as a profile without ?debug</li>
-<li><a href=\"heap\">heap</a>: who allocated the memory that is in use</li>
-<li><a href=\"mutex\">mutex</a>: who waits for locks, for a second or as long as ?seconds says</li>
-<li><a href=\"profile\">profile</a>: where processor time goes, for 30 seconds or as long as ?seconds says</li>
+<li><a href=\"heap\">heap</a>: live allocations</li>
+<li><a href=\"mutex\">mutex</a>: lock contention, for 1 s or ?seconds</li>
+<li><a href=\"profile\">profile</a>: CPU profile, for 30 s or ?seconds</li>
 <li><a href=\"threadcreate?debug=1\">threadcreate</a>: the same as goroutine</li>
 </ul>
 </body>
@@ -75,7 +75,7 @@ pub async fn profiles(path: &str, query: &str, command_line: &[String]) -> Optio
             let length = Duration::from_secs(seconds(query, SECONDS_OF_WAITS));
             made("mutex", move |is_abandoned| profile::lock_waits(length, is_abandoned)).await
         }
-        "trace" => failed(501, "trace: this program does not record that"),
+        "trace" => failed(501, "trace: Go execution traces are not supported"),
         _ => failed(404, "Unknown profile"),
     })
 }
@@ -120,7 +120,7 @@ async fn off_the_network<T: Send + 'static>(
     let result = unwind::spawn_blocking(move || work(&is_abandoned)).await;
     match result {
         Ok(result) => result.map_err(|error| format!("Could not enable profiling: {error}")),
-        Err(_) => Err("Could not enable profiling: the server stops".to_owned()),
+        Err(_) => Err("Could not enable profiling: the server is shutting down".to_owned()),
     }
 }
 
@@ -132,7 +132,7 @@ fn failed(status: u16, text: &str) -> HttpResponse {
 
 /// `/debug/requests` and `/debug/events`, where Go programs list traces of calls; there are none.
 pub(crate) fn traces(path: &str) -> HttpResponse {
-    let text = "No traces are kept. Calls that take long are lines of the log; /metrics counts all.";
+    let text = "No traces are kept. Slow RPCs are in the server log; /metrics counts all RPCs.";
     reply(200, HTML, format!("<html>\n<head><title>{path}</title></head>\n<body>{text}</body>\n</html>\n"))
 }
 

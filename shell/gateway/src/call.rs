@@ -80,7 +80,7 @@ async fn unary(
     let mut answers = send_one(route, headers, requests, connection).await?;
     let metadata = answers.head().await?;
     let Some(length) = answers.message().await? else {
-        return Err(Status::new(Code::Internal, "the call ended without an answer"));
+        return Err(Status::new(Code::Internal, "the RPC ended without a response"));
     };
     let mut json = JsonWriter::new(route.method().response, length);
     while json.written_bytes() < PIECE_BYTES {

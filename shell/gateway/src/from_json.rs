@@ -59,7 +59,7 @@ impl<'de> Visitor<'de> for Fields<'_> {
                 && is_there
                 && set_bit(&mut chosen, choice.into())
             {
-                let text = format_args!("another field than \"{}\" is chosen already", field.name);
+                let text = format_args!("field \"{}\" conflicts with another field of its oneof", field.name);
                 return Err(A::Error::custom(text));
             }
         }
@@ -180,8 +180,8 @@ impl<'de> Visitor<'de> for Value<'_> {
             Kind::String => "a string",
             Kind::Bytes => "a string in base64",
             Kind::Message(_) => "an object",
-            Kind::Enum(_) => "the name or the number of a value",
-            _ => "a whole number in range",
+            Kind::Enum(_) => "an enum name or number",
+            _ => "an integer in range",
         };
         write!(f, "{kind} for field \"{}\"", self.field.name)
     }

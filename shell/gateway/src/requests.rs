@@ -11,7 +11,7 @@ pub(crate) type RequestBody = UnsyncBoxBody<Bytes, Gone>;
 
 /// The client has left in the middle of its request.
 #[derive(Debug, thiserror::Error)]
-#[error("the client is gone")]
+#[error("the client disconnected")]
 pub(crate) struct Gone;
 
 /// Cuts a body into the values that stand in it.

@@ -10,7 +10,7 @@ use proto::schema::{Field, Kind, Label, Message};
 
 /// The bytes are no such message. They are our own, so this is a bug or damage in memory.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the answer cannot be read at its byte {position}")]
+#[error("cannot decode the response at byte {position}")]
 pub struct Malformed {
     position: usize,
 }

@@ -107,7 +107,7 @@ fn trailers_of(code: Code) -> HeaderMap {
 /// An error only means that the client is gone.
 pub(crate) fn note_departure(result: Result<(), h2::Error>) {
     if let Err(error) = result {
-        tracing::debug!(%error, "client left before its response");
+        tracing::debug!(%error, "client disconnected before the response");
     }
 }
 

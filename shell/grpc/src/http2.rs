@@ -75,7 +75,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
         tracing::debug!(%error, "http2 connection ended");
     }
     if let Some(violation) = wire.violation() {
-        tracing::warn!(peer = ?driver.peer.address, ?violation, "closed a connection that sent too much");
+        tracing::warn!(peer = ?driver.peer.address, ?violation, "closed a connection that flooded the server with control frames");
         wire.refuse(violation).await;
     }
 }
@@ -304,9 +304,9 @@ enum Ended {
     Protocol(#[from] h2::Error),
     #[error("write")]
     Write(#[from] io::Error),
-    #[error("no answer to a keep-alive ping")]
+    #[error("keepalive ping timed out")]
     Silent,
-    #[error("client does not read")]
+    #[error("client is not reading its responses")]
     Stuck,
 }
 

@@ -90,7 +90,7 @@ impl Loopback {
             // Each end closes the pipe when it is done, which ends the other one.
             let driven = async {
                 if let Err(error) = connection.await {
-                    tracing::debug!(%error, "call from an http handler was cut off");
+                    tracing::debug!(%error, "RPC from an HTTP handler was aborted");
                 }
             };
             tokio::join!(served, driven);
@@ -182,14 +182,14 @@ impl CallAnswers {
     /// What the call ended with, if it has no messages.
     pub async fn head(&mut self) -> Result<HeaderMap, Status> {
         let Answers::Awaited(response) = std::mem::replace(&mut self.state, Answers::Ended) else {
-            return Err(Status::new(Code::Internal, "an answer begins once"));
+            return Err(Status::new(Code::Internal, "response headers were sent twice"));
         };
         let (head, body) = response.await.map_err(|error| lost(&error))?.into_parts();
         match status::read_from(&head.headers) {
             Some(status) if status.code != Code::Ok => return Err(status),
             Some(_) => {}
             None if head.status == StatusCode::OK => self.state = Answers::Open(body, Bytes::new()),
-            None => return Err(Status::new(Code::Unknown, format!("answered with {}", head.status))),
+            None => return Err(Status::new(Code::Unknown, format!("responded with {}", head.status))),
         }
         Ok(head.headers)
     }
@@ -225,7 +225,7 @@ impl CallAnswers {
             return Ok(Bytes::new());
         }
         let Some(bytes) = self.take(self.left).await? else {
-            return Err(Status::new(Code::Unavailable, "the answer is not whole"));
+            return Err(Status::new(Code::Unavailable, "the response is truncated"));
         };
         self.left -= bytes.len();
         Ok(bytes)
@@ -248,7 +248,7 @@ impl CallAnswers {
                     return match trailers.as_ref().and_then(status::read_from) {
                         Some(status) if status.code == Code::Ok => Ok(None),
                         Some(status) => Err(status),
-                        None => Err(Status::new(Code::Internal, "the call ended without a status")),
+                        None => Err(Status::new(Code::Internal, "the RPC ended without a status")),
                     };
                 }
             }

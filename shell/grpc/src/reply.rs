@@ -75,7 +75,10 @@ impl LongMessage {
         match self.left.checked_sub(piece.len()) {
             Some(left) => self.left = left,
             None => {
-                return Err(Status::new(Code::Internal, "the answer has not the length that was announced"));
+                return Err(Status::new(
+                    Code::Internal,
+                    "the response length differs from its length prefix",
+                ));
             }
         }
         Ok(Some(piece))

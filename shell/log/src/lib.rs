@@ -62,10 +62,10 @@ pub enum Error {
     #[error("can't find journal (dial unixgram {}: connect: {})", journal::SOCKET, os::words(.0))]
     Journal(io::Error),
     /// The thread that writes cannot be started.
-    #[error("cannot start the thread that writes the log")]
+    #[error("cannot start the logging thread")]
     Thread(#[source] io::Error),
     /// `tracing` has a subscriber already.
-    #[error("a log is installed already")]
+    #[error("a logger is already installed")]
     Installed,
 }
 

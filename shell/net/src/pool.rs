@@ -288,7 +288,7 @@ fn start_thread(index: usize, name: String) -> Result<Thread, Error> {
     match result.recv() {
         Ok(Ok(())) => Ok(Thread { commands, join: Mutex::new(Some(join)) }),
         Ok(Err(source)) => Err(start(source)),
-        Err(_) => Err(start(io::Error::other("it ended at once"))),
+        Err(_) => Err(start(io::Error::other("the thread exited during startup"))),
     }
 }
 
@@ -376,7 +376,7 @@ impl LocalServer {
                 .map(|socket| self.spawn(Box::new(socket), Peer::default(), security, permit)),
         };
         if let Err(error) = prepared {
-            tracing::debug!(%error, "accepted connection is gone");
+            tracing::debug!(%error, "failed to register an accepted connection");
         }
     }
 

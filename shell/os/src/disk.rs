@@ -274,7 +274,7 @@ impl File for RealFile {
             let piece = &data[done..data.len().min(done + WRITE_BYTES)];
             match retry_on_intr(|| rustix::io::pwrite(self.open.fd(), piece, at)) {
                 Ok(0) => {
-                    let detail = "the system wrote nothing";
+                    let detail = "write returned 0 bytes";
                     return Err(Error::new("write", self.open.path(), ErrorKind::Other, detail));
                 }
                 Ok(count) => done += count,

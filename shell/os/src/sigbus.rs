@@ -99,7 +99,7 @@ extern "C" fn on_bus_error(_signal: i32, info: *mut libc::siginfo_t, _context: *
 /// Prints the line; formats by hand because allocating or locking in a handler can hang.
 fn report(slot: &Slot, offset: usize) {
     let mut line = Line { bytes: [0; PATH_LEN_MAX + 160], len: 0 };
-    line.push(b"fatal: the disk failed under a mapped file, or the file was cut: ");
+    line.push(b"fatal: SIGBUS, disk I/O error or truncation of a memory-mapped file: ");
     for cell in slot.path.iter().take(slot.path_len.load(Ordering::Relaxed)) {
         line.push(&[cell.load(Ordering::Relaxed)]);
     }

@@ -43,7 +43,7 @@ fn a_page_that_cannot_be_read_ends_the_process_with_file_and_offset() {
     let text = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{text}");
     let line = format!(
-        "fatal: the disk failed under a mapped file, or the file was cut: {} at offset 8207\n",
+        "fatal: SIGBUS, disk I/O error or truncation of a memory-mapped file: {} at offset 8207\n",
         cut.display()
     );
     assert_eq!(text, line);

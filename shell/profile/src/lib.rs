@@ -30,13 +30,13 @@ const PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Somebody else is making one.
-    #[error("a profile is already being made")]
+    #[error("profiling is already in progress; retry when it has finished")]
     Busy,
     /// The system refuses what a profile needs.
-    #[error("threads cannot be looked at")]
+    #[error("cannot sample threads")]
     System(#[from] std::io::Error),
     /// This program does not note allocations.
-    #[error("allocations are not noted")]
+    #[error("allocation sampling is off; start with --enable-pprof")]
     NotNoted,
 }
 

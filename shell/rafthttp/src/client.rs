@@ -39,16 +39,16 @@ pub enum Error {
     #[error("timed out")]
     Timeout,
     /// The answer is an error.
-    #[error("the peer answers {0}")]
+    #[error("the peer responded with {0}")]
     Status(u16),
     /// It cannot tell; why.
     #[error("{0}")]
     Refused(String),
     /// It says something else than was asked for.
-    #[error("unusable answer: {0}")]
+    #[error("invalid response: {0}")]
     Answer(String),
     /// More than was asked for.
-    #[error("the answer is longer than {0} bytes")]
+    #[error("the response is longer than {0} bytes")]
     TooLarge(usize),
 }
 

@@ -22,7 +22,7 @@ const WHOLE: u8 = 2;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
     /// Longer than any message.
-    #[error("a message of {0} bytes was announced")]
+    #[error("message length of {0} bytes exceeds the limit")]
     TooLarge(u64),
     /// No such frame.
     #[error("unknown frame type {0}")]

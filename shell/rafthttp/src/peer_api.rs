@@ -57,7 +57,7 @@ impl Client {
         let response = self.get(url, "/members").await?;
         let id = response.headers().get(CLUSTER_ID).and_then(|id| id.to_str().ok());
         let id = id.and_then(|id| u64::from_str_radix(id, 16).ok());
-        let id = id.ok_or_else(|| Error::Answer("it names no cluster".into()))?;
+        let id = id.ok_or_else(|| Error::Answer("no cluster ID".into()))?;
         let members = Member::list_from_json(response.body());
         Ok((ClusterId(id), members.map_err(|error| Error::Answer(error.to_string()))?))
     }

@@ -20,7 +20,11 @@ pub(crate) async fn run(
 ) {
     let Some(channel) = crate::target::channel(&options.collector) else {
         let error = "expected host:port, dns:///host:port or unix:PATH";
-        tracing::warn!(address = options.collector, error, "traces cannot be sent to this address");
+        tracing::warn!(
+            address = options.collector,
+            error,
+            "cannot export traces; check --distributed-tracing-address"
+        );
         return;
     };
     let mut collector = Collector { calls: Grpc::new(channel), options, is_lost: false };
@@ -75,7 +79,7 @@ impl Collector<'_> {
         let error = match timeout(time, self.call(request)).await {
             Ok(Ok(())) => None,
             Ok(Err(status)) => Some(status.message().to_owned()),
-            Err(_) => Some("no answer in time".to_owned()),
+            Err(_) => Some("export timed out".to_owned()),
         };
         if let Some(error) = &error
             && !self.is_lost
@@ -83,7 +87,7 @@ impl Collector<'_> {
             tracing::warn!(
                 address = self.options.collector,
                 error,
-                "traces are lost until the collector takes them"
+                "failed to export traces; dropping spans until the collector recovers"
             );
         }
         self.is_lost = error.is_some();

@@ -45,13 +45,15 @@ pub enum Error {
     )]
     UnsupportedSuite(String, String),
     /// Neither version is left.
-    #[error("TLS 1.2 is the highest version allowed, and the cipher suites {0} do not belong to it")]
+    #[error(
+        "the maximum version is TLS 1.2, but {0} are not TLS 1.2 cipher suites; change --cipher-suites or --tls-max-version"
+    )]
     NoSuite(String),
     /// No authorities on this machine.
     #[error("the system has no CA certificates; install them or name a CA file")]
     NoAuthorities,
     /// A certificate that could not be made.
-    #[error("cannot make a certificate: {0}")]
+    #[error("cannot generate a self-signed certificate: {0}")]
     SelfSigned(String),
     /// Lifetime of zero years.
     #[error("selfSignedCertValidity is invalid,it should be greater than 0")]

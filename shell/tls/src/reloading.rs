@@ -56,7 +56,7 @@ impl<T> Reloading<T> {
         let before = state.complaint.clone();
         self.refresh(&mut state);
         if let Some(error) = state.complaint.as_ref().filter(|error| Some(*error) != before.as_ref()) {
-            tracing::warn!(%error, "cannot use changed TLS files; going on with those before");
+            tracing::warn!(%error, "failed to reload TLS files; keeping the previous ones");
         }
         state.value.clone()
     }

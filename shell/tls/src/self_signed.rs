@@ -74,7 +74,11 @@ fn make(identity: &Identity, directory: &Path, hosts: &[String], years: u64) -> 
         .not_before
         .checked_add(Duration::seconds(days.saturating_mul(24 * 60 * 60)))
         .filter(|end| end.year() <= YEAR_MAX)
-        .ok_or_else(|| Error::SelfSigned(format!("{years} years are too many")))?;
+        .ok_or_else(|| {
+            Error::SelfSigned(format!(
+                "a validity of {years} years is out of range; lower --self-signed-cert-validity"
+            ))
+        })?;
     tracing::warn!(
         "certificate-validity-bound-not-after" = %params.not_after,
         "automatically generate certificates"

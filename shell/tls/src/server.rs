@@ -152,7 +152,7 @@ impl Server {
         let rejected = match accepted {
             Ok(Ok(accepted)) => return Some(accepted),
             Ok(Err(rejected)) => *rejected,
-            Err(_) => Rejected { reason: "tls: handshake took too long".into(), ..Rejected::default() },
+            Err(_) => Rejected { reason: "tls: handshake timed out".into(), ..Rejected::default() },
         };
         self.log(&rejected, remote);
         None

@@ -178,6 +178,6 @@ impl Authenticator for Local {
 fn random_bytes() -> service::Result<[u8; 16]> {
     let mut bytes = [0; 16];
     os::entropy::fill(&mut bytes)
-        .map_err(|error| Error::internal(format_args!("no random numbers: {error}")))?;
+        .map_err(|error| Error::internal(format_args!("cannot read random bytes: {error}")))?;
     Ok(bytes)
 }

@@ -72,7 +72,7 @@ impl Source {
             Records::Copied => self.answer.next_copied(),
             Records::Lost => return Err(Error::Outlived),
         };
-        piece.ok_or_else(|| Error::BadRecord("the answer is shorter than announced".to_owned()))
+        piece.ok_or_else(|| Error::BadRecord("the response is shorter than its length prefix".to_owned()))
     }
 
     /// Goes on with the newest view, so that a client that reads slowly does not keep old pages from being used again.

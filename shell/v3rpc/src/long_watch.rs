@@ -74,7 +74,8 @@ impl Source {
                 return Err(Error::Compacted);
             }
             let piece = self.events.next_piece(store)?;
-            self.piece = piece.ok_or_else(|| Error::BadRecord("events are gone".to_owned()))?;
+            self.piece =
+                piece.ok_or_else(|| Error::BadRecord("the events are no longer readable".to_owned()))?;
         }
         Ok(self.piece.split_to(most.min(self.piece.len())))
     }

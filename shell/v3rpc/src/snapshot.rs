@@ -44,7 +44,7 @@ pub(crate) async fn snapshot(
         done.send(read_image(&image, &blobs))
     };
     unwind::spawn_thread("backup", work).map_err(|error| {
-        Status::new(Code::Unavailable, format!("etcdserver: no thread for the snapshot: {error}"))
+        Status::new(Code::Unavailable, format!("etcdserver: cannot start the snapshot thread: {error}"))
     })?;
     while let Some(blob) = read.recv().await {
         let file_bytes = caller.view()?.state.store.data().file().size_bytes();
@@ -103,7 +103,7 @@ impl Budget {
         if is_taken && growth <= self.growth_bytes {
             return Ok(());
         }
-        let text = "etcdserver: the snapshot is taken too slowly to keep its state, try again";
+        let text = "etcdserver: the client reads the snapshot too slowly; retry over a faster connection";
         Err(Status::new(Code::Unavailable, text))
     }
 }

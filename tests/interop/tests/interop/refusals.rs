@@ -128,7 +128,7 @@ fn a_full_disk_is_refused_and_a_disk_that_fills_up_stops_the_member_without_loss
     assert!(acknowledged > 0);
     let status = server.wait();
     assert_eq!(status.code(), Some(1), "{status}");
-    assert!(server.log().contains("cannot go on"), "{}", server.log());
+    assert!(server.log().contains("after a fatal error"), "{}", server.log());
     // More room: everything acknowledged is there.
     let remount = ["-o", "remount,size=400m"];
     assert!(Command::new("mount").args(remount).arg(&mount).status().is_ok_and(|status| status.success()));
