@@ -1,0 +1,105 @@
+//! Runs the `sh` blocks of the manual's how-to pages.
+//!
+//! A page is one `bash -euo pipefail` script, in an empty directory and in network and PID namespaces of its own: it may
+//! use fixed ports and cannot leak a process. A `text` block directly after an `sh` block is that block's whole standard
+//! output, with `...` for any text within a line.
+
+use interop::{Programs, Scratch, ours, skip};
+use std::path::Path;
+use std::process::Command;
+
+const NAMESPACES: [&str; 5] = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"];
+const END_OF_BLOCK: &str = "==end-of-block==";
+
+#[derive(Debug, PartialEq)]
+struct Example<'a> {
+    commands: &'a str,
+    output: Option<&'a str>,
+}
+
+fn examples(page: &str) -> Vec<Example<'_>> {
+    let split = |text| str::split_once(text, "```").expect("the block is closed");
+    let blocks = page.split("```sh\n").skip(1).map(split);
+    blocks
+        .map(|(commands, rest)| {
+            let output = rest.trim_start().strip_prefix("```text\n").map(|text| split(text).0);
+            Example { commands, output }
+        })
+        .collect()
+}
+
+fn line_matches(shown: &str, line: &str) -> bool {
+    let Some((start, rest)) = shown.split_once("...") else { return shown == line };
+    line.strip_prefix(start).is_some_and(|line| {
+        (0..=line.len()).filter_map(|at| line.get(at..)).any(|end| line_matches(rest, end))
+    })
+}
+
+fn output_matches(shown: &str, output: &str) -> bool {
+    shown.lines().count() == output.lines().count()
+        && shown.lines().zip(output.lines()).all(|(shown, line)| line_matches(shown, line.trim_end()))
+}
+
+fn run_page(name: &str) {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl", "etcd-3.6"]) else { return };
+    let probe =
+        Command::new("unshare").args(NAMESPACES).args(["bash", "-c", "type ip curl jq openssl"]).output();
+    if !probe.is_ok_and(|output| output.status.success()) {
+        return skip("namespaces, ip, curl, jq and openssl are needed");
+    }
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+    let page = std::fs::read_to_string(docs.join(name).with_extension("md")).expect("the page exists");
+    let examples = examples(&page);
+    assert!(examples.iter().any(|example| example.output.is_some()), "{name}.md shows no output");
+
+    let blocks: Vec<_> =
+        examples.iter().map(|example| format!("{}printf {END_OF_BLOCK}\n", example.commands)).collect();
+    let script = format!("ip link set lo up\n{}", blocks.concat());
+    let scratch = Scratch::new(&format!("manual-{name}"));
+    let mut command = Command::new("unshare");
+    command.args(NAMESPACES).args(["timeout", "100", "bash", "-euo", "pipefail", "-c", &script]);
+    command.current_dir(scratch.path()).env_clear().env("GO_ETCD", programs.path("etcd-3.6"));
+    command.env("PATH", format!("{}:{}", ours("").display(), std::env::var("PATH").expect("PATH is set")));
+    let outcome = programs.run_command(&mut command);
+
+    let mut rest = outcome.stdout.as_str();
+    for Example { commands, output: shown } in examples {
+        let Some((output, later)) = rest.split_once(END_OF_BLOCK) else {
+            panic!("{name}.md: {} in\n{commands}\n{rest}\n{}", outcome.status, outcome.stderr);
+        };
+        if let Some(shown) = shown {
+            assert!(
+                output_matches(shown, output),
+                "{name}.md:\n{commands}\nprints\n{output}\ninstead of\n{shown}"
+            );
+        }
+        rest = later;
+    }
+}
+
+macro_rules! pages {
+    ($($page:ident),*) => {$(
+        #[test]
+        fn $page() {
+            run_page(stringify!($page));
+        }
+    )*};
+}
+
+pages!(auth, backup, clustering, configuration, maintenance, migration, monitoring, tls, troubleshooting);
+
+#[test]
+fn only_an_adjacent_text_block_is_output() {
+    let page = "```sh\na\n```\n\n```text\nb\n```\n```sh\nc\n```\nProse.\n```text\nd\n```\n";
+    let expected =
+        [Example { commands: "a\n", output: Some("b\n") }, Example { commands: "c\n", output: None }];
+    assert_eq!(examples(page), expected);
+}
+
+#[test]
+fn an_ellipsis_matches_within_one_line() {
+    assert!(output_matches("a ... c\nd\n", "a b c c\nd\n"));
+    for wrong in ["a b c\n", "a b c\nd\ne\n", "a b\nc\nd\n", "a b c e\nd\n", "a b c\ndd\n"] {
+        assert!(!output_matches("a ... c\nd\n", wrong), "{wrong}");
+    }
+}
