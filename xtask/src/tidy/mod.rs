@@ -1,6 +1,7 @@
-//! Rules that neither the compiler nor Clippy knows: see [`layers`] and [`sources`].
+//! Rules that neither the compiler nor Clippy knows: see [`layers`], [`links`] and [`sources`].
 
 mod layers;
+mod links;
 mod sources;
 mod spawns;
 

@@ -46,6 +46,7 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
             let shown = path.strip_prefix(root).unwrap_or(&path).to_string_lossy().into_owned();
             let text = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
             check_file(&shown, &text, breaches);
+            super::links::check(root, &shown, &text, breaches);
             promised.retain(|test| !shown.ends_with(".rs") || !text.contains(&format!("fn {test}(")));
         }
     }
