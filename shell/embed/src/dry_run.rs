@@ -28,14 +28,15 @@ pub struct DryRun {
 }
 
 impl DryRun {
-    /// Loads the TLS and JWT files and checks listeners and log outputs. The data directory is not written to. While the
-    /// member `is_running`, its ports are expected to be in use.
+    /// Loads the TLS and JWT files and checks listeners, log outputs and permissions. The data directory is not written
+    /// to. While the member `is_running`, its ports are expected to be in use.
     ///
     /// # Errors
     /// Why the server would not start.
     pub fn new(config: &Config, is_running: bool) -> Result<Self, String> {
         config.check_listeners().map_err(|error| error.to_string())?;
         check_log_outputs(&config.logging)?;
+        check_data_access(config)?;
         let mut config = config.clone();
         let makes_certificates = config.peer_auto_tls || config.settings.bool("auto-tls");
         let scratch = makes_certificates.then(Scratch::new).transpose()?;
@@ -85,9 +86,33 @@ fn check_log_outputs(logging: &config::Logging) -> Result<(), String> {
             Err(format!("log output {path} is a directory; name a file"))
         }
         // Rotation creates the directory.
-        path if logging.rotation.is_some() && !log::file_path(path).exists() => Ok(()),
+        path if logging.rotation.is_some() && !log::file_path(path).exists() => {
+            check_creatable(&log::file_path(path))
+        }
         path => check_writable(&log::file_path(path)),
     })
+}
+
+/// A directory that another user's etcd wrote may be readable and still not writable.
+fn check_data_access(config: &Config) -> Result<(), String> {
+    let member = config.data_path().join("member");
+    let wal = config.wal_dir.as_deref().map_or_else(|| member.join("wal"), gostd::arg::to_path);
+    let files = std::fs::read_dir(&wal).into_iter().flatten().flatten().map(|entry| entry.path());
+    let last_segment = files.filter(|path| path.extension().is_some_and(|it| it == "wal")).max();
+    let paths = [member.join("snap"), member.join("snap/db"), wal].into_iter().chain(last_segment);
+    paths
+        .filter(|path| path.exists())
+        .try_for_each(|path| check_writable(&path))
+        .map_err(|cause| format!("{cause}; the member's user must be able to write its data directory"))
+}
+
+/// Whether this user can create `path` along with its missing parents.
+fn check_creatable(path: &Path) -> Result<(), String> {
+    let existing = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    if !existing.is_dir() {
+        return Err(format!("mkdir {}: not a directory", existing.display()));
+    }
+    check_writable(existing)
 }
 
 /// Whether this user can write `path`, or create it.
@@ -115,5 +140,23 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         let _best_effort = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rotated_log_needs_a_directory_that_can_be_created() {
+        let scratch = Scratch::new().unwrap();
+        std::fs::write(scratch.0.join("file"), "").unwrap();
+        let check = |output: &str| {
+            let output = format!("--log-outputs={}", scratch.0.join(output).display());
+            let (config, _) = parse(&["--enable-log-rotation".into(), output], &[]).unwrap();
+            check_log_outputs(&config.logging)
+        };
+        assert_eq!(check("new/logs/etcd.log"), Ok(()));
+        assert!(check("file/logs/etcd.log").unwrap_err().contains("not a directory"));
     }
 }
