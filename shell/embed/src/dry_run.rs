@@ -5,6 +5,7 @@ use crate::options::{Address, Options};
 use config::{Action, Config, Notice};
 use rustix::fs::{Access, access};
 use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
@@ -57,6 +58,7 @@ impl DryRun {
             }
             check_listener(address, is_running || options.reuse_port)?;
         }
+        check_distinct_ports(&options)?;
         Ok(Self { options, _certificates: scratch })
     }
 
@@ -76,6 +78,33 @@ fn check_listener(address: &Address, may_be_in_use: bool) -> Result<(), String> 
             _ => Ok(()),
         },
     }
+}
+
+/// Two listeners cannot share a port, except as the http and https URL of one flag.
+fn check_distinct_ports(options: &Options) -> Result<(), String> {
+    let flags = [
+        &options.client_addresses,
+        &options.client_http_addresses,
+        &options.monitoring_addresses,
+        &options.peer_addresses,
+    ];
+    let mut taken = Vec::<(usize, SocketAddr)>::new();
+    for (flag, addresses) in flags.into_iter().enumerate() {
+        for address in addresses {
+            let (Address::Tcp(new) | Address::TcpTls(new)) = *address else { continue };
+            let covers = |a: SocketAddr, b: SocketAddr| a.ip() == b.ip() || a.ip().is_unspecified();
+            let collides = |old: &(usize, SocketAddr)| {
+                *old != (flag, new)
+                    && old.1.port() == new.port()
+                    && (covers(old.1, new) || covers(new, old.1))
+            };
+            if new.port() != 0 && !options.reuse_port && taken.iter().any(collides) {
+                return Err(format!("listen tcp {new}: two listen URLs use this port; change one"));
+            }
+            taken.push((flag, new));
+        }
+    }
+    Ok(())
 }
 
 fn check_log_outputs(logging: &config::Logging) -> Result<(), String> {

@@ -143,6 +143,7 @@ fn an_approved_member_starts_and_rejoins() {
         ("--log-outputs=/missing/log", "/missing/log"),
         ("--listen-metrics-urls=unix:///missing/socket", "/missing/socket"),
         ("--hold-cluster-version=3.6", "below the cluster version"),
+        (&format!("--listen-metrics-urls=http://{}", cluster.endpoint(2)), "two listen URLs"),
         ("--force-new-cluster", "would split"),
         ("--enable-v2", "v2 API"),
         ("--wal-dir=/missing/wal", "no WAL"),
