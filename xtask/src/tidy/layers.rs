@@ -16,8 +16,10 @@ const CORE: &[&str] = &[
     "backend",
     "mvcc",
     "watch",
+    "v2store",
     "membership",
     "auth",
+    "v2api",
     "apply",
     "lease",
     "node",
@@ -29,8 +31,8 @@ const CORE: &[&str] = &[
 /// Crates that touch the world and decide nothing; they stand on all of core.
 const SHELL: &[&str] = &[
     "unwind", "dial", "os", "log", "metrics", "profile", "tls", "jwt", "net", "grpc", "spans", "rafthttp",
-    "client", "v3rpc", "gateway", "etcdhttp", "embed", "cli", "utl", "ctl", "proxy", "etcd", "etcdctl",
-    "etcdutl", "oxetcd",
+    "client", "v3rpc", "gateway", "v2http", "etcdhttp", "embed", "cli", "utl", "ctl", "proxy", "etcd",
+    "etcdctl", "etcdutl", "oxetcd",
 ];
 
 /// Simulator, benchmark, tests and tasks; they stand on everything.
