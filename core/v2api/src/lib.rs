@@ -1,5 +1,16 @@
-//! The v2 API without I/O.
+//! etcd 3.5's v2 API without I/O: routes, request parsing, v2 auth and responses.
+//!
+//! [`Exchange::respond`] turns one HTTP request into calls of a [`Backend`].
 
+mod auth;
 mod backend;
+mod form;
+mod keys;
+mod members;
+mod message;
+mod routes;
 
 pub use backend::{Backend, Member, MemberError, Pending, Status, Watch};
+pub use keys::{DEPTH_MAX, Events};
+pub use message::{HttpRequest, HttpResponse};
+pub use routes::{Exchange, Passwords, State, body_limit, serves};

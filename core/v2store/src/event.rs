@@ -104,7 +104,7 @@ impl Node {
 pub struct Event {
     /// What happened.
     pub action: Action,
-    /// The key afterwards.
+    /// The key afterwards. JSON omits the default node.
     pub node: Node,
     /// The key before.
     pub prev_node: Option<Node>,
@@ -142,7 +142,18 @@ impl Event {
     }
 
     pub(crate) fn write(&self, out: &mut Object, prefix: &[u8]) {
-        self.node.open(out.string("action", self.action.name()).raw("node", "{"), prefix);
+        out.string("action", self.action.name());
+        if self.node != Node::default() {
+            self.write_node(out, prefix);
+        }
+        if let Some(node) = &self.prev_node {
+            node.open(out.raw("prevNode", "{"), prefix);
+            node.close(out);
+        }
+    }
+
+    fn write_node(&self, out: &mut Object, prefix: &[u8]) {
+        self.node.open(out.raw("node", "{"), prefix);
         let (mut parents, mut last) = (Vec::<&Node>::new(), &self.node);
         for (depth, node) in &self.listing {
             if *depth > parents.len() {
@@ -157,10 +168,6 @@ impl Event {
         }
         last.close(out);
         parents.iter().rev().for_each(|parent| parent.close(out.push("]")));
-        if let Some(node) = &self.prev_node {
-            node.open(out.raw("prevNode", "{"), prefix);
-            node.close(out);
-        }
     }
 }
 

@@ -158,7 +158,10 @@ fn read_history(queue: Value<'_>) -> Result<History, SnapshotError> {
 
 fn read_node(node: Value<'_>) -> Result<Node, SnapshotError> {
     Ok(Node {
-        key: field(node, "key", Value::bytes)?.unwrap_or_default().into(),
+        key: field(node, "key", Value::bytes)?
+            .filter(|key| !key.is_empty())
+            .ok_or_else(|| invalid("key"))?
+            .into(),
         value: field(node, "value", Value::bytes)?.map(Bytes::from),
         dir: node.field("dir").is_some_and(Value::is_true),
         expiration: field(node, "expiration", time)?.flatten(),

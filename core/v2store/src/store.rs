@@ -73,6 +73,11 @@ impl Store {
             .any(|entry| !READ_ONLY.contains(&&*entry.path))
     }
 
+    /// Whether the keys or the history show a write by a client.
+    pub fn was_used(&self) -> bool {
+        self.has_user_data() || self.history.since(0).any(|event| !event.node.key.starts_with(b"/0/"))
+    }
+
     /// The body of `/v2/stats/store`.
     pub fn stats_json(&self, watchers: usize) -> String {
         self.stats.to_json(watchers)

@@ -40,7 +40,7 @@ pub(crate) fn parse_time(text: &str) -> Option<i64> {
     let (clock, zone) = rest.split_at(rest.find(['Z', '+', '-'])?);
     let (clock, fraction) = clock.split_once('.').unwrap_or((clock, ""));
     let [year, month @ 1..=12, day @ 1..=31] = numbers(date, '-')? else { return None };
-    let [hour @ ..24, minute @ ..60, second @ ..60] = numbers(clock, ':')? else { return None };
+    let [hour @ 0..24, minute @ 0..60, second @ 0..60] = numbers(clock, ':')? else { return None };
     let [zone_hours, zone_minutes] = if zone == "Z" { [0, 0] } else { numbers(&zone[1..], ':')? };
     let offset = (zone_hours * 60 + zone_minutes) * if zone.starts_with('-') { -60 } else { 60 };
     let seconds =

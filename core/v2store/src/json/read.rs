@@ -269,7 +269,7 @@ impl<'a> Value<'a> {
             for decoded in char::decode_utf16(units) {
                 match decoded.map_err(|error| error.unpaired_surrogate().to_be_bytes()) {
                     Ok(character) => out.extend(character.encode_utf8(&mut [0; 4]).bytes()),
-                    Err([0xdc, byte @ 0x80..]) => out.push(byte),
+                    Err([0xdc, byte @ 0x80..=0xff]) => out.push(byte),
                     Err(_) => out.extend("\u{fffd}".bytes()),
                 }
             }
