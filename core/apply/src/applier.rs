@@ -155,7 +155,8 @@ pub struct Applier {
     pub(crate) cluster_changed: bool,
     /// Whether somebody may wait for the answer to the present entry.
     pub(crate) is_asked: bool,
-    last_v2: Option<LogIndex>,
+    pub(crate) v2: crate::v2::State,
+    pub(crate) last_v2: Option<LogIndex>,
     /// The last entry at or before which the log may hold a cluster version above the present one.
     pub(crate) last_above: Option<LogIndex>,
     pub(crate) counts: Counts,
@@ -194,6 +195,7 @@ impl Applier {
             published_alarms: None,
             cluster_changed: false,
             is_asked: false,
+            v2: crate::v2::State::new(v2store::Store::new(), applied.0, 0),
             last_v2,
             last_above,
             counts: Counts::default(),
@@ -222,11 +224,7 @@ impl Applier {
         let reply = match payload {
             Payload::Empty => None,
             Payload::Request(request) => self.request(index, *request, txn)?,
-            Payload::V2(request) => {
-                self.v2_request(index, &request)?;
-                self.last_v2 = Some(index);
-                None
-            }
+            Payload::V2(request) => self.v2_request(entry, &request)?,
             Payload::ConfChange(change) => Some(self.conf_change(index, &change)?),
         };
         if self.is_amid_entry() {
@@ -389,7 +387,7 @@ impl Applier {
     pub fn last_unreadable(&self) -> Option<LogIndex> {
         let is_decided = self.cluster.version().is_some();
         let last_v2 = self.last_v2.filter(|_| is_decided && !self.dialect().proposes_v2_requests());
-        last_v2.max(self.last_above)
+        last_v2.max(self.last_above).max(self.v2.last_aligned)
     }
 
     /// What the entries since the last call want done.

@@ -8,7 +8,7 @@ use crate::{Error, Result};
 use backend::{Bucket, META_STORAGE_VERSION};
 use membership::{Change, Cluster, Downgrade, Rejection, V2Request, Write};
 use proto::etcdserverpb::InternalRaftRequest;
-use proto::raftpb::ConfChange;
+use proto::raftpb::{ConfChange, Entry};
 use proto::v2pb;
 use std::sync::Arc;
 use types::{Dialect, LogIndex, MemberId, RequestId, Version};
@@ -36,15 +36,24 @@ impl Applier {
         Ok(Ok(self.answer(Vec::new())))
     }
 
-    pub(crate) fn v2_request(&mut self, index: LogIndex, request: &v2pb::Request) -> Result<()> {
+    pub(crate) fn v2_request(&mut self, entry: &Entry, request: &v2pb::Request) -> Result<Option<Reply>> {
+        let index = LogIndex(entry.index);
         let change = crate::v2::cluster_change(request).map_err(|reason| unknown(index, reason))?;
-        let Some(change) = change else { return Ok(()) };
-        match change {
-            V2Request::MemberAttributes { id, name, client_urls } => {
-                self.set_attributes(index, id, name, client_urls)
-            }
-            V2Request::ClusterVersion(version) => self.set_cluster_version(index, version),
+        // Clients that use v2 at a later cluster version must not force a snapshot with each request.
+        if change.is_some() || self.dialect().proposes_v2_requests() {
+            self.last_v2 = Some(index);
         }
+        match change {
+            Some(V2Request::MemberAttributes { id, name, client_urls }) => {
+                self.set_attributes(index, id, name, client_urls)?;
+            }
+            Some(V2Request::ClusterVersion(version)) => self.set_cluster_version(index, version)?,
+            None => {
+                self.v2.request(entry, &self.cluster).map_err(|error| unknown(index, error))?;
+                return Ok(Some(Reply { id: RequestId(request.id), result: Ok(Answer::default()) }));
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) fn conf_change(&mut self, index: LogIndex, change: &ConfChange) -> Result<Reply> {
@@ -54,7 +63,8 @@ impl Applier {
             Err(Rejection::IdNotFound) // nobody has this id: consensus takes it for no change
         } else {
             let change = Change::from_conf_change(change).map_err(|error| unknown(index, error))?;
-            apply_change(&mut self.cluster, change, self.options.max_learners)
+            apply_change(&mut self.cluster, change.clone(), self.options.max_learners)
+                .inspect(|_| self.v2.change(&change, &self.cluster))
         };
         let result = match changed {
             Ok(writes) => {
@@ -82,6 +92,7 @@ impl Applier {
         let write =
             self.cluster.set_attributes(id, name, client_urls).map_err(|error| unknown(index, error))?;
         write.into_iter().for_each(|write| self.write(write));
+        self.v2.published(id, &self.cluster);
         Ok(())
     }
 
@@ -95,6 +106,7 @@ impl Applier {
         self.last_above = if is_lowered { Some(index) } else { self.last_above };
         let write = self.cluster.set_version(version);
         self.write(write);
+        self.v2.version(version);
         let after = Dialect::new(Some(version));
         self.follow_cluster_version();
         if after.writes_term_and_conf_state() && self.conf_state.is_none() {

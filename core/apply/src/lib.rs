@@ -35,7 +35,7 @@ mod response;
 mod steps;
 mod summary;
 mod txn;
-mod v2;
+pub mod v2;
 
 pub use self::auth::TokensOf;
 pub use access::{Access, authorise};

@@ -1,25 +1,32 @@
-//! Requests of the v2 API, which etcd up to 3.5 logs. oxetcd has no v2 store.
+//! The v2 store as a part of the state machine. Every member applies its entries, with or without `--enable-v2`.
+//!
+//! The store is not in the backend: it is durable as the payload of a Raft snapshot plus the WAL after it (contract C27).
+
+mod mirror;
+mod replay;
+mod shared;
+mod state;
+
+pub use mirror::reconcile;
+pub use replay::Replay;
+pub use shared::{Awaited, Outcome, Shared};
+pub(crate) use state::State;
 
 use crate::entry::{Payload, decode_payload};
 use membership::V2Request;
 use proto::raftpb::Entry;
 use proto::v2pb;
 
-/// What `request` changes about the cluster. `None` if it writes nothing: `QGET` (quorum reads and `/health`), `SYNC` (the
-/// leader's clock, for TTLs) and methods that Go does not know either.
+/// The method of an entry whose value replaces every store that no client has written to. Only oxetcd applies it.
+pub const ALIGN: &str = "ALIGN";
+
+/// What `request` changes about the cluster; `None` if it is for the store alone.
 ///
 /// # Errors
-/// It is malformed, or writes a v2 key. Skipping that would lose an acknowledged write at the next snapshot; a member that
-/// stops keeps it in its WAL.
+/// It is malformed.
 pub(crate) fn cluster_change(request: &v2pb::Request) -> Result<Option<V2Request>, String> {
     let v2pb::Request { method, path, val, .. } = request;
-    if writes_key(request) {
-        return Err(format!(
-            "{method} {path:?} writes to the v2 store, which oxetcd does not have; run Go etcd on this data directory \
-             again, move the clients to the v3 API and turn --enable-v2 off on all members"
-        ));
-    }
-    let change = is_write(request).then(|| V2Request::parse(method, path, val));
+    let change = (is_write(request) && !writes_key(request)).then(|| V2Request::parse(method, path, val));
     change.transpose().map_err(|error| error.to_string())
 }
 

@@ -50,7 +50,7 @@ fn the_appendix_earns_these_lines() {
         ("--proxy-read-timeout=0", &[]),
         ("--enable-v2=false", &[]),
         ("--experimental-enable-v2v3=", &[]),
-        ("--enable-v2", &["Warn flag is deprecated flag=--enable-v2 value=true successor=none"]),
+        ("--enable-v2", &[]),
         (
             "--proxy-dial-timeout=1",
             &["Warn flag is deprecated flag=--proxy-dial-timeout value=1 successor=none"],

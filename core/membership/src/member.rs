@@ -88,8 +88,8 @@ impl Member {
         Ok(list.into_iter().map(|member| member.into_member(MemberId(0))).collect())
     }
 
-    /// The part that only configuration changes alter, as the store of the second API holds it.
-    pub(crate) fn raft_attributes_json(&self) -> String {
+    /// The part that only configuration changes alter, as the v2 store holds it.
+    pub fn raft_attributes_json(&self) -> String {
         let mut out = String::from("{");
         push_raft_attributes(&mut out, &self.peer_urls, self.is_learner);
         out.push('}');

@@ -5,7 +5,7 @@ use crate::{Error, Result, attributes_json, from_json, parse_member_id};
 use proto::v2pb;
 use types::{MemberId, RequestId, Version};
 
-/// A request of the second API that is about the cluster. Logs of supported directories hold no other.
+/// A v2 request that is about the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum V2Request {
     /// What a member tells about itself.

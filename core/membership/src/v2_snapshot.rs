@@ -147,7 +147,17 @@ struct Top {
     #[serde(rename = "0", default)]
     own: Parent<Own>,
     #[serde(rename = "1", default)]
-    keys: Parent<BTreeMap<String, IgnoredAny>>,
+    keys: Parent<BTreeMap<AnyKey, IgnoredAny>>,
+}
+
+/// The name of a v2 key, which need not be Unicode.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct AnyKey;
+
+impl<'de> Deserialize<'de> for AnyKey {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> std::result::Result<Self, D::Error> {
+        deserializer.deserialize_bytes(IgnoredAny).map(|_| Self)
+    }
 }
 
 #[derive(Default, Deserialize)]

@@ -410,6 +410,12 @@ impl ApplyStage {
         self.tokens = tokens;
     }
 
+    /// Takes over the v2 watchers of the member before.
+    pub fn inherit_v2(&mut self, shared: Arc<apply::v2::Shared>) {
+        self.drops_v2_keys |= shared.store().has_user_data() && !self.applier.v2_store().was_used();
+        self.applier.inherit_v2(shared);
+    }
+
     /// The keys attached to a lease, as the fields of an answer.
     pub fn lease_keys(&self, lease: LeaseId) -> Result<Answer, Refusal> {
         let keys = self.applier.leases().keys(lease.0).ok_or(Refusal::LeaseNotFound)?;
@@ -486,7 +492,7 @@ impl ApplyStage {
         let cluster = self.applier.cluster();
         let conf_state: ConfState = cluster.conf_state();
         raftpb::Snapshot {
-            data: Some(membership::v2_snapshot(cluster).into_bytes().into()),
+            data: Some(self.applier.v2_store().to_json().into()),
             metadata: SnapshotMetadata { conf_state, index: index.0, term: term.0 },
         }
     }

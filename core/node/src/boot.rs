@@ -6,13 +6,14 @@
 use crate::apply_stage::ApplyStage;
 use crate::carry_over::CarryOver;
 use crate::event::Event;
-use crate::force_new_cluster::force_new_cluster;
+use crate::force_new_cluster::{force_new_cluster, is_go_backup};
 use crate::io::{Policy, Settings, Timing};
 use crate::log::{LogStage, Retention};
 use crate::member::{Member, UNAPPLIED_BYTES_MAX};
 use crate::membership_repair;
 use crate::paths::{Paths, make_dirs};
 use crate::restore::Scan;
+use crate::v2_recovery::Recovery;
 use apply::{Applier, Inspection, Options as ApplyOptions, Payload, Quota};
 use backend::{Bucket, Writer};
 use bytes::Bytes;
@@ -73,6 +74,12 @@ pub struct BootConfig {
     pub segment_size_bytes: u64,
     /// The wall clock in milliseconds since 1970, for request identities.
     pub now_ms: u64,
+}
+
+impl BootConfig {
+    fn now_ns(&self) -> i64 {
+        self.now_ms.cast_signed().saturating_mul(1_000_000)
+    }
 }
 
 /// The place of a new member in a cluster that exists; its log begins empty and comes from the leader.
@@ -194,6 +201,8 @@ struct Opened {
     log: LogContent,
     raft: raft::Raft,
     wal: Wal,
+    /// `None` if it is unreadable.
+    v2: Option<v2store::Store>,
     corrected_members: Vec<String>,
 }
 
@@ -239,7 +248,12 @@ async fn open(
         let old = open_to_read(&*disk, &paths, &paths.db)?;
         let log = read_log(&*disk, &paths)?;
         let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
-        let (db, scan) = open_backend(cx, &disk, &paths).await?;
+        let (mut db, mut scan) = open_backend(cx, &disk, &paths).await?;
+        if is_go_backup(&load_cluster(&paths, &scan)?)
+            && db.root().bucket(Bucket::Auth.name().as_bytes()).is_none()
+        {
+            create_buckets(cx, &mut db, &mut scan).await?;
+        }
         let mut booted = restart(cx, disk, config, demands, &paths, (db, scan, log)).await?;
         recovered.into_iter().for_each(|event| booted.member.record(event));
         Ok(booted)
@@ -265,8 +279,7 @@ async fn create(
             paths.refused(format!("it has data but no WAL in {}; check --wal-dir", paths.wal.display()))
         );
     }
-    db.commit(cx, initial_buckets()).await?;
-    scan.visit(Bucket::Auth.name().as_bytes(), backend::AUTH_REVISION, &FIRST_AUTH_REVISION);
+    create_buckets(cx, &mut db, &mut scan).await?;
     made.extend(make_dirs(&*disk, paths.above_wal())?);
     paths.sync_dirs(cx, &made).await?;
     let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
@@ -304,6 +317,8 @@ async fn restart(
     let mut cluster = load_cluster(paths, &scan)?;
     let corrections = membership_repair::correct(&mut cluster, &*disk, paths, &scan, &log);
     check(demands, paths, &db.root(), &scan, &cluster, &log)?;
+    let (consistent, now) = (scan.consistent(), config.now_ns());
+    let v2 = Recovery { disk: &*disk, paths, log: &log, records: &cluster, consistent, now }.for_boot()?;
     let seized = if config.forces_new_cluster {
         let seized = force_new_cluster(&mut log, &cluster, scan.consistent().0);
         let why =
@@ -327,7 +342,7 @@ async fn restart(
     }
     log.repaired =
         replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
-    assemble(disk, config, paths, Opened { db, scan, cluster, log, raft, wal, corrected_members })
+    assemble(disk, config, paths, Opened { db, scan, cluster, log, raft, wal, v2, corrected_members })
 }
 
 async fn open_backend(cx: &Cx, disk: &Arc<dyn Disk>, paths: &Paths) -> Result<(bolt::Db, Scan), BootError> {
@@ -407,15 +422,17 @@ pub(crate) fn read_log(disk: &dyn Disk, paths: &Paths) -> Result<LogContent, Boo
     })
 }
 
-/// All ten buckets, and the revision that an auth store starts with.
-fn initial_buckets() -> bolt::Batch {
+/// Creates all ten buckets, and the revision that an auth store starts with.
+pub(crate) async fn create_buckets(cx: &Cx, db: &mut bolt::Db, scan: &mut Scan) -> Result<(), BootError> {
     let mut batch = bolt::Batch::default();
     for bucket in Bucket::ALL {
         batch.ensure_bucket(bucket.name().as_bytes());
     }
     let revision = Bytes::from_static(&FIRST_AUTH_REVISION);
     batch.put(Bucket::Auth.name().as_bytes(), Bytes::from_static(backend::AUTH_REVISION), revision);
-    batch
+    db.commit(cx, batch).await?;
+    scan.visit(Bucket::Auth.name().as_bytes(), backend::AUTH_REVISION, &FIRST_AUTH_REVISION);
+    Ok(())
 }
 
 /// Who a new member is, and what its log begins with.
@@ -630,7 +647,7 @@ fn assemble(
     paths: &Paths,
     opened: Opened,
 ) -> Result<Booted, BootError> {
-    let Opened { db, mut scan, cluster, log, raft, wal, corrected_members } = opened;
+    let Opened { db, mut scan, cluster, log, raft, wal, v2, corrected_members } = opened;
     let Some(auth) = scan.take_auth() else {
         return Err(paths.inconsistent("a user or a role is malformed"));
     };
@@ -682,14 +699,15 @@ fn assemble(
         policy: config.policy.clone(),
     };
     let last_snapshot = LogIndex(log.snapshot.index);
+    let (mut applier, drops_v2_keys) = (Applier::new(options, restored), v2.is_none());
+    applier.restore_v2(v2.unwrap_or_default(), config.now_ns());
     let mut stage = ApplyStage::new(
-        Applier::new(options, restored),
+        applier,
         settings.clone(),
         last_snapshot,
         Lessor::new(config.policy.checkpoints_leases),
     );
-    stage.drops_v2_keys = stage.applier().dialect().proposes_v2_requests()
-        && (crate::v2_keys::are_in_wal(&log) || crate::v2_keys::are_in_snapshot(&*disk, paths)?);
+    stage.drops_v2_keys = drops_v2_keys;
     if scheduled > finished {
         // Interrupted: its index part is redone as well, which changes nothing that is done already.
         stage.start_compaction(compacted, None);

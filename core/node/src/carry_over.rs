@@ -17,6 +17,7 @@ pub struct CarryOver {
     tokens: Arc<Tokens>,
     /// That of the users for whom the tokens stand.
     auth_revision: u64,
+    v2: Arc<apply::v2::Shared>,
 }
 
 impl CarryOver {
@@ -25,6 +26,7 @@ impl CarryOver {
             auto_compaction: internal.auto_compaction,
             tokens: replica.apply.tokens().clone(),
             auth_revision: replica.apply.applier().auth().revision(),
+            v2: replica.apply.applier().v2_shared().clone(),
             ids: replica.ids,
         }
     }
@@ -32,6 +34,7 @@ impl CarryOver {
     /// Tokens stay valid unless the snapshot has changed the auth store.
     pub(crate) fn restore(self, replica: &mut Replica, internal: &mut InternalProposals) {
         (replica.ids, internal.auto_compaction) = (self.ids, self.auto_compaction);
+        replica.apply.inherit_v2(self.v2);
         if self.auth_revision == replica.apply.applier().auth().revision() {
             replica.apply.replace_tokens(self.tokens);
         }

@@ -6,10 +6,18 @@
 
 use crate::boot::LogContent;
 use apply::Payload;
-use membership::{Change, Cluster};
+use membership::{Change, Cluster, Member};
 use prost::Message as _;
 use proto::raftpb::{Entry, EntryType, HardState};
 use types::MemberId;
+
+/// The peer URL of a member restored from `etcdutl backup`, as in etcd.
+pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+
+/// Whether the only member is the placeholder that Go's `etcdutl backup` leaves.
+pub(crate) fn is_go_backup(cluster: &Cluster) -> bool {
+    cluster.members().flat_map(|member| &member.peer_urls).eq(["http://use-flag--force-new-cluster:2080"])
+}
 
 /// Ends the log with the removal of everybody else; returns what has to be written behind it. None if the member joined so
 /// late that its log does not name it yet: others have more than it.
@@ -32,8 +40,13 @@ pub(crate) fn force_new_cluster(
         }
     }
     let others: Vec<MemberId> = cluster.members().map(|member| member.id).filter(|id| *id != own).collect();
-    let is_learner = cluster.member(own)?.is_learner;
-    let mut changes: Vec<Change> = is_learner.then_some(Change::Promote(own)).into_iter().collect();
+    let mut changes = Vec::new();
+    if is_go_backup(&cluster) {
+        let peer_urls = vec![DEFAULT_PEER_URL.to_owned()];
+        changes.push(Change::Add(Member { id: own, peer_urls, ..Member::default() }));
+    } else if cluster.member(own)?.is_learner {
+        changes.push(Change::Promote(own));
+    }
     changes.extend(others.into_iter().map(Change::Remove));
     let term = log.hard_state.term;
     let entry = |(index, change): (u64, Change)| Entry {

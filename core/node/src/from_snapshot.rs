@@ -7,7 +7,7 @@
 //!
 //! Source: `docs/internals/formats/backend.md 11`; what differs from etcd's tool stands in `docs/compat.md`.
 
-use crate::boot::{BootError, Identity};
+use crate::boot::{BootError, Identity, create_buckets};
 use crate::paths::{Paths, make_dirs, missing_dirs};
 use crate::restore::Scan;
 use aws_lc_rs::digest::{Context, SHA256};
@@ -130,6 +130,26 @@ pub async fn restore_snapshot(
     config: RestoreConfig,
     report: impl FnMut(Copied) + Send,
 ) -> Result<Restored, RestoreError> {
+    restore_with(cx, disk, config, Additions::default(), report).await
+}
+
+/// What a backup has that a snapshot file lacks.
+#[derive(Default)]
+pub(crate) struct Additions {
+    pub v2: Option<v2store::Store>,
+    /// Entries that the database has not applied.
+    pub entries: Vec<raftpb::Entry>,
+    /// Start from an empty database instead.
+    pub skips_database: bool,
+}
+
+pub(crate) async fn restore_with(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: RestoreConfig,
+    additions: Additions,
+    report: impl FnMut(Copied) + Send,
+) -> Result<Restored, RestoreError> {
     let identity = Identity::of_founder(&config.name, &config.initial_cluster, &config.token)?;
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
     check_free(&*disk, &config, &paths)?;
@@ -137,7 +157,7 @@ pub async fn restore_snapshot(
 
     let mut new_dirs = [missing_dirs(&*disk, &paths.snap)?, missing_dirs(&*disk, &paths.wal)?].concat();
     let mut new_files = Vec::new();
-    let made = make(cx, &disk, &config, &identity, source, report, &mut new_files).await;
+    let made = make(cx, &disk, &config, &identity, (source, additions), report, &mut new_files).await;
     if made.is_err() {
         // Meanwhile another restore or a starting member may have put files into these directories. The first error is the
         // one to report.
@@ -176,7 +196,7 @@ async fn make(
     disk: &Arc<dyn Disk>,
     config: &RestoreConfig,
     identity: &Identity,
-    source: Source,
+    (source, additions): (Source, Additions),
     report: impl FnMut(Copied) + Send,
     new_files: &mut Vec<PathBuf>,
 ) -> Result<i64, RestoreError> {
@@ -186,15 +206,20 @@ async fn make(
     let unfinished = paths.snap.join(TEMPORARY_NAME);
     check_unused(&**disk, paths, new_files)?;
     new_files.push(unfinished.clone());
-    source.copy(cx, &**disk, &unfinished, report).await?;
+    if !additions.skips_database {
+        source.copy(cx, &**disk, &unfinished, report).await?;
+    }
 
     let unusable = |reason: String| RestoreError::Unusable { path: config.snapshot.clone(), reason };
-    let (mut db, scan) = open(cx, disk, &unfinished).await.map_err(|error| match error {
+    let (mut db, mut scan) = open(cx, disk, &unfinished).await.map_err(|error| match error {
         bolt::Error::Disk(error) => error.into(),
         bolt::Error::NotBolt { what, .. } => unusable(what),
         bolt::Error::Corrupt { page, what, .. } => unusable(format!("page {page}: {what}")),
         other => unusable(other.to_string()),
     })?;
+    if additions.skips_database {
+        create_buckets(cx, &mut db, &mut scan).await?;
+    }
     if let Some(reason) = check_content(&db.root(), &scan) {
         return Err(unusable(reason));
     }
@@ -212,7 +237,13 @@ async fn make(
     db.commit(cx, batch).await.map_err(BootError::from)?;
 
     let metadata = raftpb::SnapshotMetadata { conf_state: cluster.conf_state(), index, term: FIRST_TERM };
-    let data = Some(membership::v2_snapshot(&cluster).into());
+    let data = Some(match additions.v2 {
+        Some(mut store) => {
+            apply::v2::reconcile(&mut store, &cluster);
+            store.to_json().into()
+        }
+        None => membership::v2_snapshot(&cluster).into(),
+    });
     let snapshot = raftpb::Snapshot { data, metadata };
     check_unused(&**disk, paths, new_files)?;
     let name = snap::SnapshotName { term: types::Term(FIRST_TERM), index: types::LogIndex(index) };
@@ -223,7 +254,7 @@ async fn make(
     db.rename(cx, &paths.db).await.map_err(BootError::from)?;
     new_files.push(paths.db.clone());
     paths.sync_dirs(cx, &made).await?;
-    let logged = make_log(cx, disk, config, paths, identity, &cluster).await;
+    let logged = make_log(cx, disk, config, paths, identity, &cluster, additions.entries).await;
     if matches!(logged, Err(BootError::Log(wal::Error::Disk(_)))) {
         let segments = wal::segments(&**disk, &paths.wal).unwrap_or_default();
         new_files.extend(segments.iter().map(|name| paths.wal.join(name.to_string())));
@@ -239,16 +270,22 @@ async fn make_log(
     paths: &Paths,
     identity: &Identity,
     cluster: &Cluster,
+    unapplied: Vec<raftpb::Entry>,
 ) -> Result<(), BootError> {
     let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
     let metadata = walpb::Metadata { node_id: identity.member.0, cluster_id: identity.cluster.0 };
-    let (mut hard_state, entries) = identity.bootstrap();
+    let (mut hard_state, mut entries) = identity.bootstrap();
+    let index = hard_state.commit;
+    for entry in unapplied {
+        hard_state.commit += 1;
+        entries.push(raftpb::Entry { index: hard_state.commit, term: FIRST_TERM, ..entry });
+    }
     // As etcd's tool has it. Every later vote is of a later term.
     hard_state.vote = identity.founders.first().map_or(0, |member| member.id.0);
     let mut log =
         Wal::create_with(cx, disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?;
     let conf_state = Some(cluster.conf_state());
-    let snapshot = walpb::Snapshot { index: hard_state.commit, term: FIRST_TERM, conf_state };
+    let snapshot = walpb::Snapshot { index, term: FIRST_TERM, conf_state };
     log.save_snapshot(cx, None, &snapshot).await?;
     Ok(())
 }

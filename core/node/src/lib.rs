@@ -14,6 +14,7 @@
 
 mod apply_stage;
 mod auto_compaction;
+mod backup;
 pub mod boot;
 mod carry_over;
 mod changes;
@@ -44,8 +45,10 @@ mod survey;
 mod ticker;
 mod transfer;
 mod v2_keys;
+mod v2_recovery;
 
 pub use auto_compaction::HistoryKept;
+pub use backup::{BackupConfig, backup};
 pub use boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
 pub use carry_over::{CarryOver, CarryOver as Heritage};
 pub use corruption::{Contradiction, PeerHash, minority};

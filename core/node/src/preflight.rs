@@ -33,13 +33,22 @@ impl Finding {
         Self { grade, text: text.into() }
     }
 
+    /// The member enables the v2 API, and its peer at `url` has no v2 store.
+    pub fn v2_unsupported(url: &str) -> Self {
+        let text = format!(
+            "the member at {url} cannot apply v2 requests, so they would be rejected; migrate all members before you \
+             add --enable-v2"
+        );
+        Self::new(Grade::Obstacle, text)
+    }
+
     /// `subject`, a member or its configuration, turns the v2 API on.
     pub fn v2_enabled(subject: &str) -> Self {
         let text = format!(
-            "{subject} enables the v2 API, which oxetcd does not serve; move its clients to the v3 API, then restart \
-             Go etcd without --enable-v2 and --experimental-enable-v2v3"
+            "{subject} enables the v2 API; keep --enable-v2, and run only Go etcd 3.5 or this oxetcd release on the \
+             other members"
         );
-        Self::new(Grade::Obstacle, text)
+        Self::new(Grade::Remark, text)
     }
 }
 

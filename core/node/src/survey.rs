@@ -8,6 +8,7 @@ use crate::paths::Paths;
 use crate::preflight::{ClusterFacts, Finding, Grade, MemberFacts, Topology};
 use crate::restore::Scan;
 use crate::v2_keys;
+use crate::v2_recovery::Recovery;
 use backend::Bucket;
 use bolt::Root;
 use membership::Cluster;
@@ -46,7 +47,7 @@ pub fn survey_wal(
     Ok(((ClusterId(log.metadata.cluster_id), log.own()), findings))
 }
 
-fn read_existing_log(disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
+pub(crate) fn read_existing_log(disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
     if !wal::exists(disk, &paths.wal)? {
         return Err(paths.refused(format!("there is no WAL in {}", paths.wal.display())));
     }
@@ -101,7 +102,7 @@ fn read_backend(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Result<(Roo
     read_file(disk, paths, &received)
 }
 
-fn read_file(disk: &dyn Disk, paths: &Paths, path: &Path) -> Result<(Root, Scan), BootError> {
+pub(crate) fn read_file(disk: &dyn Disk, paths: &Paths, path: &Path) -> Result<(Root, Scan), BootError> {
     let root = open_to_read(disk, paths, path)?;
     let mut scan = Scan::default();
     for bucket in Bucket::ALL {
@@ -150,6 +151,10 @@ fn space(disk: &dyn Disk, paths: &Paths, database_bytes: u64) -> Result<Finding,
 }
 
 fn old_data(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Result<Finding, BootError> {
+    let records = &Cluster::default();
+    if let Err(error) = (Recovery { disk, paths, log, records, consistent: LogIndex(0), now: 0 }).for_boot() {
+        return Ok(Finding::new(Grade::Obstacle, error.to_string()));
+    }
     let found = if v2_keys::are_in_snapshot(disk, paths)? {
         "the snapshot has v2 keys"
     } else if v2_keys::are_in_wal(log) {
@@ -158,8 +163,8 @@ fn old_data(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Result<Finding,
         return Ok(Finding::new(Grade::Fine, "no v2 keys"));
     };
     let text = format!(
-        "{found}, which oxetcd would drop; copy the keys to the v3 API, delete them, and restart Go etcd once with \
-         --snapshot-count=1"
+        "{found}, which oxetcd keeps and serves with --enable-v2; `etcdctl snapshot save` omits them, so also run \
+         `etcdutl backup`"
     );
-    Ok(Finding::new(Grade::Obstacle, text))
+    Ok(Finding::new(Grade::Remark, text))
 }

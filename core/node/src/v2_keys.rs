@@ -1,5 +1,5 @@
-//! Finds keys of the v2 store in a data directory, so that the operator is told before they are lost. etcd up to 3.5 keeps
-//! them in the newest `.snap` file and the WAL after it, never in the backend.
+//! Finds keys of the v2 store in a data directory. They are in the newest `.snap` file and the WAL after it, never in the
+//! backend.
 
 use crate::boot::{BootError, Booted, LogContent, read_log};
 use crate::paths::Paths;
@@ -8,10 +8,13 @@ use snap::SnapshotName;
 use std::path::Path;
 use vfs::Disk;
 
-/// Whether the newest snapshot has v2 keys.
+/// Whether the newest readable snapshot has v2 keys.
 pub(crate) fn are_in_snapshot(disk: &dyn Disk, paths: &Paths) -> vfs::Result<bool> {
-    let newest = disk.list(&paths.snap)?.iter().filter_map(|name| SnapshotName::parse(name)).max();
-    let snapshot = newest.and_then(|name| snap::load(disk, &paths.snap.join(name.to_string())).ok());
+    let mut names: Vec<_> =
+        disk.list(&paths.snap)?.iter().filter_map(|name| SnapshotName::parse(name)).collect();
+    names.sort_unstable();
+    let snapshot =
+        names.iter().rev().find_map(|name| snap::load(disk, &paths.snap.join(name.to_string())).ok());
     let store = snapshot.and_then(|snapshot| V2Membership::parse(snapshot.data.as_deref()?).ok());
     Ok(store.is_some_and(|store| store.has_keys))
 }
@@ -22,7 +25,7 @@ pub(crate) fn are_in_wal(log: &LogContent) -> bool {
 }
 
 impl Booted {
-    /// Whether the data directory has keys of the v2 store, which the member's next snapshot will not have.
+    /// Whether v2 keys may be lost: no `.snap` file is usable, or a leader without a v2 store has sent a snapshot.
     pub fn drops_v2_keys(&self) -> bool {
         self.member.apply_stage().drops_v2_keys
     }

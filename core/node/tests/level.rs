@@ -131,8 +131,8 @@ fn entries_that_cannot_be_served_are_refused_before_anything_is_touched() {
     check_refused(&held_at(5), normal, old, "above the held version 3.5.0");
     for method in ["PUT", "POST", "DELETE"] {
         let write =
-            proto::v2pb::Request { method: method.into(), path: "/1/key".into(), ..Default::default() };
-        check_refused(&held_at(5), normal, write.encode_to_vec(), "\"/1/key\" writes to the v2 store");
+            proto::v2pb::Request { method: method.into(), path: "/0/key".into(), ..Default::default() };
+        check_refused(&held_at(5), normal, write.encode_to_vec(), "/0/key");
     }
     let stranger = Some(ClusterMemberAttrSetRequest { member_id: 7, member_attributes: None });
     let attributes =

@@ -45,5 +45,10 @@ async fn check(text: &str, caller: &Caller<impl Host>) -> Result<Version> {
     if !Dialect::new(cluster.version()).knows_downgrades() {
         return Err(error::NOT_CAPABLE.into());
     }
+    if caller.has_v2_data() && target.level() >= Version::new(3, 6, 0) {
+        let reason =
+            "etcdserver: Go etcd 3.6 does not start with v2 data; delete all v2 keys, users and roles first";
+        return Err(crate::Error::new(api::Code::FailedPrecondition, reason));
+    }
     Ok(target)
 }

@@ -172,6 +172,11 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         std::future::ready(())
     }
 
+    /// Whether the v2 store has keys, users or roles.
+    fn has_v2_data(&self) -> bool {
+        false
+    }
+
     /// The newest view.
     ///
     /// # Errors

@@ -64,7 +64,7 @@ pub async fn change(host: &impl Host, change: Change) -> Result<()> {
 }
 
 /// Contract C26: a write that may still be applied must not look safe to retry.
-fn write_error(failure: Failure) -> Error {
+pub(crate) fn write_error(failure: Failure) -> Error {
     match failure {
         Failure::LeaderChanged => error::TIMEOUT_LEADER_FAILED.into(),
         Failure::Stopped => error::TIMEOUT.into(),
@@ -100,13 +100,13 @@ pub(crate) async fn raise_alarm(host: &impl Host, member: MemberId, alarm: Alarm
 }
 
 /// Counts a proposal as pending for as long as it lives.
-struct Pending<'a, H: Host> {
+pub(crate) struct Pending<'a, H: Host> {
     host: &'a H,
-    has_result: bool,
+    pub has_result: bool,
 }
 
 impl<'a, H: Host> Pending<'a, H> {
-    fn new(host: &'a H) -> Self {
+    pub fn new(host: &'a H) -> Self {
         host.record(Event::ProposalPending);
         Self { host, has_result: false }
     }

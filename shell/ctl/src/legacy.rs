@@ -7,7 +7,7 @@ pub(crate) const API_VARIABLE: &str = "ETCDCTL_API";
 
 /// Commands of the second API, and what to use for them.
 const V2_COMMANDS: [(&str, &str); 12] = [
-    ("backup", "etcdctl snapshot save"),
+    ("backup", "etcdutl backup"),
     ("cluster-health", "etcdctl endpoint health --cluster"),
     ("exec-watch", "etcdctl watch KEY -- COMMAND"),
     ("ls", "etcdctl get --prefix --keys-only"),
@@ -31,7 +31,7 @@ pub(crate) fn with_hint(resolved: Resolved, args: &[Vec<u8>]) -> Resolved {
     match hint {
         Some((command, instead)) => {
             let line = format!(
-                "\"{command}\" is a command of the v2 API, which is not supported; see `{instead}`.\n"
+                "\"{command}\" is a command of the v2 API, which this etcdctl does not speak; see `{instead}`.\n"
             );
             Resolved::Refused { text: text + &line, code }
         }
@@ -44,7 +44,7 @@ pub(crate) fn api_note(value: &str) -> Option<String> {
     match value {
         "" | "3" => None,
         "2" => Some(format!(
-            "Note: {API_VARIABLE}=2 has no effect: the v2 API is not supported; using the v3 API"
+            "Note: {API_VARIABLE}=2 has no effect: the v2 API is not supported by this etcdctl; using the v3 API"
         )),
         other => Some(format!("Note: {API_VARIABLE}={other} has no effect: using the v3 API")),
     }

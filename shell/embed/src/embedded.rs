@@ -37,11 +37,17 @@ pub struct Extensions {
     services: Vec<Extension>,
     /// `--fast-failover=false`.
     pub(crate) disables_fast_failover: bool,
+    /// `--enable-v2`.
+    pub(crate) enables_v2: bool,
 }
 
 impl Extensions {
     pub(crate) fn of(config: &Config) -> Self {
-        Self { services: Vec::new(), disables_fast_failover: !config.settings.bool("fast-failover") }
+        Self {
+            services: Vec::new(),
+            disables_fast_failover: !config.settings.bool("fast-failover"),
+            enables_v2: config.settings.bool("enable-v2"),
+        }
     }
 
     pub(crate) fn register(&self, services: &mut Services) {

@@ -37,6 +37,7 @@ mod running;
 mod security;
 mod srv_discovery;
 mod startup_log;
+mod v2_tasks;
 
 pub use corruption::CorruptionChecks;
 pub use discovery::Discovery;

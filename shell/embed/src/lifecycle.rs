@@ -42,8 +42,8 @@ impl NodeFactory {
     pub fn begin(&self, mut booted: Booted, member: &Arc<Member>) -> io::Result<RunningNode> {
         if booted.drops_v2_keys() {
             tracing::warn!(
-                "the data directory has keys of the v2 store, which oxetcd does not serve and its next snapshot drops; \
-                 copy them to the v3 API from a Go etcd member or a backup"
+                "the v2 store starts empty: the newest .snap file is unreadable, or came from a release without a v2 store; \
+                 if the cluster has v2 keys, replace this member"
             );
         }
         if self.disables_fast_failover {

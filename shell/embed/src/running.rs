@@ -192,7 +192,9 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         notices,
     };
     let thread = member_thread::spawn(driver, running_node)?;
-    let site = Arc::new(Site::new(options.site));
+    let (data_dir, enables_v2) = (options.boot.data_dir, options.extensions.enables_v2);
+    peers.pool.run_on(0, move || crate::v2_tasks::spawn(local(), &data_dir, enables_v2));
+    let site = site(options.site, &options.extensions, &member);
     serve_monitoring(&net, monitoring, &site)?;
     let (keepalive_interval, keepalive_timeout) =
         options.keepalive.unwrap_or((NEVER, grpc::Limits::default().keepalive_timeout));
@@ -230,6 +232,14 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         })),
         spans: Mutex::new(spans),
     })
+}
+
+fn site(settings: etcdhttp::SiteSettings, extensions: &Extensions, member: &Member) -> Arc<Site> {
+    let mut site = Site::new(settings);
+    if extensions.enables_v2 {
+        site.serve_v2(member.logins.are_by_certificate());
+    }
+    Arc::new(site)
 }
 
 impl Running {
@@ -348,6 +358,7 @@ impl Running {
         let clients = std::mem::take(&mut *self.clients.lock());
         // All are told before anybody is waited for.
         let ending: Vec<Draining> = clients.iter().map(|server| server.shutdown(grace)).collect();
+        self.member.v2.watchers().close();
         ending.into_iter().for_each(Draining::wait);
         self.member.proposer.push(ToNode::Stop);
     }

@@ -14,6 +14,8 @@ mod prometheus;
 mod query;
 mod reply;
 mod site;
+mod v2;
+mod v2_stats;
 mod vars;
 
 pub use client::{handle as handle_client, handle_monitoring};

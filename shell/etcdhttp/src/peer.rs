@@ -26,7 +26,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
     let (member, path) = (local.member(), request.uri().path());
     match path {
-        "/version" => not_get(&request).unwrap_or_else(|| version(member.view().as_deref())),
+        "/version" => not_get(&request)
+            .unwrap_or_else(|| local.report_v2_store(request.uri(), version(member.view().as_deref()))),
         "/members" => {
             not_get(&request).unwrap_or_else(|| signed(member, reply(200, JSON, members_json(local))))
         }

@@ -46,12 +46,18 @@ pub struct Site {
     pub(crate) settings: SiteSettings,
     /// Locked for a moment by requests of operators alone.
     pub(crate) counts: Mutex<Counts>,
+    pub(crate) v2: Option<v2http::Api>,
 }
 
 impl Site {
     /// The site of a member that was started with `settings`.
     pub fn new(settings: SiteSettings) -> Self {
-        Self { settings, counts: Mutex::default() }
+        Self { settings, counts: Mutex::default(), v2: None }
+    }
+
+    /// Serves the v2 API. With `client_cert_auth`, a client certificate names a v2 user.
+    pub fn serve_v2(&mut self, client_cert_auth: bool) {
+        self.v2 = Some(v2http::Api::new(client_cert_auth));
     }
 }
 

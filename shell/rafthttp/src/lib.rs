@@ -10,6 +10,7 @@
 //!
 //! Source: etcd's rafthttp, as `docs/internals/formats/peer-protocol.md` has it.
 
+mod append_stats;
 mod client;
 mod frames;
 mod headers;
@@ -25,6 +26,7 @@ mod stats;
 mod streams;
 mod transport;
 
+pub use append_stats::{Latency, PeerAppends};
 pub use client::{Client, Dialing, Error};
 pub use headers::{CLUSTER_ID, Identity};
 pub use peer_api::{PeerVersion, lowest_release, lowest_release_with};

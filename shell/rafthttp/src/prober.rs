@@ -30,6 +30,7 @@ pub(crate) async fn run(transport: Rc<Transport>, peer: Rc<Peer>) {
                 rtt = began.elapsed();
                 let rtt_ns = u64::try_from(rtt.as_nanos()).unwrap_or(u64::MAX);
                 transport.count(peer.id, |peer| peer.round_trips.observe(rtt_ns));
+                transport.settings.stats.count_appends(peer.id, |peer| peer.latency.lock().observe(rtt_ns));
                 if let Some(drift) = high_drift(&body, sent_at, rtt).filter(|_| began >= warns_from) {
                     warns_from = began + DRIFT_WARNING_INTERVAL;
                     tracing::warn!(

@@ -31,8 +31,8 @@ const PIECE_BYTES: usize = 256 << 10;
 const PIECES_AHEAD: usize = 8;
 /// What is written before the device begins with it.
 const WRITE_BACK_BYTES: u64 = 1 << 20;
-/// The largest message in front of a database, as in etcd of 3.6 and later.
-const MESSAGE_BYTES_MAX: u64 = 64 << 20;
+/// The largest message in front of a database. It holds the whole v2 store; memory grows only as it arrives.
+const MESSAGE_BYTES_MAX: u64 = crate::frames::MESSAGE_BYTES_MAX;
 /// The slowest fsync of a received database that the sender allows for, on top of [`STALL_TIMEOUT`].
 const FSYNC_BYTES_PER_SECOND: u64 = 4 << 20;
 /// The longest wait for the response, whatever the size.

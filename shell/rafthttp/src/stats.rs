@@ -5,7 +5,11 @@ use types::MemberId;
 
 /// Counters of each other member; the transport's thread changes them.
 #[derive(Debug, Default)]
-pub struct PeerStats(Series<MemberId, OnePeer, 64>, Series<MemberId, PeerTransfers, 64>);
+pub struct PeerStats(
+    Series<MemberId, OnePeer, 64>,
+    Series<MemberId, PeerTransfers, 64>,
+    Series<MemberId, crate::PeerAppends, 64>,
+);
 
 /// Snapshots in flight to and from one peer, and what could not be received from it.
 #[derive(Debug)]
@@ -104,6 +108,17 @@ impl PeerStats {
     /// Those of all peers that had a snapshot transfer or a failure.
     pub fn transfers(&self) -> impl Iterator<Item = (&MemberId, &PeerTransfers)> {
         self.1.iter()
+    }
+
+    /// Those that `/v2/stats` reports.
+    pub fn appends(&self) -> impl Iterator<Item = (&MemberId, &crate::PeerAppends)> {
+        self.2.iter()
+    }
+
+    pub(crate) fn count_appends(&self, id: MemberId, count: impl FnOnce(&crate::PeerAppends)) {
+        if let Some(peer) = self.2.find(|known| *known == id, || (id, Default::default())) {
+            count(peer);
+        }
     }
 
     pub(crate) fn transfers_of(&self, id: MemberId) -> Option<&PeerTransfers> {

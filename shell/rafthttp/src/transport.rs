@@ -93,7 +93,7 @@ pub enum ToPeers {
 
 /// The connections with all other members; lives on one thread, in its runtime.
 pub struct Transport {
-    settings: Settings,
+    pub(crate) settings: Settings,
     client: Rc<Client>,
     deliver: Deliver,
     intake: Arc<Semaphore>,
@@ -262,6 +262,9 @@ impl Transport {
 
     /// Hands a message to the member, when that has looked at enough of those before.
     pub(crate) async fn take(&self, message: Message) {
+        if message.r#type == MessageType::MsgApp as i32 {
+            self.settings.stats.count_appends(MemberId(message.from), |peer| peer.received.add(1));
+        }
         let kib = if message.entries.is_empty() { 0 } else { 1 + message.encoded_len() / 1024 };
         let kib = u32::try_from(kib.min(INTAKE_KIB)).unwrap_or(u32::MAX);
         // The semaphore is never closed.
@@ -311,6 +314,9 @@ impl Transport {
         let to = MemberId(message.to);
         // Whoever was removed a moment ago may still be addressed.
         let Some(peer) = self.peer(to) else { return };
+        if message.r#type == MessageType::MsgApp as i32 {
+            self.settings.stats.count_appends(to, |peer| peer.sent.add(1));
+        }
         let refused = match peer.outbox(&message) {
             Some(outbox) => outbox.push(message),
             None => peer.pipeline.push(message),

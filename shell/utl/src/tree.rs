@@ -1,7 +1,7 @@
 //! Every command of the original, and the global flags.
 
-use crate::cli::{COMPLETION, Command, Failure, Flag, Invocation, Program};
-use crate::{check, defrag, hashkv, migrate, preflight, restore, status, version};
+use crate::cli::{COMPLETION, Command, Flag, Program};
+use crate::{backup, check, defrag, hashkv, migrate, preflight, restore, status, version};
 
 /// `etcdutl`.
 pub(crate) static PROGRAM: Program =
@@ -18,7 +18,7 @@ static ROOT: Command = Command {
             .short('w'),
     ],
     commands: &[
-        BACKUP,
+        backup::COMMAND,
         check::COMMAND,
         COMPLETION,
         defrag::COMMAND,
@@ -36,26 +36,6 @@ static ROOT: Command = Command {
     ],
     ..Command::EMPTY
 };
-
-/// Gone since 3.6.
-const BACKUP: Command = Command {
-    name: "backup",
-    about: "Removed: backed up the v2 store",
-    flags: &[
-        Flag::text("backup-dir", "data directory to create"),
-        Flag::text("backup-wal-dir", "WAL directory to create"),
-        Flag::text("data-dir", "path of the data directory"),
-        Flag::text("wal-dir", "path of the WAL directory"),
-        Flag::switch("with-v3", "also copy the v3 backend").default("true"),
-    ],
-    run: Some(backup),
-    is_hidden: true,
-    ..Command::EMPTY
-};
-
-fn backup(_: &Invocation) -> Result<(), Failure> {
-    Err(Failure::error("backup of the v2 store is not supported; use `etcdctl snapshot save`"))
-}
 
 #[cfg(test)]
 mod tests {

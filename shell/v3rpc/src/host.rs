@@ -79,6 +79,11 @@ impl Host for Local {
         self.member().proposer.push(ToNode::TransferLeader(to));
     }
 
+    fn has_v2_data(&self) -> bool {
+        let store = self.member().v2.store();
+        ["/1", "/2/users", "/2/roles"].iter().any(|dir| !store.children(dir).is_empty())
+    }
+
     fn with_lessor<T>(&self, action: impl FnOnce(&Lessor) -> T) -> T {
         action(&self.member().memory().lessor)
     }

@@ -35,6 +35,7 @@ mod reading_test;
 mod register;
 mod snapshot;
 pub mod stats;
+mod v2_host;
 mod watch;
 mod watches;
 
@@ -45,3 +46,4 @@ pub use logins::{LoginSettings, Logins, TokenKind};
 pub use member::{Clock, Limits, Member, Memory, Proposer, ToNode};
 pub use register::register;
 pub use service::kv::ReadKind;
+pub use v2_host::probe_v2_store;

@@ -11,6 +11,7 @@ use membership::Change;
 use node::View;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use types::{ClusterId, LeaseId, MemberId, RequestId, RequestIds};
@@ -177,12 +178,17 @@ impl Proposer {
 pub struct Memory {
     pub(crate) lessor: Arc<Lessor>,
     tokens: Arc<Tokens>,
+    v2: Arc<apply::v2::Shared>,
 }
 
 impl Memory {
     /// That of `member`.
     pub fn of(member: &node::Member) -> Self {
-        Self { lessor: member.lessor().clone(), tokens: member.tokens().clone() }
+        Self {
+            lessor: member.lessor().clone(),
+            tokens: member.tokens().clone(),
+            v2: member.applier().v2_shared().clone(),
+        }
     }
 }
 
@@ -203,6 +209,12 @@ pub struct Member {
     pub proposer: Proposer,
     /// What it counts for its operators.
     pub stats: Stats,
+    /// The v2 store, which stays the same object across snapshot installs.
+    pub v2: Arc<apply::v2::Shared>,
+    pub(crate) v2_capabilities: service::v2::Capabilities,
+    /// When the member started, and when its leader last changed, on `clock`.
+    started_at: u64,
+    leader_changed_at: AtomicU64,
     view: ArcSwapOption<View>,
     leader_changed: Notify,
     ids: Mutex<RequestIds>,
@@ -220,6 +232,7 @@ impl Member {
         logins: Logins,
         memory: (Memory, Clock),
     ) -> Self {
+        memory.0.v2.set_wall_clock(crate::v2_host::unix_nanos);
         Self {
             id,
             cluster,
@@ -227,6 +240,10 @@ impl Member {
             logins,
             proposer: Proposer::default(),
             stats: Stats::default(),
+            v2: memory.0.v2.clone(),
+            v2_capabilities: service::v2::Capabilities::default(),
+            started_at: memory.1(),
+            leader_changed_at: AtomicU64::new(memory.1()),
             view: ArcSwapOption::empty(),
             leader_changed: Notify::new(),
             ids: Mutex::new(ids),
@@ -244,9 +261,20 @@ impl Member {
     pub fn publish(&self, view: Box<View>) -> Arc<View> {
         let view: Arc<View> = Arc::from(view);
         if self.view.swap(Some(view.clone())).and_then(|old| old.leader) != view.leader {
+            self.leader_changed_at.store(self.now(), Ordering::Relaxed);
             self.leader_changed.notify_waiters();
         }
         view
+    }
+
+    /// The time since the member started.
+    pub fn uptime(&self) -> Duration {
+        Duration::from_nanos(self.now().saturating_sub(self.started_at))
+    }
+
+    /// The time since its leader last changed.
+    pub fn leader_uptime(&self) -> Duration {
+        Duration::from_nanos(self.now().saturating_sub(self.leader_changed_at.load(Ordering::Relaxed)))
     }
 
     /// The newest view; `None` before the member has started.

@@ -107,10 +107,11 @@ pub(super) const FLAGS: &[Flag] = &[
         "periodic",
         "Unit of the retention: 'periodic' (hours, or a duration such as 5m) or 'revision'.",
     ),
+    flag("enable-v2", Kind::Bool, "false", "Serve the v2 API of etcd 3.5 on the client URLs."),
     flag(
         "v2-deprecation",
         Kind::SomeOf(&["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
         "write-only",
-        "Ignored: the v2 store is not supported. Deprecated; to be removed in 3.8.",
+        "Ignored: the v2 store is always kept. Deprecated; to be removed in 3.8.",
     ),
 ];

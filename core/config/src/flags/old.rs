@@ -125,13 +125,6 @@ pub(super) const RETIRED: &[Flag] = &[
     ),
     Flag::retired("proxy-read-timeout", Kind::Uint, "0", Warn::UnlessDefault, "Ignored: v2 proxy setting."),
     Flag::retired(
-        "enable-v2",
-        Kind::Bool,
-        "false",
-        Warn::UnlessDefault,
-        "Ignored: the v2 API is not served.",
-    ),
-    Flag::retired(
         "experimental-enable-v2v3",
         Kind::Text,
         "",

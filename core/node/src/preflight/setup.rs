@@ -118,14 +118,14 @@ mod tests {
     #[test]
     fn a_member_that_would_not_rejoin_is_rejected() {
         assert_eq!(worst(|setup| setup.hold = Some(Version::new(3, 6, 0))), None);
-        let changes: [fn(&mut Setup); 5] = [
+        let changes: [fn(&mut Setup); 4] = [
             |setup| setup.identity = Some((ClusterId(8), MemberId(1))),
             |setup| setup.identity = Some((ClusterId(7), MemberId(3))),
             |setup| setup.hold = Some(Version::new(3, 5, 0)),
             |setup| setup.forces_new_cluster = true,
-            |setup| setup.enables_v2 = true,
         ];
-        assert_eq!(changes.map(worst), [Some(Grade::Obstacle); 5]);
+        assert_eq!(changes.map(worst), [Some(Grade::Obstacle); 4]);
+        assert_eq!(worst(|setup| setup.enables_v2 = true), Some(Grade::Remark));
     }
 
     #[test]

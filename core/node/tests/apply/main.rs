@@ -9,3 +9,4 @@ mod long_entries;
 mod old_releases;
 mod poison;
 mod requests;
+mod v2;

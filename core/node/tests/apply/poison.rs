@@ -64,10 +64,16 @@ fn v2_requests_that_write_nothing_are_skipped() {
 }
 
 #[test]
-#[should_panic(expected = "PUT \"/1/key\" writes to the v2 store")]
 fn a_write_of_a_v2_key_is_not_dropped() {
-    let request = v2pb::Request { method: "PUT".into(), path: "/1/key".into(), ..Default::default() };
-    member().commit_data(request.encode_to_vec());
+    let request =
+        v2pb::Request { method: "PUT".into(), path: "/1/key".into(), val: "v".into(), ..Default::default() };
+    for data in [request.encode_to_vec(), field(2, request.encode_to_vec())] {
+        let mut machine = member();
+        machine.commit_data(data);
+        check_across_restarts(machine, |machine| {
+            assert_eq!(machine.member.applier().v2_store().value("/1/key").unwrap(), "v");
+        });
+    }
 }
 
 #[test]

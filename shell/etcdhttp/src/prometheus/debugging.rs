@@ -12,6 +12,7 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     watches(page, sources);
     alarms(page, sources);
     inner_steps(page, sources);
+    v2_store(page, sources);
     placeholders(page);
 }
 
@@ -83,6 +84,15 @@ fn watches(page: &mut Page, sources: &Sources<'_>) {
     .value(sources.sum(|thread| &thread.watchers_behind));
     page.counter("etcd_debugging_mvcc_events_total", "Events sent to watchers.")
         .value(sources.sum(|thread| &thread.watch_events));
+}
+
+fn v2_store(page: &mut Page, sources: &Sources<'_>) {
+    let v2 = &sources.member.v2;
+    let stats: serde_json::Value =
+        serde_json::from_str(&v2.store().stats_json(v2.watchers().count())).unwrap_or_default();
+    let count = |name: &str| stats[name].as_u64().unwrap_or(0);
+    page.counter("etcd_debugging_store_expires_total", "Expired v2 keys.").value(count("expireCount"));
+    page.gauge("etcd_debugging_store_watchers", "Waiting v2 watchers.").value(count("watchers"));
 }
 
 fn alarms(page: &mut Page, sources: &Sources<'_>) {
@@ -158,7 +168,7 @@ fn placeholders(page: &mut Page) {
         ),
         (
             "etcd_debugging_snap_save_marshalling_duration_seconds",
-            "Placeholder, always 0: a .snap file holds no v2 keys to marshal.",
+            "Placeholder, always 0: encoding is not timed.",
         ),
     ] {
         page.histogram(name, help).distribution(&[], &Distribution::new(&SHORT_NS), SECOND);
@@ -168,10 +178,8 @@ fn placeholders(page: &mut Page) {
         "Placeholder, always 0: watchers read the history, not a queue.",
     )
     .value(0_u64);
-    for name in ["etcd_debugging_store_expires_total", "etcd_debugging_store_watch_requests_total"] {
-        page.counter(name, "Placeholder, always 0: there is no v2 store.").value(0_u64);
-    }
-    page.gauge("etcd_debugging_store_watchers", "Placeholder, always 0: there is no v2 store.").value(0_u64);
+    page.counter("etcd_debugging_store_watch_requests_total", "Placeholder, always 0: not counted.")
+        .value(0_u64);
     page.counter(
         "etcd_grpc_proxy_events_coalescing_total",
         "Placeholder, always 0: this is not a gRPC proxy.",

@@ -30,8 +30,9 @@ pub(super) async fn check(
     setup.is_live = is_live;
     setup.hold = config.hold_cluster_version;
     setup.forces_new_cluster = config.settings.bool("force-new-cluster");
+    // The emulation on v3 proposes no v2 entries.
     setup.enables_v2 =
-        config.settings.bool("enable-v2") || !config.settings.text("experimental-enable-v2v3").is_empty();
+        config.settings.bool("enable-v2") && config.settings.text("experimental-enable-v2v3").is_empty();
     let mut findings = read_wal(config, &mut setup);
     // Validation may block on name lookups, which run a runtime of their own.
     let validated = std::thread::scope(|scope| scope.spawn(|| DryRun::new(config, is_live)).join());
@@ -47,6 +48,9 @@ pub(super) async fn check(
                 let mut results = Vec::new();
                 for url in urls {
                     results.push((url.clone(), handshake(&client, url).await));
+                    if setup.enables_v2 && lacks_v2_store(&client, url).await {
+                        findings.push(Finding::v2_unsupported(url));
+                    }
                 }
                 setup.handshakes.push(results);
             }
@@ -54,6 +58,11 @@ pub(super) async fn check(
     }
     findings.extend(setup.findings(facts, topology));
     findings
+}
+
+async fn lacks_v2_store(client: &rafthttp::Client, url: &str) -> bool {
+    let probe = tokio::time::timeout(std::time::Duration::from_secs(5), v3rpc::probe_v2_store(client, url));
+    matches!(probe.await, Ok(Some(probe)) if !probe.applies_v2())
 }
 
 fn read_wal(config: &Config, setup: &mut Setup) -> Vec<Finding> {

@@ -67,12 +67,12 @@ fn a_member_without_space_is_not_exchanged() {
 }
 
 #[test]
-fn v2_keys_in_the_wal_or_a_snapshot_are_reported_before_they_are_dropped() {
+fn v2_keys_in_the_wal_or_a_snapshot_are_reported_and_kept() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcd-3.5", "etcdctl-3.5"]) else { return };
-    for (request, flag, code, finding) in [
-        (&["ls", "--quorum"][..], "--snapshot-count=1000", 0, "no v2 keys"),
-        (&["set", "k", "v"], "--snapshot-count=1000", 1, "the WAL has writes to the v2 store"),
-        (&["set", "k", "v"], "--snapshot-count=1", 1, "the snapshot has v2 keys"),
+    for (request, flag, finding) in [
+        (&["ls", "--quorum"][..], "--snapshot-count=1000", "no v2 keys"),
+        (&["set", "k", "v"], "--snapshot-count=1000", "the WAL has writes to the v2 store"),
+        (&["set", "k", "v"], "--snapshot-count=1", "the snapshot has v2 keys"),
     ] {
         let place = Place::new("preflight-v2");
         let server = place.start(&programs.path("etcd-3.5"), &["--enable-v2", flag]);
@@ -80,16 +80,18 @@ fn v2_keys_in_the_wal_or_a_snapshot_are_reported_before_they_are_dropped() {
         let mut v2 = std::process::Command::new(programs.path("etcdctl-3.5"));
         programs.run_command(v2.env("ETCDCTL_API", "2").arg(&endpoint).args(request)).expect_success();
         programs.run("etcdctl-3.5", &[&endpoint, "put", "k", "v"]).expect_success();
-        check(&programs.run("etcdutl", &["preflight", &endpoint]), 1, &["m1 enables the v2 API"]);
+        check(&programs.run("etcdutl", &["preflight", &endpoint]), 0, &["m1 enables the v2 API"]);
         server.stop();
         let data = format!("--data-dir={}", place.data().display());
-        check(&programs.run("etcdutl", &["preflight", &data]), code, &[finding]);
+        check(&programs.run("etcdutl", &["preflight", &data]), 0, &[finding]);
         assert_eq!(
             programs.run("etcdutl", &["check", "v2store", &data]).code(),
             i32::from(request[0] == "set")
         );
-        let log = place.start(&ours("etcd"), &[]).log();
-        assert_eq!(log.contains("has keys of the v2 store"), request[0] == "set", "{log}");
+        let _server = place.start(&ours("etcd"), &["--enable-v2"]);
+        let mut v2 = std::process::Command::new(programs.path("etcdctl-3.5"));
+        let keys = programs.run_command(v2.env("ETCDCTL_API", "2").args([&endpoint, "ls"])).expect_success();
+        assert_eq!(keys.contains("/k"), request[0] == "set", "{keys}");
     }
 }
 
@@ -145,7 +147,7 @@ fn an_approved_member_starts_and_rejoins() {
         ("--hold-cluster-version=3.6", "below the cluster version"),
         (&format!("--listen-metrics-urls=http://{}", cluster.endpoint(2)), "two listen URLs"),
         ("--force-new-cluster", "would split"),
-        ("--enable-v2", "v2 API"),
+        ("--enable-v2", "cannot apply v2 requests"),
         ("--wal-dir=/missing/wal", "no WAL"),
         (&format!("--data-dir={}", stranger.data().display()), "not a member"),
     ];

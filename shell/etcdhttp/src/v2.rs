@@ -1,0 +1,98 @@
+//! The member as the backend of the v2 API (`--enable-v2`).
+
+use crate::v2_stats;
+use api::error;
+use grpc::HttpConnection;
+use membership::Change;
+use net::{HttpRequest, HttpResponse};
+use service::Host;
+use service::v2::V2Host;
+use std::rc::Rc;
+use types::MemberId;
+use v2api::{Backend, Member, MemberError, Pending, Status, Watch};
+use v2store::{Error, Event, Request};
+use v3rpc::Local;
+
+pub(crate) async fn handle(
+    request: HttpRequest,
+    connection: &HttpConnection,
+    api: &v2http::Api,
+    local: &Rc<Local>,
+) -> HttpResponse {
+    v2http::handle(request, connection, api, &Replicated(local)).await
+}
+
+/// The v2 store that Raft replicates.
+struct Replicated<'a>(&'a Local);
+
+impl Replicated<'_> {
+    async fn change(&self, change: Change) -> Result<(), MemberError> {
+        let (local, id) = (self.0, change.id());
+        let is_removed = || local.published().is_some_and(|view| view.state.cluster.is_removed(id));
+        service::v2::change_membership(local, change).await.map_err(|failure| match failure {
+            _ if failure == error::MEMBER_EXISTS => MemberError::IdExists,
+            _ if failure == error::PEER_URLS_EXIST => MemberError::PeerUrlExists,
+            _ if failure == error::MEMBER_NOT_FOUND && is_removed() => MemberError::IdRemoved,
+            _ if failure == error::MEMBER_NOT_FOUND => MemberError::IdNotFound,
+            _ => MemberError::Other(failure.to_string()),
+        })
+    }
+}
+
+impl Backend for Replicated<'_> {
+    fn execute(&self, request: Request) -> Pending<'_, Result<Event, Error>> {
+        Box::pin(service::v2::execute(self.0, request))
+    }
+
+    fn watch(&self, request: Request) -> Pending<'_, Result<Box<dyn Watch>, Error>> {
+        Box::pin(async move {
+            service::v2::prepare_read(self.0, &request).await?;
+            Ok(Box::new(self.0.v2().watchers().watch(&request)?) as Box<dyn Watch>)
+        })
+    }
+
+    fn status(&self) -> Status {
+        let view = self.0.published();
+        let (raft_index, raft_term) = view.map_or((0, 0), |view| (view.commit.0, view.term.0));
+        let leader = self.0.leader().map_or(0, |id| id.0);
+        Status { cluster_id: self.0.member().cluster.0, leader, raft_index, raft_term }
+    }
+
+    fn members(&self) -> Vec<Member> {
+        let view = self.0.published();
+        let members = view.iter().flat_map(|view| view.state.cluster.members().cloned());
+        let listed = |membership::Member { id, name, peer_urls, client_urls, .. }| Member {
+            id: id.0,
+            name,
+            peer_urls,
+            client_urls,
+        };
+        members.map(listed).collect()
+    }
+
+    fn add_member(&self, peer_urls: Vec<String>) -> Pending<'_, Result<u64, MemberError>> {
+        let id = membership::member_id(&peer_urls, "", Some(self.0.unix_time()));
+        let member = membership::Member { id, peer_urls, ..membership::Member::default() };
+        Box::pin(async move { self.change(Change::Add(member)).await.map(|()| id.0) })
+    }
+
+    fn remove_member(&self, id: u64) -> Pending<'_, Result<(), MemberError>> {
+        Box::pin(self.change(Change::Remove(MemberId(id))))
+    }
+
+    fn update_member(&self, id: u64, peer_urls: Vec<String>) -> Pending<'_, Result<(), MemberError>> {
+        Box::pin(self.change(Change::Update { id: MemberId(id), peer_urls }))
+    }
+
+    fn store_stats(&self) -> String {
+        self.0.v2().store().stats_json(self.0.v2().watchers().count())
+    }
+
+    fn self_stats(&self) -> String {
+        v2_stats::own(self.0)
+    }
+
+    fn leader_stats(&self) -> Option<String> {
+        v2_stats::leader(self.0)
+    }
+}

@@ -1,0 +1,41 @@
+//! `backup` of etcd 3.5, the only backup that includes the v2 store.
+
+use crate::cli::{Command, Failure, Flag, Invocation};
+use node::{BackupConfig, BootError, RestoreError};
+use std::sync::Arc;
+use vfs::{Disk, Job, drive};
+
+pub(crate) const COMMAND: Command = Command {
+    name: "backup",
+    about: "Copies a data directory, with its v2 store, as a new one-member cluster",
+    flags: &[
+        Flag::text("backup-dir", "data directory to create"),
+        Flag::text("backup-wal-dir", "WAL directory to create"),
+        Flag::text("data-dir", "path of the data directory"),
+        Flag::text("wal-dir", "path of the WAL directory"),
+        Flag::switch("with-v3", "also copy the v3 data; the member must be stopped").default("true"),
+    ],
+    required: &["backup-dir", "data-dir"],
+    run: Some(backup),
+    is_hidden: true,
+    ..Command::EMPTY
+};
+
+fn backup(invocation: &Invocation) -> Result<(), Failure> {
+    let flags = &invocation.flags;
+    let optional = |name| Some(flags.path(name)).filter(|dir| !dir.as_os_str().is_empty());
+    let mut config = BackupConfig::default();
+    (config.data_dir, config.wal_dir) = (flags.path("data-dir"), optional("wal-dir"));
+    (config.backup_dir, config.backup_wal_dir) = (flags.path("backup-dir"), optional("backup-wal-dir"));
+    config.with_v3 = flags.bool("with-v3");
+    config.now = os::clock::wall_ns().cast_signed();
+    let disk: Arc<dyn Disk> = Arc::new(os::RealDisk::new());
+    let shared = disk.clone();
+    match drive(&*disk, Job::new(move |cx| async move { node::backup(&cx, shared, config).await })) {
+        Err(RestoreError::Directory(BootError::InUse(dir))) => Err(Failure::error(format!(
+            "a member is running on {}; stop it, or back up only the v2 store with --with-v3=false",
+            dir.display()
+        ))),
+        result => result.map_err(Failure::error),
+    }
+}
