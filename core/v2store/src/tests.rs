@@ -114,3 +114,15 @@ fn watchers_are_limited_and_end_at_shutdown() {
     watchers.close();
     assert_eq!(poll(&mut watcher), Poll::Ready(None));
 }
+
+#[test]
+fn a_watcher_outlives_a_store_with_a_higher_index() {
+    let (mut old, mut new, watchers) = (Store::new(), Store::new(), Watchers::default());
+    old.set("/0/version", "3.5.0").unwrap();
+    watchers.publish(&old, &[]);
+    let mut watcher = watchers.watch(&Request::new("GET", "/1/k")).unwrap();
+    let changes = apply(&mut new, &Request::new("PUT", "/1/k"));
+    watchers.publish(&new, &changes);
+    assert_eq!(poll(&mut watcher), Poll::Ready(Some(1)));
+    assert!(new.was_used() && !old.was_used());
+}

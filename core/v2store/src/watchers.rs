@@ -66,7 +66,7 @@ impl Watchers {
         let previous = std::mem::replace(&mut state.store, store.clone());
         if !state.slots.is_empty() {
             let mut next = previous.index + 1;
-            for change in changes.iter().filter(|change| change.event.etcd_index > previous.index) {
+            for change in changes {
                 state.catch_up(store, next, change.event.etcd_index);
                 state.notify(&change.event, &change.removed);
                 next = change.event.etcd_index + 1;
@@ -106,7 +106,7 @@ impl Watchers {
         let id = (path, state.serial);
         state.slots.insert(
             id.clone(),
-            Slot { recursive, stream: request.stream, since, phase, backlog, waker: None },
+            Slot { recursive, stream: request.stream, since: request.since, phase, backlog, waker: None },
         );
         Ok(Watcher { watchers: self.clone(), id, start_index })
     }
