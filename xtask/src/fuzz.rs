@@ -35,6 +35,7 @@ const TARGETS: &[Target] = &[
     Target { name: "tokens", input_max: 512 },
     Target { name: "flags", input_max: 512 },
     Target { name: "boot", input_max: 4096 },
+    Target { name: "v2", input_max: 2048 },
 ];
 
 /// How long each target runs as a step of CI, in seconds.
