@@ -35,6 +35,7 @@ const GO_PROGRAMS: &[GoProgram] = &[
 const OWN_GO_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "probe", module: "interop/go/v3.7", package: "./cmd/probe" },
     GoProgram { name: "differ", module: "interop/go/v3.7", package: "./cmd/differ" },
+    GoProgram { name: "v2differ", module: "interop/go/v3.7", package: "./cmd/v2differ" },
     GoProgram { name: "chains", module: "interop/go/v3.7", package: "./cmd/chains" },
     GoProgram { name: "values", module: "interop/go/v3.7", package: "./cmd/values" },
     GoProgram { name: "protocols", module: "interop/go/v3.7", package: "./cmd/protocols" },

@@ -43,5 +43,6 @@ mod snapshots;
 mod soak;
 mod tokens;
 mod upkeep;
+mod v2_api;
 mod walkthrough;
 mod watch_command;
