@@ -15,6 +15,7 @@ mod go_tests;
 mod interop;
 mod kubernetes;
 mod oracle;
+mod patroni;
 mod process;
 mod robustness;
 mod script_lint;
@@ -71,6 +72,8 @@ enum Task {
         #[arg(long, default_value_t = 20)]
         losses: u32,
     },
+    /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
+    Patroni,
     /// Migrates the cluster of a real kube-apiserver from Go etcd to the dist build (or OXETCD_BIN) and back, under load.
     Kubernetes {
         /// The Go etcd release to start on and roll back to.
@@ -155,6 +158,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Interop { filter } => interop::run(filter.as_deref()),
         Task::Soak { minutes } => interop::soak(minutes),
         Task::LeaderLosses { losses } => interop::leader_losses(losses),
+        Task::Patroni => patroni::run(),
         Task::Kubernetes { from } => kubernetes::run(&from),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),
         Task::Fuzz { target, seconds, .. } => {
