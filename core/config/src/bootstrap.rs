@@ -23,7 +23,8 @@ impl Config {
         // Outside a file the suffix alone turns the default off, as in Go.
         let suffix = settings.get("discovery-srv-name");
         let has_suffix = !suffix.text.is_empty() && suffix.origin != Origin::File;
-        if (self.discovers() || has_suffix) && given == default && !is_typed {
+        if (self.discovers() || has_suffix || self.discovery_url().is_some()) && given == default && !is_typed
+        {
             return String::new();
         }
         if self.name == DEFAULT_NAME || given != default {
@@ -39,16 +40,23 @@ impl Config {
             || !self.settings.list("discovery-endpoints").is_empty()
     }
 
+    /// `--discovery`, unless another flag names the members: it is then a leftover that etcd 3.7 would ignore.
+    pub fn discovery_url(&self) -> Option<&str> {
+        let cluster = self.settings.get("initial-cluster");
+        let names_members = self.discovers() || !["", cluster.flag.default].contains(&cluster.text.as_str());
+        Some(self.settings.text("discovery")).filter(|url| !url.is_empty() && !names_members)
+    }
+
     /// Checks the settings that matter only to a member without data. One with data ignores `--discovery` and `--proxy`, as
     /// every release of Go etcd does.
     ///
     /// # Errors
-    /// They ask for v2 discovery or the v2 proxy; ignoring them would bootstrap an unintended cluster.
+    /// They ask to join an existing cluster by discovery, or for a v2 proxy, which is not a member.
     pub fn check_bootstrap(&self) -> Result<(), Error> {
-        let cluster = self.settings.get("initial-cluster");
-        let names_members = self.discovers() || !["", cluster.flag.default].contains(&cluster.text.as_str());
-        match (self.settings.text("discovery"), self.settings.text("proxy")) {
-            (url, _) if !url.is_empty() && !names_members => Err(Error::OldDiscovery(url.to_owned())),
+        match (self.discovery_url(), self.settings.text("proxy")) {
+            (Some(url), _) if self.initial_cluster_state == ClusterState::Existing => {
+                Err(Error::OldDiscovery(url.to_owned()))
+            }
             (_, "off") => Ok(()),
             (_, mode) => Err(Error::OldProxy(mode.to_owned())),
         }
@@ -201,7 +209,10 @@ fn resolve(url: &Url, addresses: &BTreeMap<String, String>) -> Url {
 }
 
 /// Reads `name=url,name=url`; a name that comes again adds URLs to the member.
-fn parse_members(text: &str) -> Result<Members, Error> {
+///
+/// # Errors
+/// A URL is invalid.
+pub fn parse_members(text: &str) -> Result<Members, Error> {
     let mut members = Members::new();
     for pair in text.split(',').filter(|pair| !pair.is_empty()) {
         let (name, url) = pair.split_once('=').unwrap_or((pair, ""));

@@ -33,14 +33,6 @@ pub(crate) fn apply(settings: &mut Settings, notices: &mut Vec<Notice>) -> Resul
             Class::Honoured | Class::NotYet | Class::Ignored => {}
         }
     }
-    if settings.text("discovery-fallback") == "proxy" {
-        // The default of etcd 3.5. There is no proxy to fall back to, so a failed discovery ends the start.
-        notices.push(deprecated(
-            settings.get("discovery-fallback").flag,
-            "proxy",
-            "--discovery-fallback=exit",
-        ));
-    }
     if settings.text("logger") == "capnslog" {
         notices.push(Notice::warn(
             "Deprecated '--logger=capnslog' flag is set; use '--logger=zap' flag instead",

@@ -24,9 +24,9 @@ pub enum Error {
     FileType { found: &'static str, key: String, wanted: &'static str },
     #[error("invalid value {} for {key} in the configuration file: {why}", quote(.value))]
     FileValue { key: String, value: String, why: String },
-    #[error("--discovery is gone since etcd 3.7: use --discovery-token and --discovery-endpoints (set to {})", quote(.0))]
+    #[error("discovery URL should not be set when joining existing initial cluster: replace --discovery={} with --initial-cluster", quote(.0))]
     OldDiscovery(String),
-    #[error("--proxy={0} is gone since etcd 3.6: use 'etcd grpc-proxy start'")]
+    #[error("--proxy={0} starts a v2 proxy, not a member: run it with the etcd program")]
     OldProxy(String),
     #[error("invalid value {} for flag -{flag}, given by its old name -{old}: {why}", quote(.value))]
     OldValue { old: String, flag: String, value: String, why: String },

@@ -57,7 +57,12 @@ fn read_section(
         } else if let Some(flag) = keys::flag_of(&key).filter(|_| !is_cors_map) {
             match set(flag, &key, node, settings) {
                 Ok(()) => {}
-                Err(error) if !flag.is_removed() && flag.name != "v2-deprecation" => return Err(error),
+                Err(error)
+                    if !flag.is_removed()
+                        && !["v2-deprecation", "discovery-fallback"].contains(&flag.name) =>
+                {
+                    return Err(error);
+                }
                 // etcd 3.7 ignores these keys, so it starts whatever their values are.
                 Err(error) => {
                     warnings.push(Notice::warn(NO_EFFECT).text("key", key).text("error", error.to_string()))

@@ -225,7 +225,7 @@ impl Flag {
 
     /// Whether etcd 3.7 lacks the flag, and so ignores its environment variable and its key.
     pub(crate) fn is_removed(&self) -> bool {
-        matches!(self.class, Class::Deprecated(_) | Class::Retired(_)) || self.name == "enable-v2"
+        self.section == Section::Old || self.name == "enable-v2"
     }
 
     /// The environment variable that sets it: `ETCD_` and the name in capitals, `_` for `-`. `None` for `version`.

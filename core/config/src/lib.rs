@@ -25,7 +25,7 @@ mod notice;
 mod settings;
 mod url;
 
-pub use bootstrap::{Founder, Members};
+pub use bootstrap::{Founder, Members, parse_members};
 pub use config::{
     AutoCompaction, ClusterState, Config, DEFAULT_NAME, DEFAULT_QUOTA_BYTES, MAX_QUOTA_BYTES,
     MAX_REQUEST_BYTES_RECOMMENDED, Quota,

@@ -51,11 +51,8 @@ fn the_appendix_earns_these_lines() {
         ("--enable-v2=false", &[]),
         ("--experimental-enable-v2v3=", &[]),
         ("--enable-v2", &[]),
-        (
-            "--proxy-dial-timeout=1",
-            &["Warn flag is deprecated flag=--proxy-dial-timeout value=1 successor=none"],
-        ),
-        ("--discovery-proxy=", &["Warn flag is deprecated flag=--discovery-proxy value= successor=none"]),
+        ("--proxy-dial-timeout=1", &[]),
+        ("--discovery-proxy=", &[]),
         (
             "--log-package-levels=",
             &["Warn flag is deprecated flag=--log-package-levels value= successor=none"],
@@ -64,29 +61,24 @@ fn the_appendix_earns_these_lines() {
             "--logger=capnslog",
             &["Warn Deprecated '--logger=capnslog' flag is set; use '--logger=zap' flag instead"],
         ),
-        (
-            "--discovery-fallback=proxy",
-            &[
-                "Warn flag is deprecated flag=--discovery-fallback value=proxy successor=--discovery-fallback=exit",
-                "Warn flag has no effect yet flag=--discovery-fallback",
-            ],
-        ),
+        ("--discovery-fallback=proxy", &[]),
     ] {
         assert_eq!(extra(&accept(line, &[]).1), lines, "{line}");
     }
 }
 
 #[test]
-fn v2_discovery_and_the_v2_proxy_are_rejected_only_at_bootstrap() {
-    let refusal = |line: &str, env| accept(line, env).0.check_bootstrap().unwrap_err().to_string();
-    assert_eq!(
-        refusal("--discovery=http://x:1", &[]),
-        "--discovery is gone since etcd 3.7: use --discovery-token and --discovery-endpoints (set to \"http://x:1\")"
-    );
-    for mode in ["on", "readonly"] {
-        let error = refusal(&format!("--proxy={mode}"), &[]);
-        assert_eq!(error, format!("--proxy={mode} is gone since etcd 3.6: use 'etcd grpc-proxy start'"));
+fn a_discovery_url_bootstraps_only_a_new_cluster_that_nothing_else_names() {
+    let config = |more: &str| accept(&format!("--discovery=http://x:1 {more}"), &[]).0;
+    let new = config("--name=a");
+    assert_eq!((new.discovery_url(), new.check_bootstrap()), (Some("http://x:1"), Ok(())));
+    assert_eq!(new.initial_cluster(), "");
+    for other in ["--initial-cluster=a=http://a:1", "--discovery-srv=x"] {
+        assert_eq!(config(other).discovery_url(), None);
     }
+    let error = |more| config(more).check_bootstrap().unwrap_err().to_string();
+    assert!(error("--initial-cluster-state=existing").starts_with("discovery URL should not be set"));
+    assert!(error("--proxy=readonly").starts_with("--proxy=readonly starts a v2 proxy, not a member"));
 }
 
 #[test]

@@ -219,13 +219,7 @@ fn a_variable_counts_as_given() {
 #[test]
 fn what_is_not_there_yet_is_said() {
     let (_, notices) = accept("--discovery-fallback exit --downgrade-check-time 1s", &[]);
-    assert_eq!(
-        extra(&notices),
-        [
-            "Warn flag has no effect yet flag=--discovery-fallback",
-            "Warn flag has no effect yet flag=--downgrade-check-time",
-        ]
-    );
+    assert_eq!(extra(&notices), ["Warn flag has no effect yet flag=--downgrade-check-time",]);
 }
 
 #[test]

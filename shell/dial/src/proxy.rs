@@ -14,6 +14,7 @@ pub struct Proxies {
     https: Option<Proxy>,
     grpc: Option<Proxy>,
     no_proxy: String,
+    includes_loopback: bool,
 }
 
 #[derive(Clone)]
@@ -50,7 +51,13 @@ impl Proxies {
             https: Proxy::parse(https, false),
             grpc: Proxy::parse(https, true),
             no_proxy: no_proxy.to_lowercase(),
+            includes_loopback: false,
         }
+    }
+
+    /// The proxy at `url` for every destination, loopback included. `None` if the URL is malformed.
+    pub fn always(url: &str) -> Option<Self> {
+        Some(Self { includes_loopback: true, ..Self::new(url, url, "") }).filter(|it| it.http.is_some())
     }
 
     /// Whether `to` is on loopback or listed in `NO_PROXY`. Names are not resolved for this.
@@ -69,9 +76,8 @@ impl Proxies {
             };
             entry == "*" || (is_host && (port.is_empty() || port == to.port().to_string()))
         };
-        host == "localhost"
-            || ip.is_some_and(|ip| ip.is_loopback())
-            || self.no_proxy.split(',').map(str::trim).any(matches)
+        let is_loopback = host == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
+        (is_loopback && !self.includes_loopback) || self.no_proxy.split(',').map(str::trim).any(matches)
     }
 
     pub(crate) fn for_http(&self, to: &Address, is_tls: bool) -> Option<Proxy> {

@@ -25,6 +25,14 @@ impl Budget {
     }
 }
 
+/// Each client of a v2 proxy also takes a connection to a member.
+pub(crate) fn v2_proxy_clients(descriptors: u64) -> ConnectionLimit {
+    ConnectionLimit::new(
+        (descriptors.saturating_sub(NOT_FOR_CLIENTS) / 2).max(descriptors / 4),
+        Reserve::FilesAndPeers,
+    )
+}
+
 /// Between two looks, which cost time when there are many; as in etcd.
 const PAUSE: Duration = Duration::from_secs(600);
 

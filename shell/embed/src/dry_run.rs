@@ -46,19 +46,7 @@ impl DryRun {
             config.data_dir = scratch.0.display().to_string();
         }
         let options = options(&config)?;
-        let clients =
-            [&options.client_addresses, &options.client_http_addresses, &options.monitoring_addresses];
-        let clients = clients.into_iter().flatten().map(|address| (address, &options.security.clients));
-        let peers = options.peer_addresses.iter().map(|address| (address, &options.security.peers));
-        for (address, tls) in clients.chain(peers) {
-            if address.is_tls() && tls.is_none() {
-                return Err(
-                    "an https or unixs listener has no certificate: set its certificate and key flags".into(),
-                );
-            }
-            check_listener(address, is_running || options.reuse_port)?;
-        }
-        check_distinct_ports(&options)?;
+        check_listeners(&options, is_running)?;
         Ok(Self { options, _certificates: scratch })
     }
 
@@ -66,6 +54,22 @@ impl DryRun {
     pub fn dialing(&self) -> &rafthttp::Dialing {
         &self.options.limits.dialing
     }
+}
+
+/// Whether every listener can be bound and has the certificate it needs.
+pub(crate) fn check_listeners(options: &Options, is_running: bool) -> Result<(), String> {
+    let clients = [&options.client_addresses, &options.client_http_addresses, &options.monitoring_addresses];
+    let clients = clients.into_iter().flatten().map(|address| (address, &options.security.clients));
+    let peers = options.peer_addresses.iter().map(|address| (address, &options.security.peers));
+    for (address, tls) in clients.chain(peers) {
+        if address.is_tls() && tls.is_none() {
+            return Err(
+                "an https or unixs listener has no certificate: set its certificate and key flags".into()
+            );
+        }
+        check_listener(address, is_running || options.reuse_port)?;
+    }
+    check_distinct_ports(options)
 }
 
 fn check_listener(address: &Address, may_be_in_use: bool) -> Result<(), String> {

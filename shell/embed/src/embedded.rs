@@ -35,6 +35,8 @@ type Extension = Arc<dyn Fn(&mut Services) + Send + Sync>;
 #[derive(Clone, Default)]
 pub struct Extensions {
     services: Vec<Extension>,
+    /// `--discovery`.
+    pub(crate) url_discovery: Option<v2discovery::Discovery>,
     /// `--fast-failover=false`.
     pub(crate) disables_fast_failover: bool,
     /// `--enable-v2`.
@@ -45,6 +47,7 @@ impl Extensions {
     pub(crate) fn of(config: &Config) -> Self {
         Self {
             services: Vec::new(),
+            url_discovery: v2discovery::Discovery::of(config),
             disables_fast_failover: !config.settings.bool("fast-failover"),
             enables_v2: config.settings.bool("enable-v2"),
         }

@@ -258,7 +258,8 @@ fn boot_config(config: &Config) -> Result<BootConfig, String> {
     let log_dir = wal_dir.clone().unwrap_or_else(|| data_dir.join("member").join("wal"));
     let has_data = wal::exists(&RealDisk::new(), &log_dir).map_err(|error| error.to_string())?;
     let texts = |urls: &[Url]| urls.iter().map(|url| url.as_str().to_owned()).collect::<Vec<_>>();
-    let discovery_token = config.settings.text("discovery-token");
+    // Member and cluster IDs derive from the token, which for URL discovery is the whole URL.
+    let discovery_token = config.discovery_url().unwrap_or(config.settings.text("discovery-token"));
     let initial_cluster = if has_data {
         Vec::new()
     } else if !discovery_token.is_empty() {
@@ -331,7 +332,7 @@ fn token_life_ns(config: &Config) -> u64 {
     }
 }
 
-fn addresses(urls: &[Url]) -> Result<Vec<Address>, String> {
+pub(crate) fn addresses(urls: &[Url]) -> Result<Vec<Address>, String> {
     urls.iter().map(address).collect()
 }
 

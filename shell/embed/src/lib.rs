@@ -38,6 +38,8 @@ mod security;
 mod srv_discovery;
 mod startup_log;
 mod v2_tasks;
+mod url_discovery;
+mod v2_proxy;
 
 pub use corruption::CorruptionChecks;
 pub use discovery::Discovery;

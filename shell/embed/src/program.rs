@@ -4,6 +4,7 @@ use crate::data_dir;
 use crate::fail_points;
 use crate::from_config::options;
 use crate::running::{Ended, Running, StartError, start};
+use crate::v2_proxy;
 use config::{Action, Build, Config, Field, Notice};
 use log::{Log, Value};
 use os::signals::{Signal, Signals};
@@ -170,7 +171,7 @@ fn advertise_own_address(config: &mut Config) {
     }
 }
 
-/// Starts the member and serves clients.
+/// Starts the member and serves clients. A v2 proxy runs in here, and returns only on failure.
 fn begin(
     config: &Config,
     build: Build,
@@ -181,6 +182,9 @@ fn begin(
     config.check_listeners().map_err(|error| error.to_string())?;
     let grace = Duration::from_secs(5) + 2 * config.election_timeout;
     watch_signals(signals, config, log.clone(), grace).map_err(|error| error.to_string())?;
+    if v2_proxy::is_selected(config) {
+        return Err(v2_proxy::run(config));
+    }
     crate::startup_log::starting(config, build);
     data_dir::look_at(&config.data_dir);
     let mut options = options(config)?;
@@ -189,7 +193,14 @@ fn begin(
         tracing::debug!("heap profiling is unavailable");
     }
     options.site.compiler = build.compiler;
-    let running = Arc::new(start(options).map_err(|error| error.to_string())?);
+    let running = match start(options) {
+        Ok(running) => Arc::new(running),
+        Err(error) if v2_proxy::is_fallback(config, &error) => {
+            tracing::warn!("discovery cluster is full, falling back to proxy");
+            return Err(v2_proxy::run(config));
+        }
+        Err(error) => return Err(error.to_string()),
+    };
     let info = running.info();
     tracing::info!(
         "local-member-id" = %info.member,

@@ -135,6 +135,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     if let Some(discovery) = options.discovery.take().filter(|_| joining::is_new(&options.boot)) {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
+    crate::url_discovery::complete(&mut options)?;
     // Before anything listens: members that begin together would wait for each other's answers.
     let introduction = joining::introduce(&options)?;
     let tls = options.security.clients.as_ref();
@@ -430,7 +431,16 @@ fn listen(
     limit: &grpc::ConnectionLimit,
     options: &Options,
 ) -> Result<Vec<Listener>, StartError> {
-    let socket = SocketOptions { reuse_port: options.reuse_port };
+    bind(addresses, tls, limit, SocketOptions { reuse_port: options.reuse_port })
+}
+
+/// [`listen`] for a process that is not a member.
+pub(crate) fn bind(
+    addresses: &[Address],
+    tls: Option<&Arc<tls::Server>>,
+    limit: &grpc::ConnectionLimit,
+    socket: SocketOptions,
+) -> Result<Vec<Listener>, StartError> {
     let mut listeners = Vec::new();
     for address in addresses {
         let has_twin = addresses.contains(&address.twin());
@@ -475,7 +485,7 @@ fn serve_monitoring(net: &NetPool, listeners: Vec<Listener>, site: &Arc<Site>) -
     Ok(())
 }
 
-fn http_only() -> grpc::Limits {
+pub(crate) fn http_only() -> grpc::Limits {
     grpc::Limits { protocols: Protocols::HttpOnly, ..grpc::Limits::default() }
 }
 

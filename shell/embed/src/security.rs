@@ -52,6 +52,51 @@ impl Security {
     }
 }
 
+/// The TLS of a v2 proxy, by the rules of etcd 3.5.
+pub(crate) struct ProxySecurity {
+    pub listener: Option<Arc<tls::Server>>,
+    /// For the client ports of members.
+    pub to_clients: Arc<tls::Client>,
+    /// For their peer ports.
+    pub to_peers: Arc<tls::Client>,
+}
+
+impl ProxySecurity {
+    pub fn new(config: &Config) -> Result<Self, String> {
+        let clients = Flags { automatic_directory: "proxy/clientCerts", ..Flags::clients(config) };
+        let peers = Flags::peers(config);
+        clients.check_conflicts()?;
+        peers.check_conflicts()?;
+        Self::read(config, &clients, &peers).map_err(|error| error.to_string())
+    }
+
+    fn read<'a>(config: &'a Config, clients: &Flags<'a>, peers: &Flags<'a>) -> Result<Self, tls::Error> {
+        let of_clients =
+            clients.files(config.listen_client_urls.iter().chain(&config.advertise_client_urls))?;
+        let of_peers = peers.files(config.listen_peer_urls.iter())?;
+        let client = |flags: &Flags, files: &Option<Files>, skips_verification: bool| {
+            let trust = match some_path(flags.authorities) {
+                _ if skips_verification => Trust::Anybody,
+                file => file.map_or(Trust::System, Trust::File),
+            };
+            let options = files.as_ref().map(|files| files.client.clone()).unwrap_or_default();
+            tls::Client::new(tls::ClientOptions { trust, ..options })
+        };
+        let (flags, files) =
+            if clients.certificate.is_empty() { (peers, &of_peers) } else { (clients, &of_clients) };
+        let to_peers = client(peers, &of_peers, peers.is_automatic)?;
+        Ok(Self {
+            to_clients: Arc::new(client(flags, files, clients.is_automatic)?),
+            to_peers: Arc::new(to_peers.with_server_name(config.settings.text("peer-server-name"))),
+            listener: of_clients
+                .and_then(|files| files.server)
+                .map(tls::Server::new)
+                .transpose()?
+                .map(Arc::new),
+        })
+    }
+}
+
 /// The flags about either clients or other members.
 struct Flags<'a> {
     config: &'a Config,
@@ -67,6 +112,8 @@ struct Flags<'a> {
     common_names: &'a [String],
     host_names: &'a [String],
     is_automatic: bool,
+    /// Where auto-TLS keeps its files, below the data directory.
+    automatic_directory: &'static str,
 }
 
 /// What they name.
@@ -92,6 +139,7 @@ impl<'a> Flags<'a> {
             common_names: settings.list("client-cert-allowed-cn"),
             host_names: settings.list("client-cert-allowed-hostname"),
             is_automatic: settings.bool("auto-tls"),
+            automatic_directory: "fixtures/client",
         }
     }
 
@@ -110,6 +158,7 @@ impl<'a> Flags<'a> {
             common_names: settings.list("peer-cert-allowed-cn"),
             host_names: settings.list("peer-cert-allowed-hostname"),
             is_automatic: config.peer_auto_tls,
+            automatic_directory: "fixtures/peer",
         }
     }
 
@@ -262,7 +311,7 @@ impl<'a> Flags<'a> {
     }
 
     fn make_certificate(&self, urls: impl Iterator<Item = &'a Url>) -> Result<Identity, tls::Error> {
-        let directory = self.config.data_path().join("fixtures").join(self.name());
+        let directory = self.config.data_path().join(self.automatic_directory);
         let mut hosts: Vec<_> = urls.filter_map(Url::host_port).map(|(host, _)| host.to_owned()).collect();
         hosts.dedup();
         self_signed::identity(&directory, &hosts, self.config.settings.uint("self-signed-cert-validity"))

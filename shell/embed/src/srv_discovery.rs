@@ -13,7 +13,19 @@ use std::net::SocketAddr;
 /// # Errors
 /// In words: there are no records that can be used, or this member is not among them.
 pub(crate) fn find(config: &Config) -> Result<String, String> {
-    let wrong = |error: String| format!("error setting up initial cluster: {error}");
+    let members = records(config)?;
+    if !members.iter().any(|member| member.starts_with(&format!("{}=", config.name))) {
+        return Err(wrong(format!("cannot find local etcd member {:?} in SRV records", config.name)));
+    }
+    Ok(members.join(","))
+}
+
+fn wrong(error: String) -> String {
+    format!("error setting up initial cluster: {error}")
+}
+
+/// All members in DNS, each as `name=url`; at least one.
+pub(crate) fn records(config: &Config) -> Result<Vec<String>, String> {
     let suffix = match config.settings.text("discovery-srv-name") {
         "" => String::new(),
         name => format!("-{name}"),
@@ -40,10 +52,7 @@ pub(crate) fn find(config: &Config) -> Result<String, String> {
         return Err(wrong(errors.join("\n")));
     }
     members.iter().for_each(|node| tracing::info!(node, "got bootstrap from DNS for etcd-server"));
-    if !members.iter().any(|member| member.starts_with(&format!("{}=", config.name))) {
-        return Err(wrong(format!("cannot find local etcd member {:?} in SRV records", config.name)));
-    }
-    Ok(members.join(","))
+    Ok(members)
 }
 
 /// The members of one service, each as `name=url`.

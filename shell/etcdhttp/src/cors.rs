@@ -43,7 +43,7 @@ impl Cors {
 
     /// Adds the headers to the response to a request with the headers `request`: to each, or to that of a page that
     /// may call.
-    pub(crate) fn allow(&self, request: &HeaderMap, response: &mut HttpResponse) {
+    pub fn allow(&self, request: &HeaderMap, response: &mut HttpResponse) {
         let allowed = match self {
             Self::All => HeaderValue::from_static("*"),
             Self::Origins(origins) => {

@@ -26,13 +26,40 @@ const CORE: &[&str] = &[
     "api",
     "service",
     "config",
+    "v2edge",
 ];
 
 /// Crates that touch the world and decide nothing; they stand on all of core.
 const SHELL: &[&str] = &[
-    "unwind", "dial", "os", "log", "metrics", "profile", "tls", "jwt", "net", "grpc", "spans", "rafthttp",
-    "client", "v3rpc", "gateway", "v2http", "etcdhttp", "embed", "cli", "utl", "ctl", "proxy", "etcd",
-    "etcdctl", "etcdutl", "oxetcd",
+    "unwind",
+    "dial",
+    "os",
+    "log",
+    "metrics",
+    "profile",
+    "tls",
+    "jwt",
+    "net",
+    "grpc",
+    "spans",
+    "rafthttp",
+    "client",
+    "v3rpc",
+    "gateway",
+    "v2http",
+    "etcdhttp",
+    "httpclient",
+    "v2discovery",
+    "v2proxy",
+    "embed",
+    "cli",
+    "utl",
+    "ctl",
+    "proxy",
+    "etcd",
+    "etcdctl",
+    "etcdutl",
+    "oxetcd",
 ];
 
 /// Simulator, benchmark, tests and tasks; they stand on everything.

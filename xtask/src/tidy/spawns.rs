@@ -1,8 +1,22 @@
 //! A member spawns through `unwind`. A panic in any other thread or task would go unnoticed.
 
 /// The shell crates that run as part of a member.
-const MEMBER_CRATES: &[&str] =
-    &["dial", "os", "tls", "net", "grpc", "spans", "rafthttp", "v3rpc", "gateway", "etcdhttp", "embed"];
+const MEMBER_CRATES: &[&str] = &[
+    "dial",
+    "os",
+    "tls",
+    "net",
+    "grpc",
+    "spans",
+    "rafthttp",
+    "v3rpc",
+    "gateway",
+    "etcdhttp",
+    "httpclient",
+    "v2discovery",
+    "v2proxy",
+    "embed",
+];
 
 const UNSUPERVISED: &[&str] = &["tokio::spawn", "task::spawn", "thread::spawn", "thread::Builder", "JoinSet"];
 

@@ -49,7 +49,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("discovery-config.client.secure.insecure-skip-verify", "discovery-insecure-skip-tls-verify"),
 ];
 
-/// Keys that Go decodes and then overwrites, or that concern only its internals and the removed v2 discovery.
+/// Keys that Go decodes and then overwrites, or that concern only its internals.
 const NO_EFFECT: &[&str] = &[
     "ClientAutoTLS",
     "PeerAutoTLS",
@@ -57,7 +57,6 @@ const NO_EFFECT: &[&str] = &[
     "ServerFeatureGate",
     "FlagsExplicitlySet",
     "grpc-additional-server-options",
-    "discovery-fallback",
     "ClientTLSInfo.ServerName",
     "ClientTLSInfo.InsecureSkipVerify",
     "ClientTLSInfo.EmptyCN",

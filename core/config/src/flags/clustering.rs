@@ -81,11 +81,9 @@ pub(super) const FLAGS: &[Flag] = &[
     flag(
         "discovery-fallback",
         Kind::OneOf(&["exit", "proxy"]),
-        "exit",
-        "Action when discovery fails; the member always exits.",
-    )
-    .not_in_file()
-    .not_yet(),
+        "proxy",
+        "What to do if the cluster at the --discovery URL is full: 'exit', or 'proxy' to run as a v2 proxy.",
+    ),
     flag("discovery-srv", Kind::Text, "", "Domain whose DNS SRV records list the members to bootstrap with."),
     flag("discovery-srv-name", Kind::Text, "", "Suffix of the SRV service name."),
     flag("strict-reconfig-check", Kind::Bool, "true", "Reject membership changes that would lose quorum."),

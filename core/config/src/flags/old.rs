@@ -2,10 +2,15 @@
 //!
 //! Old scripts use them, so none is an error: see `docs/compat.md`, flags.
 
-use crate::flag::{Flag, Kind, Successor, Warn};
+use crate::flag::{Flag, Kind, Section, Successor, Warn};
 
 const fn moved(name: &'static str, kind: Kind, default: &'static str, to: &'static str) -> Flag {
     Flag::old(name, kind, default, Successor::Flag(to), "")
+}
+
+/// A v2 feature that Go etcd has removed and oxetcd keeps.
+const fn v2(name: &'static str, kind: Kind, default: &'static str, help: &'static str) -> Flag {
+    Flag::new(Section::Old, name, kind, default, help)
 }
 
 const fn gate(name: &'static str, default: &'static str, to: &'static str) -> Flag {
@@ -80,56 +85,39 @@ pub(super) const DEPRECATED: &[Flag] = &[
 ];
 
 pub(super) const RETIRED: &[Flag] = &[
-    Flag::retired(
-        "discovery",
-        Kind::Text,
-        "",
-        Warn::UnlessDefault,
-        "v2 discovery URL. Ignored by a member with data; cannot bootstrap a new one.",
-    ),
-    Flag::retired("discovery-proxy", Kind::Text, "", Warn::Always, "Ignored: HTTP proxy for v2 discovery."),
-    Flag::retired(
+    v2("discovery", Kind::Text, "", "v2 discovery URL to bootstrap with. Ignored by a member with data."),
+    v2("discovery-proxy", Kind::Text, "", "HTTP proxy for requests to the --discovery URL."),
+    v2(
         "proxy",
         Kind::OneOf(&["off", "readonly", "on"]),
         "off",
-        Warn::UnlessDefault,
-        "v2 proxy mode. Ignored by a member with data; otherwise must be 'off'. See 'etcd grpc-proxy'.",
+        "Run as a v2 proxy: off, readonly or on. Ignored by a member with data.",
     ),
-    Flag::retired(
+    v2(
         "proxy-failure-wait",
         Kind::Uint,
         "5000",
-        Warn::UnlessDefault,
-        "Ignored: v2 proxy setting.",
+        "Milliseconds for which the v2 proxy skips a failed member.",
     ),
-    Flag::retired(
+    v2(
         "proxy-refresh-interval",
         Kind::Uint,
         "30000",
-        Warn::UnlessDefault,
-        "Ignored: v2 proxy setting.",
+        "Milliseconds between member list refreshes of the v2 proxy.",
     ),
-    Flag::retired(
-        "proxy-dial-timeout",
-        Kind::Uint,
-        "1000",
-        Warn::UnlessDefault,
-        "Ignored: v2 proxy setting.",
-    ),
-    Flag::retired(
+    v2("proxy-dial-timeout", Kind::Uint, "1000", "Dial timeout of the v2 proxy in milliseconds; 0 for none."),
+    v2(
         "proxy-write-timeout",
         Kind::Uint,
         "5000",
-        Warn::UnlessDefault,
-        "Ignored: v2 proxy setting.",
+        "Write timeout of the v2 proxy in milliseconds; 0 for none.",
     ),
-    Flag::retired("proxy-read-timeout", Kind::Uint, "0", Warn::UnlessDefault, "Ignored: v2 proxy setting."),
-    Flag::retired(
+    v2("proxy-read-timeout", Kind::Uint, "0", "Read timeout of the v2 proxy in milliseconds; 0 for none."),
+    v2(
         "experimental-enable-v2v3",
         Kind::Text,
         "",
-        Warn::UnlessDefault,
-        "Ignored: the v2 API is not served.",
+        "With --enable-v2, keep v2 keys in the v3 store under this prefix.",
     ),
     Flag::retired("log-package-levels", Kind::Text, "", Warn::Always, "Ignored: use --log-level."),
     Flag::retired(

@@ -22,9 +22,19 @@ fn extremes(kind: &str) -> Vec<String> {
 }
 
 fn names_a_host(flag: &str) -> bool {
-    ["endpoints", "-srv", "-url", "-urls", "-addr", "-address", "initial-cluster"]
-        .iter()
-        .any(|end| flag.ends_with(end))
+    [
+        "endpoints",
+        "-srv",
+        "-url",
+        "-urls",
+        "-addr",
+        "-address",
+        "initial-cluster",
+        "discovery",
+        "discovery-proxy",
+    ]
+    .iter()
+    .any(|end| flag.ends_with(end))
 }
 
 /// Waits until `process` exits, logs `ready` or times out; returns whether it still runs.
