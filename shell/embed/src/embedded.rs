@@ -39,17 +39,22 @@ pub struct Extensions {
     pub(crate) url_discovery: Option<v2discovery::Discovery>,
     /// `--fast-failover=false`.
     pub(crate) disables_fast_failover: bool,
-    /// `--enable-v2`.
+    /// `--enable-v2` on the v2 store.
     pub(crate) enables_v2: bool,
+    /// `--enable-v2` on the v3 store, with the prefix of `--experimental-enable-v2v3`.
+    pub(crate) v2v3_prefix: Option<Vec<u8>>,
 }
 
 impl Extensions {
     pub(crate) fn of(config: &Config) -> Self {
+        let serves_v2 = config.settings.bool("enable-v2");
+        let prefix = gostd::arg::to_path(config.settings.text("experimental-enable-v2v3")).into_os_string();
         Self {
             services: Vec::new(),
             url_discovery: v2discovery::Discovery::of(config),
             disables_fast_failover: !config.settings.bool("fast-failover"),
-            enables_v2: config.settings.bool("enable-v2"),
+            enables_v2: serves_v2 && prefix.is_empty(),
+            v2v3_prefix: (serves_v2 && !prefix.is_empty()).then(|| prefix.into_encoded_bytes()),
         }
     }
 

@@ -37,9 +37,9 @@ mod running;
 mod security;
 mod srv_discovery;
 mod startup_log;
-mod v2_tasks;
 mod url_discovery;
 mod v2_proxy;
+mod v2_tasks;
 
 pub use corruption::CorruptionChecks;
 pub use discovery::Discovery;

@@ -237,7 +237,9 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
 
 fn site(settings: etcdhttp::SiteSettings, extensions: &Extensions, member: &Member) -> Arc<Site> {
     let mut site = Site::new(settings);
-    if extensions.enables_v2 {
+    if let Some(prefix) = &extensions.v2v3_prefix {
+        site.serve_v2v3(prefix.clone());
+    } else if extensions.enables_v2 {
         site.serve_v2(member.logins.are_by_certificate());
     }
     Arc::new(site)

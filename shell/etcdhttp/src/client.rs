@@ -40,7 +40,7 @@ pub async fn handle(
     } else if settings.has_gateway && gateway::serves(path) {
         gateway::handle(request, connection).await
     } else if let Some(api) = site.v2.as_ref().filter(|_| v2http::serves(path)) {
-        Box::pin(crate::v2::handle(request, &connection, api, &local)).await
+        Box::pin(crate::v2::handle(request, &connection, api, site.v2v3_prefix.as_ref(), &local)).await
     } else {
         answer(&request, &local, &site).await
     };

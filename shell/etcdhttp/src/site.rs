@@ -47,12 +47,19 @@ pub struct Site {
     /// Locked for a moment by requests of operators alone.
     pub(crate) counts: Mutex<Counts>,
     pub(crate) v2: Option<v2http::Api>,
+    pub(crate) v2v3_prefix: Option<bytes::Bytes>,
 }
 
 impl Site {
     /// The site of a member that was started with `settings`.
     pub fn new(settings: SiteSettings) -> Self {
-        Self { settings, counts: Mutex::default(), v2: None }
+        Self { settings, counts: Mutex::default(), v2: None, v2v3_prefix: None }
+    }
+
+    /// Serves the v2 API from the v3 keys under `prefix`. As in Go, a client certificate then names no user.
+    pub fn serve_v2v3(&mut self, prefix: Vec<u8>) {
+        self.serve_v2(false);
+        self.v2v3_prefix = Some(prefix.into());
     }
 
     /// Serves the v2 API. With `client_cert_auth`, a client certificate names a v2 user.

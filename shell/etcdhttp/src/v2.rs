@@ -17,8 +17,14 @@ pub(crate) async fn handle(
     request: HttpRequest,
     connection: &HttpConnection,
     api: &v2http::Api,
+    v3_prefix: Option<&bytes::Bytes>,
     local: &Rc<Local>,
 ) -> HttpResponse {
+    if let Some(prefix) = v3_prefix {
+        let (kv, member) = (v3rpc::AnonymousKv(local), Replicated(local));
+        let emulation = v2v3::Emulation::new(prefix.clone(), &kv, &member);
+        return v2http::handle(request, connection, api, &emulation).await;
+    }
     v2http::handle(request, connection, api, &Replicated(local)).await
 }
 

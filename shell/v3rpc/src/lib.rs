@@ -36,6 +36,7 @@ mod register;
 mod snapshot;
 pub mod stats;
 mod v2_host;
+mod v2v3_kv;
 mod watch;
 mod watches;
 
@@ -47,3 +48,4 @@ pub use member::{Clock, Limits, Member, Memory, Proposer, ToNode};
 pub use register::register;
 pub use service::kv::ReadKind;
 pub use v2_host::probe_v2_store;
+pub use v2v3_kv::AnonymousKv;

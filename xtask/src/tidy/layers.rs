@@ -27,6 +27,7 @@ const CORE: &[&str] = &[
     "service",
     "config",
     "v2edge",
+    "v2v3",
 ];
 
 /// Crates that touch the world and decide nothing; they stand on all of core.

@@ -47,5 +47,6 @@ mod upkeep;
 mod url_discovery;
 mod v2_api;
 mod v2_proxy;
+mod v2v3;
 mod walkthrough;
 mod watch_command;

@@ -1,0 +1,93 @@
+//! The member's v3 store, for the emulated v2 API.
+
+use crate::local::Local;
+use crate::watches::Stream;
+use api::TxnMessage;
+use bytes::Bytes;
+use mvcc::KeyRange;
+use prost::Message as _;
+use proto::etcdserverpb::{TxnRequest, TxnResponse, WatchResponse};
+use service::v2::V2Host as _;
+use service::{Caller, Credentials};
+use std::ops::Range;
+use std::rc::Rc;
+use v2api::{Pending, Watch as _};
+use v2store::{Error, Request};
+use v2v3::{Changes, Feed, Kv};
+use watch::{Content, EventReader, Wants};
+
+/// A v3 client without credentials, as in Go: it has no access once v3 auth is enabled.
+pub struct AnonymousKv<'a>(pub &'a Rc<Local>);
+
+impl Kv for AnonymousKv<'_> {
+    fn txn(&self, request: TxnRequest) -> Pending<'_, Result<(i64, TxnResponse), Error>> {
+        Box::pin(async move {
+            let answer =
+                service::kv::txn(&Caller::new(self.0, Credentials::None), &TxnMessage::from(request)).await;
+            let answer = answer.map_err(|error| Error::internal(error.to_string()))?;
+            let response =
+                TxnResponse::decode(answer.body).map_err(|error| Error::internal(error.to_string()))?;
+            Ok((answer.revision, response))
+        })
+    }
+
+    fn watch(&self, keys: Range<Bytes>, revision: i64) -> Result<(i64, Box<dyn Feed>), Error> {
+        let slot = self.0.v2().watchers().watch(&Request::new("GET", "/v2v3"))?;
+        let failed = |status: grpc::Status| Error::internal(status.message.as_bytes());
+        let current = self.0.view().map_err(failed)?.state.store.revision();
+        let stream = Stream::to_handler(self.0).map_err(failed)?;
+        let first = if revision == 0 { current + 1 } else { revision };
+        stream.watch(
+            KeyRange::new(&keys.start, &keys.end),
+            first,
+            Wants { previous: true, ..Wants::default() },
+        );
+        Ok((current, Box::new(HubFeed { local: self.0.clone(), stream, long: None, slot })))
+    }
+
+    fn clocks(&self) -> (i64, u64) {
+        (os::clock::wall_ns().cast_signed(), os::clock::monotonic_ns())
+    }
+}
+
+struct HubFeed {
+    local: Rc<Local>,
+    stream: Stream,
+    /// The rest of a revision that is too large to read at once.
+    long: Option<EventReader>,
+    /// A v2 watcher of a path that never changes: it counts against the limit of watchers, and ends at shutdown.
+    slot: v2store::Watcher,
+}
+
+impl HubFeed {
+    /// Encoded events, perhaps none.
+    async fn piece(&mut self) -> Option<Bytes> {
+        if let Some(reader) = &mut self.long {
+            tokio::task::yield_now().await;
+            let piece = reader.next_piece(&self.local.view().ok()?.state.store).ok()?;
+            self.long.take_if(|_| piece.is_none());
+            return Some(piece.unwrap_or_default());
+        }
+        let message = tokio::select! {
+            message = self.stream.next() => message.ok()?,
+            _ = self.slot.next() => return None,
+        };
+        match message.content {
+            Content::Events { batch, .. } => return batch.bytes().cloned(),
+            Content::Compacted { .. } => return None,
+            Content::LongEvents { events, .. } => self.long = Some(events.reader),
+            Content::Progress => {}
+        }
+        Some(Bytes::new())
+    }
+}
+
+impl Feed for HubFeed {
+    fn next(&mut self) -> Pending<'_, Option<Changes>> {
+        Box::pin(async {
+            let events = WatchResponse::decode(self.piece().await?).ok()?.events;
+            let is_permitted = !self.local.view().ok()?.state.auth.is_enabled();
+            is_permitted.then_some(Changes { events, is_partial: self.long.is_some() })
+        })
+    }
+}
