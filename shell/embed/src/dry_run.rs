@@ -9,6 +9,9 @@ use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+const NO_CERTIFICATE: &str =
+    "an https or unixs listener has no certificate: set its certificate and key flags";
+
 /// Parses flags, environment and configuration file as `etcd` does.
 ///
 /// # Errors
@@ -56,6 +59,25 @@ impl DryRun {
     }
 }
 
+/// `None` if `config` starts a member; otherwise whether its v2 proxy would start. Nothing is dialled.
+pub fn v2_proxy(config: &Config) -> Option<Result<(), String>> {
+    crate::v2_proxy::is_selected(config).then(|| {
+        config.check_listeners().map_err(|error| error.to_string())?;
+        check_log_outputs(&config.logging)?;
+        check_creatable(&config.data_path().join("proxy"))?;
+        let (scratch, mut config) = (Scratch::new()?, config.clone());
+        config.data_dir = scratch.0.display().to_string();
+        let tls = crate::security::ProxySecurity::new(&config)?.listener;
+        crate::from_config::addresses(&config.listen_client_urls)?.iter().try_for_each(|address| {
+            if address.is_tls() && tls.is_none() {
+                Err(NO_CERTIFICATE.into())
+            } else {
+                check_listener(address, true)
+            }
+        })
+    })
+}
+
 /// Whether every listener can be bound and has the certificate it needs.
 pub(crate) fn check_listeners(options: &Options, is_running: bool) -> Result<(), String> {
     let clients = [&options.client_addresses, &options.client_http_addresses, &options.monitoring_addresses];
@@ -63,9 +85,7 @@ pub(crate) fn check_listeners(options: &Options, is_running: bool) -> Result<(),
     let peers = options.peer_addresses.iter().map(|address| (address, &options.security.peers));
     for (address, tls) in clients.chain(peers) {
         if address.is_tls() && tls.is_none() {
-            return Err(
-                "an https or unixs listener has no certificate: set its certificate and key flags".into()
-            );
+            return Err(NO_CERTIFICATE.into());
         }
         check_listener(address, is_running || options.reuse_port)?;
     }

@@ -19,6 +19,16 @@ pub(super) fn parse(args: &[Vec<u8>]) -> Result<(Box<Config>, Vec<Finding>), Fin
     Ok((config, odd.map(|notice| Finding::new(Grade::Remark, shown(notice))).collect()))
 }
 
+/// Validation may block on name lookups, which run a runtime of their own.
+fn off_runtime<T: Send>(validate: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| scope.spawn(validate).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+fn would_not_start(why: &str) -> Finding {
+    Finding::new(Grade::Obstacle, format!("oxetcd would not start: {why}"))
+}
+
 /// Whether the member would start and rejoin. `is_live`: the cluster's facts come from its running members.
 pub(super) async fn check(
     config: &Config,
@@ -26,6 +36,16 @@ pub(super) async fn check(
     topology: &Topology,
     is_live: bool,
 ) -> Vec<Finding> {
+    match off_runtime(|| dry_run::v2_proxy(config)) {
+        Some(Ok(())) => {
+            return vec![Finding::new(
+                Grade::Remark,
+                "these flags start a v2 proxy; its TLS files and listeners are usable",
+            )];
+        }
+        Some(Err(why)) => return vec![would_not_start(&why)],
+        None => {}
+    }
     let mut setup = Setup::default();
     setup.is_live = is_live;
     setup.hold = config.hold_cluster_version;
@@ -34,10 +54,8 @@ pub(super) async fn check(
     setup.enables_v2 =
         config.settings.bool("enable-v2") && config.settings.text("experimental-enable-v2v3").is_empty();
     let mut findings = read_wal(config, &mut setup);
-    // Validation may block on name lookups, which run a runtime of their own.
-    let validated = std::thread::scope(|scope| scope.spawn(|| DryRun::new(config, is_live)).join());
-    match validated.unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
-        Err(why) => findings.push(Finding::new(Grade::Obstacle, format!("oxetcd would not start: {why}"))),
+    match off_runtime(|| DryRun::new(config, is_live)) {
+        Err(why) => findings.push(would_not_start(&why)),
         Ok(dry_run) => {
             findings.push(Finding::new(Grade::Fine, "oxetcd accepts the flags and the files that they name"));
             let client = rafthttp::Client::new(dry_run.dialing().clone());

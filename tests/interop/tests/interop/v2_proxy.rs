@@ -156,3 +156,22 @@ fn it_uses_mtls_on_both_sides() {
     }
     assert!(place.data().join("proxy/clientCerts/cert.pem").exists());
 }
+
+#[test]
+fn preflight_checks_a_proxy_without_demanding_a_wal() {
+    let Some(programs) = Programs::find(&["etcdutl", "etcd-3.5"]) else { return };
+    let (member, place) = (Place::new("v2-preflight"), Place::new("v2-preflight-proxy"));
+    let _member = member.start(&programs.path("etcd-3.5"), &QUICK_V2);
+    poll(&format!("{}/version", member.endpoint()), "\"3.5.0\"");
+    for (extra, code, text) in [("--auto-tls", 0, "start a v2 proxy"), ("--name=p", 1, "must be provided")] {
+        let line = format!(
+            "preflight --endpoints={} -- --proxy=on --data-dir={} --listen-client-urls=https://{} {extra}",
+            member.endpoint(),
+            place.data().display(),
+            place.endpoint()
+        );
+        let outcome = programs.run("etcdutl", &line.split(' ').collect::<Vec<_>>());
+        assert!(outcome.code() == code && outcome.stdout.contains(text), "{outcome:?}");
+    }
+    assert!(!place.data().exists());
+}
