@@ -143,6 +143,8 @@ struct Collected {
     snapshot_found: bool,
     /// The term of the entry at `at_index`, if it was seen.
     term_there: Option<u64>,
+    /// Nothing lies between the SNAPSHOT of index 0 and `entries`: Go's `etcdutl backup` writes them before their SNAPSHOT.
+    is_backup: bool,
     last_index: u64,
     /// Of the last SNAPSHOT.
     snapshot_index: u64,
@@ -159,6 +161,7 @@ impl Collected {
             entries: Vec::new(),
             snapshot_found: false,
             term_there: None,
+            is_backup: false,
             last_index: at.index,
             snapshot_index: 0,
         }
@@ -196,6 +199,7 @@ impl Collected {
         }
         check_index(record, entry.index)?;
         if entry.index <= self.at_index {
+            self.is_backup = false;
             self.term_there = (entry.index == self.at_index).then_some(entry.term);
             // What came behind an entry that was overwritten is gone. etcd keeps it here, against its own rule.
             self.entries.clear();
@@ -239,6 +243,7 @@ impl Collected {
         check_index(record, snapshot.index)?;
         self.last_index = self.last_index.max(snapshot.index);
         self.snapshot_index = snapshot.index;
+        let is_backup = std::mem::replace(&mut self.is_backup, snapshot.index == 0);
         if snapshot.index == self.at_index {
             if snapshot.term != self.at_term {
                 let (expected_term, found_term) = (self.at_term, snapshot.term);
@@ -249,7 +254,11 @@ impl Collected {
                 });
             }
             // Every log starts at index 0, so a snapshot there replaces nothing.
-            if snapshot.index > 0 && !self.snapshot_found && self.term_there != Some(snapshot.term) {
+            if snapshot.index > 0
+                && !self.snapshot_found
+                && !is_backup
+                && self.term_there != Some(snapshot.term)
+            {
                 // It came from another member, in place of a log that did not lead to it: what that held is gone.
                 self.entries.clear();
                 self.last_index = self.at_index;
