@@ -102,8 +102,9 @@ impl Applier {
 
     /// Takes the v2 store as of the last applied entry. `now` is in Unix nanoseconds.
     pub fn restore_v2(&mut self, mut store: Store, now: i64) {
-        // The indexes of a used store must not move outside the Raft log.
-        if !store.was_used() {
+        // The index must not move outside the Raft log, unless `ALIGN` can still make it equal on all members.
+        let can_align = !store.was_used() && !self.dialect().proposes_v2_requests();
+        if can_align || store.index() == 0 {
             mirror::reconcile(&mut store, &self.cluster);
         }
         self.v2 = State::new(store, self.applied.0, now);
