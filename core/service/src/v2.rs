@@ -10,6 +10,7 @@ use api::{Code, error};
 use apply::v2::{ALIGN, Outcome, Shared};
 use membership::{Change, Member};
 use prost::Message;
+use std::sync::Arc;
 use std::time::Duration;
 use v2store::{Event, Request};
 
@@ -23,7 +24,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 /// What v2 requests need beyond a [`Host`].
 pub trait V2Host: Host {
     /// The member's v2 store.
-    fn v2(&self) -> &Shared;
+    fn v2(&self) -> Arc<Shared>;
 
     /// What the member knows about its peers.
     fn capabilities(&self) -> &Capabilities;
@@ -151,9 +152,9 @@ async fn admit(host: &impl V2Host) -> Result<()> {
 }
 
 async fn submit(host: &impl V2Host, request: Request) -> Result<Outcome> {
-    let id = host.next_id();
+    let (id, v2) = (host.next_id(), host.v2());
     let data = Request { id: id.0, ..request }.encode_to_vec().into();
-    let (awaited, mut pending) = (host.v2().await_outcome(id), propose::Pending::new(host));
+    let (awaited, mut pending) = (v2.await_outcome(id), propose::Pending::new(host));
     let reply = host.submit(id, Submission::Propose(data)).await;
     pending.has_result = true;
     reply.map_err(propose::write_error)?;

@@ -4,6 +4,7 @@ use crate::Local;
 use apply::v2::Shared;
 use http::{HeaderValue, Request, Response, Uri};
 use service::v2::{Capabilities, Probe, Report, V2Host};
+use std::sync::Arc;
 use types::LogIndex;
 
 /// Every etcd serves `/version` to its peers and ignores the query.
@@ -30,8 +31,8 @@ pub async fn probe_v2_store(client: &rafthttp::Client, url: &str) -> Option<Prob
 }
 
 impl V2Host for Local {
-    fn v2(&self) -> &Shared {
-        &self.member().v2
+    fn v2(&self) -> Arc<Shared> {
+        self.member().v2.clone()
     }
 
     fn capabilities(&self) -> &Capabilities {

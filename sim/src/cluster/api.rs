@@ -21,6 +21,7 @@ mod rbac;
 mod single_faults;
 #[cfg(test)]
 mod tests;
+mod v2;
 mod world;
 
 use crate::cluster::faults::Plan;
@@ -96,6 +97,7 @@ impl Cluster {
             world.executor.spawn(operator::run(world.clone()));
         }
         world.executor.spawn(rbac::run(world.clone()));
+        world.executor.spawn(v2::run(world.clone()));
         self.run_until(self.now + 2 * SECOND_NS)?;
         if faulty.members >= 3 {
             (0..SINGLE_FAULTS).try_for_each(|_| self.single_fault(world))?;
@@ -121,6 +123,7 @@ impl Cluster {
             return Ok(());
         }
         world.enter(Phase::Calm);
+        let calm_since = self.now;
         self.run_until(self.now + 3 * SECOND_NS)?;
         world.has_stopped.set(true);
         self.run_until_done(self.now + 120 * SECOND_NS, |_| world.executor.is_idle())
@@ -130,6 +133,9 @@ impl Cluster {
             world.executor.is_idle() && cluster.is_converged()
         })
         .map_err(|text| self.explain(text, "the members do not converge"))?;
+        for machine in self.members().flat_map(|node| &node.machine) {
+            world.v2.borrow().verify(machine.member().applier().v2_store(), calm_since)?;
+        }
         world.invariants.borrow().verify_retryable(&self.checker)?;
         Ok(world.history.borrow().verify(&self.agreed_state()?.view)?)
     }

@@ -21,6 +21,7 @@ impl Cluster {
         match seen {
             Seen::View(view) => {
                 host.publish(view, machine.member());
+                world.v2.borrow_mut().compare(machine.member().applier())?;
                 let has_quorum = world.phase() == Phase::SingleFaults;
                 world.invariants.borrow().check_leases(machine.member().applier(), self.now, has_quorum)?;
             }
@@ -28,7 +29,11 @@ impl Cluster {
                 replies.iter().for_each(|reply| host.complete(reply.id, reply.result.clone()))
             }
             Seen::ReadsReady(ids) => ids.iter().for_each(|id| host.complete(*id, Ok(Answer::default()))),
-            Seen::Ready => host.serves_clients.set(true),
+            Seen::Ready => {
+                if !host.serves_clients.replace(true) {
+                    world.executor.spawn(super::v2::expire(host));
+                }
+            }
             Seen::Sent(messages) => world.invariants.borrow_mut().note_entries(messages),
             Seen::SentSnapshot(_) | Seen::OwnEntries { .. } => {}
         }

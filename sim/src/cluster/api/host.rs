@@ -32,6 +32,8 @@ pub struct SimHost {
     settings: Settings,
     view: RefCell<Option<Arc<View>>>,
     memory: RefCell<(Arc<Lessor>, Arc<Tokens>)>,
+    pub v2: RefCell<Arc<apply::v2::Shared>>,
+    pub capabilities: service::v2::Capabilities,
     /// Inputs that the member has not taken yet.
     pub queue: RefCell<Vec<Input>>,
     replies: RefCell<BTreeMap<RequestId, Option<Reply>>>,
@@ -67,6 +69,8 @@ impl SimHost {
             settings,
             view: RefCell::default(),
             memory: RefCell::new((member.lessor().clone(), member.tokens().clone())),
+            v2: RefCell::new(member.applier().v2_shared().clone()),
+            capabilities: service::v2::Capabilities::default(),
             queue: RefCell::default(),
             replies: RefCell::default(),
             waiting: RefCell::default(),
@@ -81,6 +85,7 @@ impl SimHost {
 
     pub fn publish(&self, view: &View, member: &node::Member) {
         if self.is_installing.take() {
+            self.v2.replace(member.applier().v2_shared().clone());
             self.memory.replace((member.lessor().clone(), member.tokens().clone()));
         }
         if self.view.replace(Some(Arc::new(view.clone()))).and_then(|old| old.leader) != view.leader {

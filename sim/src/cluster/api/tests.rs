@@ -14,7 +14,7 @@ fn every_kind_of_request_keeps_its_promises() {
     // Observe is a watch on a network thread, and Health decides nothing.
     let methods = proto::schema::Method::all().iter().filter(|method| !method.path.contains("Health"));
     let names = methods.filter_map(|method| method.path.rsplit('/').next()).filter(|name| *name != "Observe");
-    for name in names.chain(["corruption check", "join check", "quota alarm"]) {
+    for name in names.chain(["corruption check", "join check", "quota alarm", "v2 request"]) {
         assert!(total.succeeded.contains_key(name), "{name} never succeeds: {total:#?}");
     }
     for error in [error::TIMEOUT, error::TIMEOUT_LEADER_FAILED, error::NO_LEADER, error::PERMISSION_DENIED] {

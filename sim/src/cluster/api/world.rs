@@ -54,6 +54,7 @@ pub struct World {
     pub rpcs: RefCell<BTreeMap<TaskId, Rpc>>,
     pub history: RefCell<Clients>,
     pub invariants: RefCell<Invariants>,
+    pub v2: RefCell<super::v2::Stores>,
     pub summary: RefCell<Summary>,
     /// Clients begin nothing new.
     pub has_stopped: Cell<bool>,
@@ -75,6 +76,7 @@ impl World {
             rpcs: RefCell::default(),
             history: RefCell::new(Clients::new(kv::CLIENTS)),
             invariants: RefCell::default(),
+            v2: RefCell::default(),
             summary: RefCell::default(),
             has_stopped: Cell::new(false),
             phase: Cell::new(Phase::Setup),
