@@ -46,6 +46,7 @@ mod tokens;
 mod upkeep;
 mod url_discovery;
 mod v2_api;
+mod v2_cluster;
 mod v2_proxy;
 mod v2v3;
 mod walkthrough;
