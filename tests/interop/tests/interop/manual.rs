@@ -86,7 +86,7 @@ macro_rules! pages {
     )*};
 }
 
-pages!(auth, backup, clustering, configuration, maintenance, migration, monitoring, tls, troubleshooting);
+pages!(auth, backup, clustering, configuration, maintenance, migration, monitoring, tls, troubleshooting, v2);
 
 #[test]
 fn only_an_adjacent_text_block_is_output() {
