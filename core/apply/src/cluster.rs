@@ -41,7 +41,7 @@ impl Applier {
         let change = crate::v2::cluster_change(request).map_err(|reason| unknown(index, reason))?;
         // Clients that use v2 at a later cluster version must not force a snapshot with each request.
         if change.is_some() || self.dialect().proposes_v2_requests() {
-            self.last_v2 = Some(index);
+            self.last_v2 = self.last_v2.max(Some(index));
         }
         match change {
             Some(V2Request::MemberAttributes { id, name, client_urls }) => {

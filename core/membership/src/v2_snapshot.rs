@@ -183,9 +183,8 @@ struct File {
 }
 
 impl V2Membership {
-    /// Longest payload that is read, in bytes. Real ones have some thousands; with much data of the second API in a
-    /// directory of 3.4 they are longer.
-    pub const SIZE_BYTES_MAX: usize = 1 << 30;
+    /// Longest payload that is read, in bytes: etcd 3.5's limit for a snapshot. A member must be able to read its own.
+    pub const SIZE_BYTES_MAX: usize = 1 << 40;
 
     /// Reads a payload.
     ///

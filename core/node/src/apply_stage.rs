@@ -478,7 +478,10 @@ impl ApplyStage {
         let (index, term) = self.applier.applied();
         let has_reached_count = index.0 - self.last_snapshot.0 > self.settings.snapshot_count;
         let is_due = has_reached_count
-            || self.applier.last_unreadable().is_some_and(|unreadable| unreadable > self.last_snapshot);
+            || self
+                .applier
+                .last_unreadable()
+                .is_some_and(|unreadable| self.last_snapshot < unreadable && unreadable <= index);
         if self.snapshot.is_some() || !is_due {
             return;
         }

@@ -19,6 +19,7 @@ fn what_was_asked_of_the_start_is_not_asked_again_and_nobody_has_to_log_in() {
     machine.after_commit_interval();
     let Machine { disk, member, writer, .. } = machine;
     drop(writer);
+    let v2 = member.applier().v2_shared().clone();
     let carry_over = member.into_carry_over();
 
     let mut demanding = config();
@@ -30,6 +31,7 @@ fn what_was_asked_of_the_start_is_not_asked_again_and_nobody_has_to_log_in() {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let job = Job::new(move |cx| async move { renew(&cx, shared, demanding, carry_over).await });
     let mut booted = drive(&disk, job).unwrap();
+    assert!(Arc::ptr_eq(&v2, booted.member.applier().v2_shared()), "v2 watchers go on");
     assert!(booted.member.request_ids().next_id() > drawn);
     assert_eq!(booted.member.tokens().user("a1", 1).as_deref(), Some("alice"));
 }

@@ -59,10 +59,10 @@ pub async fn execute(host: &impl V2Host, request: Request) -> std::result::Resul
 /// # Errors
 /// This member has lost its v2 store.
 pub async fn prepare_read(host: &impl V2Host, request: &Request) -> std::result::Result<(), v2store::Error> {
-    if host.v2().used_since().is_some() || !request.path.starts_with(b"/1") {
+    if host.v2().used_since().is_some() {
         return Ok(());
     }
-    if host.leader().is_some() {
+    if host.leader().is_some() && request.path.starts_with(b"/1") {
         // A local read needs neither a quorum nor capable peers.
         let _optional = timeout(host, host.settings().election_timeout, admit(host)).await;
     }

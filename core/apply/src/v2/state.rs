@@ -13,7 +13,7 @@ use v2store::{Request, Store};
 pub(crate) struct State {
     pub(super) store: Store,
     used_since: Option<LogIndex>,
-    /// The last [`ALIGN`] entry that moved the index. Go etcd 3.5 would skip it in the WAL.
+    /// The last [`ALIGN`] entry that took effect. In the WAL, Go etcd 3.5 would skip it and later releases panic.
     pub(crate) last_aligned: Option<LogIndex>,
     /// Unix nanoseconds, until there is a wall clock.
     booted_at: i64,
@@ -61,9 +61,7 @@ impl State {
         {
             // The membership may have changed since the proposal.
             mirror::reconcile(&mut store, cluster);
-            if store.index() != self.store.index() {
-                self.last_aligned = Some(index);
-            }
+            self.last_aligned = Some(index);
             self.store = store;
         }
     }
