@@ -59,10 +59,7 @@ pub async fn execute(host: &impl V2Host, request: Request) -> std::result::Resul
 /// # Errors
 /// This member has lost its v2 store.
 pub async fn prepare_read(host: &impl V2Host, request: &Request) -> std::result::Result<(), v2store::Error> {
-    if host.v2().used_since().is_some() {
-        return Ok(());
-    }
-    if host.leader().is_some() && request.path.starts_with(b"/1") {
+    if host.v2().used_since().is_none() && host.leader().is_some() && request.path.starts_with(b"/1") {
         // A local read needs neither a quorum nor capable peers.
         let _optional = timeout(host, host.settings().election_timeout, admit(host)).await;
     }
@@ -83,7 +80,8 @@ pub async fn change_membership(host: &impl Host, change: Change) -> Result<()> {
 pub fn report(host: &impl V2Host) -> Report {
     // In this order: the store is published before the view.
     let applied = host.published().map(|view| view.state.applied).unwrap_or_default();
-    Report { applied, used_since: host.v2().used_since() }
+    let v2 = host.v2();
+    Report { applied, used_since: v2.used_since(), index: v2.store().index(), checkpoint: v2.checkpoint() }
 }
 
 /// Runs for as long as the member: proposes `SYNC` when it leads and a key has expired.
@@ -163,11 +161,12 @@ async fn submit(host: &impl V2Host, request: Request) -> Result<Outcome> {
 
 async fn probe_peers(host: &impl V2Host) {
     let (epoch, known, peers) = (host.v2().membership_epoch(), host.capabilities(), peers(host));
+    let own = report(host);
     let probe = async |peer: &Member| {
         for url in &peer.peer_urls {
             if let Some(Some(probe)) = timeout(host, host.settings().election_timeout, host.probe(url)).await
             {
-                return known.record(peer.id, probe, report(host));
+                return known.record(peer.id, probe, own);
             }
         }
     };

@@ -9,7 +9,7 @@ use types::LogIndex;
 
 /// Every etcd serves `/version` to its peers and ignores the query.
 const PROBE: &str = "/version?v2store";
-/// The applied index and, if the store was used, an entry by which it was.
+/// The fields of a [`Report`] as a JSON array.
 const REPORT: &str = "x-oxetcd-v2-store";
 const RESPONSE_BYTES_MAX: usize = 4 << 10;
 
@@ -26,8 +26,14 @@ pub async fn probe_v2_store(client: &rafthttp::Client, url: &str) -> Option<Prob
         let version: rafthttp::PeerVersion = serde_json::from_slice(response.body()).ok()?;
         return version.etcdserver.parse().ok().map(Probe::Release);
     };
-    let (applied, used_since): (u64, Option<u64>) = serde_json::from_slice(report.as_bytes()).ok()?;
-    Some(Probe::Store(Report { applied: LogIndex(applied), used_since: used_since.map(LogIndex) }))
+    let (applied, used_since, index, entry, index_there): (u64, Option<u64>, u64, u64, u64) =
+        serde_json::from_slice(report.as_bytes()).ok()?;
+    Some(Probe::Store(Report {
+        applied: LogIndex(applied),
+        used_since: used_since.map(LogIndex),
+        index,
+        checkpoint: (LogIndex(entry), index_there),
+    }))
 }
 
 impl V2Host for Local {
@@ -52,8 +58,11 @@ impl Local {
     /// Adds this member's report to the `response` of `/version`, if `uri` is a probe for a v2 store.
     pub fn report_v2_store<B>(&self, uri: &Uri, mut response: Response<B>) -> Response<B> {
         if uri.path_and_query().is_some_and(|asked| asked == PROBE) {
-            let Report { applied, used_since } = service::v2::report(self);
-            let report = serde_json::json!([applied.0, used_since.map(|index| index.0)]).to_string();
+            let Report { applied, used_since, index, checkpoint: (entry, index_there) } =
+                service::v2::report(self);
+            let report =
+                serde_json::json!([applied.0, used_since.map(|entry| entry.0), index, entry.0, index_there])
+                    .to_string();
             response.headers_mut().insert(REPORT, HeaderValue::from_str(&report).expect("it is ASCII"));
         }
         response

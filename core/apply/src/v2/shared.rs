@@ -20,6 +20,7 @@ pub struct Shared {
 #[derive(Default)]
 struct Inner {
     used_since: Option<LogIndex>,
+    checkpoint: (LogIndex, u64),
     membership_epoch: u64,
     outcomes: BTreeMap<RequestId, Option<Outcome>>,
 }
@@ -43,6 +44,15 @@ impl Shared {
     /// An entry by which a client had written to the store; `None` if none ever has.
     pub fn used_since(&self) -> Option<LogIndex> {
         self.inner.lock().used_since
+    }
+
+    /// A recent entry, and the store's index after it.
+    pub fn checkpoint(&self) -> (LogIndex, u64) {
+        self.inner.lock().checkpoint
+    }
+
+    pub(super) fn set_checkpoint(&self, checkpoint: (LogIndex, u64)) {
+        self.inner.lock().checkpoint = checkpoint;
     }
 
     /// Rises whenever a member may have joined or restarted.

@@ -25,6 +25,7 @@ impl State {
     pub(crate) fn new(store: Store, applied: LogIndex, booted_at: i64) -> Self {
         let used_since = store.was_used().then_some(applied);
         let state = Self { store, used_since, last_aligned: None, booted_at, shared: Arc::default() };
+        state.checkpoint(applied);
         state.publish_membership();
         state
     }
@@ -50,6 +51,7 @@ impl State {
                 outcome
             }
         };
+        self.checkpoint(index);
         self.shared.publish(&self.store, &changes, self.used_since);
         self.shared.complete(id, outcome);
         Ok(())
@@ -79,6 +81,11 @@ impl State {
     pub(crate) fn version(&mut self, version: Version) {
         mirror::version(&mut self.store, version);
         self.publish_membership();
+    }
+
+    /// The indexes of unused stores may differ.
+    fn checkpoint(&self, applied: LogIndex) {
+        self.shared.set_checkpoint((applied, self.used_since.map_or(0, |_| self.store.index())));
     }
 
     fn publish_membership(&self) {
@@ -111,6 +118,7 @@ impl Applier {
     /// Publishes through the `shared` of the member before a snapshot install, so that its watchers go on.
     pub fn inherit_v2(&mut self, shared: Arc<Shared>) {
         self.v2.shared = shared;
+        self.v2.checkpoint(self.applied.0);
         self.v2.publish_membership();
     }
 }

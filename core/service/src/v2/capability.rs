@@ -12,12 +12,18 @@ pub struct Report {
     pub applied: LogIndex,
     /// See [`apply::v2::Shared::used_since`].
     pub used_since: Option<LogIndex>,
+    /// The store's index at `applied` or later.
+    pub index: u64,
+    /// See [`apply::v2::Shared::checkpoint`].
+    pub checkpoint: (LogIndex, u64),
 }
 
 impl Report {
-    /// Whether the store lacks a write that another member has applied by `used_since`.
-    fn is_lost(self, used_since: Option<LogIndex>) -> bool {
-        self.used_since.is_none() && used_since.is_some_and(|index| index <= self.applied)
+    /// Whether the store lacks writes that `other` had by an entry which both have applied.
+    fn is_lost(self, other: Self) -> bool {
+        let (entry, index) = other.checkpoint;
+        (entry <= self.applied && self.index < index)
+            || (self.used_since.is_none() && other.used_since.is_some_and(|entry| entry <= self.applied))
     }
 }
 
@@ -67,7 +73,7 @@ pub struct Capabilities(Mutex<Known>);
 #[derive(Debug, Default)]
 struct Known {
     peers: BTreeMap<MemberId, Capability>,
-    used_since: BTreeMap<MemberId, Option<LogIndex>>,
+    reports: BTreeMap<MemberId, Option<Report>>,
     /// The membership epochs of the last probes and the last alignment.
     probed: Option<u64>,
     aligned: Option<u64>,
@@ -89,21 +95,21 @@ impl Capabilities {
     }
 
     pub(super) fn record(&self, id: MemberId, probe: Probe, own: Report) {
-        let (capability, used_since) = match probe {
-            Probe::Store(peer) if peer.is_lost(own.used_since) => (Capability::Lost, None),
-            Probe::Store(peer) => (Capability::Oxetcd, peer.used_since),
+        let (capability, report) = match probe {
+            Probe::Store(peer) if peer.is_lost(own) => (Capability::Lost, None),
+            Probe::Store(peer) => (Capability::Oxetcd, Some(peer)),
             Probe::Release(_) if probe.applies_v2() => (Capability::Go, None),
             Probe::Release(_) => (Capability::Unsupported, None),
         };
         let mut known = self.0.lock();
         known.peers.insert(id, capability);
-        known.used_since.insert(id, used_since);
+        known.reports.insert(id, report);
     }
 
     pub(super) fn finish_probes(&self, epoch: u64, cluster: &Cluster) {
         let mut known = self.0.lock();
         known.peers.retain(|id, _| !cluster.is_removed(*id));
-        known.used_since.retain(|id, _| !cluster.is_removed(*id));
+        known.reports.retain(|id, _| !cluster.is_removed(*id));
         known.probed = known.probed.max(Some(epoch));
     }
 
@@ -127,7 +133,7 @@ impl Capabilities {
 
     /// Fails if a peer has v2 writes that this member should have too.
     pub(super) fn check_own(&self, id: MemberId, own: Report) -> Result<(), String> {
-        let is_lost = self.0.lock().used_since.values().any(|used_since| own.is_lost(*used_since));
+        let is_lost = self.0.lock().reports.values().flatten().any(|peer| own.is_lost(*peer));
         if is_lost { Err(format!("member {id} {LOST}")) } else { Ok(()) }
     }
 
@@ -158,7 +164,12 @@ mod tests {
     use super::*;
 
     fn report(applied: u64, used_since: Option<u64>) -> Report {
-        Report { applied: LogIndex(applied), used_since: used_since.map(LogIndex) }
+        Report {
+            applied: LogIndex(applied),
+            used_since: used_since.map(LogIndex),
+            index: 7,
+            checkpoint: (LogIndex(applied), 7),
+        }
     }
 
     fn peers() -> [Member; 1] {
@@ -173,6 +184,8 @@ mod tests {
             (Probe::Release(Version::new(3, 6, 0)), false, false),
             (Probe::Store(report(9, None)), true, true),
             (Probe::Store(report(10, None)), false, false),
+            (Probe::Store(Report { index: 6, ..report(19, Some(15)) }), true, true),
+            (Probe::Store(Report { index: 6, ..report(20, Some(15)) }), false, false),
             (Probe::Store(report(30, Some(25))), true, true),
         ] {
             known.record(MemberId(0xab), probe, report(20, Some(10)));
