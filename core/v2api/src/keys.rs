@@ -10,6 +10,8 @@ use v2store::{Code, Error, Request, clean_path};
 /// The most segments of a key that a client may write. A snapshot grows with the square of the depth, and Go etcd cannot
 /// load one with 5,000 levels.
 pub const DEPTH_MAX: usize = 1000;
+/// The most for a key's bytes times its segments: a snapshot repeats the path in every parent directory.
+const PATH_BYTES_MAX: usize = 2 << 20;
 /// Where the store keeps the clients' keys.
 const PREFIX: &[u8] = b"/1";
 
@@ -62,17 +64,29 @@ fn without_prefix(error: Error) -> Error {
 }
 
 fn check_key(method: &str, key: &[u8]) -> Result<(), Error> {
-    let segments = key.split(|byte| *byte == b'/').filter(|segment| !segment.is_empty());
+    let reject = |cause: &str| Err(Error::new(Code::InvalidField, cause, 0));
+    let segments: Vec<_> =
+        key.split(|byte| *byte == b'/').filter(|segment| !matches!(*segment, b"" | b".")).collect();
     // Percent-encoded, it escapes the redirect, and would lead out of the permitted keys or into membership and auth data.
-    if segments.clone().any(|segment| segment == b"..") {
-        return Err(Error::new(Code::InvalidField, "the key has a \"..\" segment; use its full path", 0));
+    if segments.contains(&&b".."[..]) {
+        return reject("the key has a \"..\" segment; use its full path");
     }
-    if matches!(method, "PUT" | "POST") && segments.count() + usize::from(method == "POST") > DEPTH_MAX {
-        return Err(Error::new(
-            Code::InvalidField,
-            format!("the key has more than {DEPTH_MAX} segments; use fewer directories"),
-            0,
-        ));
+    if !matches!(method, "PUT" | "POST") {
+        return Ok(());
+    }
+    if segments.len() + usize::from(method == "POST") > DEPTH_MAX {
+        return reject(&format!("the key has more than {DEPTH_MAX} segments; use fewer directories"));
+    }
+    if segments.len() * key.len() > PATH_BYTES_MAX {
+        return reject(&format!("the key's bytes times its segments exceed {PATH_BYTES_MAX}; shorten it"));
+    }
+    // Go etcd 3.5 takes this anywhere in a key for a member's attributes, and panics.
+    let is_attributes = |window: &[&[u8]]| {
+        matches!(window, [b"0", b"members", id, last]
+            if id.len() <= 16 && id.iter().all(u8::is_ascii_hexdigit) && last.starts_with(b"attributes"))
+    };
+    if method == "PUT" && segments.windows(4).any(is_attributes) {
+        return reject("a key with /0/members/ID/attributes crashes Go etcd; choose another name");
     }
     Ok(())
 }

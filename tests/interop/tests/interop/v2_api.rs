@@ -149,6 +149,9 @@ fn v2_requests_beyond_the_limits_get_v2_errors() {
     for (key, body_bytes, expected) in [
         ("/d".repeat(1000), 1, r#"{"action":"set""#),
         ("/e".repeat(1001), 1, r#"{"errorCode":209"#),
+        ("/long".repeat(1000), 1, r#"{"errorCode":209"#),
+        ("/x/0/members/%2e/aB/attributes2".to_owned(), 1, r#"{"errorCode":209"#),
+        ("/x/0/members/m1/attributes".to_owned(), 1, r#"{"action":"set""#),
         ("/%2e%2e/2/enabled".to_owned(), 1, r#"{"errorCode":209"#),
         ("/large".to_owned(), 10 << 20, r#"{"action":"set""#),
         ("/large".to_owned(), (10 << 20) + 1, r#"{"errorCode":210"#),
