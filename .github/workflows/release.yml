@@ -25,6 +25,7 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends dnsmasq-base iproute2 jq skopeo socat systemd umoci
       - run: cargo xtask dist --test
       - run: tests/install/cargo.sh .
+      - run: tests/install/library.sh .
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.runner }}
