@@ -31,5 +31,10 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
     let whole = [&header(2)[..], &question, &record(b"\x01b\xc0\x17"), &record(b"\x01c\x01d\0")].concat();
     let files = "m.a\nnameserver fe80::1%lo\nsearch a b.\noptions ndots:2\nhosts: dns [x] files\n127.0.0.1 m.a\nm.a 1/tcp";
     let proxy = "socks5://u:p%40@[fe80::1%25lo]:1/\n*.a:1,192.0.2.0/24,[::2]:1";
-    vec![("files".into(), files.into()), ("proxy".into(), proxy.into()), ("none".into(), [&header(0)[..], &question].concat()), ("two".into(), whole)]
+    vec![
+        ("files".into(), files.into()),
+        ("proxy".into(), proxy.into()),
+        ("none".into(), [&header(0)[..], &question].concat()),
+        ("two".into(), whole),
+    ]
 }

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Runs the scenario $0 in an empty directory and in new namespaces. Arguments: etcd and etcdctl, oxetcd's and then Go's.
 set -eu
 etcd=$1 etcdctl=$2 go_etcd=$3 go_etcdctl=$4
@@ -66,7 +67,7 @@ proxied() {
     unshare --mount sh -c 'mount -t tmpfs none /etc && echo 127.0.0.1 m.test >/etc/hosts &&
         echo hosts: files >/etc/nsswitch.conf && exec tinyproxy -d -c proxy.conf' >log.proxy 2>&1 &
     export http_proxy=user:secret@127.0.0.1:3128 HTTPS_PROXY=http://user:%73ecret@127.0.0.1:3128
-    flags=(--peer-auto-tls --initial-cluster m1=http://m.test:2001,m2=http://m.test:2002,m3=https://m.test:2003)
+    flags=(--peer-auto-tls --initial-cluster "m1=http://m.test:2001,m2=http://m.test:2002,m3=https://m.test:2003")
     member "$etcd" 1 http://m.test:2001 "${flags[@]}"
     member "$go_etcd" 2 http://m.test:2002 "${flags[@]}"
     for client in "$go_etcdctl" "$etcdctl"; do eventually "$client" --endpoints m.test:1001 put k v; done
