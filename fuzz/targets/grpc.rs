@@ -63,7 +63,7 @@ fn message(input: &mut Input<'_>, encoding: Encoding) -> Outcome {
 }
 
 /// The messages, and what ended them if something is refused.
-type Messages = (Vec<Bytes>, Option<status::Status>);
+type Messages = (Vec<Bytes>, Option<net::Status>);
 
 /// What comes out of the pieces, and the most bytes held meanwhile.
 fn assemble<'a>(pieces: impl Iterator<Item = &'a [u8]>, encoding: Encoding) -> (Messages, usize) {
@@ -134,7 +134,7 @@ fn words(bytes: &[u8]) -> Outcome {
     assert!(quoted.is_ascii() && quoted.len() <= 4 * bytes.len() + 2);
     if let Ok(text) = str::from_utf8(bytes) {
         let mut headers = http::HeaderMap::new();
-        status::Status::new(status::Code::Internal, text.to_owned()).write_to(&mut headers);
+        status::write_to(&net::Status::new(net::Code::Internal, text.to_owned()), &mut headers);
         assert_eq!(headers.contains_key(status::GRPC_MESSAGE), !text.is_empty());
     }
     let encoding = http::HeaderValue::from_bytes(bytes).map(|header| Encoding::announced(Some(&header)));
