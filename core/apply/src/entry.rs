@@ -98,6 +98,8 @@ fn decode_request(
 }
 
 fn decode_v2(data: Bytes) -> Option<Payload> {
+    // The store decodes it again: what fails there must fail here, where boot inspects the WAL.
+    v2store::Request::decode(data.clone()).ok()?;
     let request = v2pb::Request::decode(data.clone()).ok().or_else(|| lenient::v2_request(data))?;
     // Without a method it is a corrupt v3 request, which must not be skipped.
     (!request.method.is_empty()).then(|| Payload::V2(Box::new(request)))
@@ -106,6 +108,16 @@ fn decode_v2(data: Bytes) -> Option<Payload> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_v2_request_that_the_store_cannot_decode_is_malformed() {
+        let valid = v2store::Request::new("PUT", b"/1/\xff").encode_to_vec();
+        assert!(decode_v2(valid.clone().into()).is_some());
+        // Field 0, and field 7 with the wrong wire type.
+        for tail in [[0, 0], [0x3a, 0]] {
+            assert!(decode_v2([&valid[..], &tail].concat().into()).is_none());
+        }
+    }
 
     #[test]
     fn a_configuration_change_of_an_unknown_kind_is_refused() {
