@@ -382,7 +382,7 @@ impl Applier {
     }
 
     /// The entry that a snapshot must put behind it because releases of this cluster version do not read it: the last
-    /// request of the second API, from level 3.6 on (etcd 3.7 panics on them; `docs/internals/formats/wal.md 10`), and after a
+    /// v2 request, from cluster version 3.6 on (etcd 3.7 panics on them; `docs/internals/formats/wal.md 10`), and after a
     /// downgrade the versions from before.
     pub fn last_unreadable(&self) -> Option<LogIndex> {
         let is_decided = self.cluster.version().is_some();

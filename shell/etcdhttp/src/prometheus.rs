@@ -1,6 +1,6 @@
 //! `/metrics`: names, types, labels and buckets are those of etcd 3.7.1, on which dashboards and alerts rest.
 //!
-//! Whoever asks pays: the counters of all threads are added up here. Source: `docs/internals/formats/http.md 9`.
+//! The counters of all threads are summed at each scrape. Source: `docs/internals/formats/http.md 9`.
 
 mod calls;
 mod debugging;
