@@ -1,9 +1,11 @@
 //! Bytes from a client, cut into pieces as a connection may bring them: the message of a call, compressed or not, HTTP/2
 //! frames, and headers.
 //!
-//! These parsers are private to `shell/grpc` and need nothing else of it, so their files are compiled in here.
+//! These parsers are private to `shell/grpc` and `shell/client` and self-contained, so their files are compiled in here.
 #![no_main]
 
+#[path = "../../shell/client/src/first_ack.rs"]
+mod first_ack;
 #[path = "../../shell/grpc/src/frame.rs"]
 #[allow(dead_code, reason = "a part of it is under test")]
 mod frame;
@@ -116,6 +118,12 @@ fn frames(input: &mut Input<'_>) -> Outcome {
     let len: usize = whole.iter().map(|frame| 9 + frame.payload_bytes).sum();
     let last = whole.last().map_or(0, |frame| frame.payload_bytes);
     assert!(len - last <= bytes.len() && bytes.len() < len + 9, "frames are neither made up nor passed over");
+    let (mut filter, mut filtered) = (first_ack::FirstAck::default(), Vec::new());
+    bytes.chunks(step).for_each(|piece| filter.filter(piece, &mut filtered));
+    let mut expected = whole.clone();
+    let ack = whole.iter().position(|frame| (frame.kind, frame.flags & 1, frame.payload_bytes) == (4, 1, 0));
+    assert_eq!(filter.is_removed(), ack.map(|at| expected.remove(at)).is_some());
+    assert_eq!(scan(std::iter::once(&filtered[..])), expected, "only the first SETTINGS ACK is removed");
     Outcome::of(!whole.is_empty())
 }
 

@@ -2,7 +2,7 @@
 
 use crate::diagnosis::Diagnosis;
 use crate::error::{Error, Result};
-use crate::preface::{CLOSED, ENDED, Received};
+use crate::preface::{CLOSED, ENDED, Greeted};
 use dial::{Address, Proxies, Route, SocketOptions};
 use hyper_util::rt::TokioIo;
 use std::ffi::OsString;
@@ -10,8 +10,7 @@ use std::fmt;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::oneshot;
+use std::time::{Duration, Instant};
 use tonic::transport;
 
 /// One address: `host:port`, `http://host:port`, `unix:PATH` or `unix://PATH`; with TLS `https://host:port`, `unixs:PATH`
@@ -48,7 +47,11 @@ impl Encryption {
 
 /// Any smaller window ends honest connections: the transport charges unread small frames against it.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
-const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// The stream window bounds the memory of a stream that the caller does not read. grpc-go's grows to 16 MiB.
+const STREAM_WINDOW_BYTES_MIN: u32 = 1 << 20;
+const STREAM_WINDOW_BYTES_MAX: u32 = 32 << 20;
+/// The bandwidth that the stream window allows for.
+const BYTES_PER_MICROSECOND: u128 = 1000;
 /// gRPC's Go library pings no more often than this, whatever is asked for.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 /// What grpc-go gives proxy, TLS handshake and server preface, whatever the dial timeout.
@@ -157,10 +160,11 @@ impl Endpoint {
         let connected = async {
             diagnosis.waits_for(&self.text, step);
             let socket = SocketOptions { timeout: options.dial_timeout, ..SocketOptions::default() };
+            let dialed = Instant::now();
             let io = route.connect(socket, &tls::Handshaker(tls)).await.map_err(text)?;
             step = "the server preface: the server accepts connections but does not respond";
             diagnosis.waits_for(&self.text, step);
-            self.start_http2(io, options)
+            self.start_http2(io, dialed, options)
                 .await
                 .map_err(|cause| format!("error reading server preface: {cause}"))
         };
@@ -172,24 +176,29 @@ impl Endpoint {
     async fn start_http2(
         &self,
         io: dial::Stream,
+        dialed: Instant,
         options: ConnectionOptions,
     ) -> std::result::Result<transport::Channel, String> {
+        let io = Greeted::exchange(io).await?;
         let connecting = self
             .transport
             .clone()
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_stream_window_size(stream_window(dialed.elapsed()))
             .http2_keep_alive_interval(options.keepalive_time.max(KEEPALIVE_TIME_MIN))
             .keep_alive_timeout(options.keepalive_timeout)
             .keep_alive_while_idle(options.keeps_idle_alive);
-        let (verdict, judged) = oneshot::channel();
-        let mut io = Some(TokioIo::new(Received::new(io, verdict)));
+        let mut io = Some(TokioIo::new(io));
         // A lost connection is not made again here: another endpoint may be the better choice.
         let once = move |_| std::future::ready(io.take().ok_or_else(|| std::io::Error::other(ENDED)));
-        let channel = connecting.connect_with_connector(tower::service_fn(once)).await.ok();
-        judged.await.unwrap_or_else(|_| Err(CLOSED.into()))?;
-        channel.ok_or_else(|| CLOSED.into())
+        connecting.connect_with_connector(tower::service_fn(once)).await.map_err(|_| CLOSED.into())
     }
+}
+
+/// The window for a server whose preface came `setup` after dialing: one to four RTTs, also across a TCP proxy.
+fn stream_window(setup: Duration) -> u32 {
+    let bytes = u32::try_from(setup.as_micros() * BYTES_PER_MICROSECOND).unwrap_or(u32::MAX);
+    bytes.clamp(STREAM_WINDOW_BYTES_MIN, STREAM_WINDOW_BYTES_MAX)
 }
 
 /// `host:port`; a path after it is ignored.
@@ -216,7 +225,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_server_may_take_longer_than_the_dial_timeout_to_speak() {
+    async fn a_server_may_take_longer_than_the_dial_timeout_to_speak_and_then_gets_a_wide_window() {
         let name = format!("oxetcd-client-{}", std::process::id());
         let listener = tokio::net::UnixListener::bind(format!("\0{name}")).unwrap();
         let server = async {
@@ -224,6 +233,12 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(50)).await;
             let empty_settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
             tokio::io::AsyncWriteExt::write_all(&mut socket, &empty_settings).await.unwrap();
+            let window = [&[0, 4][..], &STREAM_WINDOW_BYTES_MAX.to_be_bytes()].concat();
+            let mut received = Vec::new();
+            while !received.windows(window.len()).any(|setting| setting == window) {
+                let read = tokio::io::AsyncReadExt::read_buf(&mut socket, &mut received);
+                assert!(tokio::time::timeout(ATTEMPT_TIMEOUT_MIN, read).await.unwrap().unwrap() > 0);
+            }
             socket
         };
         let options = ConnectionOptions {
@@ -236,6 +251,12 @@ mod tests {
         };
         let (endpoint, diagnosis) = (Endpoint::parse(&format!("unix:@{name}")).unwrap(), Diagnosis::new());
         tokio::join!(endpoint.attempt(options, None, &diagnosis), server).0.unwrap();
+    }
+
+    #[test]
+    fn the_stream_window_grows_with_the_delay_within_bounds() {
+        let windows = [300, 10_000, u64::MAX].map(|micros| stream_window(Duration::from_micros(micros)));
+        assert_eq!(windows, [1 << 20, 10_000_000, 32 << 20]);
     }
 
     #[test]

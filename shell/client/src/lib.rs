@@ -19,6 +19,7 @@ mod diagnosis;
 mod election;
 mod endpoint;
 mod error;
+mod first_ack;
 mod forward;
 mod lease;
 mod lock;

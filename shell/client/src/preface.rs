@@ -1,28 +1,46 @@
 //! Whether a new connection leads to a gRPC server. A server that starts is connected before it serves, and with TLS 1.3 one
 //! rejects a certificate after the client's handshake is done, so only its first bytes tell.
+//!
+//! The prefaces are exchanged before the HTTP/2 library starts, because its windows are fixed from then on and should
+//! depend on how long the exchange took.
 
+use crate::first_ack::{FirstAck, SETTINGS};
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::oneshot;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 /// Why a call was not made: the connection had ended before.
 pub(crate) const ENDED: &str = "the connection was closed";
 pub(crate) const CLOSED: &str =
     "the server closed the connection; check whether it requires TLS or a client certificate";
-/// The type of the frame that an HTTP/2 server begins with.
-const SETTINGS: u8 = 4;
+/// A client begins with these two. Source: RFC 9113, section 3.4.
+const MAGIC: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const EMPTY_SETTINGS: &[u8] = &[0, 0, 0, SETTINGS, 0, 0, 0, 0, 0];
+const READ_BYTES: usize = 512;
 
-/// A stream that reports on its first read.
-pub(crate) struct Received {
+/// A connection whose server has responded. To the HTTP/2 library it looks unused.
+pub(crate) struct Greeted {
     io: dial::Stream,
-    verdict: Option<oneshot::Sender<Result<(), String>>>,
+    /// How much of the library's own [`MAGIC`] is still to be dropped.
+    magic_left: usize,
+    first_ack: FirstAck,
+    /// Received, and not yet read by the library.
+    unread: Vec<u8>,
 }
 
-impl Received {
-    pub(crate) fn new(io: dial::Stream, verdict: oneshot::Sender<Result<(), String>>) -> Self {
-        Self { io, verdict: Some(verdict) }
+impl Greeted {
+    /// Sends the client preface and waits for the server's first bytes.
+    pub(crate) async fn exchange(mut io: dial::Stream) -> Result<Self, String> {
+        // After a failed write, the read finds the cause, such as a TLS alert.
+        if io.write_all(&[MAGIC, EMPTY_SETTINGS].concat()).await.is_ok() {
+            let _read_tells = io.flush().await;
+        }
+        let mut bytes = Vec::with_capacity(READ_BYTES);
+        judge(&io.read_buf(&mut bytes).await.map(drop), &bytes)?;
+        let (mut first_ack, mut unread) = (FirstAck::default(), Vec::new());
+        first_ack.filter(&bytes, &mut unread);
+        Ok(Self { io, magic_left: MAGIC.len(), first_ack, unread })
     }
 }
 
@@ -38,23 +56,37 @@ fn judge(read: &io::Result<()>, bytes: &[u8]) -> Result<(), String> {
     }
 }
 
-impl AsyncRead for Received {
+impl AsyncRead for Greeted {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        let read = ready!(Pin::new(&mut self.io).poll_read(cx, buffer));
-        if let Some(verdict) = self.verdict.take() {
-            let _abandoned = verdict.send(judge(&read, &buffer.filled()[before..]));
+        let Self { io, first_ack, unread, .. } = &mut *self;
+        while unread.is_empty() {
+            if first_ack.is_removed() {
+                return Pin::new(io).poll_read(cx, buffer);
+            }
+            let mut bytes = [0; READ_BYTES];
+            let mut read = ReadBuf::new(&mut bytes);
+            ready!(Pin::new(&mut *io).poll_read(cx, &mut read))?;
+            if read.filled().is_empty() {
+                break;
+            }
+            first_ack.filter(read.filled(), unread);
         }
-        Poll::Ready(read)
+        buffer.put_slice(unread.drain(..unread.len().min(buffer.remaining())).as_slice());
+        Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Received {
+impl AsyncWrite for Greeted {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if self.magic_left > 0 {
+            let dropped = self.magic_left.min(bytes.len());
+            self.magic_left -= dropped;
+            return Poll::Ready(Ok(dropped));
+        }
         Pin::new(&mut self.io).poll_write(cx, bytes)
     }
 
@@ -63,6 +95,11 @@ impl AsyncWrite for Received {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        if self.magic_left > 0
+            && let Some(first) = slices.iter().find(|slice| !slice.is_empty())
+        {
+            return self.poll_write(cx, first);
+        }
         Pin::new(&mut self.io).poll_write_vectored(cx, slices)
     }
 
