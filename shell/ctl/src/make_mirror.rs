@@ -8,6 +8,7 @@ use crate::session::{Session, block_on};
 use bytes::Bytes;
 use cli::{Command, Failure, Flag, Invocation, print};
 use client::{Client, Code, Config, Error, WithoutLeader};
+use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
 use proto::mvccpb::event::EventType;
@@ -43,8 +44,10 @@ mirrored keys.",
     ..Command::EMPTY
 };
 
-/// Keys read at once.
+/// Keys read at once. Each page costs a round trip, so a small one is followed by one as large as Go's etcdctl reads.
 const PAGE_KEYS: i64 = 200;
+const PAGE_KEYS_MAX: i64 = 1000;
+const SMALL_PAGE_BYTES: usize = 16 << 20;
 /// Keys and values in one transaction, in bytes: what every server takes, with room for the rest of the request.
 const TXN_BYTES_MAX: usize = 1 << 20;
 /// Between two numbers on the terminal.
@@ -111,17 +114,13 @@ impl Mirror {
     /// Copies all keys as of one revision, which it returns.
     async fn copy_keys(&self) -> Result<i64, Error> {
         let (mut key, range_end) = prefix_range(self.prefix.clone());
-        let mut revision = 0;
+        let (mut revision, mut limit) = (0, PAGE_KEYS);
         loop {
-            let page = pb::RangeRequest {
-                key,
-                range_end: range_end.clone(),
-                limit: PAGE_KEYS,
-                revision,
-                ..Default::default()
-            };
+            let page =
+                pb::RangeRequest { key, range_end: range_end.clone(), limit, revision, ..Default::default() };
             let page = self.source.range(page).await?;
             revision = if revision == 0 { page.header.unwrap_or_default().revision } else { revision };
+            limit = if page.encoded_len() <= SMALL_PAGE_BYTES { PAGE_KEYS_MAX } else { PAGE_KEYS };
             let last = page.kvs.last().map(|kv| kv.key.clone());
             self.write(page.kvs.into_iter().map(|kv| self.put(&kv.key, kv.value))).await?;
             match last {
