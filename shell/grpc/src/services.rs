@@ -202,7 +202,16 @@ pub struct Context {
 impl Context {
     /// The first value of a header, if it is text.
     pub fn metadata(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).and_then(|value| value.to_str().ok())
+        self.header(name).and_then(|value| value.to_str().ok())
+    }
+
+    /// The first value of a header. An RPC has so few that a scan is cheaper than parsing and hashing `name`.
+    #[inline]
+    pub fn header(&self, name: &str) -> Option<&http::HeaderValue> {
+        self.headers
+            .iter()
+            .find(|(known, _)| known.as_str().eq_ignore_ascii_case(name))
+            .map(|(_, value)| value)
     }
 }
 

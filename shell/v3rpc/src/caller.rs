@@ -13,7 +13,7 @@ pub(crate) type Caller = service::Caller<Local>;
 
 /// The sender of the RPC with this `context`.
 pub(crate) fn caller_of(local: &Rc<Local>, context: &Context) -> Caller {
-    let token = context.headers.get("token").or_else(|| context.headers.get("authorization"));
+    let token = context.header("token").or_else(|| context.header("authorization"));
     let credentials = match (token, &context.peer.common_name) {
         (Some(value), _) => {
             let text = String::from_utf8_lossy(value.as_bytes());

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// A learner answers little, or the version of the client's API is no text.
 pub(crate) fn pass(context: &Context, local: &Local, kind: CallKind, method: &str) -> Result<(), Status> {
     service::interceptor::admit(local, method).map_err(status)?;
-    let first = |name: &str| context.headers.get(name).map(|value| value.as_bytes());
+    let first = |name: &str| context.header(name).map(|value| value.as_bytes());
     let version = first("client-api-version").map(str::from_utf8).transpose();
     let version = version.map_err(|_| status(error::CLIENT_API_VERSION))?;
     local.stats().count_call(kind, version);
@@ -27,7 +27,7 @@ pub(crate) async fn see_leader(local: &Local) -> Result<(), Status> {
 
 /// Whether the client wants a member that sees a leader.
 pub(crate) fn needs_leader(context: &Context) -> bool {
-    context.headers.get("hasleader").is_some_and(|value| value.as_bytes() == b"true")
+    context.header("hasleader").is_some_and(|value| value.as_bytes() == b"true")
 }
 
 /// Answers a stream for as long as this member sees a leader.
