@@ -23,6 +23,8 @@ pub(crate) struct Activity {
     pub(crate) sent: Cell<bool>,
     /// How far long answers may run ahead of the client.
     pub(crate) pace: Pace,
+    /// The most bytes that one incomplete request has held.
+    pub(crate) largest_request: Cell<usize>,
     /// Bytes of requests that are not complete.
     partial_bytes: Cell<usize>,
     of_server: ServerBytes,
@@ -38,7 +40,8 @@ impl Activity {
         Rc::new(Activity {
             calls: Cell::new(0),
             sent: Cell::new(false),
-            pace: Pace::new(Instant::now()),
+            pace: Pace::default(),
+            largest_request: Cell::new(0),
             partial_bytes: Cell::new(0),
             of_server: ServerBytes { counters, max: limits.partial_bytes_max },
             unsent_bytes: Cell::new(0),
@@ -133,7 +136,7 @@ impl Backlog {
         if self.activity.calls.get() <= 1 {
             return Poll::Ready(());
         }
-        self.activity.pace.poll_turn(cx)
+        self.activity.pace.poll_turn(cx, Instant::now())
     }
 
     fn left(&self, bytes: usize) {
@@ -264,6 +267,7 @@ impl Partial {
             return refused("server");
         }
         self.activity.partial_bytes.set(of_connection);
+        self.activity.largest_request.update(|largest| largest.max(bytes));
         self.bytes = bytes;
         Ok(())
     }

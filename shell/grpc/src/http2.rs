@@ -63,6 +63,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
         follower,
         streams: Drain::new(),
         is_told: false,
+        is_widened: false,
     };
     let policy = KeepalivePolicy { interval: limits.keepalive_interval, timeout: limits.keepalive_timeout };
     driver.keepalive = driver.connection.ping_pong().map(|ping_pong| Keepalive::new(policy, ping_pong));
@@ -148,6 +149,8 @@ struct Driver<IO> {
     streams: Drain,
     /// Whether the client was told that the server drains.
     is_told: bool,
+    /// Whether the stream window fits the largest request.
+    is_widened: bool,
     keepalive: Option<Keepalive>,
     stall: Stall,
     /// How the machine has ended; what is gathered still goes out.
@@ -171,6 +174,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             }
             _ => {}
         }
+        self.widen_for_large_requests();
         let machine = if self.ended.is_none() { self.poll_machine(cx) } else { Machine::Rests };
         let written = self.wire.poll_write_gathered(cx).map_err(Ended::from)?;
         if self.wire.violation().is_some() {
@@ -185,7 +189,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             cx.waker().wake_by_ref();
         }
         if self.stall.poll_dead(cx, self.wire.stuck_at()).is_ready() {
-            return Poll::Ready(Err(Ended::Stuck));
+            if written.is_pending() {
+                return Poll::Ready(Err(Ended::Stuck));
+            }
+            // A slow client may still be reading a wide window. One that is not will fill the socket.
+            self.activity.pace.suspend(Instant::now());
         }
         if let Some(keepalive) = &mut self.keepalive
             && keepalive.poll_dead(cx, self.wire.last_sign()).is_ready()
@@ -198,6 +206,17 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             keepalive.ping();
         }
         Poll::Pending
+    }
+
+    /// Lets a client that sends large requests send each in one round trip. Others keep the narrow window, which bounds
+    /// the small messages that queue up on a stream.
+    fn widen_for_large_requests(&mut self) {
+        if !self.is_widened && self.activity.largest_request.get() >= STREAM_WINDOW_BYTES as usize / 2 {
+            let window = u32::try_from(self.message_max).unwrap_or(u32::MAX);
+            let window = window.clamp(STREAM_WINDOW_BYTES, STREAM_WINDOW_BYTES_MAX);
+            // Fails until the client has acknowledged the first SETTINGS.
+            self.is_widened = self.connection.set_initial_window_size(window).is_ok();
+        }
     }
 
     /// Lets the machine read and write, and starts the calls it has read.
@@ -353,6 +372,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
 /// once are honest. h2 counts 256 for a frame less its bytes.
 const UNREAD_FRAMES_MAX: usize = 256 * 1024;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+const STREAM_WINDOW_BYTES_MAX: u32 = 32 << 20;
 /// A call holds its headers until its message has come, and several times their bytes if they are short. Go takes 16 MiB.
 const HEADER_LIST_BYTES_MAX: u32 = 64 << 10;
 /// Calls started before other connections of the thread get their turn.

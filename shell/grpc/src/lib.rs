@@ -21,6 +21,7 @@
 mod activity;
 mod authority;
 mod backpressure;
+mod bdp_ack;
 mod call;
 mod connection;
 mod frame;

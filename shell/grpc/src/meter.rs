@@ -81,13 +81,19 @@ impl Meter {
             activity.pace.sent(left - bytes.len());
             left = bytes.len();
             match frame.kind {
-                kind::PING if frame.flags & FLAG_ACK == 0 => activity.pace.pinged(),
+                kind::PING if frame.flags & FLAG_ACK == 0 => activity.pace.ping_sent(now),
+                kind::SETTINGS if frame.flags & FLAG_ACK == 0 => activity.pace.settings_sent(now),
                 kind::HEADERS | kind::DATA => activity.sent.set(true),
                 kind::RST_STREAM => self.charge(now),
                 _ => {}
             }
         }
         activity.pace.sent(left);
+    }
+
+    /// Whether the bytes written so far end with a whole frame.
+    pub(crate) fn has_written_whole_frames(&self) -> bool {
+        self.outgoing.is_between_frames()
     }
 
     /// What the client did, if it was too much; it stays.
@@ -121,8 +127,8 @@ impl Meter {
                 self.unanswered += 1;
             }
             kind::WINDOW_UPDATE => {}
-            kind::PING if frame.flags & FLAG_ACK != 0 => activity.pace.answered(now),
-            kind::SETTINGS if frame.flags & FLAG_ACK != 0 => {}
+            kind::PING if frame.flags & FLAG_ACK != 0 => activity.pace.ping_acked(now),
+            kind::SETTINGS if frame.flags & FLAG_ACK != 0 => activity.pace.settings_acked(now),
             kind::PING => self.ping(now, activity),
             _ => self.charge(now),
         }

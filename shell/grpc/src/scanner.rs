@@ -18,6 +18,11 @@ pub(crate) struct Scanner {
 }
 
 impl Scanner {
+    /// Whether the next byte begins a frame.
+    pub(crate) fn is_between_frames(&self) -> bool {
+        self.header_bytes == 0 && self.payload_left == 0
+    }
+
     /// The next frame whose header ends in `bytes`, which becomes what follows it; none once `bytes` is used up.
     pub(crate) fn next_in(&mut self, bytes: &mut &[u8]) -> Option<FrameHeader> {
         while !bytes.is_empty() {

@@ -15,9 +15,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Sleep;
 
 use crate::activity::Activity;
 use crate::authority::OddNames;
+use crate::bdp_ack::BdpAck;
 use crate::meter::{Meter, Violation};
 use crate::scanner::kind;
 
@@ -42,6 +44,9 @@ struct State<IO> {
     taken_bytes: u64,
     /// How many of them in this turn of the driver.
     turn_bytes: usize,
+    bdp_ack: BdpAck,
+    /// Exists while an ACK is delayed.
+    ack_timer: Option<Pin<Box<Sleep>>>,
     meter: Meter,
     activity: Rc<Activity>,
     last_sign: Instant,
@@ -60,6 +65,8 @@ impl<IO> Wire<IO> {
             is_refused: false,
             taken_bytes: 0,
             turn_bytes: 0,
+            bdp_ack: BdpAck::default(),
+            ack_timer: None,
             meter,
             activity,
             last_sign: Instant::now(),
@@ -145,7 +152,29 @@ impl<IO> State<IO> {
 }
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> State<IO> {
+    /// Lets [`BdpAck`] edit output of which nothing is written yet.
+    fn delay_bdp_ack(&mut self, cx: &mut Context<'_>) {
+        let is_due = self.ack_timer.as_ref().is_some_and(|timer| timer.is_elapsed());
+        if (self.gathered.is_empty() && !is_due) || self.written > 0 || !self.meter.has_written_whole_frames()
+        {
+            return;
+        }
+        self.bdp_ack.edit(&mut self.gathered, self.taken_bytes, Instant::now());
+        match self.bdp_ack.deadline() {
+            None => self.ack_timer = None,
+            Some(deadline) if self.ack_timer.is_none() => {
+                let timer = self.ack_timer.insert(Box::pin(tokio::time::sleep_until(deadline.into())));
+                // Polled only once, so it has to register even if the task's budget is used up.
+                if Pin::new(&mut tokio::task::unconstrained(timer)).poll(cx).is_ready() {
+                    cx.waker().wake_by_ref();
+                }
+            }
+            Some(_) => {}
+        }
+    }
+
     fn poll_write_gathered(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.delay_bdp_ack(cx);
         while self.written < self.gathered.len() {
             let count = ready!(Pin::new(&mut self.io).poll_write(cx, &self.gathered[self.written..]))?;
             if count == 0 {
@@ -162,7 +191,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> State<IO> {
                 self.last_sign = now;
             }
         }
-        if !self.gathered.is_empty() {
+        if self.gathered.capacity() > 0 {
             self.written = 0;
             give_back(std::mem::take(&mut self.gathered));
         }

@@ -9,6 +9,7 @@ mod connections;
 mod encrypted;
 mod ends;
 mod floods;
+mod flow_control;
 mod gzip;
 mod http_streams;
 mod streams;

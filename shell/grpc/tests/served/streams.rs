@@ -362,6 +362,23 @@ fn long_answer_beside_others_does_not_run_ahead_of_a_client_that_reads() {
 }
 
 #[test]
+fn large_response_to_a_distant_client_waits_for_no_ping() {
+    let produced = Rc::<Cell<usize>>::default();
+    piped_with(
+        Limits::default(),
+        |waiters| services(waiters, &produced),
+        async |mut client: Piped| {
+            ask_long(&mut client, &raw::headers(1, "Idle")).await;
+            let first = data_bytes(&client.read_frames().await);
+            let rtt = Duration::from_millis(20);
+            tokio::time::sleep(rtt).await;
+            client.pipe.write_all(&raw::frame(raw::SETTINGS, raw::ACK, 0, b"")).await.unwrap();
+            assert!(first + data_bytes(&client.read_frames().await) > 5_000_000);
+        },
+    );
+}
+
+#[test]
 fn long_answer_that_is_alone_waits_for_no_ping() {
     let produced = Rc::<Cell<usize>>::default();
     piped_with(
