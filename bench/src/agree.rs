@@ -28,13 +28,13 @@ pub(crate) fn run(agree: &Agree) -> anyhow::Result<()> {
 }
 
 #[derive(Default)]
-pub(crate) struct Agreement<'a> {
+struct Agreement<'a> {
     compared: usize,
     disjoint: Vec<(&'a Row, &'a Row)>,
 }
 
 impl<'a> Agreement<'a> {
-    pub(crate) fn of(first: &'a [Row], second: &'a [Row]) -> Self {
+    fn of(first: &'a [Row], second: &'a [Row]) -> Self {
         let mut agreement = Self::default();
         for row in first {
             let Some(other) = data::find(second, &row.scenario, &row.figure) else { continue };
@@ -49,7 +49,7 @@ impl<'a> Agreement<'a> {
         agreement
     }
 
-    pub(crate) fn summary(&self) -> String {
+    fn summary(&self) -> String {
         let overlapping = self.compared - self.disjoint.len();
         format!("The intervals of the two runs overlap for {overlapping} of {} ratios.\n", self.compared)
     }

@@ -9,13 +9,13 @@ use tokio::time::sleep;
 
 use crate::client::Client;
 use crate::load::{Kind, Load};
-use crate::process::{ALONE, Server, Setting};
+use crate::process::{Server, THREE};
 use crate::run::Run;
 use crate::target::{Target, runtime};
 
 /// Kills leaders, stops one, and lets it come back.
 pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
-    let mut members = run.start(&Setting { members: 3, ..ALONE })?;
+    let mut members = run.start(&THREE)?;
     let next = |member: usize| (member + 1) % 3;
     // Two seconds each.
     let kills = (run.extent.seconds / 4.0).ceil() as usize;

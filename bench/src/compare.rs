@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Instant;
 
 use anyhow::{Context, ensure};
 use clap::Args;
@@ -10,11 +11,18 @@ use crate::data::{self, Row};
 use crate::floors::{self, sync_ms};
 use crate::page;
 use crate::process::{Program, keep_to, processors};
+use crate::progress::Progress;
 use crate::results::{Figures, Pair, Results, read, write};
 use crate::run::{Extent, OPERATIONS_PER_SECOND, Run};
 use crate::scenarios::{SCENARIOS, Scenario, names};
+use crate::scratch::Scratch;
+use crate::tools::{self, Tools};
 
 #[derive(Debug, Args)]
+#[command(mut_arg("seconds", |seconds| seconds
+    .help("Of each load; 20 with --all")
+    .default_value("2")
+    .default_value_ifs([("all", "true", "20"), ("plots", "true", "20")])))]
 pub(crate) struct Compare {
     /// Program under test
     #[arg(long)]
@@ -24,13 +32,18 @@ pub(crate) struct Compare {
     theirs: PathBuf,
     #[command(flatten)]
     extent: Extent,
-    /// Pairs of runs; a pair with unsteady fsync latency is repeated
-    #[arg(long, default_value_t = 7)]
+    #[command(flatten)]
+    tools: Tools,
+    /// The full matrix, which takes hours: every scenario, long loads, unsteady pairs repeated, a run with GOGC=400
+    #[arg(long)]
+    all: bool,
+    /// Pairs of runs; 7 with --all
+    #[arg(long, default_value_t = 3, default_value_ifs([("all", "true", "7"), ("plots", "true", "7")]))]
     pairs: usize,
     /// Only scenarios of these names, such as put,get-tls
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Also runs the scenarios of the plots, which take hours
+    /// As --all, and also runs the scenarios of the plots
     #[arg(long)]
     plots: bool,
     /// Measures nothing: reports the runs in --results
@@ -48,6 +61,9 @@ pub(crate) struct Compare {
     /// Page to update; its data file and plots are in the directory of the same name
     #[arg(long)]
     write: Option<PathBuf>,
+    /// Prints the figures and leaves the page alone
+    #[arg(long)]
+    no_write: bool,
 }
 
 /// Measures both, then updates the page or prints a table.
@@ -55,60 +71,96 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
     if compare.short {
         (compare.extent.seconds, compare.extent.many, compare.pairs) = (0.1, 2000, 1);
     }
-    let failed = if compare.report { Vec::new() } else { compare.measure_all()? };
-    let rows = rows(&compare.results)?;
+    let chosen = if compare.report { Vec::new() } else { compare.chosen()? };
+    if compare.tools.list_tools {
+        tools::list(&chosen);
+        return Ok(());
+    }
+    let (rows, failed) =
+        if compare.report { (rows(&compare.results)?, Vec::new()) } else { compare.measure_all(&chosen)? };
     match &compare.write {
-        Some(path) => page::update(path, rows)?,
-        None => print!("{}", data::table(&rows)),
+        Some(path) if !compare.no_write => {
+            print!("{}", data::table(rows.iter().filter(|row| page::is_headline(row))));
+            page::update(path, rows)?;
+        }
+        _ => print!("{}", data::table(&rows)),
     }
     ensure!(failed.is_empty(), "these have failed: {}", failed.join(", "));
     Ok(())
 }
 
 impl Compare {
-    /// Returns the names of scenarios that failed; they do not keep others from being measured.
-    fn measure_all(&self) -> anyhow::Result<Vec<&'static str>> {
-        std::fs::create_dir_all(&self.extent.dir)
-            .with_context(|| format!("create {}", self.extent.dir.display()))?;
+    fn is_full(&self) -> bool {
+        self.all || self.plots
+    }
+
+    fn chosen(&self) -> anyhow::Result<Vec<&'static Scenario>> {
+        for name in &self.only {
+            let is_known = SCENARIOS.iter().any(|scenario| scenario.name == name);
+            ensure!(is_known, "unknown scenario {name:?}; choose from {}", names());
+        }
         let is_chosen = |scenario: &&Scenario| match &self.only[..] {
-            [] => self.plots || !scenario.is_drawn,
+            [] if self.is_full() => self.plots || !scenario.is_drawn,
+            [] => page::is_in_summary(scenario.name),
             only => only.iter().any(|name| name == scenario.name),
         };
-        let chosen: Vec<&'static Scenario> = SCENARIOS.iter().filter(is_chosen).collect();
-        ensure!(chosen.len() >= self.only.len(), "there are only {}", names());
-        let floors = Results { unpaired: floors::measure(&self.extent)?, ..provenance(&self.extent.dir)? };
-        write(&self.results, FLOORS, &floors)?;
-        let mut failed = Vec::new();
+        Ok(SCENARIOS.iter().filter(is_chosen).collect())
+    }
+
+    /// Also returns the names of scenarios that failed; they do not keep others from being measured.
+    fn measure_all(&self, chosen: &[&Scenario]) -> anyhow::Result<(Vec<Row>, Vec<&'static str>)> {
+        std::fs::create_dir_all(&self.extent.dir)
+            .with_context(|| format!("create {}", self.extent.dir.display()))?;
+        let mut progress = Progress { began: Instant::now(), scenario: 0, scenarios: chosen.len() };
+        let (mut rows, mut failed) = (Vec::new(), Vec::new());
+        if self.only.is_empty() || self.short {
+            progress.running(FLOORS);
+            let floors =
+                Results { unpaired: floors::measure(&self.extent)?, ..provenance(&self.ours, &self.extent)? };
+            write(&self.results, FLOORS, &floors)?;
+            rows = floors.rows(FLOORS);
+        }
         for scenario in chosen {
-            if let Err(error) = self.measure(scenario) {
-                eprintln!("{}: {error:#}", scenario.name);
-                failed.push(scenario.name);
+            progress.scenario += 1;
+            match self.measure(scenario, progress) {
+                Ok(results) => rows.extend(results.rows(scenario.name)),
+                Err(error) => {
+                    progress.finished(&format!("{} FAILED: {error:#}", scenario.name));
+                    failed.push(scenario.name);
+                }
             }
         }
-        Ok(failed)
+        Ok((rows, failed))
     }
 
     /// Runs pairs, the first of a pair alternating, until enough of them count.
-    fn measure(&self, scenario: &Scenario) -> anyhow::Result<()> {
+    fn measure(&self, scenario: &Scenario, progress: Progress) -> anyhow::Result<Results> {
+        let shared = Scratch::create(&self.extent.dir, "shared")?;
+        let run = |name: &str, program: &Program, half_load| {
+            progress.running(&format!("{}, {name}", scenario.name));
+            let figures = self.run_one(scenario, &shared, program, half_load)?;
+            progress.finished(&format!("{}, {name}: {}", scenario.name, figures.summary()));
+            anyhow::Ok(figures)
+        };
         let program =
             |path: &Path| Program { path: path.to_owned(), flags: Vec::new(), environment: Vec::new() };
         let (ours, theirs) = (program(&self.ours), program(&self.theirs));
-        let mut results = provenance(&self.extent.dir)?;
+        let mut results = provenance(&self.ours, &self.extent)?;
         let mut half_load = None;
         if self.short {
             half_load = scenario.has_half_load.then_some(SHORT_LOAD);
         } else if scenario.has_half_load {
-            let saturated = self.run_one(scenario, "theirs, to find its limit", &theirs, None)?;
+            let saturated = run("theirs, to find its limit", &theirs, None)?;
             half_load = saturated.get(OPERATIONS_PER_SECOND).map(|per_second| per_second / 2.0);
         }
-        let run = |name: &str, program: &Program| self.run_one(scenario, name, program, half_load);
+        let is_thorough = self.is_full() && !self.short;
+        let probe_disk = || (is_thorough && !scenario.only_reads).then(|| sync_ms(&self.extent)).transpose();
         let wanted = self.pairs.min(scenario.pairs_max);
-        let tries = if self.short { wanted } else { 2 * wanted };
-        for number in 0..tries {
-            let mut syncs_ms = vec![sync_ms(&self.extent)?];
+        for number in 0..2 * wanted {
+            let mut syncs_ms = Vec::from_iter(probe_disk()?);
             let mut run = |name, program| {
-                let figures = run(name, program)?;
-                syncs_ms.push(sync_ms(&self.extent)?);
+                let figures = run(&format!("pair {} of {wanted}, {name}", number + 1), program, half_load)?;
+                syncs_ms.extend(probe_disk()?);
                 anyhow::Ok(figures)
             };
             let (ours, theirs) = if number % 2 == 0 {
@@ -118,38 +170,41 @@ impl Compare {
                 let theirs = run("theirs", &theirs)?;
                 (run("ours", &ours)?, theirs)
             };
-            if self.short || scenario.only_reads {
-                syncs_ms.clear();
-            }
             results.pairs.push(Pair { ours, theirs, syncs_ms });
             write(&self.results, scenario.name, &results)?;
             if results.fair() == wanted {
                 break;
             }
         }
-        if self.short || self.untuned || scenario.is_drawn {
-            return Ok(());
+        if is_thorough && !self.untuned && scenario.is_tunable && !scenario.is_drawn {
+            let tuned = Program { environment: vec![("GOGC", "400")], ..theirs };
+            results.tuned = Some(run("theirs, GOGC=400", &tuned, half_load)?);
+            write(&self.results, scenario.name, &results)?;
         }
-        let tuned = Program { environment: vec![("GOGC", "400")], ..theirs };
-        results.tuned = Some(run("theirs, GOGC=400", &tuned)?);
-        write(&self.results, scenario.name, &results)
+        Ok(results)
     }
 
     fn run_one(
         &self,
         scenario: &Scenario,
-        name: &str,
+        shared: &Scratch,
         program: &Program,
         half_load: Option<f64>,
     ) -> anyhow::Result<Figures> {
         let processors = processors()?;
-        let mut run =
-            Run { program, extent: &self.extent, half_load, profiles: None, figures: Figures::default() };
+        let mut run = Run {
+            program,
+            extent: &self.extent,
+            tools: &self.tools,
+            shared,
+            half_load,
+            profiles: None,
+            figures: Figures::default(),
+        };
         let outcome = (scenario.run)(&mut run);
         // A scenario may have kept us to one, also if it has failed.
         keep_to(&processors)?;
         outcome.with_context(|| format!("measure {}", program.path.display()))?;
-        eprintln!("{}, {name}: {}", scenario.name, run.figures.summary());
         Ok(run.figures)
     }
 }
@@ -165,8 +220,8 @@ fn rows(directory: &Path) -> anyhow::Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// Empty results with the commit, date, CPUs, kernel and the file system of `directory`.
-fn provenance(directory: &Path) -> anyhow::Result<Results> {
+/// Empty results with the commit of `server`, the date, CPUs, kernel and file system.
+fn provenance(server: &Path, extent: &Extent) -> anyhow::Result<Results> {
     let told = |program: &str, arguments: &[&str]| {
         let output = Command::new(program).args(arguments).output();
         output.map_or_else(
@@ -176,7 +231,7 @@ fn provenance(directory: &Path) -> anyhow::Result<Results> {
     };
     let information = std::fs::read_to_string("/proc/cpuinfo")?;
     let model = information.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
-    let directory = directory.to_string_lossy();
+    let directory = extent.dir.to_string_lossy();
     let machine = format!(
         "{}; {} CPUs, {}; Linux {}; {}",
         told("date", &["-u", "+%Y-%m-%d"]),
@@ -185,11 +240,50 @@ fn provenance(directory: &Path) -> anyhow::Result<Results> {
         told("uname", &["-r"]),
         told("stat", &["--file-system", "--format=%T", &directory]),
     );
-    let commit = told("git", &["describe", "--always", "--dirty"]);
-    Ok(Results { commit, machine, ..Results::default() })
+    // The server may come from another checkout. If it is this one's, git also knows of uncommitted changes.
+    let version = told(&server.to_string_lossy(), &["--version"]);
+    let commit = match version.lines().find_map(|line| line.strip_prefix("Git SHA: ")) {
+        Some(built) if !told("git", &["rev-parse", "HEAD"]).starts_with(built) => built.to_owned(),
+        _ => told("git", &["describe", "--always", "--dirty"]),
+    };
+    Ok(Results { commit, machine, seconds: Some(extent.seconds), ..Results::default() })
 }
 
 /// Operations a second that stand for half of what the other program can do.
 const SHORT_LOAD: f64 = 10_000.0;
 /// The pseudo-scenario of the machine's lower bounds.
 const FLOORS: &str = "floors";
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    /// Scenarios, pairs and seconds.
+    fn plan(flags: &str) -> anyhow::Result<(Vec<&'static str>, usize, f64)> {
+        let line = format!("bench compare --ours a --theirs b --dir c {flags}");
+        let crate::Command::Compare(compare) =
+            crate::Arguments::try_parse_from(line.split_whitespace())?.command
+        else {
+            unreachable!()
+        };
+        let names = compare.chosen()?.iter().map(|scenario| scenario.name).collect();
+        Ok((names, compare.pairs, compare.extent.seconds))
+    }
+
+    #[test]
+    fn the_default_is_the_summary_set() {
+        let has =
+            |flags| ["slow-leader", "put-tls", "sizes"].map(|name| plan(flags).unwrap().0.contains(&name));
+        assert_eq!(has(""), [true, false, false]);
+        assert_eq!(has("--all"), [true, true, false]);
+        assert_eq!(has("--plots"), [true, true, true]);
+        assert!(plan("--only put,nothing").unwrap_err().to_string().contains("\"nothing\""));
+    }
+
+    #[test]
+    fn explicit_flags_override_the_method() {
+        assert_eq!(plan("--only put").unwrap(), (vec!["put"], 3, 2.0));
+        assert_eq!(plan("--only put --all").unwrap(), (vec!["put"], 7, crate::run::FULL_SECONDS));
+        assert_eq!(plan("--only put --all --pairs 1 --seconds 5 --dir d").unwrap(), (vec!["put"], 1, 5.0));
+    }
+}

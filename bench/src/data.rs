@@ -21,6 +21,7 @@ pub(crate) struct Row {
     pub(crate) unsteady_pairs: usize,
     pub(crate) commit: String,
     pub(crate) machine: String,
+    pub(crate) seconds: Option<f64>,
 }
 
 impl Row {

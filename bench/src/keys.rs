@@ -85,7 +85,8 @@ pub(crate) const KEYS: &str = "keys";
 pub(crate) const FIRST_READ: &str = "exec to first linearizable read, ms";
 const STARTS: usize = 3;
 /// More room than by default.
-pub(crate) const LARGE: Setting = Setting { flags: &["--quota-backend-bytes=17179869184"], ..ALONE };
+pub(crate) const LARGE: Setting = Setting { flags: &[QUOTA], ..ALONE };
+pub(crate) const QUOTA: &str = "--quota-backend-bytes=17179869184";
 
 #[cfg(test)]
 mod tests {

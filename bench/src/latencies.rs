@@ -13,6 +13,10 @@ impl Latencies {
         Latencies { sorted_us: us }
     }
 
+    pub(crate) fn merged<'a>(parts: impl Iterator<Item = &'a Latencies>) -> Latencies {
+        Latencies::new(parts.flat_map(|part| &part.sorted_us).copied().collect())
+    }
+
     /// The latency that one call out of `one_in` exceeds, in milliseconds; 0 if there was no call.
     pub(crate) fn exceeded_by_ms(&self, one_in: usize) -> f64 {
         let rank = self.sorted_us.len().saturating_sub(1 + self.sorted_us.len() / one_in);

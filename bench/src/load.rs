@@ -101,12 +101,7 @@ impl Load {
         &self,
         beside: impl AsyncFnOnce(&Shared) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
-        let shared = Rc::new(Shared {
-            left: Cell::new(u64::MAX),
-            prng: RefCell::new(Some(Prng::new(2))),
-            ..Shared::default()
-        });
-        let mut tasks = self.begin(&shared).await?;
+        let Running { shared, mut tasks } = self.start().await?;
         let result = tokio::select! {
             result = beside(&shared) => result?,
             Some(ended) = tasks.join_next() => {
@@ -119,6 +114,16 @@ impl Load {
             ended??;
         }
         Ok(result)
+    }
+
+    /// Makes requests with random keys until the result is dropped.
+    pub(crate) async fn start(&self) -> anyhow::Result<Running> {
+        let shared = Rc::new(Shared {
+            left: Cell::new(u64::MAX),
+            prng: RefCell::new(Some(Prng::new(2))),
+            ..Shared::default()
+        });
+        Ok(Running { tasks: self.begin(&shared).await?, shared })
     }
 
     async fn begin(&self, shared: &Rc<Shared>) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
@@ -146,6 +151,22 @@ impl Load {
             tasks.spawn_local(connection.run());
         }
         Ok(tasks)
+    }
+}
+
+/// A load in progress.
+pub(crate) struct Running {
+    shared: Rc<Shared>,
+    tasks: JoinSet<anyhow::Result<()>>,
+}
+
+impl Running {
+    /// As [`Shared::take_with_failures`]; a broken connection is an error.
+    pub(crate) fn take(&mut self) -> anyhow::Result<(Latencies, u64)> {
+        if let Some(ended) = self.tasks.try_join_next() {
+            ended??;
+        }
+        Ok(self.shared.take_with_failures())
     }
 }
 

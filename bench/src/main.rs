@@ -1,6 +1,6 @@
 //! Load for one server, and two servers side by side.
 //!
-//! `bench compare` starts two programs in turn on empty directories, scenario by scenario, writes the results to a data
+//! `bench compare` starts two programs in turn, scenario by scenario, writes the results to a data
 //! file and renders docs/benchmarks.md from it; `cargo xtask compare` builds what it needs. The main figure is server CPU
 //! per operation: the load generator shares the CPUs, so throughput depends on it too.
 
@@ -10,10 +10,14 @@ mod cluster;
 mod compare;
 mod consensus;
 mod data;
+mod dataset;
+mod distance;
+mod fan_out;
 mod floors;
 mod frames;
 mod index;
 mod keys;
+mod kubernetes;
 mod latencies;
 mod leases;
 mod load;
@@ -23,13 +27,21 @@ mod pace;
 mod page;
 mod process;
 mod profile;
+mod progress;
 mod ranges;
+mod relay;
+mod restart;
 mod results;
 mod run;
 mod scenarios;
+mod scratch;
+mod slow_disk;
+mod spread;
 mod svg;
 mod target;
+mod tools;
 mod upkeep;
+mod usage;
 mod users;
 mod watch;
 
@@ -44,7 +56,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Measures etcd servers.
 #[derive(Debug, Parser)]
-#[command(name = "bench")]
+#[command(name = "bench", args_override_self = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

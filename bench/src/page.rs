@@ -1,14 +1,14 @@
 //! Renders the plots of docs/benchmarks.md, and its blocks between `<!-- NAME -->` and `<!-- end -->`, from the data file.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 
-use crate::agree::Agreement;
-use crate::data::{self, Row, shown};
+use crate::data::{self, Row};
 use crate::keys::{FIRST_READ, KEYS};
-use crate::run::{ANONYMOUS_MIB, OPERATIONS_PER_SECOND, P99};
+use crate::run::{ANONYMOUS_MIB, FULL_SECONDS, OPERATIONS_PER_SECOND, P99, TIME};
 use crate::scenarios::{CLIENTS, SCENARIOS};
 use crate::svg::{Curve, chart};
 
@@ -25,13 +25,12 @@ fn files(page: &Path, measured: Vec<Row>) -> anyhow::Result<Vec<(PathBuf, String
     let directory = page.with_extension("");
     let results = directory.join("results.csv");
     let rows = data::merged(data::read(&results)?, measured);
-    let repeat = data::read(&directory.join("repeat.csv"))?;
     let mut text = std::fs::read_to_string(page).with_context(|| format!("read {}", page.display()))?;
     for (name, block) in [
-        ("summary", summary(&rows, &repeat)?),
-        ("worse", data::table(rows.iter().filter(|row| row.is_worse()))),
-        ("scenarios", scenarios(&rows)?),
-        ("repeatability", Agreement::of(&rows, &repeat).summary()),
+        ("summary", summary(&rows)?),
+        ("worse", data::table(rows.iter().filter(|row| row.is_worse() && !is_headline(row)))),
+        ("scenarios", scenarios()?),
+        ("runs", runs(&rows)?),
     ] {
         text = with_block(&text, name, &block)?;
     }
@@ -49,27 +48,57 @@ fn with_block(page: &str, name: &str, block: &str) -> anyhow::Result<String> {
     Ok(format!("{before}{begin}\n\n{block}\n{end}{after}"))
 }
 
-fn summary(rows: &[Row], repeat: &[Row]) -> anyhow::Result<String> {
-    let mut text =
-        String::from("| Load | Figure | oxetcd | Go | Ratio | Repeat run |\n|---|---|--:|--:|--:|--:|\n");
+/// Whether the summary has a figure of this scenario. These are what `compare` runs by default.
+pub(crate) fn is_in_summary(name: &str) -> bool {
+    SUMMARY.iter().any(|(_, _, scenario, _)| *scenario == name)
+}
+
+pub(crate) fn is_headline(row: &Row) -> bool {
+    SUMMARY.iter().any(|(_, _, scenario, figure)| *scenario == row.scenario && *figure == row.figure)
+}
+
+fn summary(rows: &[Row]) -> anyhow::Result<String> {
+    let mut text = String::from(
+        "| Load | Figure | oxetcd | Go | Ratio (95% interval) | Scenario |\n|---|---|--:|--:|---|---|\n",
+    );
     for (load, label, scenario, figure) in SUMMARY {
-        let row = data::find(rows, scenario, figure)
-            .with_context(|| format!("the results lack {figure:?}: measure again with --only {scenario}"))?;
-        let again = data::find(repeat, scenario, figure).and_then(|row| row.ratio);
-        let cells =
-            [Some(row.oxetcd), row.go, row.ratio, again].map(|cell| cell.map(shown).unwrap_or_default());
-        let mark = if row.is_worse() { " **(worse)**" } else { "" };
-        writeln!(text, "| {load} | {label}{mark} | {} |", cells.join(" | "))?;
+        let row = data::find(rows, scenario, figure);
+        ensure!(
+            row.is_some() || rows.iter().all(|row| row.scenario != *scenario),
+            "the results lack {figure:?}: measure again with --only {scenario}"
+        );
+        let cells = row.map_or_else(|| " |  | not measured".to_owned(), Row::cells);
+        let mark = if row.is_some_and(Row::is_worse) { " **(worse)**" } else { "" };
+        writeln!(text, "| {load} | {label}{mark} | {cells} | `{scenario}` |")?;
     }
     Ok(text)
 }
 
-fn scenarios(rows: &[Row]) -> anyhow::Result<String> {
-    let mut text = String::from("| Scenario | Workload | Pairs | Commit |\n|---|---|--:|---|\n");
+fn scenarios() -> anyhow::Result<String> {
+    let mut text = String::from("| Scenario | Workload | Run by |\n|---|---|---|\n");
+    for scenario in SCENARIOS {
+        let flag = if scenario.is_drawn { "`--plots`" } else { "`--all`" };
+        let set = if is_in_summary(scenario.name) { "default" } else { flag };
+        writeln!(text, "| `{}` | {} | {set} |", scenario.name, scenario.about)?;
+    }
+    Ok(text)
+}
+
+/// Where each scenario's figures come from, newest first.
+fn runs(rows: &[Row]) -> anyhow::Result<String> {
+    let mut runs = BTreeMap::<_, Vec<String>>::new();
     for scenario in SCENARIOS {
         if let Some(row) = rows.iter().find(|row| row.scenario == scenario.name) {
-            writeln!(text, "| `{}` | {} | {} | {} |", scenario.name, scenario.about, row.pairs, row.commit)?;
+            let seconds = row.seconds.unwrap_or(FULL_SECONDS);
+            let run = format!("{} | {} | {} | {seconds}", row.machine, row.commit, row.pairs);
+            runs.entry(run).or_default().push(format!("`{}`", scenario.name));
         }
+    }
+    let mut text = String::from(
+        "| Scenarios | Date and machine | Commit | Pairs | `--seconds` |\n|---|---|---|--:|--:|\n",
+    );
+    for (run, names) in runs.iter().rev() {
+        writeln!(text, "| {} | {run} |", names.join(", "))?;
     }
     Ok(text)
 }
@@ -88,21 +117,35 @@ fn curves(rows: &[Row], axis: &str, figure: &str) -> anyhow::Result<[Curve; 2]> 
     Ok([("oxetcd", points(|row| Some(row.oxetcd))?), ("Go etcd", points(|row| row.go)?)])
 }
 
+const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
+
 /// Load, label, scenario and figure.
 const SUMMARY: &[(&str, &str, &str, &str)] = &[
-    ("Saturated", "puts/s", "put", OPERATIONS_PER_SECOND),
+    ("Three members, 1,000 puts/s", "CPU per put, µs", "spread-steady", CLUSTER_CPU),
+    ("", "put p99, ms", "spread-steady", P99),
+    ("Three members, saturated", "CPU per linearizable get, µs", "spread-get", CLUSTER_CPU),
+    ("", "CPU per put, µs", "spread-put", CLUSTER_CPU),
+    ("", "puts/s, all sent to the leader", "put-three", OPERATIONS_PER_SECOND),
+    ("Three members, kube-apiserver", "CPU per object created, µs", "kubernetes", CLUSTER_CPU),
+    ("Leader's fsync takes 300 ms", "put p50, ms", "slow-leader", "puts: p50, ms"),
+    ("", "linearizable get p50, ms", "slow-leader", "gets: p50, ms"),
+    ("Every member's fsync takes 50 ms", "linearizable get p50, ms", "slow-members", "gets: p50, ms"),
+    ("Leader killed", "until writes resume, ms", "cluster", "SIGKILL of the leader until writes, ms"),
+    ("One member, saturated", "puts/s", "put", OPERATIONS_PER_SECOND),
     ("", "CPU per put, µs", "put", "server CPU, us per operation"),
     ("", "linearizable gets/s", "get", OPERATIONS_PER_SECOND),
-    ("", "puts/s at the leader of three", "put-three", OPERATIONS_PER_SECOND),
     ("Half of Go's maximum", "CPU per put, µs", "put", "half load: server CPU, us per operation"),
     ("", "put p99, ms", "put", "half load: p99, ms"),
     ("", "bytes written per put", "put", "half load: bytes written per operation"),
     ("", "put to event with 1,000 watchers, p99.9, ms", "watch", "half load, put to event: p99.9, ms"),
     ("One client", "put p50, ms", "put-one", "p50, ms"),
-    ("1,000 puts/s, RAM disk", "slowest put during a defrag, ms", "upkeep", "defragment: max, ms"),
-    ("A million keys", "restart, ms", "keys", FIRST_READ),
-    ("", "anonymous memory after it, MiB", "keys", "after the restart: anonymous memory, MiB"),
-    ("Leader killed", "until writes resume, ms", "cluster", "SIGKILL of the leader until writes, ms"),
+    ("500,000 watchers of a key", "one event to all, ms", "fan-out", TIME),
+    ("50 ms RTT", "8 MB list on a watch's connection, ms", "far-list", TIME),
+    ("100 ms RTT", "`etcdctl snapshot save` of 100 MB, ms", "far-snapshot", TIME),
+    ("1,000 puts/s, RAM disk", "slowest put during a defrag of 250,000 revisions, ms", "defrag", "max, ms"),
+    ("A million keys", "restart, ms", "restart", FIRST_READ),
+    ("", "anonymous memory after it, MiB", "restart", ANONYMOUS_MIB),
+    ("Two million values of 2 KB", "restart, ms", "restart-large", FIRST_READ),
 ];
 
 /// File, title, x axis and figure.
@@ -137,6 +180,13 @@ mod tests {
             row.oxetcd *= 2.0;
         }
         assert_eq!(changed_by(rows).unwrap(), ["results.csv", "benchmarks.md", "throughput.svg"]);
+    }
+
+    #[test]
+    fn the_summary_names_only_scenarios_that_exist() {
+        for (_, _, name, _) in SUMMARY {
+            assert!(SCENARIOS.iter().any(|scenario| scenario.name == *name), "{name}");
+        }
     }
 
     #[test]

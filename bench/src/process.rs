@@ -11,6 +11,7 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::load::read_once;
 use crate::target::Target;
+use crate::tools::{SLOW_FSYNC, Tools};
 
 /// A process that is measured.
 #[derive(Clone, Copy, Debug)]
@@ -85,22 +86,39 @@ pub(crate) struct Program {
     pub(crate) environment: Vec<(&'static str, &'static str)>,
 }
 
+impl Program {
+    /// The etcdctl in the server's directory: `etcdctl-3.7` for `etcd-3.7`.
+    pub(crate) fn etcdctl(&self) -> PathBuf {
+        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
+        self.path.with_file_name(format!("etcdctl{}", name.strip_prefix("etcd").unwrap_or_default()))
+    }
+}
+
 /// How servers are started.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Setting {
+pub(crate) struct Setting<'a> {
     pub(crate) members: usize,
     /// Whether clients speak with TLS.
     pub(crate) is_encrypted: bool,
     /// Servers get one processor, this process another one.
     pub(crate) is_pinned: bool,
-    /// Every sync takes [`SLOW_SYNC`] longer, which needs strace.
-    pub(crate) has_slow_disk: bool,
+    /// Initially added to every fsync; `None` runs the servers without the means to delay them.
+    pub(crate) fsync_delay: Option<Duration>,
+    /// For a sole member, instead of an empty directory. It outlives the server.
+    pub(crate) data_dir: Option<&'a Path>,
     pub(crate) flags: &'static [&'static str],
 }
 
 /// One member, anywhere.
-pub(crate) const ALONE: Setting =
-    Setting { members: 1, is_encrypted: false, is_pinned: false, has_slow_disk: false, flags: &[] };
+pub(crate) const ALONE: Setting = Setting {
+    members: 1,
+    is_encrypted: false,
+    is_pinned: false,
+    fsync_delay: None,
+    data_dir: None,
+    flags: &[],
+};
+pub(crate) const THREE: Setting = Setting { members: 3, ..ALONE };
 
 /// A server with a data directory of its own. Dropping it kills the process and removes the directory.
 pub(crate) struct Server {
@@ -113,7 +131,12 @@ pub(crate) struct Server {
 impl Server {
     /// Starts the members of a new cluster on free loopback ports and empty directories under `parent`. They are not
     /// ready yet.
-    pub(crate) fn start(program: &Program, parent: &Path, setting: &Setting) -> anyhow::Result<Vec<Server>> {
+    pub(crate) fn start(
+        program: &Program,
+        tools: &Tools,
+        parent: &Path,
+        setting: &Setting,
+    ) -> anyhow::Result<Vec<Server>> {
         let ports = free_ports(2 * setting.members)?;
         let members: Vec<[SocketAddr; 2]> = ports.chunks_exact(2).map(|pair| [pair[0], pair[1]]).collect();
         let listed = members.iter().enumerate().map(|(number, [_, peer])| format!("m{number}=http://{peer}"));
@@ -124,7 +147,7 @@ impl Server {
             keep_to(&processors[..1])?;
         }
         let start = |(number, ports): (usize, &[SocketAddr; 2])| {
-            Self::start_member(program, parent, (&format!("m{number}"), *ports), &cluster, setting)
+            Self::start_member(program, tools, parent, (&format!("m{number}"), *ports), &cluster, setting)
         };
         let servers = members.iter().enumerate().map(start).collect();
         if setting.is_pinned {
@@ -136,6 +159,7 @@ impl Server {
     /// `ports` are those of clients and of peers.
     fn start_member(
         program: &Program,
+        tools: &Tools,
         parent: &Path,
         (name, [client, peer]): (&str, [SocketAddr; 2]),
         cluster: &str,
@@ -149,11 +173,14 @@ impl Server {
         } else {
             (format!("http://{client}"), format!("http://{peer}"), Target::plain(client))
         };
-        let mut command =
-            if setting.has_slow_disk { slowed(&program.path) } else { Command::new(&program.path) };
+        let mut command = Command::new(&program.path);
+        if let Some(delay) = setting.fsync_delay {
+            command = Command::new(tools.path(SLOW_FSYNC)?);
+            command.arg(write_fsync_delay(&dir, delay)?).arg(&program.path);
+        }
         command
             .args(["--name", name, "--data-dir"])
-            .arg(dir.join("data"))
+            .arg(setting.data_dir.unwrap_or(&dir.join("data")))
             .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
             .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
             .args(["--initial-cluster", cluster])
@@ -177,6 +204,11 @@ impl Server {
             std::thread::sleep(Duration::from_micros(500));
         }
         Ok(())
+    }
+
+    /// Changes the [`Setting::fsync_delay`] of a running server.
+    pub(crate) fn delay_fsyncs(&self, delay: Duration) -> anyhow::Result<()> {
+        write_fsync_delay(&self.dir, delay).map(drop)
     }
 
     /// Ends the process in order.
@@ -232,17 +264,12 @@ impl Drop for Server {
     }
 }
 
-/// Runs `program` with slow syncs and under the number of this child; only syncs are traced.
-fn slowed(program: &Path) -> Command {
-    let mut command = Command::new("strace");
-    command
-        .args(["--daemonize", "--follow-forks", "--seccomp-bpf", "--output=/dev/null"])
-        .args([
-            "--trace=fsync,fdatasync",
-            &format!("--inject=fsync,fdatasync:delay_exit={}", SLOW_SYNC.as_micros()),
-        ])
-        .arg(program);
-    command
+/// Atomically replaces the file from which `slowfsync` reads the delay, and returns its path.
+fn write_fsync_delay(dir: &Path, delay: Duration) -> anyhow::Result<PathBuf> {
+    let (temporary, path) = (dir.join("fsync-delay.tmp"), dir.join("fsync-delay"));
+    std::fs::write(&temporary, format!("{}us", delay.as_micros()))?;
+    std::fs::rename(temporary, &path)?;
+    Ok(path)
 }
 
 /// Ports on loopback that nobody uses at the moment.
@@ -265,8 +292,6 @@ pub(crate) fn keep_to(processors: &[usize]) -> anyhow::Result<()> {
     Ok(sched_setaffinity(None, &allowed)?)
 }
 
-/// What a slow disk adds to a sync.
-const SLOW_SYNC: Duration = Duration::from_millis(15);
 /// Longer than any server needs.
 const START_MAX: Duration = Duration::from_secs(300);
 

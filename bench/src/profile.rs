@@ -18,8 +18,10 @@ use crate::process::Program;
 use crate::results::Figures;
 use crate::run::{Extent, Run};
 use crate::scenarios::{SCENARIOS, names};
+use crate::scratch::Scratch;
 use crate::svg::flames;
 use crate::target::{Target, runtime};
+use crate::tools::{self, Tools};
 
 #[derive(Debug, Args)]
 pub(crate) struct Profile {
@@ -30,6 +32,8 @@ pub(crate) struct Profile {
     program: PathBuf,
     #[command(flatten)]
     extent: Extent,
+    #[command(flatten)]
+    tools: Tools,
     /// Directory for the profiles
     #[arg(long, default_value = "target/profile")]
     into: PathBuf,
@@ -39,6 +43,10 @@ pub(crate) struct Profile {
 pub(crate) fn run(profile: &Profile) -> anyhow::Result<()> {
     let scenario = SCENARIOS.iter().find(|scenario| scenario.name == profile.scenario);
     let scenario = scenario.with_context(|| format!("there are only {}", names()))?;
+    if profile.tools.list_tools {
+        tools::list(&[scenario]);
+        return Ok(());
+    }
     std::fs::create_dir_all(&profile.extent.dir)?;
     std::fs::create_dir_all(&profile.into)?;
     let program =
@@ -46,6 +54,8 @@ pub(crate) fn run(profile: &Profile) -> anyhow::Result<()> {
     let mut run = Run {
         program: &program,
         extent: &profile.extent,
+        tools: &profile.tools,
+        shared: &Scratch::create(&profile.extent.dir, "shared")?,
         half_load: None,
         profiles: Some(profile.into.join(scenario.name)),
         figures: Figures::default(),

@@ -72,11 +72,13 @@ impl Pair {
 /// All that is known of a scenario.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Results {
-    /// The commit that was checked out.
+    /// The commit that was measured.
     #[serde(default)]
     pub(crate) commit: String,
     /// Date, processors, kernel and file system.
     pub(crate) machine: String,
+    /// The value of `--seconds`.
+    pub(crate) seconds: Option<f64>,
     pub(crate) pairs: Vec<Pair>,
     /// Figures of the machine itself, which are not measured in pairs.
     #[serde(default)]
@@ -103,6 +105,7 @@ impl Results {
             scenario: scenario.to_owned(),
             pairs: self.counted().count(),
             unsteady_pairs: self.pairs.len() - self.fair(),
+            seconds: self.seconds,
             commit: self.commit.clone(),
             machine: self.machine.clone(),
             ..Row::default()

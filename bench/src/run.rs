@@ -7,15 +7,15 @@ use anyhow::Context;
 use clap::Args;
 
 use crate::latencies::Latencies;
-use crate::process::{
-    ALONE, Pid, Program, Server, Setting, anonymous_bytes, context_switches, cpu_seconds, mapped_bytes,
-    written_bytes,
-};
+use crate::process::{ALONE, Program, Server, Setting, anonymous_bytes, mapped_bytes};
 use crate::profile;
 use crate::results::{Figures, P50};
+use crate::scratch::Scratch;
+use crate::tools::Tools;
+use crate::usage::Usage;
 
 /// The length of each measurement in a full run.
-const FULL_SECONDS: f64 = 20.0;
+pub(crate) const FULL_SECONDS: f64 = 20.0;
 
 /// How much is done.
 #[derive(Clone, Debug, Args)]
@@ -23,6 +23,9 @@ pub(crate) struct Extent {
     /// Where data directories are made and removed; on a real disk
     #[arg(long)]
     pub(crate) dir: PathBuf,
+    /// A RAM disk with 1 GB free, for the scenario defrag
+    #[arg(long, default_value = "/dev/shm")]
+    pub(crate) ram_dir: PathBuf,
     /// Of each measurement
     #[arg(long, default_value_t = FULL_SECONDS)]
     pub(crate) seconds: f64,
@@ -35,6 +38,9 @@ pub(crate) struct Extent {
 pub(crate) struct Run<'a> {
     pub(crate) program: &'a Program,
     pub(crate) extent: &'a Extent,
+    pub(crate) tools: &'a Tools,
+    /// For set-up that all runs of the scenario share.
+    pub(crate) shared: &'a Scratch,
     /// Operations a second for the part at a fixed rate; `None` to leave it out.
     pub(crate) half_load: Option<f64>,
     /// What files with profiles of the server begin with, if they are wanted.
@@ -45,7 +51,7 @@ pub(crate) struct Run<'a> {
 impl Run<'_> {
     /// Starts the members of a new cluster and waits until all of them serve.
     pub(crate) fn start(&self, setting: &Setting) -> anyhow::Result<Vec<Server>> {
-        let mut servers = Server::start(self.program, &self.extent.dir, setting)?;
+        let mut servers = Server::start(self.program, self.tools, &self.extent.dir, setting)?;
         servers.iter_mut().try_for_each(Server::wait_until_it_serves)?;
         Ok(servers)
     }
@@ -69,6 +75,11 @@ impl Run<'_> {
     pub(crate) fn add(&mut self, part: &str, name: &str, value: f64) {
         let separator = if part.is_empty() { "" } else { ": " };
         self.figures.add(format!("{part}{separator}{name}"), value);
+    }
+
+    /// Adds the milliseconds since `began`.
+    pub(crate) fn add_elapsed(&mut self, name: &str, began: Instant) {
+        self.add("", name, began.elapsed().as_secs_f64() * 1000.0);
     }
 
     /// Adds nothing if there was no call.
@@ -97,6 +108,39 @@ impl Run<'_> {
         servers: &[Server],
         work: impl AsyncFnOnce() -> anyhow::Result<(usize, T)>,
     ) -> anyhow::Result<T> {
+        let timed = async || {
+            let begin = Instant::now();
+            Ok((work().await?, begin.elapsed().as_secs_f64()))
+        };
+        let (usage, ((operations, result), seconds)) = self.usage_of(part, servers, timed).await?;
+        self.add(part, OPERATIONS_PER_SECOND, operations as f64 / seconds);
+        self.add_costs(part, &usage, operations * servers.len());
+        self.add(part, "load generator CPU, us per operation", usage.own_seconds * 1e6 / operations as f64);
+        Ok(result)
+    }
+
+    /// Adds the costs of an operation, summed over the members.
+    pub(crate) fn add_cluster_costs(&mut self, usage: &Usage, operations: usize) {
+        self.add_costs("all members", usage, operations);
+    }
+
+    fn add_costs(&mut self, part: &str, usage: &Usage, operations: usize) {
+        let operations = operations as f64;
+        self.add(part, "server CPU, us per operation", usage.cpu_seconds * 1e6 / operations);
+        self.add(part, "bytes written per operation", usage.written_bytes / operations);
+        self.add(part, "context switches per operation", usage.switches / operations);
+        if let Some(fsyncs) = usage.wal_fsyncs {
+            self.add(part, "WAL fsyncs per operation", fsyncs / operations);
+        }
+    }
+
+    /// What the servers use during `work`. Profiles the leader if that is wanted.
+    pub(crate) async fn usage_of<T>(
+        &self,
+        part: &str,
+        servers: &[Server],
+        work: impl AsyncFnOnce() -> anyhow::Result<T>,
+    ) -> anyhow::Result<(Usage, T)> {
         let mut profiling = None;
         if let Some(prefix) = &self.profiles {
             let mut prefix = prefix.clone().into_os_string();
@@ -113,56 +157,15 @@ impl Run<'_> {
             profiling = Some(profile::begin(&profiled.target, prefix.into(), self.length()).await?);
         }
         let syncs_before = log_syncs(servers).await?;
-        let before = Usage::now(servers)?;
-        let begin = Instant::now();
-        let (operations, result) = work().await?;
-        let seconds = begin.elapsed().as_secs_f64();
-        let after = Usage::now(servers)?;
+        let pids = servers.iter().map(Server::pid).collect::<anyhow::Result<Vec<_>>>()?;
+        let before = Usage::of(&pids)?;
+        let result = work().await?;
+        let usage = Usage::of(&pids)?.since(&before);
         let syncs = log_syncs(servers).await? - syncs_before;
         if let Some(profiling) = profiling {
             profiling.join().map_err(|_| anyhow::anyhow!("a profile cannot be made"))??;
         }
-
-        let operations = operations as f64;
-        let of_each = operations * servers.len() as f64;
-        self.add(part, OPERATIONS_PER_SECOND, operations / seconds);
-        let us = 1e6;
-        self.add(
-            part,
-            "server CPU, us per operation",
-            (after.cpu_seconds - before.cpu_seconds) * us / of_each,
-        );
-        self.add(
-            part,
-            "load generator CPU, us per operation",
-            (after.own_seconds - before.own_seconds) * us / operations,
-        );
-        self.add(part, "bytes written per operation", (after.written_bytes - before.written_bytes) / of_each);
-        self.add(part, "context switches per operation", (after.switches - before.switches) / of_each);
-        self.add(part, "WAL fsyncs per operation", syncs / of_each);
-        Ok(result)
-    }
-}
-
-/// What processes have used so far, all servers together.
-struct Usage {
-    cpu_seconds: f64,
-    own_seconds: f64,
-    written_bytes: f64,
-    switches: f64,
-}
-
-impl Usage {
-    fn now(servers: &[Server]) -> anyhow::Result<Usage> {
-        let sum = |figure: fn(Pid) -> anyhow::Result<f64>| {
-            servers.iter().map(|server| figure(server.pid()?)).sum::<anyhow::Result<f64>>()
-        };
-        Ok(Usage {
-            cpu_seconds: sum(cpu_seconds)?,
-            own_seconds: cpu_seconds(Pid::own())?,
-            written_bytes: sum(written_bytes)?,
-            switches: sum(context_switches)?,
-        })
+        Ok((Usage { wal_fsyncs: Some(syncs), ..usage }, result))
     }
 }
 
@@ -177,6 +180,7 @@ async fn log_syncs(servers: &[Server]) -> anyhow::Result<f64> {
 
 /// The figure that tells how much a server can do.
 pub(crate) const OPERATIONS_PER_SECOND: &str = "operations/s";
+pub(crate) const TIME: &str = "time, ms";
 pub(crate) const P99: &str = "p99, ms";
 pub(crate) const ANONYMOUS_MIB: &str = "anonymous memory, MiB";
 const MIB: f64 = 1_048_576.0;

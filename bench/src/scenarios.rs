@@ -1,18 +1,22 @@
 //! What is measured: every scenario, and those that consist of calls.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::load::{Kind, Load};
-use crate::process::{ALONE, Server, Setting};
+use crate::process::{ALONE, Server, Setting, THREE};
 use crate::run::Run;
 use crate::target::runtime;
-use crate::{cluster, keys, leases, ranges, upkeep, users, watch};
+use crate::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
+use crate::{
+    cluster, distance, fan_out, keys, kubernetes, leases, ranges, restart, slow_disk, spread, upkeep, users,
+    watch,
+};
 
-/// One way to measure a server, beginning with an empty directory.
+/// One way to measure a server.
 pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     /// For the reader of the table.
@@ -25,6 +29,10 @@ pub(crate) struct Scenario {
     pub(crate) only_reads: bool,
     /// Pairs that are enough, however many are asked for.
     pub(crate) pairs_max: usize,
+    /// Whether the servers get the environment of their `Program`, so that Go can be run with `GOGC=400`.
+    pub(crate) is_tunable: bool,
+    /// Names of the helper programs that it needs.
+    pub(crate) tools: &'static [&'static str],
     pub(crate) run: fn(&mut Run<'_>) -> anyhow::Result<()>,
 }
 
@@ -40,6 +48,8 @@ const fn scenario(
         is_drawn: false,
         only_reads: false,
         pairs_max: usize::MAX,
+        is_tunable: true,
+        tools: &[],
         run,
     }
 }
@@ -63,7 +73,11 @@ const fn drawn(scenario: Scenario) -> Scenario {
     Scenario { is_drawn: true, pairs_max: 1, ..scenario }
 }
 
-/// In the order of the report.
+const fn needing(tools: &'static [&'static str], scenario: Scenario) -> Scenario {
+    Scenario { tools, ..scenario }
+}
+
+/// In the order in which they run. Those that write gigabytes come last, as they leave the disk busy.
 pub(crate) const SCENARIOS: &[Scenario] = &[
     scenario("start", "Start on an empty directory, then idle.", keys::start),
     at_half_load(scenario("put", "1000 clients on 100 connections put values of 256 bytes.", |run| {
@@ -77,9 +91,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     scenario("put-three", "As `put`, to the leader of three members; costs are per member.", |run| {
         calls(run, &THREE, MANY, Kind::Put)
     }),
-    scenario("put-slow-disk", "As `put-three`, and each fsync takes 15 ms longer. Needs strace.", |run| {
-        calls(run, &SLOW, MANY, Kind::Put)
-    }),
+    needing(
+        &[SLOW_FSYNC],
+        scenario("put-slow-disk", "As `put-three`, and each fsync takes 15 ms longer.", |run| {
+            calls(run, &SLOW, MANY, Kind::Put)
+        }),
+    ),
     reading(at_half_load(scenario(
         "get",
         "1000 clients on 100 connections read a key, linearizable.",
@@ -119,6 +136,65 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         watch::catch_up,
     ),
     reading(scenario("keep-alive", "1000 streams on 10 connections renew a lease each.", leases::renew)),
+    needing(
+        &[BENCHMARK],
+        scenario(
+            "spread-steady",
+            "etcd's `benchmark`, three members: 1000 puts/s of 1 KB, 100 clients on 3 connections.",
+            spread::steady_puts,
+        ),
+    ),
+    reading(needing(
+        &[BENCHMARK],
+        scenario(
+            "spread-get",
+            "etcd's `benchmark`, three members: linearizable gets, 1000 clients on 100 connections.",
+            spread::gets,
+        ),
+    )),
+    needing(
+        &[BENCHMARK],
+        scenario("spread-put", "As `spread-get`, with puts of 256 bytes.", spread::saturated_puts),
+    ),
+    Scenario {
+        tools: &KUBERNETES,
+        is_tunable: false,
+        ..scenario(
+            "kubernetes",
+            "10 clients create 2000 ConfigMaps of 1 KB through kube-apiserver; three members, mTLS.",
+            kubernetes::run,
+        )
+    },
+    needing(
+        &[SLOW_FSYNC],
+        scenario(
+            "slow-leader",
+            "50 puts/s and 67 gets/s at each of three members; the leader's fsyncs take 300 ms longer.",
+            slow_disk::leader,
+        ),
+    ),
+    needing(
+        &[SLOW_FSYNC],
+        scenario(
+            "slow-members",
+            "The load of `slow-leader`; every member's fsyncs take 50 ms longer.",
+            slow_disk::all_members,
+        ),
+    ),
+    reading(scenario(
+        "far-list",
+        "Five lists of 8 MB, 0.5 s apart, on the connection of a watch; 50 ms RTT.",
+        distance::list,
+    )),
+    needing(
+        &[ETCDCTL],
+        scenario(
+            "far-snapshot",
+            "`etcdctl snapshot save` of 100 MB, each server with its own etcdctl; 100 ms RTT.",
+            distance::snapshot,
+        ),
+    ),
+    reading(scenario("fan-out", "One put for 500,000 watchers of its key, on one stream.", fan_out::run)),
     long(scenario("expiry", "100,000 leases expire within a second.", leases::expire)),
     reading(long(scenario(
         "ranges",
@@ -132,6 +208,21 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         upkeep::run,
     )),
     long(scenario("cluster", "Three members: leader loss, and a follower's catch-up.", cluster::run)),
+    reading(long(scenario(
+        "defrag",
+        "1000 puts/s during a defrag of 250,000 revisions of 900 bytes, on a RAM disk.",
+        upkeep::defragment,
+    ))),
+    reading(long(scenario(
+        "restart",
+        "Restart on a million values of 256 bytes, file cached.",
+        restart::small_values,
+    ))),
+    reading(long(scenario(
+        "restart-large",
+        "Restart on two million values of 2 KB, file cached.",
+        restart::large_values,
+    ))),
     drawn(scenario("clients", "1 to 1000 clients put, ten on a connection.", numbers_of_clients)),
     drawn(scenario("sizes", "Restarts on 10,000 to ten million keys, as in `keys`.", keys::sizes)),
 ];
@@ -151,8 +242,7 @@ const ONE: Clients = (1, 1);
 
 const PINNED: Setting = Setting { is_pinned: true, ..ALONE };
 const ENCRYPTED: Setting = Setting { is_encrypted: true, ..ALONE };
-const THREE: Setting = Setting { members: 3, ..ALONE };
-const SLOW: Setting = Setting { has_slow_disk: true, ..THREE };
+const SLOW: Setting = Setting { fsync_delay: Some(Duration::from_millis(15)), ..THREE };
 
 /// Calls without pause, then at half load if that is wanted.
 fn calls(run: &mut Run<'_>, setting: &Setting, clients: Clients, kind: Kind) -> anyhow::Result<()> {

@@ -244,7 +244,7 @@ async fn watch_beside_ranges(target: &Target, seen: &Arc<Seen>) -> anyhow::Resul
 }
 
 /// Asks for all events from a revision on; 0 is the next one.
-fn everything_from(start_revision: i64) -> WatchRequest {
+pub(crate) fn everything_from(start_revision: i64) -> WatchRequest {
     let all = Bytes::from_static(b"\0");
     let create =
         WatchCreateRequest { key: all.clone(), range_end: all, start_revision, ..Default::default() };
@@ -262,7 +262,7 @@ async fn read(mut stream: Stream, seen: Arc<Seen>) -> anyhow::Result<()> {
     bail!("the server ended a watch")
 }
 
-const WATCH: &str = "etcdserverpb.Watch/Watch";
+pub(crate) const WATCH: &str = "etcdserverpb.Watch/Watch";
 const WATCHERS: usize = 1000;
 const CONNECTIONS: usize = 10;
 const READERS: usize = 10;

@@ -30,7 +30,7 @@ type member struct {
 
 type cluster []*member
 
-func startCluster() (c cluster) {
+func newCluster() (c cluster) {
 	for i := 1; i <= 3; i++ {
 		m := &member{name: fmt.Sprint("node", i), ip: fmt.Sprint("127.0.2.", i)}
 		free := freeAddresses(m.ip, 3)
@@ -39,6 +39,14 @@ func startCluster() (c cluster) {
 	}
 	for _, m := range c {
 		c.provision(m)
+	}
+	return c
+}
+
+func startCluster() cluster {
+	c := newCluster()
+	for _, m := range c {
+		m.patchPod()
 	}
 	for _, m := range c {
 		m.start(upstream)
@@ -61,12 +69,7 @@ func (m *member) start(p program) {
 // awaitReady waits for every probe of every pod, and checks which program responds.
 func (c cluster) awaitReady() {
 	for _, m := range c {
-		for _, path := range m.pods[m.program].probePaths {
-			await(m.name+path, func() error {
-				_, err := m.probe(path)
-				return err
-			})
-		}
+		m.awaitProbes(m.pods[m.program])
 		if bytes.Contains(must(m.probe("/metrics")), []byte("# TYPE oxetcd_")) != (m.program == oxetcd) {
 			check(fmt.Errorf("the metrics of %s are not those of %s", m.name, m.program))
 		}
@@ -76,6 +79,15 @@ func (c cluster) awaitReady() {
 				return fmt.Errorf("no metric %s", want)
 			}
 			return nil
+		})
+	}
+}
+
+func (m *member) awaitProbes(p pod) {
+	for _, path := range p.probePaths {
+		await(m.name+path, func() error {
+			_, err := m.probe(path)
+			return err
 		})
 	}
 }

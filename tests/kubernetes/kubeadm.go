@@ -20,7 +20,7 @@ type pod struct {
 	probePaths []string
 }
 
-// provision generates m's certificates, under the etcd CA of the first member, and its pod for each program.
+// provision generates m's certificates, under the etcd CA of the first member, and its pod for Go etcd.
 func (c cluster) provision(m *member) {
 	if m != c[0] {
 		for _, file := range []string{"etcd/ca.crt", "etcd/ca.key"} {
@@ -31,9 +31,13 @@ func (c cluster) provision(m *member) {
 	config := "--config=" + writeFile(m.path("kubeadm.yaml"), c.kubeadmConfig(m))
 	must(run(*kubeadm, "init", "phase", "certs", "all", config))
 	m.pods = map[program]pod{upstream: renderPod(config, "registry.k8s.io/etcd:")}
+}
+
+// patchPod generates m's pod for oxetcd, with the patch in the manual.
+func (m *member) patchPod() {
 	patch := captures("(?s)```yaml\n(# [^\n]*etcd\\+json.yaml\n.*?)```", string(must(os.ReadFile(*manual))))[0]
 	writeFile(m.path("patches/etcd+json.yaml"), []byte(strings.ReplaceAll(patch, "version=3.6", "version="+*release)))
-	m.pods[oxetcd] = renderPod(config, "localhost/oxetcd:")
+	m.pods[oxetcd] = renderPod("--config="+m.path("kubeadm.yaml"), "localhost/oxetcd:")
 }
 
 // kubeadmConfig overrides only addresses and paths.

@@ -17,6 +17,7 @@ var (
 	kubeadm       = flag.String("kubeadm", "", "kubeadm")
 	kubeAPIServer = flag.String("kube-apiserver", "", "kube-apiserver")
 	manual        = flag.String("manual", "", "docs/kubernetes.md, whose kubeadm patch is applied")
+	benchmarked   = flag.String("benchmark", "", "server to benchmark instead, for cargo xtask compare")
 )
 
 var started = time.Now()
@@ -48,14 +49,23 @@ func await(what string, condition func() error) {
 	}
 }
 
+func requireFlags(names ...string) {
+	for _, name := range names {
+		if flag.Lookup(name).Value.String() == "" {
+			log.Fatalf("--%s is required; run `cargo xtask kubernetes`", name)
+		}
+	}
+}
+
 func main() {
 	log.SetFlags(0)
 	flag.Parse()
-	flag.VisitAll(func(f *flag.Flag) {
-		if f.Value.String() == "" {
-			log.Fatalf("--%s is required; run `cargo xtask kubernetes`", f.Name)
-		}
-	})
+	requireFlags("directory", "release", "kubeadm", "kube-apiserver")
+	if *benchmarked != "" {
+		benchmark()
+		return
+	}
+	requireFlags("oxetcd", "go-etcd", "manual")
 	progress("generating certificates and manifests with kubeadm; starting Go etcd %s", *release)
 	members := startCluster()
 	progress("starting kube-apiserver")

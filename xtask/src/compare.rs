@@ -1,14 +1,14 @@
 //! Builds what `bench` measures, and starts it.
 
-use crate::{process, tools};
-use anyhow::Context;
+use crate::{conda, kubernetes, process, tools};
+use anyhow::ensure;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Scenarios that together use every part of the instrument.
 const CI_SCENARIOS: &str = "put,objects,get-tls,mixed,watch,keep-alive,ranges,keys";
 
-/// Measures oxetcd and Go etcd in turn, and updates docs/benchmarks.md with its data file and plots.
+/// Measures oxetcd, or the programs in `OXETCD_BIN`, and Go etcd in turn, and updates docs/benchmarks.md with its data file and plots.
 /// `arguments` are those of `bench compare`.
 ///
 /// With `--short`, and for help, the programs of the tests are taken and nothing is written.
@@ -16,19 +16,21 @@ const CI_SCENARIOS: &str = "put,objects,get-tls,mixed,watch,keep-alive,ranges,ke
 /// # Errors
 /// When a build fails, or a measurement does.
 pub fn run(arguments: &[String]) -> anyhow::Result<()> {
+    let has = |flag: &str| arguments.iter().any(|argument| argument == flag);
+    let is_smoke_test = has("--short") || asks_for_help(arguments);
+    let build = if is_smoke_test { Build::Test } else { Build::Release };
     let theirs = tools::etcd()?;
-    if arguments.iter().any(|argument| matches!(argument.as_str(), "--short" | "--help")) {
-        let programs = process::build(&["--bin=etcd", "--bin=bench"])?;
-        let ours = programs.join("etcd");
-        let mut bench =
-            bench(&programs, "compare", &[("--ours", &ours), ("--theirs", theirs.as_ref().unwrap_or(&ours))]);
-        return process::run(bench.args(["--results", "target/tmp/bench-results"]).args(arguments));
+    ensure!(theirs.is_some() || is_smoke_test, "install Go, which builds the etcd to compare with");
+    let (bench, ours) = build.bench_and_server()?;
+    let mut command =
+        command(&bench, "compare", &[("--ours", &ours), ("--theirs", theirs.as_ref().unwrap_or(&ours))]);
+    if is_smoke_test || has("--no-write") {
+        // Apart from the results that `--report` publishes.
+        command.args(["--results", "target/tmp/bench-results"]);
+    } else {
+        command.args(["--write", "docs/benchmarks.md"]);
     }
-    let theirs = theirs.context("the other program is written in Go")?;
-    let programs = release()?;
-    let ours = programs.join("etcd");
-    let mut bench = bench(&programs, "compare", &[("--ours", &ours), ("--theirs", &theirs)]);
-    process::run(bench.args(["--write", "docs/benchmarks.md"]).args(arguments))
+    run_with_tools(command, arguments, build)
 }
 
 /// Shows that all of it works.
@@ -44,22 +46,77 @@ pub fn ci() -> anyhow::Result<()> {
 /// # Errors
 /// As [`run`].
 pub fn profile(arguments: &[String]) -> anyhow::Result<()> {
-    let programs = release()?;
-    process::run(bench(&programs, "profile", &[("--program", &programs.join("etcd"))]).args(arguments))
+    let (bench, server) = Build::Release.bench_and_server()?;
+    run_with_tools(command(&bench, "profile", &[("--program", &server)]), arguments, Build::Release)
 }
 
-/// Builds our server as users get it, and the loader.
-fn release() -> anyhow::Result<PathBuf> {
-    for package in ["etcd", "bench"] {
-        process::run(&mut process::cargo(&["build", "--release", "--locked", "--package", package]))?;
+#[derive(Clone, Copy)]
+enum Build {
+    Test,
+    Release,
+}
+
+impl Build {
+    /// Builds programs and returns their directory.
+    fn run(self, programs: &[&str]) -> anyhow::Result<PathBuf> {
+        if let Build::Test = self {
+            return process::build(&programs.iter().flat_map(|name| ["--bin", name]).collect::<Vec<_>>());
+        }
+        // One at a time, so that the server gets none of the load generator's features.
+        for package in programs {
+            process::run(&mut process::cargo(&["build", "--release", "--locked", "--package", package]))?;
+        }
+        Ok(process::target().join("release"))
     }
-    Ok(process::target().join("release"))
+
+    fn bench_and_server(self) -> anyhow::Result<(PathBuf, PathBuf)> {
+        let given = given("etcd")?;
+        let built = self.run(if given.is_some() { &["bench"] } else { &["etcd", "bench"] })?;
+        Ok((built.join("bench"), given.unwrap_or_else(|| built.join("etcd"))))
+    }
+}
+
+/// `program` in `OXETCD_BIN`, if that is set.
+fn given(program: &str) -> anyhow::Result<Option<PathBuf>> {
+    let Some(bin) = std::env::var_os("OXETCD_BIN") else { return Ok(None) };
+    let path = std::path::absolute(bin)?.join(program);
+    ensure!(path.is_file(), "{} does not exist; check OXETCD_BIN", path.display());
+    Ok(Some(path))
+}
+
+fn asks_for_help(arguments: &[String]) -> bool {
+    arguments.iter().any(|argument| matches!(argument.as_str(), "--help" | "-h"))
+}
+
+/// Asks `bench` which helper programs its scenarios need, provides those, and runs it.
+fn run_with_tools(mut bench: Command, arguments: &[String], build: Build) -> anyhow::Result<()> {
+    if asks_for_help(arguments) {
+        return process::run(bench.args(arguments));
+    }
+    let mut query = Command::new(bench.get_program());
+    for name in process::output(query.args(bench.get_args()).arg("--list-tools").args(arguments))?.lines() {
+        eprintln!("bench: preparing {name}");
+        let path = match name {
+            // `bench` finds each in the directory of its server.
+            "etcdctl" => {
+                tools::go_reference("etcdctl-3.7")?;
+                if given(name)?.is_none() {
+                    build.run(&[name])?;
+                }
+                continue;
+            }
+            "kubeadm" | "kube-apiserver" => conda::program(name, kubernetes::PACKAGE)?,
+            _ => tools::go_program(name)?,
+        };
+        bench.arg(format!("--tool={name}={}", path.display()));
+    }
+    process::run(bench.args(arguments))
 }
 
 /// The command with programs to measure. What it prints has no paths of this machine, as far as that can be.
-fn bench(programs: &Path, task: &str, measured: &[(&str, &PathBuf)]) -> Command {
+fn command(bench: &Path, task: &str, measured: &[(&str, &PathBuf)]) -> Command {
     let root = process::root();
-    let mut command = Command::new(programs.join("bench"));
+    let mut command = Command::new(bench);
     command.current_dir(&root).stdin(Stdio::null()).args([task, "--dir", "target/tmp/bench"]);
     for (flag, path) in measured {
         command.arg(flag).arg(path.strip_prefix(&root).unwrap_or(path));

@@ -4,7 +4,8 @@ use crate::{conda, dist, process, tools};
 use anyhow::ensure;
 use std::process::Command;
 
-const PACKAGE: &str = "kubernetes-server=1.34.3";
+/// The conda-forge package with kubeadm and kube-apiserver.
+pub const PACKAGE: &str = "kubernetes-server=1.34.3";
 
 /// Migrates the cluster of a kube-apiserver from Go etcd `release` to oxetcd and back.
 ///

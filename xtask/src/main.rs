@@ -105,7 +105,7 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
-    /// Measures our server and Go etcd in turn, and writes docs/benchmarks.md; `cargo xtask compare --help` has its options.
+    /// Measures oxetcd (or OXETCD_BIN) and Go etcd in turn, and writes docs/benchmarks.md; `cargo xtask compare --help` has its options.
     #[command(disable_help_flag = true)]
     Compare {
         /// For `bench compare`.

@@ -54,12 +54,20 @@ const ORACLE: GoProgram = GoProgram { name: "raft-oracle", module: "raft-oracle/
 const LAST_RELEASE: GoProgram =
     GoProgram { name: "etcd-last-release", module: "interop/go/v3.6", package: "./cmd/lastrelease" };
 
+/// Built only for the benchmark scenarios that need them.
+const BENCHMARK_PROGRAMS: &[GoProgram] = &[
+    GoProgram { name: "benchmark", module: "benchmark", package: "go.etcd.io/etcd/v3/tools/benchmark" },
+    GoProgram { name: "slowfsync", module: "benchmark", package: "./slowfsync" },
+    GoProgram { name: "kubernetes-driver", module: "kubernetes", package: "." },
+];
+
 /// Builds one Go program and returns its path.
 ///
 /// # Errors
 /// When there is none of that name, or the build fails.
 pub fn go_program(name: &str) -> anyhow::Result<PathBuf> {
-    let mut programs = GO_PROGRAMS.iter().chain(OWN_GO_PROGRAMS).chain([&LAST_RELEASE]);
+    let mut programs =
+        GO_PROGRAMS.iter().chain(OWN_GO_PROGRAMS).chain(BENCHMARK_PROGRAMS).chain([&LAST_RELEASE]);
     let program =
         programs.find(|program| program.name == name).with_context(|| format!("no Go program {name}"))?;
     let bin = directory().join("bin");
