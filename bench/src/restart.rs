@@ -1,7 +1,7 @@
 //! A restart on a large database that is in the page cache.
 
 use std::fs::File;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use proto::etcdserverpb::{RangeRequest, RangeResponse};
@@ -9,20 +9,14 @@ use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::client::Client;
 use crate::dataset::{self, Dataset};
 use crate::keys::{FIRST_READ, long_key};
-use crate::process::{Server, anonymous_bytes, cpu_seconds};
+use crate::process::{Server, cpu_seconds};
 use crate::run::Run;
 use crate::target::runtime;
 
 pub(crate) fn small_values(run: &mut Run<'_>) -> anyhow::Result<()> {
     let mut server = measure(run, &Dataset { keys: run.extent.many, versions: 1, value_size: 256 })?;
-    // Allocators return freed memory gradually.
-    loop {
-        let before = anonymous_bytes(server.pid()?)?;
-        std::thread::sleep(run.length());
-        if anonymous_bytes(server.pid()?)? >= before * 0.99 {
-            break;
-        }
-    }
+    // jemalloc takes up to 10 s to return freed memory.
+    std::thread::sleep((5 * run.length()).min(Duration::from_secs(15)));
     run.add_memory("", &server)?;
     server.stop()
 }
