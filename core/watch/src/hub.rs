@@ -1,12 +1,16 @@
 //! The watchers of one thread's streams; see the crate.
 
+mod delivery;
+
 use crate::Wants;
 use crate::event::Batch;
-use crate::long::{EventReader, LongEvents};
+use crate::lane::{GroupId, Lane};
+use crate::long::LongEvents;
+use crate::stream::Stream;
 use crate::watcher_group::{WatcherGroup, WatcherId};
 use bytes::{Bytes, BytesMut};
 use mvcc::{KeyRange, Result, View};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// A stream of a hub.
@@ -117,13 +121,11 @@ pub struct Counts {
 /// Takes a message for a stream.
 pub type Sink<'a> = &'a mut dyn FnMut(StreamId, Message) -> Room;
 
-type CohortId = u64;
-
 /// Where a watcher is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     /// With others.
-    In(CohortId),
+    In(GroupId),
     /// Its client has no room; it needs this revision next.
     Waiting(i64),
     /// It was cancelled, and its client has not given its id back.
@@ -139,39 +141,36 @@ struct Watcher {
     is_busy: bool,
 }
 
-#[derive(Debug, Default)]
-struct Stream {
-    watchers: BTreeMap<i64, WatcherId>,
-    next_watch_id: i64,
-    is_full: bool,
-    /// Who waits for room.
-    waiting: Vec<WatcherId>,
-    /// It asks how far it is as a whole.
-    asks: bool,
-    /// Its watchers are to be told how far they are.
-    is_ticked: bool,
-}
-
 /// All watchers of a thread.
 ///
-/// Invariants: `places[p] == c` if and only if group `c` needs revision `p` next, so no two groups are at one place;
-/// no group is empty; a watcher is in exactly the group that its place names, or waits in its stream.
+/// Invariants: each group is in one lane, at the revision that it needs next; a synced group is in the shared lane; no
+/// group is empty; a watcher is in exactly the group that its place names, or waits in its stream.
 pub struct Hub {
     /// What everybody is told from; none while nobody watches, as it holds pages of the file.
     view: Option<View>,
     revision: i64,
     streams: BTreeMap<StreamId, Stream>,
     watchers: BTreeMap<WatcherId, Watcher>,
-    groups: BTreeMap<CohortId, WatcherGroup>,
-    places: BTreeMap<i64, CohortId>,
+    groups: BTreeMap<GroupId, WatcherGroup>,
+    /// The groups that any stream may join. They never wait for a client.
+    shared: Lane,
+    /// Watchers in groups beyond `revision`.
+    synced: usize,
+    /// Watchers whose start revision was in the future when they were created.
+    future_starts: BTreeSet<(StreamId, i64, WatcherId)>,
     /// The place of whoever has been told everything up to the view before.
     live: i64,
-    /// The next piece goes to who is farthest behind.
-    is_turn_of_last: bool,
+    /// Streams that have room, with messages that a step has queued to stay short.
+    deferred: VecDeque<StreamId>,
+    /// Streams that have room again, with queued messages or groups of their own.
+    resumed: VecDeque<StreamId>,
+    /// Those alternate with the shared lane.
+    is_turn_of_resumed: bool,
     /// Streams that ask or are ticked.
     asking: Vec<StreamId>,
-    /// Numbers given to streams, watchers and groups.
+    /// Numbers given to streams, watchers, groups and pieces.
     numbers: u64,
+    work: u64,
 }
 
 impl Hub {
@@ -184,10 +183,15 @@ impl Hub {
             streams: BTreeMap::new(),
             watchers: BTreeMap::new(),
             groups: BTreeMap::new(),
-            places: BTreeMap::new(),
-            is_turn_of_last: false,
+            shared: Lane::default(),
+            synced: 0,
+            future_starts: BTreeSet::new(),
+            deferred: VecDeque::new(),
+            resumed: VecDeque::new(),
+            is_turn_of_resumed: false,
             asking: Vec::new(),
             numbers: 0,
+            work: 0,
         }
     }
 
@@ -198,10 +202,13 @@ impl Hub {
 
     /// Streams and watchers at this moment.
     pub fn counts(&self) -> Counts {
-        let needs_later = self.places.range(self.revision + 1..).filter_map(|(_, id)| self.groups.get(id));
-        let current = needs_later.map(WatcherGroup::len).sum();
         let watchers = self.watchers.len();
-        Counts { streams: self.streams.len(), watchers, watchers_behind: watchers.saturating_sub(current) }
+        Counts { streams: self.streams.len(), watchers, watchers_behind: watchers - self.synced }
+    }
+
+    /// How many records, ranges and watchers the hub has handled so far: its cost, independent of any clock.
+    pub fn work(&self) -> u64 {
+        self.work
     }
 
     /// Whether nobody watches anything.
@@ -215,9 +222,11 @@ impl Hub {
         if view.revision() < self.revision {
             return;
         }
+        let passed = self.shared.places.range(self.revision + 1..view.revision() + 1);
+        self.synced -= passed.filter_map(|(_, id)| self.groups.get(id)).map(WatcherGroup::len).sum::<usize>();
         self.revision = view.revision();
         self.view = Some(view);
-        if !self.places.contains_key(&self.live) {
+        if !self.shared.places.contains_key(&self.live) {
             self.live = self.revision + 1;
         }
     }
@@ -261,9 +270,12 @@ impl Hub {
             return Err(Refused::DuplicateId);
         }
         state.watchers.insert(watch_id, id);
+        if spec.start_revision > self.revision {
+            self.future_starts.insert((stream, spec.start_revision, id));
+        }
         let spec = Spec { watch_id, ..spec };
         self.watchers.insert(id, Watcher { stream, spec, place: Place::Waiting(next), is_busy: false });
-        self.join(id, next);
+        self.join(id, next, None);
         Ok(watch_id)
     }
 
@@ -306,180 +318,91 @@ impl Hub {
     pub fn resume(&mut self, stream: StreamId) {
         let Some(state) = self.streams.get_mut(&stream) else { return };
         state.is_full = false;
-        for id in std::mem::take(&mut state.waiting) {
-            if let Some(Watcher { place: Place::Waiting(next), .. }) = self.watchers.get(&id) {
-                self.join(id, *next);
+        self.schedule(stream);
+    }
+
+    /// Arranges the next work for a stream, if it has room.
+    fn schedule(&mut self, id: StreamId) {
+        let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.is_full) else { return };
+        let waiting =
+            if stream.has_pending() { BTreeSet::new() } else { std::mem::take(&mut stream.waiting) };
+        let has_lane = waiting.len() > FEW_WATCHERS || !stream.lane.places.is_empty();
+        if (has_lane || stream.has_pending()) && !std::mem::replace(&mut stream.is_scheduled, true) {
+            self.resumed.push_back(id);
+        }
+        for watcher in waiting {
+            if let Some(Watcher { place: Place::Waiting(next), .. }) = self.watchers.get(&watcher) {
+                self.join(watcher, *next, has_lane.then_some(id));
             }
         }
     }
 
-    /// Reads a bounded piece of history for one group and hands the messages to `sink`. Returns whether there is more
-    /// to do now.
-    ///
-    /// # Errors
-    /// The file cannot be read; nobody can be told anything any more.
-    pub fn step(&mut self, sink: Sink<'_>) -> Result<bool> {
-        let revision = self.revision;
-        let Some(view) = self.view.clone() else { return Ok(false) };
-        if self.live > revision {
-            self.answer_asking(sink);
-        }
-        self.is_turn_of_last = !self.is_turn_of_last;
-        let mut behind = self.places.range(..=revision);
-        let turn = if self.is_turn_of_last { behind.next() } else { behind.next_back() };
-        let Some((&from, &id)) = turn else { return Ok(false) };
-        let Some(mut group) = self.groups.remove(&id) else { return Ok(false) };
-        self.places.remove(&from);
-        // As in etcd, whoever keeps up is told even what was compacted just now.
-        let is_live = from == self.live;
-        let history_from = if is_live { view.history_from() } else { view.compact_revision() };
-        if from < history_from {
-            self.cancel_compacted(&group, view.compact_revision(), sink);
-        } else {
-            let next_place = self.places.range(from..).next().map(|(place, _)| *place);
-            let until = next_place.map_or(revision, |place| revision.min(place - 1));
-            group.read(&view, until)?;
-            self.tell(&mut group, from, &view, sink);
-            if is_live {
-                self.live = group.next;
-            }
-            self.settle(id, group);
-        }
-        if !self.places.contains_key(&self.live) {
-            self.live = revision + 1;
-        }
-        // Before the next view comes: there may always be one.
-        if self.live > revision {
-            self.answer_asking(sink);
-        }
-        Ok(true)
-    }
-
-    /// Hands out what a group has read. Those whose client has no room wait at `from`.
-    fn tell(&mut self, group: &mut WatcherGroup, from: i64, view: &View, sink: Sink<'_>) {
-        let revision = group.next - 1;
-        let mut waiting = Vec::new();
-        while let Some((batch, watchers)) = group.take_events() {
-            for id in watchers {
-                let Some(watcher) = self.watchers.get_mut(id) else { continue };
-                let Some(stream) = self.streams.get_mut(&watcher.stream) else { continue };
-                if stream.is_full {
-                    watcher.place = Place::Waiting(from);
-                    stream.waiting.push(*id);
-                    waiting.push(*id);
-                    continue;
-                }
-                watcher.is_busy = true;
-                let Spec { watch_id, takes_fragments, .. } = watcher.spec;
-                let batch = batch.clone();
-                let content = if batch.bytes().is_some() {
-                    Content::Events { batch, takes_fragments }
-                } else {
-                    let what = (watcher.spec.range.clone(), watcher.spec.wants);
-                    let reader = EventReader::new(batch, what, (from, revision));
-                    let events = Box::new(LongEvents { reader, view: view.clone() });
-                    Content::LongEvents { events, takes_fragments }
-                };
-                let room = sink(watcher.stream, Message { watch_id, revision, content });
-                stream.is_full = room == Room::Full;
-            }
-        }
-        for id in waiting {
-            if let Some(Watcher { spec, .. }) = self.watchers.get(&id) {
-                group.remove(id, &spec.range, spec.wants);
-            }
+    /// The places of a stream's lane or of the shared one; `None` if the stream is closed.
+    fn places(&mut self, owner: Option<StreamId>) -> Option<&mut BTreeMap<i64, GroupId>> {
+        match owner {
+            Some(stream) => Some(&mut self.streams.get_mut(&stream)?.lane.places),
+            None => Some(&mut self.shared.places),
         }
     }
 
-    /// Ends everybody in a group whose history is gone.
-    fn cancel_compacted(&mut self, group: &WatcherGroup, compact_revision: i64, sink: Sink<'_>) {
-        for id in group.watchers() {
-            let Some(watcher) = self.watchers.get_mut(&id) else { continue };
-            watcher.place = Place::Ended;
-            let content = Content::Compacted { compact_revision };
-            let message = Message { watch_id: watcher.spec.watch_id, revision: 0, content };
-            // It is short and the watcher's last one, so it goes to a client without room too.
-            let room = sink(watcher.stream, message);
-            if let Some(stream) = self.streams.get_mut(&watcher.stream) {
-                stream.is_full |= room == Room::Full;
-            }
+    /// Adds a watcher to the group that needs `next` in the lane of `owner`.
+    fn join(&mut self, id: WatcherId, next: i64, owner: Option<StreamId>) {
+        let unused = self.next_number();
+        let Some(places) = self.places(owner) else { return };
+        let group_id = *places.entry(next).or_insert(unused);
+        self.groups.entry(group_id).or_insert_with(|| WatcherGroup::new(next, owner));
+        self.synced += usize::from(next > self.revision);
+        self.add_to_group(id, group_id);
+    }
+
+    fn add_to_group(&mut self, id: WatcherId, group_id: GroupId) {
+        if let (Some(watcher), Some(group)) = (self.watchers.get_mut(&id), self.groups.get_mut(&group_id)) {
+            self.work += 1;
+            watcher.place = Place::In(group_id);
+            group.add(id, watcher.stream, &watcher.spec);
         }
     }
 
-    /// Answers the streams that asked, now that everything is told to whoever keeps up.
-    fn answer_asking(&mut self, sink: Sink<'_>) {
-        let revision = self.revision;
-        for id in std::mem::take(&mut self.asking) {
-            let Some(stream) = self.streams.get_mut(&id) else { continue };
-            let (asks, is_ticked) = (std::mem::take(&mut stream.asks), std::mem::take(&mut stream.is_ticked));
-            let live = self.places.get(&(revision + 1)).copied();
-            let (mut any, mut all) = (false, true);
-            for (watch_id, watcher) in &stream.watchers {
-                let Some(watcher) = self.watchers.get_mut(watcher) else { continue };
-                if watcher.place == Place::Ended {
-                    continue;
-                }
-                let is_current = watcher.spec.start_revision <= revision
-                    && live.is_some_and(|live| watcher.place == Place::In(live));
-                (any, all) = (true, all && is_current);
-                if !is_ticked {
-                    continue;
-                }
-                let was_busy = std::mem::take(&mut watcher.is_busy);
-                if watcher.spec.wants_progress && !was_busy && is_current && !stream.is_full {
-                    let message = Message { watch_id: *watch_id, revision, content: Content::Progress };
-                    stream.is_full = sink(id, message) == Room::Full;
-                }
-            }
-            if asks && any && all && !stream.is_full {
-                let message = Message { watch_id: WHOLE_STREAM, revision, content: Content::Progress };
-                stream.is_full = sink(id, message) == Room::Full;
-            }
-        }
-    }
-
-    /// Puts a watcher to the others who need `next`.
-    fn join(&mut self, id: WatcherId, next: i64) {
-        let cohort_id = self.places.get(&next).copied().unwrap_or_else(|| {
-            let cohort_id = self.next_number();
-            self.places.insert(next, cohort_id);
-            self.groups.insert(cohort_id, WatcherGroup::new(next));
-            cohort_id
-        });
-        if let (Some(watcher), Some(group)) = (self.watchers.get_mut(&id), self.groups.get_mut(&cohort_id)) {
-            watcher.place = Place::In(cohort_id);
-            group.add(id, &watcher.spec.range, watcher.spec.wants);
-        }
-    }
-
-    /// Puts a group where it is now; with whoever is there already it becomes one.
-    fn settle(&mut self, id: CohortId, group: WatcherGroup) {
+    /// Puts a group where it is now, and merges it with the one that is there.
+    fn settle(&mut self, id: GroupId, mut group: WatcherGroup) {
         if group.len() == 0 {
             return;
         }
-        let next = group.next;
-        let there = self.places.get(&next).copied();
-        let Some((there_id, there)) = there.and_then(|id| Some((id, self.groups.remove(&id)?))) else {
-            self.places.insert(next, id);
+        if group.next > self.revision {
+            group.owner = None;
+            self.synced += group.len();
+        }
+        let there = self.places(group.owner).and_then(|places| places.insert(group.next, id));
+        let Some((there_id, there)) = there.and_then(|id| self.groups.remove_entry(&id)) else {
             self.groups.insert(id, group);
             return;
         };
         let (larger_id, larger, smaller) =
             if there.len() < group.len() { (id, group, there) } else { (there_id, there, group) };
-        self.places.insert(next, larger_id);
+        if let Some(places) = self.places(larger.owner) {
+            places.insert(larger.next, larger_id);
+        }
         self.groups.insert(larger_id, larger);
-        smaller.watchers().for_each(|watcher| self.join(watcher, next));
+        smaller.watchers().for_each(|watcher| self.add_to_group(watcher, larger_id));
     }
 
     fn drop_watcher(&mut self, id: WatcherId) {
-        let Some(Watcher { place: Place::In(cohort_id), spec, .. }) = self.watchers.remove(&id) else {
-            return;
-        };
-        let Some(group) = self.groups.get_mut(&cohort_id) else { return };
-        group.remove(id, &spec.range, spec.wants);
-        if group.len() == 0 {
-            self.places.remove(&group.next);
-            self.groups.remove(&cohort_id);
+        let Some(Watcher { stream, place, spec, .. }) = self.watchers.remove(&id) else { return };
+        self.work += 1;
+        self.future_starts.remove(&(stream, spec.start_revision, id));
+        if let Some(stream) = self.streams.get_mut(&stream) {
+            stream.waiting.remove(&id);
+            stream.ended -= usize::from(place == Place::Ended);
+        }
+        let Place::In(group_id) = place else { return };
+        let Some(group) = self.groups.get_mut(&group_id) else { return };
+        group.remove(id, stream, &spec);
+        self.synced -= usize::from(group.next > self.revision);
+        if group.len() == 0
+            && let Some(group) = self.groups.remove(&group_id)
+            && let Some(places) = self.places(group.owner)
+        {
+            places.remove(&group.next);
         }
     }
 
@@ -489,24 +412,12 @@ impl Hub {
     }
 }
 
-impl Stream {
-    /// The next id that no watcher has. One that a client chose does not move the count.
-    fn unused_watch_id(&mut self) -> i64 {
-        loop {
-            let id = self.next_watch_id;
-            self.next_watch_id += 1;
-            if !self.watchers.contains_key(&id) {
-                return id;
-            }
-        }
-    }
-}
-
 impl std::fmt::Debug for Hub {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Hub(revision {}, {} watchers)", self.revision, self.watchers.len())
     }
 }
 
-/// The id in messages about all watchers of a stream.
-const WHOLE_STREAM: i64 = -1;
+/// Up to this many watchers of a stream leave and rejoin shared groups whenever it blocks, and so share the reading with other
+/// slow streams. For more that is quadratic: they get a queue and a lane of their own.
+const FEW_WATCHERS: usize = 16;

@@ -4,9 +4,9 @@
 //! a state machine: [`Hub::advance`] shows it a newer view, [`Hub::step`] does a bounded part of the work and hands
 //! messages over, and whoever takes them says when a client has enough.
 //!
-//! No event is queued here. A watcher is a place, the next revision that it needs, and what it is told is read from the
-//! view when its client has room: at once for one that keeps up, from history for one that does not. So a client that
-//! reads nothing costs its watchers' places, and delays nobody.
+//! A watcher is a place, the next revision that it needs, and what it is told is read from the view when its client has
+//! room: at once for one that keeps up, from history for one that does not. A stream queues at most the rest of the piece
+//! of history during which it filled up. So a client that reads nothing costs bounded memory, and delays no other.
 //!
 //! Watchers at the same place are a *group* and share one reading: a record is matched once, and an event is encoded
 //! once for everybody who wants it in the same form. A group that reaches the place of another joins it. The one at the
@@ -18,9 +18,12 @@
 
 mod event;
 mod hub;
+mod interval_tree;
+mod lane;
 mod long;
 mod ranges;
 mod record;
+mod stream;
 mod watcher_group;
 
 pub use event::Batch;

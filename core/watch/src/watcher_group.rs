@@ -1,11 +1,11 @@
 //! Watchers that need the same revision next, and what they are told of a piece of history.
 
-use crate::Wants;
 use crate::event::{Batch, Builder};
 use crate::ranges::Ranges;
 use crate::record::Record;
-use mvcc::{KeyRange, Result, View};
-use std::collections::BTreeSet;
+use crate::{Spec, StreamId, Wants};
+use mvcc::{Result, View};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::Revision;
@@ -18,11 +18,16 @@ pub(crate) type WatcherId = u64;
 pub(crate) struct WatcherGroup {
     /// The revision that all of them need next.
     pub next: i64,
+    /// The stream whose lane it is in; `None` in the shared lane.
+    pub owner: Option<StreamId>,
     interests: Vec<Interest>,
     /// Places in `interests` that nobody has.
     free: Vec<u32>,
     ranges: Ranges,
     watchers: usize,
+    watchers_by_stream: BTreeMap<StreamId, usize>,
+    /// Records, spans and interests examined since [`Self::take_work`].
+    work: usize,
     /// Interests that the present piece of history concerns.
     touched: Vec<u32>,
     /// Room for the interests in one key.
@@ -39,13 +44,16 @@ struct Interest {
 
 impl WatcherGroup {
     /// Nobody, at `next`.
-    pub fn new(next: i64) -> Self {
+    pub fn new(next: i64, owner: Option<StreamId>) -> Self {
         Self {
             next,
+            owner,
             interests: Vec::new(),
             free: Vec::new(),
             ranges: Ranges::default(),
             watchers: 0,
+            watchers_by_stream: BTreeMap::new(),
+            work: 0,
             touched: Vec::new(),
             found: Vec::new(),
         }
@@ -56,8 +64,19 @@ impl WatcherGroup {
         self.watchers
     }
 
+    /// Number of watchers of one stream.
+    pub fn len_of(&self, stream: StreamId) -> usize {
+        self.watchers_by_stream.get(&stream).copied().unwrap_or(0)
+    }
+
+    /// The group's part of [`crate::Hub::work`] since the last call.
+    pub fn take_work(&mut self) -> u64 {
+        std::mem::take(&mut self.work) as u64
+    }
+
     /// Adds a watcher.
-    pub fn add(&mut self, id: WatcherId, range: &KeyRange, wants: Wants) {
+    pub fn add(&mut self, id: WatcherId, stream: StreamId, spec: &Spec) {
+        let (range, wants) = (&spec.range, spec.wants);
         let same = self.ranges.of(range).iter().copied();
         let known = same.into_iter().find(|number| self.interests[*number as usize].wants == wants);
         let number = known.unwrap_or_else(|| {
@@ -72,16 +91,28 @@ impl WatcherGroup {
             self.ranges.insert(range, number);
             number
         });
-        self.watchers += usize::from(self.interests[number as usize].watchers.insert(id));
+        if self.interests[number as usize].watchers.insert(id) {
+            self.watchers += 1;
+            *self.watchers_by_stream.entry(stream).or_default() += 1;
+        }
     }
 
     /// Takes a watcher out.
-    pub fn remove(&mut self, id: WatcherId, range: &KeyRange, wants: Wants) {
+    pub fn remove(&mut self, id: WatcherId, stream: StreamId, spec: &Spec) {
+        let (range, wants) = (&spec.range, spec.wants);
         let same = self.ranges.of(range).iter().copied();
         let known = same.into_iter().find(|number| self.interests[*number as usize].wants == wants);
         let Some(number) = known else { return };
         let interest = &mut self.interests[number as usize];
-        self.watchers -= usize::from(interest.watchers.remove(&id));
+        if interest.watchers.remove(&id)
+            && let Some(count) = self.watchers_by_stream.get_mut(&stream)
+        {
+            self.watchers -= 1;
+            *count -= 1;
+            if *count == 0 {
+                self.watchers_by_stream.remove(&stream);
+            }
+        }
         if interest.watchers.is_empty() {
             self.ranges.remove(range, number);
             self.free.push(number);
@@ -145,7 +176,7 @@ impl WatcherGroup {
     fn take(&mut self, view: &View, record: &Record<'_>) -> Result<usize> {
         let head = record.head()?;
         self.found.clear();
-        self.ranges.find(head.key, &mut self.found);
+        self.work += 1 + self.ranges.find(head.key, &mut self.found) + self.found.len();
         let mut written = 0;
         let mut previous = None;
         for number in &self.found {

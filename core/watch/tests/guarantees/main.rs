@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod scale;
+
 use backend::{Bucket, Buffer, Compaction, Consistent, Data, Event, FileState, Task, Writer, WriterStep};
 use bytes::Bytes;
 use mvcc::{Index, IndexCompaction, KeyRange, Put, Store, View};
@@ -271,8 +273,7 @@ impl World {
         let Self { hub, clients, room, .. } = self;
         hub.step(&mut |stream, message| {
             let left = room.get_mut(&stream).unwrap();
-            let is_last = matches!(message.content, Content::Compacted { .. });
-            assert!(*left > 0 || is_last, "nothing is sent to a client without room");
+            assert!(*left > 0, "nothing is sent to a client without room");
             *left = left.saturating_sub(1);
             if message.watch_id == -1 {
                 let all =
@@ -307,7 +308,10 @@ fn run(seed: u64) -> (usize, usize) {
                 let revision = newest - random.below(10).cast_signed().min(newest - 1);
                 world.fixture.compact(revision, random.chance(1, 2));
             }
-            10 | 11 => world.create(&mut random),
+            // Every fifth seed has streams with enough watchers for a queue and a lane of their own.
+            10 | 11 => {
+                (0..if seed.is_multiple_of(5) { 12 } else { 1 }).for_each(|_| world.create(&mut random))
+            }
             12 => {
                 let any = random.below(world.clients.len() as u64 + 1) as usize;
                 if let Some((key, _)) = world.clients.iter().nth(any) {
@@ -342,7 +346,9 @@ fn run(seed: u64) -> (usize, usize) {
         client.check(&world.fixture.history, if client.is_compacted { client.told } else { newest });
     }
     let events = world.clients.values().map(|client| client.events.len()).sum();
-    (events, world.clients.values().filter(|client| client.is_compacted).count())
+    let compacted = world.clients.values().filter(|client| client.is_compacted).count();
+    assert_eq!(world.hub.counts().watchers_behind, compacted);
+    (events, compacted)
 }
 
 #[test]
