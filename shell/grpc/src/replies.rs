@@ -47,6 +47,22 @@ impl Replies {
         self.outlet.send(frame)
     }
 
+    /// Sends small messages in one piece, so that they share DATA frames. Errors as [`Replies::send`].
+    pub fn send_together(&self, frames: Vec<Frame>) -> Result<(), Status> {
+        if frames.len() < 2 || self.outlet.compression.is_some() || self.outlet.left.get() > 0 {
+            return frames.into_iter().try_for_each(|frame| self.send(frame));
+        }
+        let sent = self.outlet.method.stats.sent();
+        let mut all = Vec::with_capacity(frames.iter().map(Frame::len).sum());
+        for frame in frames {
+            sent.count_message();
+            sent.count_bytes(frame.message_len());
+            let (head, tail) = frame.into_pieces();
+            std::iter::once(head).chain(tail).for_each(|piece| all.extend_from_slice(&piece));
+        }
+        self.outlet.send_now(all.into(), Vec::new())
+    }
+
     /// Sends a long message as the client takes it; what is sent meanwhile follows it. Whoever begins has to come to the end:
     /// otherwise the call is reset.
     ///

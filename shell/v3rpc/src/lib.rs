@@ -38,6 +38,7 @@ pub mod stats;
 mod v2_host;
 mod v2v3_kv;
 mod watch;
+mod watch_responses;
 mod watches;
 
 pub use events::{log_transfer_finished, log_transfer_started};

@@ -2,7 +2,7 @@
 //! range is deleted. They are read again while it takes them.
 
 use crate::local::{Local, read_status};
-use crate::watches::fragments;
+use crate::watch_responses::fragments;
 use bytes::Bytes;
 use grpc::{LongMessage, Replies, Status};
 use mvcc::Error;

@@ -5,24 +5,22 @@ use crate::local::Local;
 use crate::long_watch::LongAnswer;
 use crate::member::ToNode;
 use crate::stats::nanoseconds;
+use crate::watch_responses::{Coalescer, head, send};
 use api::{ApiError, Header, Identity};
 use auth::{Auth, Kind};
-use bytes::Bytes;
-use grpc::{Code, Frame, Replies, Status};
+use grpc::{Code, Replies, Status};
 use mvcc::KeyRange;
 use node::View;
-use prost::Message as _;
-use proto::etcdserverpb::{ResponseHeader, WatchResponse};
+use proto::etcdserverpb::WatchResponse;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::ops::Range;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Duration, Instant, sleep, sleep_until};
-use watch::{Batch, Content, Hub, Message, Refused, Room, Spec, StreamId, Wants};
+use watch::{Content, Hub, Message, Refused, Room, Spec, StreamId, Wants};
 
 /// The watchers of a net thread.
 #[derive(Default)]
@@ -126,13 +124,15 @@ impl Watches {
         loop {
             let begin = Instant::now();
             let events_before = local.stats().watch_events.get();
-            let outcome = self.step(&local);
+            let mut messages = 0;
+            let outcome = self.step(&local, &mut messages);
             let (took, events) = (begin.elapsed(), local.stats().watch_events.get() - events_before);
             if let Some(each) = nanoseconds(took).checked_div(events) {
                 local.watch_stats.sends.observe(nanoseconds(took));
                 local.watch_stats.sends_per_event.observe(each);
             }
-            rests_until = (rests_until.max(begin) + took * REST).min(Instant::now() + LONGEST_REST);
+            rests_until =
+                (rests_until.max(begin) + rest_after(took, messages)).min(Instant::now() + LONGEST_REST);
             match outcome {
                 Ok(true) => yield_now().await,
                 Ok(false) => {
@@ -152,18 +152,24 @@ impl Watches {
         }
     }
 
-    fn step(&self, local: &Local) -> mvcc::Result<bool> {
+    fn step(&self, local: &Local, messages: &mut u32) -> mvcc::Result<bool> {
         let mut hub = self.hub.borrow_mut();
         let Some(hub) = hub.as_mut() else { return Ok(false) };
         let streams = self.streams.borrow();
         let header = local.header();
         let mut events = 0;
+        let mut coalescer = Coalescer::default();
         let has_more = hub.step(&mut |stream, message| {
             if let Content::Events { batch, .. } = &message.content {
                 events += batch.len();
             }
-            streams.get(&stream).map_or(Room::Full, |outlet| outlet.take(message, header))
+            *messages = messages.saturating_add(1);
+            let mut send = |replies: &Replies, message, bytes_max| {
+                coalescer.send(stream, replies, message, header, bytes_max)
+            };
+            streams.get(&stream).map_or(Room::Full, |outlet| outlet.take(message, header, &mut send))
         });
+        coalescer.flush();
         local.stats().watch_events.add(events as u64);
         count(hub, local);
         has_more
@@ -177,14 +183,17 @@ impl Watches {
     }
 }
 
+/// Sends a message to a client, in fragments of the given size if need be.
+type SendMessage<'a> = &'a mut dyn FnMut(&Replies, Message, usize) -> Result<(), Status>;
+
 impl Outlet {
-    fn take(&self, message: Message, header: Header) -> Room {
+    fn take(&self, message: Message, header: Header, send: SendMessage<'_>) -> Room {
         let delay = match self.target {
             Target::Client { .. } => fail_points::delay_at("beforeSendWatchResponse"),
             Target::Handler(_) => None,
         };
         if delay.is_none() && self.delayed.borrow().is_empty() {
-            return self.deliver(message, header);
+            return self.deliver(message, header, send);
         }
         self.delayed.borrow_mut().push_back((delay.unwrap_or_default(), message));
         self.is_full.set(true);
@@ -192,7 +201,7 @@ impl Outlet {
         Room::Full
     }
 
-    fn deliver(&self, message: Message, header: Header) -> Room {
+    fn deliver(&self, message: Message, header: Header, send: SendMessage<'_>) -> Room {
         let is_full = match &self.target {
             Target::Client { replies, message_bytes_max, long } => {
                 if let Content::LongEvents { events, takes_fragments } = message.content {
@@ -202,7 +211,7 @@ impl Outlet {
                     true
                 } else {
                     // A client that is gone is found out by its call.
-                    let _gone = send(replies, message, header, *message_bytes_max);
+                    let _gone = send(replies, message, *message_bytes_max);
                     !replies.is_ready()
                 }
             }
@@ -330,7 +339,10 @@ impl Stream {
             let Some(delay) = self.outlet.delayed.borrow().front().map(|(delay, _)| *delay) else { break };
             sleep(delay).await;
             if let Some((_, message)) = self.outlet.delayed.borrow_mut().pop_front() {
-                self.outlet.deliver(message, self.local.header());
+                let header = self.local.header();
+                self.outlet.deliver(message, header, &mut |replies, message, bytes_max| {
+                    send(replies, message, header, bytes_max)
+                });
             }
         }
         self.resume();
@@ -413,71 +425,31 @@ fn count(hub: &Hub, local: &Local) {
     stats.watchers_behind.set(counts.watchers_behind as u64);
 }
 
-/// A response without its content.
-fn head(watch_id: i64, header: ResponseHeader) -> WatchResponse {
-    WatchResponse { header: Some(header), watch_id, ..WatchResponse::default() }
+/// How long new revisions may wait after a step. Waiting saves only the cost per message: time in which the thread was
+/// preempted, waited for the disk or read history must not be multiplied.
+fn rest_after(took: Duration, messages: u32) -> Duration {
+    took.min(MESSAGE_COST_MAX * messages) * REST
 }
 
-/// Sends a message of the hub, in fragments if it is too large and the watcher takes them.
-fn send(replies: &Replies, message: Message, header: Header, bytes_max: usize) -> Result<(), Status> {
-    let Message { watch_id, revision, content } = message;
-    let response = head(watch_id, header.at(revision));
-    match content {
-        Content::Progress => replies.send(response),
-        Content::Compacted { compact_revision } => {
-            replies.send(WatchResponse { canceled: true, compact_revision, ..response })
-        }
-        Content::Events { batch, takes_fragments } => {
-            let events = batch.bytes().cloned().unwrap_or_default();
-            if !takes_fragments || fits(&response, &batch, bytes_max) {
-                return replies.send(with_events(&response, events)?);
-            }
-            for (response, part) in fragments(&response, &batch, bytes_max) {
-                replies.send(with_events(&response, events.slice(part))?)?;
-            }
-            Ok(())
-        }
-        Content::LongEvents { .. } => unreachable!("the outlet keeps them for the stream's task"),
-    }
-}
-
-/// Whether `batch` can follow `response` in one message of less than `bytes_max` bytes.
-pub(crate) fn fits(response: &WatchResponse, batch: &Batch, bytes_max: usize) -> bool {
-    response.encoded_len() + batch.encoded_len() < bytes_max
-}
-
-/// The messages in which `batch` is sent if it does not fit: what stands before the events, and which of their bytes follow.
-pub(crate) fn fragments(
-    response: &WatchResponse,
-    batch: &Batch,
-    bytes_max: usize,
-) -> Vec<(WatchResponse, Range<usize>)> {
-    // One more field in each.
-    let room = bytes_max.saturating_sub(response.encoded_len() + 2);
-    let parts: Vec<Range<usize>> = batch.fragments(room).collect();
-    let last = parts.len().saturating_sub(1);
-    let message = |(number, part)| (WatchResponse { fragment: number < last, ..response.clone() }, part);
-    parts.into_iter().enumerate().map(message).collect()
-}
-
-/// `response` with encoded events, which stand behind all its other fields. Many events are shared, few are copied.
-fn with_events(response: &WatchResponse, events: Bytes) -> Result<Frame, Status> {
-    if events.len() > COPIED_BYTES_MAX {
-        return Frame::of_parts(&response.encode_to_vec(), vec![events]);
-    }
-    Frame::build(response.encoded_len() + events.len(), |out| {
-        response.encode_raw(out);
-        out.extend_from_slice(&events);
-    })
-}
-
+const MESSAGE_COST_MAX: Duration = Duration::from_micros(3);
 /// Rest after the newest revision was told, in parts of the time that took.
 const REST: u32 = 4;
-/// However long somebody's history was, or the machine stood still.
+/// However many watchers there are.
 const LONGEST_REST: Duration = Duration::from_millis(100);
 /// A clock of milliseconds keeps no shorter one.
 const SHORTEST_REST: Duration = Duration::from_millis(1);
 /// Messages that a handler may leave lying.
 const HANDLER_MESSAGES_MAX: usize = 16;
-/// Bytes of events that are cheaper to copy than to send by themselves.
-const COPIED_BYTES_MAX: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_step_does_not_delay_later_events() {
+        let stall = Duration::from_millis(25);
+        assert!(rest_after(stall, 1) < SHORTEST_REST);
+        assert!(rest_after(stall, 500) < stall / 4);
+        assert_eq!(rest_after(stall, 25_000), stall * REST);
+    }
+}

@@ -20,6 +20,7 @@ fn put_response(revision: usize) -> PutResponse {
 }
 
 /// * `Echo` answers each Put with the length of its value, and the key `fail` with an error.
+/// * `Together` sends three messages at once.
 /// * `Idle` and `Finite` wait for ever, and look at no message.
 /// * `Late` waits until it is let go, then answers with the number of messages.
 /// * `Source` sends `limit` messages of 10,000 bytes as the client takes them, all from one piece of memory.
@@ -36,6 +37,10 @@ fn services(waiters: &Waiters<()>, produced: &Rc<Cell<usize>>) -> Services {
             replies.send(put_response(request.value.len()))?;
         }
         Ok(())
+    });
+    services.stream(KV, "Together", async |_: Requests<PutRequest>, replies: Replies, _: Context| {
+        let frame = |revision| Frame::of_parts(&[], vec![put_response(revision).encode_to_vec().into()]);
+        replies.send_together(vec![frame(1)?, frame(2)?, frame(3)?])
     });
     let idle = |waiters: &Waiters<()>| {
         let waiters = waiters.clone();
@@ -211,6 +216,15 @@ impl Reader {
         let text = |name| trailers.get(name).map_or("", |value| value.to_str().unwrap());
         (text("grpc-status").parse().unwrap(), text("grpc-message").to_owned())
     }
+}
+
+#[test]
+fn messages_sent_together_share_a_data_frame() {
+    streaming(async |client, _server, _| {
+        let (response, _stream) = open(&client, request("Together")).await;
+        let data = response.await.unwrap().into_body().data().await.unwrap().unwrap();
+        assert_eq!(data, [1, 2, 3].map(|revision| encode(&put_response(revision))).concat());
+    });
 }
 
 #[test]
