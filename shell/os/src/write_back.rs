@@ -8,6 +8,8 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 /// What the device is given at a time. Whoever syncs another file waits for no more than that.
 const PIECE_BYTES: u64 = 64 << 10;
+/// A commit up to this size delays another fsync too little to be worth the system calls and wake-ups.
+const UNPACED_BYTES_MAX: u64 = 256 << 10;
 /// Pieces are larger rather than more than this: a slow device takes its time for each.
 const PIECES_MAX: u64 = 64;
 
@@ -34,26 +36,32 @@ impl Unsynced {
 /// Has the device write most of `ranges`, one piece after the other. Nothing is durable by it, but a sync behind it has
 /// little left to do. A failure is a failed sync: the system reports it once.
 pub(crate) fn write_back(fd: BorrowedFd<'_>, ranges: Vec<Range<u64>>) -> Result<(), Errno> {
+    let flags = libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    pieces(ranges).iter().try_for_each(|piece| sync_range(fd, piece, flags))
+}
+
+/// Spans of the file with equally many written bytes, one system call each. The last is left to the fsync.
+fn pieces(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
     let total = ranges.iter().map(|range| range.end - range.start).sum::<u64>();
-    let piece = total.div_ceil(PIECES_MAX).next_multiple_of(PIECE_BYTES);
-    let mut room = piece;
-    let mut begun = Vec::new();
-    for mut range in ranges {
-        while !range.is_empty() {
-            let part = range.start..range.end.min(range.start + room);
-            sync_range(fd, &part, libc::SYNC_FILE_RANGE_WRITE)?;
-            room -= part.end - part.start;
-            range.start = part.end;
-            begun.push(part);
-            if room == 0 {
-                begun
-                    .drain(..)
-                    .try_for_each(|part| sync_range(fd, &part, libc::SYNC_FILE_RANGE_WAIT_BEFORE))?;
-                room = piece;
-            }
-        }
+    if total <= UNPACED_BYTES_MAX {
+        return Vec::new();
     }
-    Ok(())
+    ranges.sort_unstable_by_key(|range| range.start);
+    let piece = total.div_ceil(PIECES_MAX).next_multiple_of(PIECE_BYTES);
+    let (mut pieces, mut start, mut room) = (Vec::new(), ranges[0].start, piece);
+    for mut range in ranges {
+        while range.end - range.start > room {
+            range.start += room;
+            // Ranges overlap if something was written twice.
+            if start < range.start {
+                pieces.push(start..range.start);
+                start = range.start;
+            }
+            room = piece;
+        }
+        room -= range.end - range.start;
+    }
+    pieces
 }
 
 /// Has the device begin to write `ranges`. A failure is a failed sync, as for [`write_back`].
@@ -79,6 +87,18 @@ fn sync_range(fd: BorrowedFd<'_>, range: &Range<u64>, flags: libc::c_uint) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn scattered_pages_take_one_call_per_piece_and_a_small_commit_none() {
+        let every_other = |pages: u64| (0..pages).rev().map(|page| page * 8192..page * 8192 + 4096).collect();
+        assert_eq!(pieces(every_other(64)), []);
+        assert_eq!(
+            pieces(every_other(80)),
+            [0, 1, 2, 3].map(|at| at * 2 * PIECE_BYTES..(at + 1) * 2 * PIECE_BYTES)
+        );
+        assert_eq!(pieces(vec![0..4096, 4096..1 << 30]).len() as u64, PIECES_MAX - 1);
+        assert!(pieces(vec![0..1 << 20; 3]).iter().all(|piece| !piece.is_empty()));
+    }
 
     #[test]
     fn adjacent_writes_are_one_range_until_the_next_sync() {
