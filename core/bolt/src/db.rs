@@ -6,12 +6,13 @@ use crate::format::{
     FIRST_DATA_PAGE, FRESH_PAGES, Meta, PAGE_SIZES, PageId, TxId, fresh_file, is_interrupted_creation,
 };
 use crate::freelist::StoredFreelist;
+use crate::load::{Loader, Sequential, load_bucket};
 use crate::output::{Output, Run};
-use crate::page::{Content, Pages};
+use crate::page::Pages;
 use crate::root::{BucketRoot, Root, State, newest_meta};
 use crate::space::Space;
 use crate::update::{descriptors, update_bucket, update_root_tree};
-use crate::walk::{PageSet, Separators, TreeWalk};
+use crate::walk::PageSet;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -118,12 +119,23 @@ impl Db {
         options: Options,
         visit: &mut Visit<'_>,
     ) -> Result<Self> {
+        Self::open_with(cx, disk, path, options, &mut Sequential(visit)).await
+    }
+
+    /// As [`Db::open`], with its errors and panics, but reads the buckets that `loader` chooses on the workers of `cx`.
+    pub async fn open_with(
+        cx: &Cx,
+        disk: &Arc<dyn Disk>,
+        path: &Path,
+        options: Options,
+        loader: &mut impl Loader,
+    ) -> Result<Self> {
         options.check();
         let page_size = options.page_size;
         let file = disk.open(path, OpenMode::Create { mode: options.mode })?;
         cx.lock(&file, LockKind::FlockExclusive).await?;
         let is_new = create_if_new(cx, &file, page_size).await?;
-        Self::load(cx, file, is_new, visit).await
+        Self::load(cx, file, is_new, loader).await
     }
 
     /// Makes a file without buckets in place of whatever has the name `path`, and locks it. Nothing is durable before the
@@ -139,19 +151,19 @@ impl Db {
         let file = disk.open(path, OpenMode::Truncate { mode: options.mode })?;
         cx.lock(&file, LockKind::FlockExclusive).await?;
         file.write_at(0, &fresh_file(options.page_size))?;
-        Self::load(cx, file, true, &mut |_, _, _| {}).await
+        Self::load(cx, file, true, &mut Sequential(&mut |_, _, _| {})).await
     }
 
-    async fn load(cx: &Cx, file: Arc<dyn File>, is_new: bool, visit: &mut Visit<'_>) -> Result<Self> {
+    async fn load(cx: &Cx, file: Arc<dyn File>, is_new: bool, loader: &mut impl Loader) -> Result<Self> {
         let (meta, meta_slot) = newest_meta(&*file)?;
-        let mut used = PageSet::new(meta.high_water);
-        let state = State::load(file, meta, &mut used)?;
+        let used = PageSet::new(meta.high_water);
+        let state = State::load(file, meta, &used)?;
         for (name, bucket) in &state.buckets {
-            visit_bucket(cx, &state.pages, (name, bucket), &mut used, visit).await?;
+            load_bucket(cx, &state.pages, (name, bucket.page(&state.pages)?), &used, loader).await?;
         }
         let mut stored_freelist = None;
         if let Some(id) = meta.freelist {
-            let list = StoredFreelist::read(&state.pages, id, &mut used)?;
+            let list = StoredFreelist::read(&state.pages, id, &used)?;
             stored_freelist = Some((list.first, list.page_count));
         }
         Ok(Self {
@@ -346,8 +358,6 @@ impl Db {
 
 /// How far the file is grown beyond what is needed.
 const GROWTH_BYTES: u64 = 16 << 20;
-/// Leaves that opening reads between two yields.
-const YIELD_LEAVES: u64 = 256;
 
 /// Writes the pages of an empty file if the file holds nothing yet; returns whether it did.
 async fn create_if_new(cx: &Cx, file: &Arc<dyn File>, page_size: u32) -> Result<bool> {
@@ -364,28 +374,6 @@ async fn create_if_new(cx: &Cx, file: &Arc<dyn File>, page_size: u32) -> Result<
     cx.sync_data(file).await?;
     cx.sync_dir(parent_of(file.path())).await?;
     Ok(true)
-}
-
-async fn visit_bucket(
-    cx: &Cx,
-    pages: &Pages,
-    (name, bucket): (&Bytes, &BucketRoot),
-    used: &mut PageSet,
-    visit: &mut Visit<'_>,
-) -> Result<()> {
-    let mut walk = TreeWalk::new(pages, bucket.page(pages)?, Content::Pairs, Separators::NotAbove);
-    let mut leaves = 0;
-    while let Some(leaf) = walk.next_leaf(used)? {
-        for index in 0..leaf.count() {
-            let (key, value) = leaf.pair(index)?;
-            visit(name, key, value);
-        }
-        leaves += 1;
-        if leaves % YIELD_LEAVES == 0 {
-            cx.yield_now().await;
-        }
-    }
-    Ok(())
 }
 
 /// The transaction after `txid`, whose meta lies at page `slot`.

@@ -23,7 +23,7 @@ impl StoredFreelist {
     ///
     /// # Errors
     /// [`crate::Error::Corrupt`] if it is no list, or shares a page with a tree.
-    pub fn read(pages: &Pages, id: PageId, used: &mut PageSet) -> Result<Self> {
+    pub fn read(pages: &Pages, id: PageId, used: &PageSet) -> Result<Self> {
         let (bytes, header) = pages.read(id)?;
         if header.flags != FLAG_FREELIST {
             return Err(
@@ -44,7 +44,7 @@ impl StoredFreelist {
         let Some(list) = usize::try_from(count).ok().and_then(|count| list.get(..count)) else {
             return Err(pages.corrupt(id, format!("{count} free pages in {} bytes", bytes.len())));
         };
-        let mut listed = PageSet::new(pages.high_water);
+        let listed = PageSet::new(pages.high_water);
         let mut ids = Vec::with_capacity(list.len());
         for free in list.iter().map(|number| PageId(u64::from_le_bytes(*number))) {
             if free < FIRST_DATA_PAGE || used.contains(free) || !listed.insert(free, 1) {

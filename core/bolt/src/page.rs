@@ -13,6 +13,9 @@ use vfs::{File, Page, View};
 
 const _: () = assert!(usize::BITS >= 64, "sums of 32-bit positions are taken in usize");
 
+/// Covers a page header with some elements, or a revision with the beginning of its record.
+const PREFETCH_BYTES: usize = 128;
+
 /// A value in the file. Borrows the mapping where there is one.
 pub struct Value<'a> {
     page: Page<'a>,
@@ -50,6 +53,15 @@ impl Pages {
     pub fn node(&self, id: PageId) -> Result<NodePage<'_>> {
         let (bytes, header) = self.read(id)?;
         NodePage::new(self, bytes, id, header)
+    }
+
+    /// Hints that page `id` will be read soon.
+    pub fn prefetch_header(&self, id: PageId) {
+        if id < self.high_water
+            && let Some(bytes) = self.view.page(id.0 * u64::from(self.page_size), PREFETCH_BYTES)
+        {
+            self.view.prefetch(&bytes);
+        }
     }
 
     /// Reads the page of an inline bucket, which lies in the bucket's descriptor.
@@ -160,6 +172,11 @@ impl<'a> NodePage<'a> {
         self.kind
     }
 
+    /// Whether it was read without a copy.
+    pub fn is_mapped(&self) -> bool {
+        matches!(self.bytes, Page::Mapped(_))
+    }
+
     /// Number of elements.
     pub fn count(&self) -> usize {
         self.count
@@ -173,6 +190,14 @@ impl<'a> NodePage<'a> {
     /// The key of element `index`.
     pub fn key(&self, index: usize) -> Result<&[u8]> {
         self.raw_key(index).map(|(key, _)| key).ok_or_else(|| self.bad_element(index))
+    }
+
+    /// Hints that the keys and the beginnings of the values will be read soon.
+    pub fn prefetch_keys(&self) {
+        for (key, end) in (0..self.count).filter_map(|index| self.raw_key(index)) {
+            let start = end - key.len();
+            self.pages.view.prefetch(&self.bytes[start..self.bytes.len().min(start + PREFETCH_BYTES)]);
+        }
     }
 
     /// The child of element `index` of a branch.

@@ -74,7 +74,7 @@ impl Root {
         let file = disk.open(path, OpenMode::Read)?;
         file.try_lock(LockKind::FlockShared)?;
         let (meta, _) = newest_meta(&*file)?;
-        State::load(file, meta, &mut PageSet::new(meta.high_water)).map(Self::new)
+        State::load(file, meta, &PageSet::new(meta.high_water)).map(Self::new)
     }
 
     pub(crate) fn new(state: State) -> Self {
@@ -134,19 +134,19 @@ impl Root {
     /// The first violation found.
     pub fn check(&self) -> Result<Report> {
         let State { pages, meta, buckets, .. } = &*self.state;
-        let mut seen = PageSet::new(meta.high_water);
+        let seen = PageSet::new(meta.high_water);
         let mut names = TreeWalk::new(pages, pages.node(meta.root)?, Content::Buckets, Separators::Equal);
-        while names.next_leaf(&mut seen)?.is_some() {}
+        while names.next_leaf(&seen)?.is_some() {}
         let mut report = Report { buckets: buckets.len() as u64, ..Report::default() };
         for bucket in buckets.values() {
             let mut walk = TreeWalk::new(pages, bucket.page(pages)?, Content::Pairs, Separators::Equal);
-            while let Some(leaf) = walk.next_leaf(&mut seen)? {
+            while let Some(leaf) = walk.next_leaf(&seen)? {
                 report.pairs += leaf.count() as u64;
             }
         }
         let mut listed = None;
         if let Some(id) = meta.freelist {
-            listed = Some(StoredFreelist::read(pages, id, &mut seen)?.ids.len() as u64);
+            listed = Some(StoredFreelist::read(pages, id, &seen)?.ids.len() as u64);
         }
         let data_pages = (FIRST_DATA_PAGE.0..meta.high_water.0).map(PageId);
         report.free_pages = data_pages.filter(|id| !seen.contains(*id)).count() as u64;
@@ -158,7 +158,7 @@ impl Root {
 
 impl State {
     /// Reads the names and roots of the buckets; adds the pages of the root tree to `seen`.
-    pub fn load(file: Arc<dyn File>, meta: Meta, seen: &mut PageSet) -> Result<Self> {
+    pub fn load(file: Arc<dyn File>, meta: Meta, seen: &PageSet) -> Result<Self> {
         let pages = Pages {
             view: file.view()?,
             path: file.path().into(),

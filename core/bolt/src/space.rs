@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     fn space_with_free(pages: std::ops::Range<u64>, high_water: u64) -> Space {
-        let mut used = PageSet::new(PageId(high_water));
+        let used = PageSet::new(PageId(high_water));
         for id in (2..high_water).filter(|id| !pages.contains(id)) {
             assert!(used.insert(PageId(id), 1));
         }

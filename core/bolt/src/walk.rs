@@ -3,35 +3,36 @@
 use crate::error::Result;
 use crate::format::{MAX_DEPTH, PageId};
 use crate::page::{Content, Kind, NodePage, Pages};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A set of pages.
+/// A set of pages, which the workers of one walk share.
 pub(crate) struct PageSet {
-    words: Vec<u64>,
+    words: Vec<AtomicU64>,
     high_water: PageId,
 }
 
 impl PageSet {
     /// The empty set of pages below `high_water`, which the caller has checked against the length of the file.
     pub fn new(high_water: PageId) -> Self {
-        Self { words: vec![0; high_water.0.div_ceil(64) as usize], high_water }
+        Self { words: (0..high_water.0.div_ceil(64)).map(|_| AtomicU64::new(0)).collect(), high_water }
     }
 
     /// Adds `count` pages from `first`; returns whether all of them were missing and within the set's bound.
     #[must_use]
-    pub fn insert(&mut self, first: PageId, count: u64) -> bool {
+    pub fn insert(&self, first: PageId, count: u64) -> bool {
         let Some(end) = first.0.checked_add(count).filter(|end| *end <= self.high_water.0) else {
             return false;
         };
         (first.0..end).all(|id| {
-            let word = &mut self.words[(id / 64) as usize];
-            let is_new = *word & (1 << (id % 64)) == 0;
-            *word |= 1 << (id % 64);
-            is_new
+            let bit = 1 << (id % 64);
+            self.words[(id / 64) as usize].fetch_or(bit, Ordering::Relaxed) & bit == 0
         })
     }
 
     pub fn contains(&self, id: PageId) -> bool {
-        self.words.get((id.0 / 64) as usize).is_some_and(|word| word & (1 << (id.0 % 64)) != 0)
+        self.words
+            .get((id.0 / 64) as usize)
+            .is_some_and(|word| word.load(Ordering::Relaxed) & (1 << (id.0 % 64)) != 0)
     }
 }
 
@@ -42,6 +43,35 @@ pub(crate) enum Separators {
     NotAbove,
     /// Equal to it: what the reference relies on when it writes.
     Equal,
+}
+
+impl Separators {
+    /// Checks `child` against element `index` of `branch`.
+    pub fn check(self, branch: &NodePage<'_>, index: usize, child: &NodePage<'_>) -> Result<()> {
+        let (separator, first) = (branch.key(index)?, first_key(child)?);
+        let is_good = match self {
+            Self::NotAbove => separator <= first,
+            Self::Equal => separator == first,
+        };
+        if is_good {
+            Ok(())
+        } else {
+            Err(child.corrupt(format!("its first key does not fit element {index} above it")))
+        }
+    }
+}
+
+fn first_key<'a>(page: &'a NodePage<'_>) -> Result<&'a [u8]> {
+    if page.count() == 0 { Err(page.corrupt("no elements")) } else { page.key(0) }
+}
+
+/// Checks a page by itself and adds it to `seen`. A walk passes every live branch and leaf through here exactly once, on
+/// any of its workers. The page of an inline bucket has ID 0, and is part of a leaf of the root tree.
+pub(crate) fn visit_page(page: &NodePage<'_>, content: Content, seen: &PageSet) -> Result<()> {
+    if page.id() != PageId(0) && !seen.insert(page.id(), page.page_count()) {
+        return Err(page.corrupt("used twice"));
+    }
+    page.validate(content)
 }
 
 /// A walk through the leaves of one tree, in order.
@@ -55,21 +85,61 @@ pub(crate) struct TreeWalk<'a> {
     /// The branches above the current leaf, each with the element to go to next.
     path: Vec<(NodePage<'a>, usize)>,
     root: Option<NodePage<'a>>,
+    /// Pages above `root`.
+    depth: usize,
     /// The last key of the leaves before; empty at first.
     last_key: Vec<u8>,
 }
 
 impl<'a> TreeWalk<'a> {
     pub fn new(pages: &'a Pages, root: NodePage<'a>, content: Content, separators: Separators) -> Self {
-        Self { pages, content, separators, path: Vec::new(), root: Some(root), last_key: Vec::new() }
+        Self {
+            pages,
+            content,
+            separators,
+            path: Vec::new(),
+            root: Some(root),
+            depth: 0,
+            last_key: Vec::new(),
+        }
+    }
+
+    /// The same walk, of a subtree with `depth` pages above it.
+    pub fn at_depth(self, depth: usize) -> Self {
+        Self { depth, ..self }
+    }
+
+    /// Visits all key-values; returns the last key.
+    pub fn for_each(mut self, seen: &PageSet, mut visit: impl FnMut(&[u8], &[u8])) -> Result<Vec<u8>> {
+        while let Some(leaf) = self.next_leaf(seen)? {
+            self.prefetch();
+            for index in 0..leaf.count() {
+                let (key, value) = leaf.pair(index)?;
+                visit(key, value);
+            }
+        }
+        Ok(self.last_key)
+    }
+
+    /// Overlaps the cache misses of the coming leaves: first a leaf's header, later the keys that it points to. Errors are
+    /// reported when the walk gets there.
+    fn prefetch(&self) {
+        let Some((branch, next)) = self.path.last().filter(|(branch, _)| branch.is_mapped()) else { return };
+        let child = |index| (index < branch.count()).then(|| branch.child(index).ok()).flatten();
+        if let Some(id) = child(next + 3) {
+            self.pages.prefetch_header(id);
+        }
+        if let Some(page) = child(next + 1).and_then(|id| self.pages.node(id).ok()) {
+            page.prefetch_keys();
+        }
     }
 
     /// Returns the next leaf; adds the pages passed to `seen`.
-    pub fn next_leaf(&mut self, seen: &mut PageSet) -> Result<Option<NodePage<'a>>> {
+    pub fn next_leaf(&mut self, seen: &PageSet) -> Result<Option<NodePage<'a>>> {
         let mut page = match self.root.take() {
             Some(root) => {
                 if root.kind() == Kind::Leaf && root.count() == 0 {
-                    self.mark(&root, seen)?;
+                    visit_page(&root, self.content, seen)?;
                     return Ok(Some(root));
                 }
                 root
@@ -86,7 +156,7 @@ impl<'a> TreeWalk<'a> {
                 self.last_key.extend_from_slice(page.key(page.count() - 1)?);
                 return Ok(Some(page));
             }
-            if self.path.len() >= MAX_DEPTH {
+            if self.depth + self.path.len() >= MAX_DEPTH {
                 return Err(page.corrupt(format!("deeper than {MAX_DEPTH} pages")));
             }
             let child = self.pages.node(page.child(0)?)?;
@@ -109,38 +179,16 @@ impl<'a> TreeWalk<'a> {
     }
 
     /// Checks a page on the way down.
-    fn enter(&self, page: &NodePage<'a>, seen: &mut PageSet) -> Result<()> {
-        self.mark(page, seen)?;
-        if page.count() == 0 {
-            return Err(page.corrupt("no elements"));
-        }
-        page.validate(self.content)?;
-        let first = page.key(0)?;
+    fn enter(&self, page: &NodePage<'a>, seen: &PageSet) -> Result<()> {
+        visit_page(page, self.content, seen)?;
         if let Some((branch, next)) = self.path.last() {
-            let separator = branch.key(*next - 1)?;
-            let is_good = match self.separators {
-                Separators::NotAbove => separator <= first,
-                Separators::Equal => separator == first,
-            };
-            if !is_good {
-                return Err(
-                    page.corrupt(format!("its first key does not fit element {} above it", *next - 1))
-                );
-            }
-            if *next > 1 && separator <= self.last_key.as_slice() {
+            self.separators.check(branch, *next - 1, page)?;
+            if *next > 1 && branch.key(*next - 1)? <= self.last_key.as_slice() {
                 return Err(page.corrupt("its separator is not above the keys before it"));
             }
         }
-        if first <= self.last_key.as_slice() {
+        if first_key(page)? <= self.last_key.as_slice() {
             return Err(page.corrupt("its first key is not above the keys before it"));
-        }
-        Ok(())
-    }
-
-    /// Notes that `page` was met. The page of an inline bucket has no place of its own.
-    fn mark(&self, page: &NodePage<'a>, seen: &mut PageSet) -> Result<()> {
-        if page.id() != PageId(0) && !seen.insert(page.id(), page.page_count()) {
-            return Err(page.corrupt("used twice"));
         }
         Ok(())
     }

@@ -207,3 +207,65 @@ fn other_kinds_of_buckets_are_refused_by_name() {
         }
     }
 }
+
+/// Keeps the keys of each part.
+#[derive(Default)]
+struct Parts(Vec<Vec<Vec<u8>>>);
+
+impl bolt::Loader for Parts {
+    type Part = Vec<Vec<u8>>;
+
+    fn is_parted(&self, _bucket: &[u8]) -> bool {
+        true
+    }
+
+    fn extract(part: &mut Self::Part, key: &[u8], _value: &[u8]) {
+        part.push(key.to_vec());
+    }
+
+    fn append(&mut self, part: Self::Part) {
+        self.0.push(part);
+    }
+
+    fn visit(&mut self, _bucket: &[u8], _key: &[u8], _value: &[u8]) {
+        panic!("every bucket is parted");
+    }
+}
+
+fn open_in_parts(bytes: &[u8], threads: usize) -> Result<(Parts, bolt::Stats), Error> {
+    let workers = vfs::Workers::new(threads, |count, work| {
+        std::thread::scope(|scope| (0..count).for_each(|_| drop(scope.spawn(work))));
+    });
+    let disk = disk_with(bytes);
+    let shared: std::sync::Arc<dyn vfs::Disk> = std::sync::Arc::new(disk.clone());
+    let job = vfs::Job::new(|cx| async move {
+        let (cx, mut parts) = (cx.with_workers(workers), Parts::default());
+        let db =
+            bolt::Db::open_with(&cx, &shared, Path::new(PATH), bolt::Options::default(), &mut parts).await?;
+        Ok((parts, db.stats()))
+    });
+    vfs::drive(&disk, job)
+}
+
+#[test]
+fn a_parallel_walk_yields_the_same_parts_and_checks_the_order_between_all_leaves() {
+    let keys: Vec<Vec<u8>> = (0..600).map(|number| format!("{:080}", 10 * number).into_bytes()).collect();
+    let (disk, mut batch) = (MemDisk::new(), Batch::new());
+    batch.ensure_bucket(b"b");
+    keys.iter().for_each(|key| batch.put(b"b", key.clone().into(), "value".into()));
+    let db = open_visited(&disk, PAGE_SIZE).unwrap().0;
+    let bytes = image_of(&commit(&disk, db, batch).1.unwrap());
+    let [(alone, stats), (parallel, parallel_stats)] =
+        [1, 3].map(|threads| open_in_parts(&bytes, threads).unwrap());
+    assert!(alone.0.len() > 16 && alone.0.concat() == keys);
+    assert_eq!((alone.0, stats), (parallel.0, parallel_stats));
+    let key_ends = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"value"));
+    for (number, end) in key_ends.enumerate().take(70) {
+        assert_eq!(bytes[end - 80..end], keys[number]);
+        for neighbour in [number + 1, number.abs_diff(1)] {
+            let mut corrupt = bytes.clone();
+            corrupt[end - 80..end].copy_from_slice(&keys[neighbour]);
+            assert!(matches!(open_in_parts(&corrupt, 3), Err(Error::Corrupt { .. })), "key {number}");
+        }
+    }
+}

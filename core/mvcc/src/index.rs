@@ -18,6 +18,7 @@ mod leaf;
 #[cfg(test)]
 mod model_test;
 mod restore;
+mod restore_sort;
 mod revisions;
 mod scan;
 mod shared;
@@ -31,7 +32,7 @@ pub use compaction::{Compaction, HashKeep, KeepSet};
 pub use history::{Found, NotFound};
 pub use key_range::KeyRange;
 pub use keys::SplitKey;
-pub use restore::{OutOfOrder, Record, Restorer};
+pub use restore::{OutOfOrder, Record, Records, Restorer};
 pub use scan::Scan;
 
 use bytes::Bytes;

@@ -29,7 +29,7 @@ pub use hash_read::{HashAnswer, HashRead};
 pub use index::{
     Compaction as IndexCompaction, Found, HashKeep, Index, KeepSet, KeyRange, NotFound, OutOfOrder,
 };
-pub use index::{Record, Restorer, Scan, SplitKey};
+pub use index::{Record, Records, Restorer, Scan, SplitKey};
 pub use range::{Budget, RangeRead, STEP_BYTES_MAX};
 pub use record::RecordHead;
 pub use txn::{Counts, Deleted, PausedTxn, Put, PutDone, Store, WriteTxn};

@@ -246,7 +246,7 @@ async fn open(
         check_backend_file(&*disk, &paths)?;
         // While it is open, nobody else writes to it or to the log.
         let old = open_to_read(&*disk, &paths, &paths.db)?;
-        let log = read_log(&*disk, &paths)?;
+        let log = read_log_on(cx.workers(), &*disk, &paths)?;
         let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
         let (mut db, mut scan) = open_backend(cx, &disk, &paths).await?;
         if is_go_backup(&load_cluster(&paths, &scan)?)
@@ -346,16 +346,14 @@ async fn restart(
 }
 
 async fn open_backend(cx: &Cx, disk: &Arc<dyn Disk>, paths: &Paths) -> Result<(bolt::Db, Scan), BootError> {
-    let mut scan = Scan::default();
-    let mut visit = |bucket: &[u8], key: &[u8], value: &[u8]| scan.visit(bucket, key, value);
-    let opened = bolt::Db::open(cx, disk, &paths.db, bolt::Options::default(), &mut visit).await;
+    let mut scan = Scan::with_workers(cx.workers());
+    let opened = bolt::Db::open_with(cx, disk, &paths.db, bolt::Options::default(), &mut scan).await;
     let db = opened.map_err(|error| match error {
         bolt::Error::Disk(error) if error.kind == vfs::ErrorKind::Locked => {
             BootError::InUse(paths.data.clone())
         }
         error => BootError::Backend(error),
     })?;
-    scan.attach_leases();
     match scan.bad.take() {
         Some(reason) => Err(paths.inconsistent(reason)),
         None => Ok((db, scan)),
@@ -402,7 +400,11 @@ pub(crate) fn open_to_read(disk: &dyn Disk, paths: &Paths, path: &Path) -> Resul
 }
 
 pub(crate) fn read_log(disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
-    let snapshots = wal::valid_snapshots(disk, &paths.wal)?;
+    read_log_on(vfs::Workers::default(), disk, paths)
+}
+
+fn read_log_on(workers: vfs::Workers, disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
+    let snapshots = wal::valid_snapshots_on(workers, disk, &paths.wal)?;
     let snapshot = snapshots.into_iter().max_by_key(|snapshot| snapshot.index).unwrap_or_default();
     let Replay { node, mut hard_state, entries, .. } = wal::read_only(disk, &paths.wal, &snapshot)?;
     // A sole voter of etcd up to 3.5 writes the first entry of its term before the state with that term, and may die
@@ -664,7 +666,7 @@ fn assemble(
     let revision = scan.last_revision.max(compacted).max(1);
     let storage_version = scan.version(&scan.meta, backend::META_STORAGE_VERSION).and_then(Result::ok);
     let cluster_version = cluster.version();
-    let store = mvcc::Store::new(scan.index.finish(), revision, compacted);
+    let store = mvcc::Store::new(scan.finish(), revision, compacted);
     let restored = apply::Restored {
         store,
         leases: scan.leases,

@@ -4,17 +4,18 @@ use apply::{Alarm, Leases};
 use auth::Auth;
 use backend::Bucket;
 use bytes::Bytes;
-use mvcc::{Record, RecordHead, Restorer};
+use mvcc::{Index, Record, RecordHead, Records, Restorer};
 use std::collections::{BTreeMap, BTreeSet};
 use types::{LogIndex, Revision, Version};
 
 /// Everything that the pass collects.
 #[derive(Default)]
 pub(crate) struct Scan {
-    pub index: Restorer,
+    index: Restorer,
     pub last_revision: i64,
     pub leases: Leases,
-    attachments: BTreeMap<Bytes, i64>,
+    /// For each key, its last put with a lease.
+    attachments: BTreeMap<Bytes, (Revision, i64)>,
     pub alarms: BTreeSet<Alarm>,
     pub members: BTreeMap<Bytes, Bytes>,
     pub removed: BTreeSet<Bytes>,
@@ -27,7 +28,66 @@ pub(crate) struct Scan {
     pub bad: Option<String>,
 }
 
+/// Consecutive records of the `key` bucket.
+#[derive(Default)]
+pub(crate) struct Part {
+    records: Records,
+    attachments: Vec<(Bytes, (Revision, i64))>,
+    /// The key of the first malformed record.
+    bad: Option<Vec<u8>>,
+}
+
+/// A record of the `key` bucket, and the lease that it attaches its key to.
+fn parse<'a>(key: &[u8], value: &'a [u8]) -> Option<(Record<'a>, Option<i64>)> {
+    let (revision, is_tombstone) = Revision::from_key(key)?;
+    let RecordHead { key, create_revision, version, lease } = RecordHead::parse(value)?;
+    let len = u32::try_from(value.len()).unwrap_or(0);
+    let record = Record { revision, is_tombstone, key, create_revision, version, len };
+    Some((record, (!is_tombstone && lease != 0).then_some(lease)))
+}
+
+impl bolt::Loader for Scan {
+    type Part = Part;
+
+    fn is_parted(&self, bucket: &[u8]) -> bool {
+        Bucket::from_name(bucket) == Some(Bucket::Key)
+    }
+
+    fn extract(part: &mut Part, key: &[u8], value: &[u8]) {
+        match parse(key, value) {
+            Some((record, lease)) if part.records.push(&record).is_ok() => {
+                part.attachments.extend(
+                    lease.map(|lease| (Bytes::copy_from_slice(record.key), (record.revision, lease))),
+                );
+            }
+            _ => {
+                part.bad.get_or_insert_with(|| key.to_vec());
+            }
+        }
+    }
+
+    fn append(&mut self, part: Part) {
+        self.last_revision = self.last_revision.max(part.records.newest().map_or(0, |newest| newest.main));
+        if let Err(error) = self.index.append(part.records) {
+            self.bad.get_or_insert_with(|| error.to_string());
+        }
+        if let Some(key) = part.bad {
+            self.bad(Bucket::Key, &key);
+        }
+        self.attachments.extend(part.attachments);
+    }
+
+    fn visit(&mut self, bucket: &[u8], key: &[u8], value: &[u8]) {
+        Self::visit(self, bucket, key, value);
+    }
+}
+
 impl Scan {
+    /// An empty scan that builds its index on `workers`.
+    pub fn with_workers(workers: vfs::Workers) -> Self {
+        Self { index: Restorer::with_workers(workers), ..Self::default() }
+    }
+
     /// Takes one pair of the file; pairs come in order.
     pub fn visit(&mut self, bucket: &[u8], key: &[u8], value: &[u8]) {
         let Some(bucket) = Bucket::from_name(bucket) else { return };
@@ -54,23 +114,14 @@ impl Scan {
     }
 
     fn record(&mut self, key: &[u8], value: &[u8]) {
-        let Some((revision, is_tombstone)) = Revision::from_key(key) else {
-            return self.bad(Bucket::Key, key);
-        };
-        let Some(head) = RecordHead::parse(value) else { return self.bad(Bucket::Key, key) };
-        self.last_revision = self.last_revision.max(revision.main);
-        let RecordHead { key: of, create_revision, version, .. } = head;
-        let len = u32::try_from(value.len()).unwrap_or(0);
-        let record = Record { revision, is_tombstone, key: of, create_revision, version, len };
-        if self.index.record(&record).is_err() {
-            return self.bad(Bucket::Key, key);
-        }
-        if is_tombstone || head.lease == 0 {
-            if !self.attachments.is_empty() {
-                self.attachments.remove(head.key);
+        match parse(key, value) {
+            Some((record, lease)) if self.index.record(&record).is_ok() => {
+                self.last_revision = self.last_revision.max(record.revision.main);
+                self.attachments.extend(
+                    lease.map(|lease| (Bytes::copy_from_slice(record.key), (record.revision, lease))),
+                );
             }
-        } else {
-            self.attachments.insert(Bytes::copy_from_slice(head.key), head.lease);
+            _ => self.bad(Bucket::Key, key),
         }
     }
 
@@ -80,11 +131,15 @@ impl Scan {
         self.bad.get_or_insert_with(what);
     }
 
-    /// Attaches the keys to their leases; to be called once, behind the last pair.
-    pub fn attach_leases(&mut self) {
-        for (key, lease) in std::mem::take(&mut self.attachments) {
-            self.leases.attach(&key, lease);
+    /// Builds the index and attaches the keys to their leases; to be called once, after the last key-value.
+    pub fn finish(&mut self) -> Index {
+        let index = std::mem::take(&mut self.index).finish();
+        for (key, (revision, lease)) in std::mem::take(&mut self.attachments) {
+            if index.get(&key, self.last_revision).is_some_and(|found| found.modified == revision) {
+                self.leases.attach(&key, lease);
+            }
         }
+        index
     }
 
     /// Index of the last entry in the file; zero in a new one.
@@ -111,5 +166,57 @@ impl Scan {
         let revision =
             revision.and_then(|value| value.as_ref().try_into().ok()).map_or(1, u64::from_be_bytes);
         Auth::restore(is_enabled, revision, std::mem::take(&mut self.users), std::mem::take(&mut self.roles))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bolt::Loader as _;
+    use prost::Message as _;
+
+    #[test]
+    fn only_the_last_record_of_a_key_decides_its_lease_however_the_parts_are_cut() {
+        let puts = [
+            ("kept", 1),
+            ("moved", 1),
+            ("freed", 1),
+            ("deleted", 1),
+            ("moved", 2),
+            ("freed", 0),
+            ("deleted", -1),
+        ];
+        let records: Vec<_> = (2_i64..).zip(puts).collect();
+        for part_len in 1..=records.len() {
+            let mut scan = Scan::default();
+            for records in records.chunks(part_len) {
+                let mut part = Part::default();
+                for &(main, (key, lease)) in records {
+                    let mark: &[u8] = if lease < 0 { b"t" } else { b"" };
+                    let kv = proto::mvccpb::KeyValue {
+                        key: key.into(),
+                        lease: lease.max(0),
+                        version: 1,
+                        ..Default::default()
+                    };
+                    Scan::extract(
+                        &mut part,
+                        &[&main.to_be_bytes()[..], b"_", &[0; 8], mark].concat(),
+                        &kv.encode_to_vec(),
+                    );
+                }
+                scan.append(part);
+            }
+            for id in [1, 2] {
+                scan.visit(
+                    b"lease",
+                    b"",
+                    &proto::leasepb::Lease { id, ttl: 9, ..Default::default() }.encode_to_vec(),
+                );
+            }
+            assert_eq!((scan.finish().live_keys(), scan.last_revision, &scan.bad), (3, 8, &None));
+            assert_eq!(scan.leases.keys(1), Some(&["kept".into()].into()));
+            assert_eq!(scan.leases.keys(2), Some(&["moved".into()].into()));
+        }
     }
 }

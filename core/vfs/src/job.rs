@@ -2,6 +2,7 @@
 
 use crate::disk::{Disk, File, LockKind};
 use crate::error::Result;
+use crate::workers::Workers;
 use parking_lot::Mutex;
 use std::future::Future;
 use std::path::{Path, PathBuf};
@@ -95,9 +96,21 @@ enum Slot {
 #[derive(Clone)]
 pub struct Cx {
     slot: Arc<Mutex<Slot>>,
+    workers: Workers,
 }
 
 impl Cx {
+    /// Lends threads to the job. For drivers.
+    #[must_use]
+    pub fn with_workers(self, workers: Workers) -> Self {
+        Self { workers, ..self }
+    }
+
+    /// The threads that the driver has lent; by default only its own.
+    pub fn workers(&self) -> Workers {
+        self.workers
+    }
+
     /// Waits until content and length of `file` are durable.
     ///
     /// # Errors
@@ -164,7 +177,7 @@ impl<T> Job<T> {
         F: Future<Output = T> + Send + 'static,
     {
         let slot = Arc::new(Mutex::new(Slot::Running));
-        let future = Box::pin(work(Cx { slot: slot.clone() }));
+        let future = Box::pin(work(Cx { slot: slot.clone(), workers: Workers::default() }));
         Self { future, slot, started: false }
     }
 

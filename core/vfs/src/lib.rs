@@ -16,8 +16,10 @@ mod error;
 mod job;
 pub mod mem;
 mod name;
+mod workers;
 
 pub use disk::{Disk, File, LockKind, OpenMode, Page, View};
 pub use error::{Error, ErrorKind, Result};
 pub use job::{Cx, Effect, Job, Step, drive};
 pub use name::FileName;
+pub use workers::Workers;

@@ -35,6 +35,6 @@ mod writer;
 
 pub use error::{Error, Result};
 pub use read_back::Wanted;
-pub use replay::{Replay, TornTail, read_only, valid_snapshots};
+pub use replay::{Replay, TornTail, read_only, valid_snapshots, valid_snapshots_on};
 pub use segment::{SegmentName, exists, segments};
 pub use writer::{DEFAULT_SEGMENT_SIZE_BYTES, Options, Wal};

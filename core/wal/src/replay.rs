@@ -8,7 +8,7 @@ use bytes::Bytes;
 use proto::{raftpb, walpb};
 use std::path::{Path, PathBuf};
 use types::LogIndex;
-use vfs::Disk;
+use vfs::{Disk, Workers};
 
 /// What a log holds from a snapshot on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +109,11 @@ pub(crate) fn replay(segments: &[Segment], at: &walpb::Snapshot) -> Result<(Repl
 /// # Errors
 /// [`Error::NoSegment`] without any segment, [`Error::Corrupt`], [`Error::Disk`].
 pub fn valid_snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::Snapshot>> {
+    valid_snapshots_on(Workers::default(), disk, dir)
+}
+
+/// As [`valid_snapshots`], with its errors, but reads the segments on `workers`.
+pub fn valid_snapshots_on(workers: Workers, disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::Snapshot>> {
     let names = segment::newest_run(disk, dir)?;
     if names.is_empty() {
         return Err(Error::NoSegment { dir: dir.to_owned(), index: LogIndex(0) });
@@ -116,18 +121,30 @@ pub fn valid_snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<walpb::Snapsho
     let opened: Result<Vec<_>> =
         names.into_iter().map(|name| Segment::open_to_read(disk, dir, name)).collect();
     let opened = opened?;
-    let mut reader = Reader::new(&opened)?;
-    let mut snapshots: Vec<walpb::Snapshot> = Vec::new();
-    let mut commit = 0;
-    while let Next::Record(record) = reader.next()? {
-        match record.kind {
-            Kind::Snapshot => snapshots.push(record.decode()?),
-            Kind::State => commit = record.decode::<raftpb::HardState>()?.commit,
-            Kind::Metadata | Kind::Entry | Kind::Crc => {}
-        }
+    let (mut snapshots, mut commit) = (Vec::new(), 0);
+    for found in workers.map(0..opened.len(), |first| snapshots_of_first(&opened[first..])) {
+        let (more, last_commit) = found?;
+        snapshots.extend(more);
+        commit = last_commit.unwrap_or(commit);
     }
     snapshots.retain(|snapshot| snapshot.index <= commit);
     Ok(snapshots)
+}
+
+/// The snapshots and the last commit index in the first of `segments`. Reads into the second, which checks the CRC chain.
+fn snapshots_of_first(segments: &[Segment]) -> Result<(Vec<walpb::Snapshot>, Option<u64>)> {
+    let mut reader = Reader::new(segments)?;
+    let (mut snapshots, mut commit) = (Vec::new(), None);
+    while let Next::Record(record) = reader.next()?
+        && reader.place().0 == segments[0].name
+    {
+        match record.kind {
+            Kind::Snapshot => snapshots.push(record.decode()?),
+            Kind::State => commit = Some(record.decode::<raftpb::HardState>()?.commit),
+            Kind::Metadata | Kind::Entry | Kind::Crc => {}
+        }
+    }
+    Ok((snapshots, commit))
 }
 
 /// The records so far.

@@ -28,7 +28,12 @@ impl NodeFactory {
     /// [`BootError`].
     pub fn boot(&self) -> Result<Booted, BootError> {
         let (disk, config) = (self.disk.clone(), self.config());
-        vfs::drive(&*self.disk, Job::new(move |cx| async move { node::boot(&cx, disk, config).await }))
+        vfs::drive(
+            &*self.disk,
+            Job::new(
+                move |cx| async move { node::boot(&cx.with_workers(os::workers()), disk, config).await },
+            ),
+        )
     }
 
     fn config(&self) -> BootConfig {
@@ -49,6 +54,7 @@ impl NodeFactory {
         if self.disables_fast_failover {
             booted.member.disable_fast_failover();
         }
+        os::purge_heap();
         tracing::info!("current-rev" = booted.info.revision, "kvstore restored");
         let backend = Arc::new(BackendQueue::default());
         let writer = backend_thread::spawn(
@@ -76,7 +82,9 @@ impl NodeFactory {
         drop(member.proposer.take_if(|it| matches!(it, ToNode::Backend(_) | ToNode::BackendFailed(_))));
         reach("applyBeforeOpenSnapshot");
         let (disk, config) = (self.disk.clone(), self.config());
-        let job = Job::new(move |cx| async move { node::renew(&cx, disk, config, carry_over).await });
+        let job = Job::new(move |cx| async move {
+            node::renew(&cx.with_workers(os::workers()), disk, config, carry_over).await
+        });
         let booted = vfs::drive(&*self.disk, job).map_err(|error| error.to_string())?;
         tracing::info!("applySnapshot: opened snapshot backend");
         reach("applyAfterOpenSnapshot");

@@ -17,14 +17,18 @@ mod names;
 pub mod notify;
 mod path_check;
 pub mod process;
+mod purge;
 mod sampler;
 mod sigbus;
 pub mod signals;
 pub mod terminal;
+mod workers;
 mod write_back;
 
 pub use dial::{Service, services_of_response as services_of_answer};
 pub use disk::RealDisk;
 pub use errno::words;
 pub use names::{addresses, name_of, own_address, resolve, services};
+pub use purge::purge_heap;
 pub use sampler::{Sample, Sampler};
+pub use workers::workers;

@@ -101,6 +101,17 @@ pub fn spawn_thread<T: Send + 'static>(
     thread::Builder::new().name(name.to_owned()).spawn(inheriting(work))
 }
 
+/// Runs `work` on `count` threads, this one included, or on as many as the system can create. Waits for all, and panics if
+/// one of them does.
+pub fn run_on_threads(name: &str, count: usize, work: &(dyn Fn() + Sync)) {
+    thread::scope(|threads| {
+        for _ in 1..count {
+            drop(thread::Builder::new().name(name.to_owned()).spawn_scoped(threads, inheriting(work)));
+        }
+        work();
+    });
+}
+
 /// [`tokio::task::spawn_blocking`] for work whose panic stops the caller's member.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     tokio::task::spawn_blocking(inheriting(work))

@@ -173,6 +173,16 @@ impl Leaf {
     }
 }
 
+/// Takes the keys from `key` on out of `leaves`, which are in order and not empty.
+pub(super) fn split_leaves(leaves: &mut Vec<Leaf>, key: &[u8]) -> Vec<Leaf> {
+    let smaller = |leaf: &Leaf| leaf.keys.search(key).unwrap_or_else(|at| at);
+    let mut upper = leaves.split_off(leaves.partition_point(|leaf| smaller(leaf) > 0));
+    if let Some(last) = leaves.last_mut().filter(|last| smaller(last) < last.len()) {
+        upper.insert(0, last.split_off(smaller(last)));
+    }
+    upper
+}
+
 fn live_len(histories: &[History]) -> usize {
     histories.iter().filter(|history| history.is_alive()).count()
 }

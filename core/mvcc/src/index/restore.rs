@@ -1,11 +1,13 @@
 //! Building the index from the records on disk (contract C22).
 
 use super::history::History;
-use super::leaf::{Leaf, LeafBuilder, LeafReader};
+use super::leaf::{Leaf, LeafBuilder, LeafReader, split_leaves};
+use super::restore_sort::order;
 use super::tree::Tree;
 use super::{Found, Index};
 use std::sync::atomic::AtomicUsize;
 use types::Revision;
+use vfs::Workers;
 
 /// One record of the `key` bucket, as far as the index needs it.
 #[derive(Clone, Copy, Debug)]
@@ -38,12 +40,14 @@ pub struct OutOfOrder {
 ///
 /// Records are gathered, sorted by key, and merged into the sorted keys so far whenever they outnumber these. So the
 /// work is that of a few sorts and merges, the tree is built at once from sorted keys, and what is gathered takes no more
-/// memory than the index.
+/// memory than the index. A merge is cut into key ranges, *shards*, that fit a CPU cache and are independent of each other.
 #[derive(Debug, Default)]
 pub struct Restorer {
-    gathered: Vec<Gathered>,
-    /// The keys of `gathered`, one behind the other.
-    key_bytes: Vec<u8>,
+    workers: Workers,
+    /// In revision order.
+    gathered: Vec<Records>,
+    gathered_records: usize,
+    gathered_key_bytes: usize,
     /// In the order of their keys.
     leaves: Vec<Leaf>,
     /// Keys in `leaves`.
@@ -51,26 +55,103 @@ pub struct Restorer {
     newest: Option<Revision>,
 }
 
-#[derive(Debug)]
+/// Consecutive records, collected apart from their [`Restorer`].
+#[derive(Debug, Default)]
+pub struct Records {
+    records: Vec<Gathered>,
+    /// Their keys, concatenated.
+    key_bytes: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug)]
 struct Gathered {
-    /// Used by [`sort`].
-    window: Window,
     revision: Revision,
     create_revision: i64,
     version: i64,
-    key_start: u32,
-    key_len: u32,
+    key_end: usize,
     record_len: u32,
     is_tombstone: bool,
 }
 
+fn check_order(previous: Option<Revision>, revision: Revision) -> Result<(), OutOfOrder> {
+    previous
+        .filter(|previous| *previous >= revision)
+        .map_or(Ok(()), |previous| Err(OutOfOrder { revision, previous }))
+}
+
+impl Records {
+    /// Takes the next record; errors as [`Restorer::record`].
+    pub fn push(&mut self, record: &Record<'_>) -> Result<(), OutOfOrder> {
+        let Record { revision, is_tombstone, key, create_revision, version, len: record_len } = *record;
+        check_order(self.newest(), revision)?;
+        self.key_bytes.extend_from_slice(key);
+        let key_end = self.key_bytes.len();
+        self.records.push(Gathered { revision, create_revision, version, key_end, record_len, is_tombstone });
+        Ok(())
+    }
+
+    /// The revision of the last record.
+    pub fn newest(&self) -> Option<Revision> {
+        self.records.last().map(|record| record.revision)
+    }
+
+    fn key(&self, at: usize) -> &[u8] {
+        let start = at.checked_sub(1).map_or(0, |before| self.records[before].key_end);
+        &self.key_bytes[start..self.records[at].key_end]
+    }
+
+    /// Groups the records by shard, each in revision order. Shard `n` ends before `bounds[n]`.
+    fn into_shards(self, bounds: &[Vec<u8>]) -> Sharded {
+        let shard = |at| {
+            let key = self.key(at);
+            bounds.partition_point(|bound| bound.as_slice() <= key)
+        };
+        let shards: Vec<usize> = (0..self.records.len()).map(shard).collect();
+        // A counting sort. Each shard's end moves down to its start.
+        let mut starts = vec![0; bounds.len() + 2];
+        shards.iter().for_each(|shard| starts[*shard] += 1);
+        (1..starts.len()).for_each(|shard| starts[shard] += starts[shard - 1]);
+        let mut order = vec![0; shards.len()];
+        for (at, shard) in shards.into_iter().enumerate().rev() {
+            starts[shard] -= 1;
+            order[starts[shard]] = at;
+        }
+        let mut key_bytes = Vec::with_capacity(self.key_bytes.len());
+        let moved = |at| {
+            key_bytes.extend_from_slice(self.key(at));
+            Gathered { key_end: key_bytes.len(), ..self.records[at] }
+        };
+        Sharded { all: Self { records: order.into_iter().map(moved).collect(), key_bytes }, starts }
+    }
+}
+
+struct Sharded {
+    all: Records,
+    /// Where each shard starts in `all`, and where the last one ends.
+    starts: Vec<usize>,
+}
+
+impl Sharded {
+    fn shard(&self, shard: usize) -> impl Iterator<Item = (&[u8], &Gathered)> {
+        (self.starts[shard]..self.starts[shard + 1]).map(|at| (self.all.key(at), &self.all.records[at]))
+    }
+}
+
 impl Restorer {
-    const MERGE_RECORDS_MIN: usize = 1 << 16;
+    const MERGE_RECORDS_MIN: usize = 1 << 18;
     const MERGE_KEY_BYTES: usize = 1 << 28;
+    const SHARD_RECORDS: usize = 1 << 13;
+    const SHARDS_MAX: usize = 256;
+    const SAMPLES_PER_SHARD: usize = 8;
 
     /// A restorer without records.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// A restorer that sorts and merges on `workers`. The index does not depend on them.
+    pub fn with_workers(workers: Workers) -> Self {
+        Self { workers, ..Self::default() }
     }
 
     /// Takes the next record.
@@ -78,75 +159,99 @@ impl Restorer {
     /// # Errors
     /// [`OutOfOrder`] if its revision is not above that of the record before.
     pub fn record(&mut self, record: &Record<'_>) -> Result<(), OutOfOrder> {
-        let revision = record.revision;
-        if let Some(previous) = self.newest.filter(|previous| *previous >= revision) {
-            return Err(OutOfOrder { revision, previous });
+        check_order(self.newest, record.revision)?;
+        self.newest = Some(record.revision);
+        self.make_room(1, record.key.len());
+        if self.gathered.last().is_none_or(|last| last.records.len() >= Self::SHARD_RECORDS) {
+            self.gathered.push(Records::default());
         }
-        self.newest = Some(revision);
-        if self.gathered.len() >= self.merged_keys.max(Self::MERGE_RECORDS_MIN)
-            || self.key_bytes.len() >= Self::MERGE_KEY_BYTES
-        {
-            self.merge();
-        }
-        let position =
-            |len| u32::try_from(len).expect("a value of bolt is below 2 GiB, and a key is part of it");
-        self.gathered.push(Gathered {
-            window: Window::default(),
-            key_start: position(self.key_bytes.len()),
-            key_len: position(record.key.len()),
-            revision,
-            create_revision: record.create_revision,
-            version: record.version,
-            record_len: record.len,
-            is_tombstone: record.is_tombstone,
-        });
-        self.key_bytes.extend_from_slice(record.key);
+        self.gathered.last_mut().expect("pushed above if there was none").push(record)
+    }
+
+    /// Takes the next records; errors as [`Restorer::record`].
+    pub fn append(&mut self, mut records: Records) -> Result<(), OutOfOrder> {
+        let Some(first) = records.records.first() else { return Ok(()) };
+        check_order(self.newest, first.revision)?;
+        self.newest = records.newest();
+        self.make_room(records.records.len(), records.key_bytes.len());
+        records.records.shrink_to_fit();
+        records.key_bytes.shrink_to_fit();
+        self.gathered.push(records);
         Ok(())
     }
 
     /// The index of all records taken.
     pub fn finish(mut self) -> Index {
-        self.merge();
+        self.merge(Self::SHARD_RECORDS);
         let live_keys = self.leaves.iter().map(Leaf::live_len).sum();
         Index { tree: Tree::build(self.leaves), live_keys: AtomicUsize::new(live_keys) }
     }
 
-    fn merge(&mut self) {
-        let bytes = &self.key_bytes;
-        sort(&mut self.gathered, bytes, 0);
-        let mut known = LeafReader::new(std::mem::take(&mut self.leaves));
-        let mut merged = LeafBuilder::default();
-        for records in self.gathered.chunk_by(|a, b| a.key(bytes) == b.key(bytes)) {
-            let (first, rest) = records.split_first().expect("chunks are not empty");
-            let key = first.key(bytes);
-            while let Some(smaller) = known.next_if(|other| other < key) {
-                merged.push(known.key(), smaller);
-            }
-            let mut history = match known.next_if(|other| other == key) {
-                Some(mut history) => {
-                    first.add_to(&mut history);
-                    history
-                }
-                None => first.history(),
-            };
-            rest.iter().for_each(|record| record.add_to(&mut history));
-            merged.push(key, history);
+    fn make_room(&mut self, records: usize, key_bytes: usize) {
+        if self.gathered_records >= self.merged_keys.max(Self::MERGE_RECORDS_MIN)
+            || self.gathered_key_bytes >= Self::MERGE_KEY_BYTES
+        {
+            self.merge(Self::SHARD_RECORDS);
         }
-        while let Some(history) = known.next_if(|_| true) {
-            merged.push(known.key(), history);
-        }
-        self.leaves = merged.finish();
+        self.gathered_records += records;
+        self.gathered_key_bytes += key_bytes;
+    }
+
+    /// Keys that cut the gathered records into shards of about `shard_records`, from a sample.
+    fn bounds(&self, shard_records: usize) -> Vec<Vec<u8>> {
+        let stride = shard_records.max(self.gathered_records / Self::SHARDS_MAX) / Self::SAMPLES_PER_SHARD;
+        let all = self.gathered.iter().flat_map(|part| (0..part.records.len()).map(move |at| (part, at)));
+        let mut sample: Vec<&[u8]> = all.step_by(stride | 1).map(|(part, at)| part.key(at)).collect();
+        sample.sort_unstable();
+        sample.into_iter().step_by(Self::SAMPLES_PER_SHARD).skip(1).map(<[u8]>::to_vec).collect()
+    }
+
+    fn merge(&mut self, shard_records: usize) {
+        let bounds = self.bounds(shard_records);
+        let parts = self.workers.map(self.gathered.drain(..), |part| part.into_shards(&bounds));
+        let mut known: Vec<_> =
+            bounds.iter().rev().map(|bound| split_leaves(&mut self.leaves, bound)).collect();
+        known.push(std::mem::take(&mut self.leaves));
+        let merged = self.workers.map(known.into_iter().rev().enumerate(), |(shard, known)| {
+            let (keys, records): (Vec<_>, Vec<_>) = parts.iter().flat_map(|part| part.shard(shard)).unzip();
+            merge_shard(known, &keys, &records)
+        });
+        self.leaves = merged.into_iter().flatten().collect();
         self.merged_keys = self.leaves.iter().map(Leaf::len).sum();
-        self.gathered.clear();
-        self.key_bytes.clear();
+        (self.gathered_records, self.gathered_key_bytes) = (0, 0);
     }
 }
 
-impl Gathered {
-    fn key<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
-        &bytes[self.key_start as usize..][..self.key_len as usize]
+/// Adds `records`, which have `keys` and are in revision order, to `leaves`.
+fn merge_shard(mut leaves: Vec<Leaf>, keys: &[&[u8]], records: &[&Gathered]) -> Vec<Leaf> {
+    let mut sorted = order(keys).map(|at| (keys[at], records[at])).peekable();
+    let Some((first_key, _)) = sorted.peek() else { return leaves };
+    let mut known = LeafReader::new(split_leaves(&mut leaves, first_key));
+    let mut merged = LeafBuilder::default();
+    while let Some((key, first)) = sorted.next() {
+        while let Some(smaller) = known.next_if(|other| other < key) {
+            merged.push(known.key(), smaller);
+        }
+        let mut history = match known.next_if(|other| other == key) {
+            Some(mut history) => {
+                first.add_to(&mut history);
+                history
+            }
+            None => first.history(),
+        };
+        while let Some((_, record)) = sorted.next_if(|(other, _)| *other == key) {
+            record.add_to(&mut history);
+        }
+        merged.push(key, history);
     }
+    while let Some(history) = known.next_if(|_| true) {
+        merged.push(known.key(), history);
+    }
+    leaves.append(&mut merged.finish());
+    leaves
+}
 
+impl Gathered {
     /// The history of a key whose oldest record is this one.
     fn history(&self) -> History {
         if self.is_tombstone {
@@ -170,48 +275,6 @@ impl Gathered {
         }
     }
 }
-
-/// Eight bytes of a key as a number, and how many of them there are: two compare as the bytes do.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Window(u64, u8);
-
-impl Window {
-    fn new(key: &[u8], start: usize) -> Self {
-        let rest = &key[start.min(key.len())..];
-        if let Some(bytes) = rest.first_chunk() {
-            return Self(u64::from_be_bytes(*bytes), 8);
-        }
-        let mut bytes = [0; 8];
-        bytes[..rest.len()].copy_from_slice(rest);
-        Self(u64::from_be_bytes(bytes), rest.len() as u8)
-    }
-}
-
-/// Sorts records, whose keys are the same up to `start`, by key and revision.
-///
-/// Eight bytes at a time: keys have long beginnings in common, and comparing them whole would read each one, all over the
-/// memory, some twenty times.
-fn sort(records: &mut [Gathered], bytes: &[u8], start: usize) {
-    if records.len() <= FEW_RECORDS || start >= WINDOWS_END {
-        let rest = |record: &Gathered| &record.key(bytes)[start.min(record.key_len as usize)..];
-        records.sort_unstable_by(|a, b| rest(a).cmp(rest(b)).then(a.revision.cmp(&b.revision)));
-        return;
-    }
-    for record in &mut *records {
-        record.window = Window::new(record.key(bytes), start);
-    }
-    records.sort_unstable_by_key(|record| (record.window, record.revision));
-    for same in records.chunk_by_mut(|a, b| a.window == b.window) {
-        if same.len() > 1 && same[0].window.1 == 8 {
-            sort(same, bytes, start + 8);
-        }
-    }
-}
-
-/// Records that are not worth a round of their own.
-const FEW_RECORDS: usize = 16;
-/// Bounds the recursion, for the sake of keys that are very long.
-const WINDOWS_END: usize = 256;
 
 #[cfg(test)]
 mod tests {
@@ -265,21 +328,10 @@ mod tests {
         let (revision, previous) = (Revision::new(7, 0), Revision::new(7, 0));
         assert_eq!(restorer.record(&record(7, b"l", 7, 1)), Err(OutOfOrder { revision, previous }));
         assert!(restorer.record(&record(6, b"l", 6, 1)).is_err());
-    }
-
-    #[test]
-    fn records_are_sorted_by_key_and_revision_whatever_their_keys_have_in_common() {
-        let mut prng = stdx::prng::Prng::new(1);
-        let shared = [b"".as_slice(), b"/registry", &[0; 300], &[b'x'; 16]];
-        let mut restorer = Restorer::new();
-        for main in 2..3000 {
-            let mut key = shared[prng.below(4) as usize].to_vec();
-            key.extend((0..prng.below(12)).map(|_| prng.below(2) as u8));
-            restorer.record(&record(main, &key, main, 1)).unwrap();
-        }
-        let (mut records, bytes) = (restorer.gathered, restorer.key_bytes);
-        sort(&mut records, &bytes, 0);
-        assert!(records.is_sorted_by_key(|record| (record.key(&bytes).to_vec(), record.revision)));
+        let mut records = Records::default();
+        records.push(&record(7, b"l", 7, 1)).unwrap();
+        assert!(records.push(&record(7, b"m", 7, 1)).is_err());
+        assert_eq!(restorer.append(records), Err(OutOfOrder { revision, previous }));
     }
 
     #[test]
@@ -291,12 +343,14 @@ mod tests {
                 let key = &keys[usize::try_from(main * main % 50).unwrap()];
                 restorer.record(&record(main, key, main, i64::from(main % 5 != 0))).unwrap();
                 if main % merge_every == 0 {
-                    restorer.merge();
+                    restorer.merge(8);
                 }
             }
             restorer.finish().tree.pairs()
         };
         let whole = restore(1000);
+        assert_eq!(whole, restore(150));
+        assert_eq!(whole, restore(23));
         assert_eq!(whole, restore(7));
         assert_eq!(whole, restore(1));
     }
