@@ -131,8 +131,8 @@ impl Watches {
                 local.watch_stats.sends.observe(nanoseconds(took));
                 local.watch_stats.sends_per_event.observe(each);
             }
-            rests_until =
-                (rests_until.max(begin) + rest_after(took, messages)).min(Instant::now() + LONGEST_REST);
+            rests_until = (rests_until.max(begin) + rest_after(took, messages, events))
+                .min(Instant::now() + LONGEST_REST);
             match outcome {
                 Ok(true) => yield_now().await,
                 Ok(false) => {
@@ -427,11 +427,15 @@ fn count(hub: &Hub, local: &Local) {
 
 /// How long new revisions may wait after a step. Waiting saves only the cost per message: time in which the thread was
 /// preempted, waited for the disk or read history must not be multiplied.
-fn rest_after(took: Duration, messages: u32) -> Duration {
-    took.min(MESSAGE_COST_MAX * messages) * REST
+fn rest_after(took: Duration, messages: u32, events: u64) -> Duration {
+    let events = u32::try_from(events).unwrap_or(u32::MAX).min(messages.saturating_mul(COUNTED_EVENTS_MAX));
+    took.min(EVENT_COST_MAX * events) * REST
 }
 
-const MESSAGE_COST_MAX: Duration = Duration::from_micros(3);
+/// Per message. The events of a longer one are shared, not copied.
+const COUNTED_EVENTS_MAX: u32 = 16;
+/// The most that sending one event to one watcher is taken to cost.
+const EVENT_COST_MAX: Duration = Duration::from_micros(3);
 /// Rest after the newest revision was told, in parts of the time that took.
 const REST: u32 = 4;
 /// However many watchers there are.
@@ -448,8 +452,8 @@ mod tests {
     #[test]
     fn a_stalled_step_does_not_delay_later_events() {
         let stall = Duration::from_millis(25);
-        assert!(rest_after(stall, 1) < SHORTEST_REST);
-        assert!(rest_after(stall, 500) < stall / 4);
-        assert_eq!(rest_after(stall, 25_000), stall * REST);
+        assert!(rest_after(stall, 1, 1024) < SHORTEST_REST);
+        assert!(rest_after(stall, 500, 500) < stall / 4);
+        assert_eq!(rest_after(stall, 1000, 10_000), stall * REST);
     }
 }
