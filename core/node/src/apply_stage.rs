@@ -306,9 +306,12 @@ impl ApplyStage {
         }
     }
 
-    /// Tasks for the writer, in order.
-    pub fn take_tasks(&mut self) -> Vec<Task> {
-        std::mem::take(&mut self.tasks)
+    /// Tasks for the writer, in order, up to the first commit that would put the backend ahead of the WAL (contract C3).
+    pub fn take_tasks(&mut self, wal_index: LogIndex) -> Vec<Task> {
+        let is_ahead =
+            |task: &Task| matches!(task, Task::Commit(frozen) if frozen.consistent.index > wal_index);
+        let ready = self.tasks.iter().position(is_ahead).unwrap_or(self.tasks.len());
+        self.tasks.drain(..ready).collect()
     }
 
     /// A snapshot whose state is durable in the backend now, to be written into the log.

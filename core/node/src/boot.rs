@@ -619,6 +619,8 @@ fn restore_raft(
         election_ticks: config.timing.election_ticks,
         has_pre_vote: config.timing.has_pre_vote,
         uncommitted_bytes_max: UNAPPLIED_BYTES_MAX,
+        // A follower with a slow disk acknowledges late, and serves its clients from what is in flight. Go queues 4,096.
+        inflight: raft::InflightLimits { messages: 4000, bytes: 64 << 20 },
         // Members that start together must not all stand for election together.
         seed: own.0 ^ config.now_ms.rotate_left(32),
         ..raft::Config::new(own)

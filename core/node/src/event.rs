@@ -59,6 +59,8 @@ pub enum Event {
     TransferSkipped { leader: Option<MemberId> },
     /// A leader that shuts down transfers its leadership to this member.
     TransferStarted(MemberId),
+    /// The leader transfers its leadership, because an entry needed `lag` to reach its WAL, far longer than to commit.
+    SlowDiskTransfer { to: MemberId, lag: Duration },
     /// Another member leads.
     TransferFinished { leader: MemberId, took: Duration },
     /// No voter is connected, or none took over in time.

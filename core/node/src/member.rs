@@ -3,6 +3,7 @@
 use crate::apply_stage::ApplyStage;
 use crate::carry_over::CarryOver;
 use crate::changes::ConfChanges;
+use crate::commit_updates::CommitPacer;
 use crate::event::Event;
 use crate::failover::FastFailover;
 use crate::internal_proposals::InternalProposals;
@@ -15,6 +16,7 @@ use crate::publisher::Publisher;
 use crate::reads::{self, Reads};
 use crate::replica::{Phase, Replica};
 use crate::shutdown::Shutdown;
+use crate::slow_disk::SlowDisk;
 use crate::ticker::Ticker;
 use crate::transfer::Transfers;
 use auth::Tokens;
@@ -43,6 +45,8 @@ pub struct Member {
     transfers: Transfers,
     publisher: Publisher,
     failover: FastFailover,
+    commit_pacer: CommitPacer,
+    slow_disk: SlowDisk,
     shutdown: Shutdown,
 }
 
@@ -50,10 +54,11 @@ impl Member {
     pub(crate) fn new(
         settings: Settings,
         ids: RequestIds,
-        raft: Raft,
+        mut raft: Raft,
         log: LogStage,
         apply: ApplyStage,
     ) -> Self {
+        raft.enable_pipelining();
         Self {
             ticker: Ticker::new(&settings.timing),
             internal: InternalProposals::new(&settings.policy),
@@ -66,6 +71,8 @@ impl Member {
             transfers: Transfers::default(),
             publisher: Publisher::default(),
             failover: FastFailover::default(),
+            commit_pacer: CommitPacer::default(),
+            slow_disk: SlowDisk::default(),
             shutdown: Shutdown::default(),
         }
     }
@@ -74,6 +81,11 @@ impl Member {
     /// (`--fast-failover=false`). Call it after each boot.
     pub fn disable_fast_failover(&mut self) {
         self.failover.is_disabled = true;
+    }
+
+    /// Makes a leader with a slow disk keep its leadership (`--slow-disk-transfer=false`). Call it after each boot.
+    pub fn disable_slow_disk_transfer(&mut self) {
+        self.slow_disk.is_disabled = true;
     }
 
     /// Takes an input. Several inputs may be handed over before the outputs are polled: they become one batch.
@@ -254,6 +266,8 @@ impl Member {
         self.changes.propose_changes(replica, now);
         self.internal.propose_due(replica, &mut self.primary_lessor, now);
         self.reads.request_index(replica, now);
+        self.slow_disk.transfer_if_slow(replica, now);
+        self.commit_pacer.flush(&mut replica.raft, now);
     }
 
     /// Takes what is new from Raft; false if nothing is.
@@ -303,7 +317,7 @@ impl Member {
         if matches!(replica.phase(), Phase::Stopping | Phase::Draining) {
             replica.apply.cut_rest();
         }
-        for task in replica.apply.take_tasks() {
+        for task in replica.apply.take_tasks(replica.raft.durable_index()) {
             replica.outbox.push(Output::Backend(task));
         }
         if let Some(snapshot) = replica.apply.take_snapshot() {
@@ -334,6 +348,7 @@ impl Member {
         let times = [
             replica.apply.wake_at(),
             self.ticker.wake_at(),
+            self.commit_pacer.wake_at(),
             self.reads.retry_at(),
             self.internal.wake_at(),
             self.primary_lessor.wake_at(replica, now),

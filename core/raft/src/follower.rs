@@ -69,7 +69,9 @@ impl Raft {
             self.record_conflict(received);
         }
         if let Some(index) = self.log.maybe_append(prev, &received.entries, received.commit)? {
-            self.send(Message { index, ..answer });
+            if self.acknowledges(received, committed) {
+                self.send(Message { index, ..answer });
+            }
             return Ok(());
         }
         // The logs part somewhere before: say where they can agree at most, so that the leader skips the rest.

@@ -14,6 +14,9 @@ use types::LogIndex;
 impl Raft {
     pub(crate) fn tick_leader(&mut self) {
         self.heartbeat_elapsed += 1;
+        if let Some(pipeline) = &mut self.pipeline {
+            pipeline.checked.clear();
+        }
         if self.election_elapsed >= self.config.election_ticks {
             self.election_elapsed = 0;
             if self.config.checks_quorum {
@@ -45,7 +48,11 @@ impl Raft {
 
     pub(crate) fn step_leader(&mut self, kind: MessageType, received: Message) -> Result<(), Error> {
         match kind {
-            MessageType::MsgProp => return self.append_proposals(received.entries),
+            MessageType::MsgProp => {
+                self.append_proposals(received.entries)?;
+                self.awaits(received.from, self.log.last());
+                return Ok(());
+            }
             MessageType::MsgReadIndex => {
                 let from = if received.from == 0 { self.id } else { received.from };
                 self.lead_read(ReadRequest { from, entries: received.entries });
@@ -97,7 +104,10 @@ impl Raft {
         }
         self.pending_conf_index = pending;
         self.append(entries)?;
-        self.broadcast_append();
+        match &mut self.pipeline {
+            Some(pipeline) => pipeline.has_entries = true,
+            None => self.broadcast_append(),
+        }
         Ok(())
     }
 
@@ -127,7 +137,7 @@ impl Raft {
         }
     }
 
-    fn broadcast_heartbeat(&mut self) {
+    pub(crate) fn broadcast_heartbeat(&mut self) {
         let context = self.reads.context();
         for position in 0..self.tracker.members().len() {
             let progress = &mut self.tracker.members_mut()[position];
@@ -136,13 +146,15 @@ impl Raft {
             }
             // It may have more entries than are known to match: those must not be committed by this.
             let commit = progress.matched.min(self.log.committed());
-            progress.sent_commit = commit;
+            if self.pipeline.is_none() || commit > progress.sent_commit {
+                progress.sent_commit = commit;
+            }
             let heartbeat = message(MessageType::MsgHeartbeat, progress.id);
             self.send(Message { commit, context: context.clone(), ..heartbeat });
         }
     }
 
-    fn send_append(&mut self, to: u64) {
+    pub(crate) fn send_append(&mut self, to: u64) {
         if let Some(position) = self.position(to) {
             self.maybe_send_append(position, Empty::Send);
         }
@@ -240,7 +252,7 @@ impl Raft {
     }
 
     /// Sends entries as long as there are some and the member may be sent more.
-    fn send_all(&mut self, to: u64) {
+    pub(crate) fn send_all(&mut self, to: u64) {
         if let Some(position) = self.position(to) {
             while self.maybe_send_append(position, Empty::Skip) {}
         }
@@ -289,14 +301,21 @@ impl Raft {
         }
         let can_raise_commit = progress.can_raise_commit(self.log.committed());
         let is_other = from != self.id;
-        if self.maybe_commit() {
+        let has_committed = self.maybe_commit();
+        if has_committed {
             self.release_early_reads();
-            self.broadcast_append();
-        } else if is_other && can_raise_commit {
-            self.send_append(from);
         }
-        if is_other {
-            self.send_all(from);
+        if let Some(pipeline) = &mut self.pipeline {
+            pipeline.has_entries = true;
+        } else {
+            if has_committed {
+                self.broadcast_append();
+            } else if is_other && can_raise_commit {
+                self.send_append(from);
+            }
+            if is_other {
+                self.send_all(from);
+            }
         }
         let has_all = self.tracker.progress(from).is_some_and(|progress| progress.matched == self.log.last());
         if from == self.transferee && has_all {
@@ -315,9 +334,14 @@ impl Raft {
         let last = self.log.last();
         let Some(progress) = self.tracker.progress_mut(response.from) else { return };
         progress.is_recently_active = true;
-        progress.is_paused = false;
-        if progress.matched < last || progress.state == ProgressState::Probe {
-            self.send_append(response.from);
+        let may_lag = progress.matched < last || progress.state == ProgressState::Probe;
+        if !may_lag || self.checks_for_loss(response.from) {
+            if let Some(progress) = self.tracker.progress_mut(response.from) {
+                progress.is_paused = false;
+            }
+            if may_lag {
+                self.send_append(response.from);
+            }
         }
         let Some(number) = response.context.as_deref().and_then(number_of) else { return };
         self.reads.acknowledge(response.from, number);
@@ -346,13 +370,16 @@ impl Raft {
     }
 
     fn begin_read(&mut self, request: ReadRequest) {
-        if self.tracker.has_sole_voter() && self.tracker.is_voter(self.id) {
+        if self.is_sole_voter() || self.confirms_own_read(request.from) {
             let commit = self.log.committed();
             return self.answer_read(request, commit);
         }
         self.reads.push(self.log.committed(), request);
         self.reads.acknowledge(self.id, self.reads.newest());
-        self.broadcast_heartbeat();
+        match &mut self.pipeline {
+            Some(pipeline) => pipeline.has_reads = true,
+            None => self.broadcast_heartbeat(),
+        }
     }
 
     fn release_early_reads(&mut self) {
@@ -367,6 +394,7 @@ impl Raft {
             self.read_states.push(ReadState { index: LogIndex(index), context });
             return;
         }
+        self.awaits(request.from, index);
         let answer = message(MessageType::MsgReadIndexResp, request.from);
         self.send(Message { index, entries: request.entries, ..answer });
     }

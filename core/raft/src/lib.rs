@@ -13,6 +13,7 @@
 //! [`Raft::take_persist`] is what must become durable; its [`Completion`] carries the answers that rest on it, a
 //! leader's vote for itself and its own acknowledgements among them, so nothing counts before it is durable (contract
 //! C3). Committed entries come out of [`Raft::take_committed`], in order, and only up to the locally durable index.
+//! Members use [`Raft::enable_pipelining`], which batches messages and lifts that limit.
 //!
 //! Configurations are changed by one member at a time. Joint configurations have their place in the format and in
 //! `tracker.rs`, and are refused: etcd never makes one.
@@ -26,6 +27,7 @@ mod follower;
 mod leader;
 mod log;
 mod message;
+mod pipeline;
 mod progress;
 mod raft;
 mod read_index;
@@ -34,5 +36,6 @@ mod tracker;
 pub use bootstrap::{Peer, bootstrap};
 pub use config::{Completion, Config, DiskRead, Error, Persist, ReadState, Restored, Role, Status};
 pub use event::{Cause, Event, EventKind};
+pub use pipeline::CommitUpdates;
 pub use progress::{InflightLimits, Inflights, Progress, ProgressState};
 pub use raft::Raft;

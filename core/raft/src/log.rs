@@ -38,7 +38,7 @@ struct Batch {
 ///
 /// Invariants:
 /// - `start.index <= applied <= applying <= committed <= last`;
-/// - `start.index <= durable <= persisting <= last`, and `applying <= durable`;
+/// - `start.index <= durable <= persisting <= last`, and `applying <= durable` unless pipelined;
 /// - `entries` are the indices `cached_first..=last` without a gap, and `cached_first <= durable + 1`: only what is
 ///   durable is evicted (contract C16);
 /// - `terms` has the first index of every run of one term behind `start`, ascending in both;
@@ -66,6 +66,8 @@ pub(crate) struct Log {
     applying_bytes: u64,
     applying_bytes_max: u64,
     is_applying_paused: bool,
+    /// Apply may pass `durable` while `cached_bytes` is below this.
+    ahead_bytes_max: u64,
 }
 
 impl Log {
@@ -99,6 +101,7 @@ impl Log {
             applying_bytes: 0,
             applying_bytes_max,
             is_applying_paused: false,
+            ahead_bytes_max: 0,
         };
         for entry in entries {
             let last = log.last_id();
@@ -488,16 +491,27 @@ impl Log {
         true
     }
 
-    /// The last entry that may be handed to apply: committed and durable here.
+    /// Lets apply pass the durable index while fewer than `bytes_max` are in memory. Only durable entries are evicted, so
+    /// a hung disk ends that.
+    pub fn apply_ahead(&mut self, bytes_max: u64) {
+        self.ahead_bytes_max = bytes_max;
+    }
+
+    /// The last entry that may be handed to apply. A configuration change waits for the local fsync, so that a member
+    /// never acts on a configuration that is not in its WAL.
     fn appliable(&self) -> u64 {
-        self.committed.min(self.durable)
+        if self.cached_bytes >= self.ahead_bytes_max {
+            return self.committed.min(self.durable);
+        }
+        let volatile_change = self.conf_changes.iter().find(|index| **index > self.durable);
+        volatile_change.map_or(self.committed, |index| self.committed.min(index - 1))
     }
 
     pub fn has_committed_to_apply(&self) -> bool {
         !self.is_applying_paused && self.incoming.is_none() && self.applying < self.appliable()
     }
 
-    /// Hands out committed and durable entries, each once; [`Slice::OnDisk`] if the next one was evicted.
+    /// Hands out committed entries, each once; [`Slice::OnDisk`] if the next one was evicted.
     pub fn take_committed(&mut self) -> Slice {
         if !self.has_committed_to_apply() {
             return Slice::Here(Vec::new());

@@ -4,6 +4,7 @@ use crate::config::{Completion, Config, DiskRead, Error, Persist, ReadState, Res
 use crate::event::{Event, EventKind};
 use crate::log::{EntryId, Log, Slice};
 use crate::message::{has_no_term, is_from_leader, is_local, is_response, message, waits_for_disk};
+use crate::pipeline::Pipeline;
 use crate::progress::Progress;
 use crate::read_index::{ReadQueue, ReadRequest};
 use crate::tracker::Tracker;
@@ -59,6 +60,8 @@ pub struct Raft {
     pub(crate) events: VecDeque<Event>,
     /// The leader as of the last [`EventKind::LeaderChanged`].
     pub(crate) reported_leader: u64,
+    /// See [`Raft::enable_pipelining`].
+    pub(crate) pipeline: Option<Pipeline>,
 }
 
 impl Raft {
@@ -107,6 +110,7 @@ impl Raft {
             disk_read_from: None,
             events: VecDeque::new(),
             reported_leader: 0,
+            pipeline: None,
             config,
         };
         raft.record(EventKind::Configured(raft.conf_state()));
@@ -444,7 +448,7 @@ impl Raft {
         Ok(outgoing)
     }
 
-    /// Takes the next committed entries, each once; they are durable here. At most
+    /// Takes the next committed entries, each once; unless pipelined, they are durable here. At most
     /// [`Config::applying_bytes_max`] are on the way before [`Raft::applied`].
     pub fn take_committed(&mut self) -> Vec<Entry> {
         if !self.committed_from_disk.is_empty() {
@@ -537,18 +541,24 @@ impl Raft {
         } else if message.term == 0 {
             message.term = self.term;
         }
-        if !waits_for_disk(kind) {
+        // A candidate could otherwise win a term that a crash makes it forget, and win it again with other entries. And a
+        // member whose disk hangs must not disturb elections.
+        let is_held =
+            self.pipeline.is_some() && matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
+        if !waits_for_disk(kind) && !is_held {
             assert_ne!(message.to, self.id, "only acknowledgements and votes go to oneself");
             self.messages.push(message);
             return;
         }
-        // A leader acknowledges its own entries once for all that become durable together.
+        // Entries that become durable together are acknowledged once.
         if kind == MessageType::MsgAppResp
-            && message.to == self.id
+            && (message.to == self.id || self.pipeline.is_some())
             && let Some(last) = self.messages_after_persist.last_mut()
             && (last.to, last.r#type, last.term) == (message.to, message.r#type, message.term)
+            && !last.reject
+            && !message.reject
         {
-            *last = message;
+            last.index = last.index.max(message.index);
             return;
         }
         self.messages_after_persist.push(message);
@@ -571,6 +581,9 @@ impl Raft {
         self.pending_conf_index = 0;
         self.uncommitted_bytes = 0;
         self.reads = ReadQueue::default();
+        if let Some(pipeline) = &mut self.pipeline {
+            *pipeline = Pipeline::default();
+        }
     }
 
     /// Drops from memory what is on disk and not needed soon.

@@ -74,7 +74,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
             .uint("bootstrap-defrag-threshold-megabytes")
             .saturating_mul(1 << 20),
         compaction_pause: config.compaction_sleep_interval,
-        net_threads: net_threads(),
+        net_threads: net_threads(config)?,
         never_sync: config.unsafe_no_fsync,
         locks_pages: config.settings.bool("memory-mlock"),
     })
@@ -246,10 +246,15 @@ fn progress_interval(config: &Config) -> Duration {
     }
 }
 
-/// One for each processor, at most four: a thread serves more than the log can take.
-fn net_threads() -> NonZeroUsize {
-    let processors = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
-    processors.min(const { NonZeroUsize::new(4).expect("four is not zero") })
+/// `--network-threads`. The default is capped because each thread with watchers decodes every write, and each one with
+/// waiting clients costs the Raft thread a wake-up per batch.
+fn net_threads(config: &Config) -> Result<NonZeroUsize, String> {
+    let threads = match config.settings.uint("network-threads") {
+        0 => std::thread::available_parallelism().map_or(1, |cpus| cpus.get().min(8)),
+        threads @ 1..=256 => threads as usize,
+        threads => return Err(format!("--network-threads is {threads}; use 1 to 256, or 0 for the default")),
+    };
+    Ok(NonZeroUsize::new(threads).unwrap_or(NonZeroUsize::MIN))
 }
 
 fn boot_config(config: &Config) -> Result<BootConfig, String> {

@@ -2,6 +2,7 @@
 
 use crate::backend_log::BackendLog;
 use crate::backend_thread::{self, BackendQueue};
+use crate::embedded::Extensions;
 use crate::fail_points::reach;
 use node::{BootConfig, BootError, Booted, CarryOver};
 use std::io;
@@ -17,8 +18,7 @@ pub(crate) struct NodeFactory {
     pub disk: Arc<dyn Disk>,
     /// Rest between two batches of a compaction.
     pub compaction_pause: Duration,
-    /// `--fast-failover=false`.
-    pub disables_fast_failover: bool,
+    pub extensions: Extensions,
 }
 
 impl NodeFactory {
@@ -51,7 +51,10 @@ impl NodeFactory {
                  if the cluster has v2 keys, replace this member"
             );
         }
-        if self.disables_fast_failover {
+        if self.extensions.disables_slow_disk_transfer {
+            booted.member.disable_slow_disk_transfer();
+        }
+        if self.extensions.disables_fast_failover {
             booted.member.disable_fast_failover();
         }
         os::purge_heap();

@@ -126,6 +126,12 @@ fn write_cluster_event(own: MemberId, event: Event) {
                 "skipped leadership transfer{reason}"
             );
         }
+        Event::SlowDiskTransfer { to, lag } => warn!(
+            "local-member-id" = %own,
+            "transferee-member-id" = %to,
+            "wal-lag" = ?lag,
+            "transferring leadership because the local disk is much slower than the quorum"
+        ),
         Event::TransferStarted(to) => v3rpc::log_transfer_started(own, to),
         Event::TransferFinished { leader, took } => v3rpc::log_transfer_finished(own, leader, took),
         Event::TransferFailed { has_timed_out } => {

@@ -1,12 +1,10 @@
-//! The thread that speaks with other members.
+//! The peer transport and the peer port, on the Raft thread.
 
 use crate::options::Options;
 use crate::running::StartError;
-use grpc::{
-    HttpConnection, HttpRequest, HttpResponse, Listener, Mailbox, NetPool, Server, Services, mailbox,
-};
+use grpc::{HttpConnection, HttpRequest, HttpResponse, Listener, NetPool, Server, Services};
 use node::{Input, View};
-use rafthttp::{Identity, Settings, ToPeers, Transport, lowest_release_with};
+use rafthttp::{Identity, Settings, Transport, lowest_release_with};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
 use std::rc::Rc;
@@ -27,14 +25,14 @@ thread_local! {
     static TRANSPORT: RefCell<Option<Rc<Transport>>> = const { RefCell::new(None) };
 }
 
-fn transport() -> Rc<Transport> {
+/// The transport; only on the Raft thread.
+pub(crate) fn transport() -> Rc<Transport> {
     TRANSPORT.with_borrow(Clone::clone).expect("it is there before anything is served")
 }
 
 /// The thread with everything about other members.
 pub(crate) struct Peers {
     pub pool: NetPool,
-    pub orders: Mailbox<ToPeers>,
 }
 
 impl Peers {
@@ -48,8 +46,7 @@ impl Peers {
         disk: Arc<dyn Disk>,
         acquaintances: Vec<(MemberId, Vec<String>)>,
     ) -> Result<Self, StartError> {
-        let pool = NetPool::start(NonZeroUsize::MIN, "peer")?;
-        let (orders, mut received) = mailbox::<ToPeers>();
+        let pool = NetPool::start(NonZeroUsize::MIN, "raft")?;
         let settings = Settings {
             identity: Identity {
                 own: member.id,
@@ -69,14 +66,9 @@ impl Peers {
             let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
             let transport = Transport::new(settings, Box::new(deliver));
             TRANSPORT.set(Some(transport.clone()));
-            unwind::spawn_local(watch_releases(transport.clone(), member));
-            unwind::spawn_local(async move {
-                while let Some(batch) = received.next_batch().await {
-                    batch.into_iter().for_each(|order| transport.obey(order));
-                }
-            });
+            unwind::spawn_local(watch_releases(transport, member));
         });
-        Ok(Self { pool, orders })
+        Ok(Self { pool })
     }
 
     /// Answers other members on `listeners`; `local` is the thread's access to the member.

@@ -7,9 +7,9 @@ use crate::embedded::Extensions;
 use crate::joining;
 use crate::lifecycle::NodeFactory;
 use crate::measured_disk::MeasuredDisk;
-use crate::member_thread::{self, Driver, Notice};
 use crate::options::{Address, Options};
 use crate::peers::Peers;
+use crate::raft_loop::{Driver, Notice};
 use etcdhttp::Site;
 use grpc::{
     Draining, Listener, Mailbox, NetPool, Protocols, Security, Server, Services, SocketOptions, mailbox,
@@ -91,7 +91,7 @@ pub struct Running {
     client_addresses: Vec<SocketAddr>,
     /// Files of unix sockets.
     socket_files: Mutex<Vec<grpc::SocketFile>>,
-    /// Drives the member.
+    /// The WAL thread.
     thread: Mutex<Option<JoinHandle<()>>>,
     peers: NetPool,
     pending: Mutex<Option<Pending>>,
@@ -121,7 +121,7 @@ pub fn start(options: Options) -> Result<Running, StartError> {
     Scope::default().catch(|| assemble(options)).map_err(StartError::Failed)?
 }
 
-/// Makes a panic in the current scope halt the member thread. The network threads stop by themselves.
+/// Makes a panic in the current scope halt the member. The network threads stop by themselves.
 fn halt_on_panic(member: &Arc<Member>) {
     let member = Arc::downgrade(member);
     Scope::current().on_panic(move |panic| {
@@ -156,7 +156,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         config: node::BootConfig { joining: introduction.joining, ..options.boot.clone() },
         disk: disk.clone(),
         compaction_pause: options.compaction_pause,
-        disables_fast_failover: options.extensions.disables_fast_failover,
+        extensions: options.extensions.clone(),
     };
     let booted = factory.boot()?;
     let info = booted.info.clone();
@@ -188,11 +188,10 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         history_kept: factory.config.policy.auto_compaction,
         factory,
         member: member.clone(),
-        peers: peers.orders,
         mailboxes,
         notices,
     };
-    let thread = member_thread::spawn(driver, running_node)?;
+    let thread = crate::wal_thread::spawn(driver, running_node, &peers.pool)?;
     let (data_dir, enables_v2) = (options.boot.data_dir, options.extensions.enables_v2);
     peers.pool.run_on(0, move || crate::v2_tasks::spawn(local(), &data_dir, enables_v2));
     let site = site(options.site, &options.extensions, &member);
@@ -270,7 +269,7 @@ impl Running {
         let ended = match notice {
             Ok(Notice::Ready) => return Ok(()),
             Ok(Notice::Ended(ended)) => ended,
-            Err(_) => Ended::Failed("the member thread exited unexpectedly".into()),
+            Err(_) => Ended::Failed("the WAL thread exited unexpectedly".into()),
         };
         *self.ended.lock() = Some(ended.clone());
         match ended {
@@ -377,7 +376,7 @@ impl Running {
             match self.notices.lock().recv() {
                 Ok(Notice::Ended(ended)) => break ended,
                 Ok(Notice::Ready) => {}
-                Err(_) => break Ended::Failed("the member thread exited unexpectedly".into()),
+                Err(_) => break Ended::Failed("the WAL thread exited unexpectedly".into()),
             }
         };
         if let Some(thread) = self.thread.lock().take() {

@@ -183,9 +183,9 @@ fn a_panic_on_any_thread_stops_only_its_member() {
         let place = Place::new("bystander");
         let bystander = place.builder().start().unwrap();
         for (case, thread) in [
-            ("member", "member"),
+            ("member", "raft-0"),
             ("backend", "backend"),
-            ("peer", "peer-0"),
+            ("peer", "raft-0"),
             ("rpc", "net-"),
             ("page", "net-"),
             ("task", "net-"),

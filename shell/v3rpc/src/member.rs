@@ -12,6 +12,7 @@ use node::View;
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use types::{ClusterId, LeaseId, MemberId, RequestId, RequestIds};
@@ -135,6 +136,8 @@ pub struct Proposer {
 struct Queue {
     messages: Vec<ToNode>,
     sleeps: bool,
+    /// The task in [`Proposer::poll_ready`].
+    waker: Option<Waker>,
     /// Whether it has asked other members about reads and will be woken by their answer.
     is_asking: bool,
 }
@@ -146,9 +149,23 @@ impl Proposer {
         let can_wait = queue.is_asking && matches!(message, ToNode::ReadIndex { .. });
         queue.messages.push(message);
         if !can_wait && std::mem::take(&mut queue.sleeps) {
+            let waker = queue.waker.take();
             drop(queue);
-            self.wakeup.notify_one();
+            match waker {
+                Some(waker) => waker.wake(),
+                None => drop(self.wakeup.notify_one()),
+            }
         }
+    }
+
+    /// Ready once the queue is not empty: the sleep of [`Proposer::wait`] for a driver that is a task.
+    pub fn poll_ready(&self, cx: &Context<'_>, is_asking: bool) -> Poll<()> {
+        let mut queue = self.queue.lock();
+        if !queue.messages.is_empty() {
+            return Poll::Ready(());
+        }
+        (queue.sleeps, queue.is_asking, queue.waker) = (true, is_asking, Some(cx.waker().clone()));
+        Poll::Pending
     }
 
     /// Takes everything that waits into `taken`, sleeping at most `timeout` (`None`: for ever, zero: not at all) if

@@ -91,4 +91,18 @@ pub(super) const FLAGS: &[Flag] = &[
         "true",
         "Campaign at once when the leader's peer port refuses connections; false waits for the election timeout.",
     ),
+    Flag::new(
+        Section::Own,
+        "slow-disk-transfer",
+        Kind::Bool,
+        "true",
+        "Transfer leadership when this member's WAL fsync stays far slower than a quorum of its followers.",
+    ),
+    Flag::new(
+        Section::Own,
+        "network-threads",
+        Kind::Uint,
+        "0",
+        "Threads that serve clients, at most 256; 0 means one per CPU, up to 8.",
+    ),
 ];

@@ -1,4 +1,4 @@
-//! The thread that drives the member: everything that queued while the last sync ran becomes the next batch.
+//! The task that drives the member. It shares a thread with the peer sockets, and leaves fsyncs to the WAL thread (contract C12).
 
 use crate::apply_metrics::ApplyMetrics;
 use crate::changes::Changes;
@@ -7,17 +7,22 @@ use crate::fail_points::{self, reach};
 use crate::heartbeats::Heartbeats;
 use crate::lifecycle::{NodeFactory, RunningNode};
 use crate::node_log;
+use crate::peers::transport;
 use crate::running::Ended;
+use crate::wal_thread::WalQueue;
 use apply::Answer;
 use grpc::{Mailbox, Ticket};
 use membership::Cluster;
 use node::{Event, Failure, HistoryKept, Input, Output, Reply, SnapshotInstall, View};
 use rafthttp::ToPeers;
 use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::thread::JoinHandle;
+use std::task::Poll;
 use std::time::{Duration, Instant};
+use tokio::time::Sleep;
 use types::RequestId;
 use v3rpc::{Member, ToNet, ToNode};
 
@@ -34,43 +39,14 @@ pub(crate) enum Notice {
 pub(crate) struct Driver {
     pub factory: NodeFactory,
     pub member: Arc<Member>,
-    pub peers: Mailbox<ToPeers>,
     pub mailboxes: Vec<Mailbox<ToNet>>,
     pub notices: Sender<Notice>,
     /// What compactions of the member's own keep.
     pub history_kept: Option<HistoryKept>,
 }
 
-/// Starts the thread.
-pub(crate) fn spawn(driver: Driver, running_node: RunningNode) -> std::io::Result<JoinHandle<()>> {
-    unwind::spawn_thread("member", move || {
-        let notices = driver.notices.clone();
-        let changes =
-            Changes::new(driver.member.id, driver.member.cluster, running_node.node.applier().cluster());
-        let driver_threads = driver.mailboxes.len();
-        let mut running = Drive {
-            driver,
-            waiting: HashMap::new(),
-            taken: Vec::new(),
-            changes,
-            apply_metrics: ApplyMetrics::default(),
-            heartbeats: Heartbeats::default(),
-            cluster: None,
-            wake_at: None,
-            shows_views: vec![false; driver_threads],
-            unshown: None,
-            install: SnapshotInstall::default(),
-        };
-        let ended =
-            unwind::Scope::current().catch(|| running.live(running_node)).unwrap_or_else(Ended::Failed);
-        running.refuse_all(&Failure::Stopped);
-        // Nobody listens any more if the process is going away anyhow.
-        let _ = notices.send(Notice::Ended(ended));
-    })
-}
-
-struct Drive {
-    driver: Driver,
+pub(crate) struct RaftLoop {
+    pub driver: Driver,
     /// Who waits for a request, by its identity.
     waiting: HashMap<RequestId, (usize, Ticket)>,
     taken: Vec<ToNode>,
@@ -89,71 +65,72 @@ struct Drive {
 }
 
 /// How one life of the member ends.
-enum End {
+pub(crate) enum End {
     /// For good.
     Ended(Ended),
     /// A snapshot takes its place.
     Renewed,
 }
 
-impl Drive {
-    /// Drives the member, and whoever takes its place.
-    fn live(&mut self, running_node: RunningNode) -> Ended {
-        let mut running_node = running_node;
-        loop {
-            // Installing a snapshot discards queued failures, that of a panic included.
-            if let Some(panic) = unwind::Scope::current().failure() {
-                return Ended::Failed(panic);
-            }
-            let end = self.run(&mut running_node).unwrap_or_else(|reason| End::Ended(Ended::Failed(reason)));
-            if let End::Ended(ended) = end {
-                running_node.end();
-                return ended;
-            }
-            // Whether they were done is not known here any more.
-            self.refuse_all(&Failure::LeaderChanged);
-            self.wake_at = None;
-            self.apply_metrics.renew();
-            node_log::snapshot_install(&self.install, "applying snapshot");
-            reach("raftAfterSaveSnap");
-            reach("raftBeforeApplySnap");
-            let snapshots_applied = &self.driver.member.stats.member.snapshots_in_progress;
-            snapshots_applied.set(1);
-            let began = Instant::now();
-            let renewed = self.driver.factory.renew(running_node, &self.driver.member);
-            snapshots_applied.set(0);
-            match renewed {
-                Ok(new) => {
-                    node_log::snapshot_install(&self.install, "applied snapshot");
-                    running_node = new;
-                    if began.elapsed() >= self.driver.member.limits.request_timeout {
-                        self.refuse_queued();
-                    }
-                    reach("raftAfterApplySnap");
-                    reach("raftAfterWALRelease");
-                }
-                Err(reason) => return Ended::Failed(reason),
-            }
+impl RaftLoop {
+    pub fn new(driver: Driver, node: &node::Member) -> Self {
+        Self {
+            waiting: HashMap::new(),
+            taken: Vec::new(),
+            changes: Changes::new(driver.member.id, driver.member.cluster, node.applier().cluster()),
+            apply_metrics: ApplyMetrics::default(),
+            heartbeats: Heartbeats::default(),
+            cluster: None,
+            wake_at: None,
+            shows_views: vec![false; driver.mailboxes.len()],
+            unshown: None,
+            install: SnapshotInstall::default(),
+            driver,
         }
     }
 
-    fn run(&mut self, running_node: &mut RunningNode) -> Result<End, String> {
-        let mut timeout = Some(Duration::ZERO);
+    /// Boots the member again on a received snapshot. It blocks, so it is not for the Raft thread.
+    pub fn install_snapshot(&mut self, running_node: RunningNode) -> Result<RunningNode, String> {
+        // Whether they were done is not known here any more.
+        self.refuse_all(&Failure::LeaderChanged);
+        self.wake_at = None;
+        self.apply_metrics.renew();
+        node_log::snapshot_install(&self.install, "applying snapshot");
+        reach("raftAfterSaveSnap");
+        reach("raftBeforeApplySnap");
+        let snapshots_applied = &self.driver.member.stats.member.snapshots_in_progress;
+        snapshots_applied.set(1);
+        let began = Instant::now();
+        let renewed = self.driver.factory.renew(running_node, &self.driver.member);
+        snapshots_applied.set(0);
+        let renewed = renewed?;
+        node_log::snapshot_install(&self.install, "applied snapshot");
+        if began.elapsed() >= self.driver.member.limits.request_timeout {
+            self.refuse_queued();
+        }
+        reach("raftAfterApplySnap");
+        reach("raftAfterWALRelease");
+        Ok(renewed)
+    }
+
+    /// Drives one boot of the member.
+    pub async fn run(&mut self, running_node: &mut RunningNode, wal: &WalQueue) -> Result<End, String> {
+        let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
-            self.take_messages(running_node, timeout)?;
+            self.take_messages(running_node)?;
             let mut began = Instant::now();
             while let Some(output) = running_node.node.poll_output(os::clock::monotonic_ns()) {
                 self.log_events(&mut running_node.node, began);
                 match output {
                     Output::PerformLog(target) => {
                         self.show_view();
-                        let result = target.perform(&*self.driver.factory.disk);
-                        reach("raftAfterSave");
-                        // What queued meanwhile goes into the next batch.
-                        self.take_messages(running_node, Some(Duration::ZERO))?;
-                        reach("raftBeforeAdvance");
-                        running_node.node.handle(Input::LogPerformed(result));
-                        began = Instant::now();
+                        let is_alone = running_node.node.raft().progress().len() == 1;
+                        if wal.submit(target, is_alone) {
+                            // What queued meanwhile goes into the next batch.
+                            run_other_tasks().await;
+                            self.take_messages(running_node)?;
+                            began = Instant::now();
+                        }
                     }
                     Output::Backend(task) => running_node.backend.push(task),
                     Output::Publish(view) => {
@@ -170,11 +147,13 @@ impl Drive {
                         let interval = Duration::from_nanos(self.driver.factory.config.timing.tick_ns);
                         let stats = &self.driver.member.stats.member;
                         self.heartbeats.look(&messages, Instant::now(), interval, stats);
-                        self.tell_peers(ToPeers::Send(messages));
+                        transport().obey(ToPeers::Send(messages));
+                        // The sockets are written before apply or a WAL write can delay them.
+                        run_other_tasks().await;
                         // As in etcd also when there is nothing to save: a leader that sleeps there has to fall silent.
                         reach("raftBeforeSave");
                     }
-                    Output::SendSnapshot(snapshot) => self.tell_peers(ToPeers::Snapshot(snapshot)),
+                    Output::SendSnapshot(snapshot) => transport().obey(ToPeers::Snapshot(snapshot)),
                     Output::Note(note) => event_log::write(note, self.driver.history_kept),
                     // The one who started the member may have gone away.
                     Output::Ready => drop(self.driver.notices.send(Notice::Ready)),
@@ -188,7 +167,8 @@ impl Drive {
                         }
                         // Others have their turn between two parts of long work, and consensus its tick behind their messages.
                         self.show_view();
-                        self.take_messages(running_node, Some(Duration::ZERO))?;
+                        tokio::task::yield_now().await;
+                        self.take_messages(running_node)?;
                         running_node.node.handle(Input::Wake);
                         began = Instant::now();
                     }
@@ -200,7 +180,7 @@ impl Drive {
             }
             self.show_view();
             self.log_events(&mut running_node.node, began);
-            timeout = self.sleep_time();
+            self.sleep(timer.as_mut(), running_node.node.is_asking_for_reads()).await;
         }
     }
 
@@ -214,16 +194,11 @@ impl Drive {
         }
     }
 
-    fn tell_peers(&self, order: ToPeers) {
-        // The thread is gone only when the member ends.
-        let _ = self.driver.peers.push(order);
-    }
-
     fn publish(&mut self, view: Box<View>) {
         let cluster = &view.state.cluster;
         if self.cluster.as_ref().is_none_or(|known| !Arc::ptr_eq(known, cluster)) {
             self.cluster = Some(cluster.clone());
-            self.tell_peers(ToPeers::Members(cluster.clone()));
+            transport().obey(ToPeers::Members(cluster.clone()));
         }
         // Watchers get every view, in order.
         self.show_view();
@@ -240,24 +215,35 @@ impl Drive {
         }
     }
 
-    /// How long to sleep: until the member wants to be woken, else for ever. Not at all if that time has come between
-    /// the member's last look at the clock and this one: it will not ask again.
-    fn sleep_time(&mut self) -> Option<Duration> {
-        let left = self.wake_at?.saturating_sub(os::clock::monotonic_ns());
-        if left == 0 {
-            self.wake_at = None;
+    /// Waits for a message, or until the time that the member asked for.
+    async fn sleep(&mut self, mut timer: Pin<&mut Sleep>, is_asking: bool) {
+        // A queue that is never empty must not keep the sockets waiting.
+        run_other_tasks().await;
+        let now = os::clock::monotonic_ns();
+        // That time may have come since the member last read the clock, and it will not ask again.
+        if self.wake_at.take_if(|at| *at <= now).is_some() {
+            return;
         }
-        Some(Duration::from_nanos(left))
+        if let Some(at) = self.wake_at {
+            let deadline = tokio::time::Instant::now() + Duration::from_nanos(at - now);
+            // Setting a timer can cost system calls, and waking early is harmless.
+            if timer.is_elapsed() || deadline + TIMER_SLACK < timer.deadline() {
+                timer.as_mut().reset(deadline);
+            }
+        }
+        poll_fn(|cx| {
+            if self.wake_at.is_some() && timer.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(());
+            }
+            self.driver.member.proposer.poll_ready(cx, is_asking)
+        })
+        .await;
     }
 
-    /// Hands over what waits in the queue, after sleeping for at most `timeout` if that is nothing.
-    fn take_messages(
-        &mut self,
-        running_node: &mut RunningNode,
-        timeout: Option<Duration>,
-    ) -> Result<(), String> {
+    /// Hands over what waits in the queue.
+    fn take_messages(&mut self, running_node: &mut RunningNode) -> Result<(), String> {
         let Self { driver, waiting, taken, shows_views, .. } = self;
-        driver.member.proposer.wait(timeout, running_node.node.is_asking_for_reads(), taken);
+        driver.member.proposer.wait(Some(Duration::ZERO), false, taken);
         for message in taken.drain(..) {
             let input = match message {
                 ToNode::Propose { thread, ticket, id, data } => {
@@ -291,6 +277,11 @@ impl Drive {
                 ToNode::Defragment { thread, ticket, id } => {
                     waiting.insert(id, (thread, ticket));
                     Input::Defragment(id)
+                }
+                ToNode::FromPeers(input @ Input::LogPerformed(_), _) => {
+                    reach("raftAfterSave");
+                    reach("raftBeforeAdvance");
+                    input
                 }
                 ToNode::FromPeers(input, _taken) if fail_points::loses(&input) => continue,
                 ToNode::FromPeers(input, _taken) => input,
@@ -339,8 +330,24 @@ impl Drive {
     }
 
     /// Tells everyone who still waits that there will be no answer, and why.
-    fn refuse_all(&mut self, why: &Failure) {
+    pub fn refuse_all(&mut self, why: &Failure) {
         let ids: Vec<RequestId> = self.waiting.keys().copied().collect();
         self.deliver(ids.into_iter().map(|id| Reply { id, result: Err(why.clone()) }).collect());
     }
+}
+
+/// Half the resolution of tokio's timers.
+const TIMER_SLACK: Duration = Duration::from_micros(500);
+
+/// Lets the tasks that are ready run first. Unlike tokio's `yield_now` it makes no system call to find more.
+async fn run_other_tasks() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }

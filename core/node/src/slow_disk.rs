@@ -1,0 +1,95 @@
+//! A leader whose WAL lags far behind the quorum transfers its leadership (decision 15).
+//!
+//! One entry at a time is timed twice: until it is committed, and until it is durable here. If all disks are slow, or the
+//! quorum needs this one, the two are close and nothing happens.
+
+use crate::event::Event;
+use crate::replica::Replica;
+use raft::{Role, Status};
+use std::time::Duration;
+use types::{LogIndex, MemberId, Term};
+
+/// A sample is slow if the local WAL takes this long, and this many times as long as the commit.
+const SLOW_NS: u64 = 50_000_000;
+const SLOW_FACTOR: u64 = 4;
+/// A disk is slow after this many slow samples in a row, over at least this long.
+const SLOW_SAMPLES: u32 = 4;
+const SLOW_FOR_NS: u64 = 3_000_000_000;
+/// The least time between two transfers by one member, unless its disk hangs.
+const COOLDOWN_NS: u64 = 60_000_000_000;
+/// Election timeouts by which the WAL may trail a commit before it counts as hung. Followers of a Go leader wait as long.
+const HUNG_ELECTIONS: u64 = 2;
+
+#[derive(Debug, Default)]
+pub(crate) struct SlowDisk {
+    /// `--slow-disk-transfer=false`; a hung disk still ends the leadership, as in etcd.
+    pub is_disabled: bool,
+    term: Term,
+    sample: Option<Sample>,
+    /// The start and the number of the slow samples in a row.
+    streak: Option<(u64, u32)>,
+    /// The term that this member last tried to end, when, and in favour of whom.
+    transfer: Option<(Term, u64, MemberId)>,
+}
+
+#[derive(Debug)]
+struct Sample {
+    index: LogIndex,
+    appended_at: u64,
+    committed_at: Option<u64>,
+}
+
+impl SlowDisk {
+    pub fn transfer_if_slow(&mut self, replica: &mut Replica, now: u64) {
+        let status = replica.raft.status();
+        if status.role != Role::Leader || std::mem::replace(&mut self.term, status.term) != status.term {
+            (self.sample, self.streak) = (None, None);
+            return;
+        }
+        let Some(lag) = self.measure(replica, &status, now) else { return };
+        (self.sample, self.streak) = (None, None);
+        if status.transferee.is_none()
+            && let Some(to) = self.successor(replica)
+        {
+            self.transfer = Some((status.term, now, to));
+            replica.events.push(Event::SlowDiskTransfer { to, lag: Duration::from_nanos(lag) });
+            replica.raft.transfer_leader(to);
+        }
+    }
+
+    /// Returns the age of the sample if it calls for a transfer.
+    fn measure(&mut self, replica: &Replica, status: &Status, now: u64) -> Option<u64> {
+        let durable = replica.raft.durable_index();
+        if self.sample.is_none() && status.last > durable {
+            self.sample = Some(Sample { index: status.last, appended_at: now, committed_at: None });
+        }
+        let sample = self.sample.as_mut()?;
+        if status.commit < sample.index && durable < sample.index {
+            return None;
+        }
+        let (appended_at, committed_at) = (sample.appended_at, *sample.committed_at.get_or_insert(now));
+        let age = now.saturating_sub(appended_at);
+        if durable < sample.index {
+            return (now >= committed_at + HUNG_ELECTIONS * replica.settings.timing.election_ns())
+                .then_some(age);
+        }
+        self.sample = None;
+        if age < SLOW_NS.max(SLOW_FACTOR * committed_at.saturating_sub(appended_at)) {
+            self.streak = None;
+            return None;
+        }
+        let (since, samples) = self.streak.get_or_insert((appended_at, 0));
+        *samples = samples.saturating_add(1);
+        let is_slow = *samples >= SLOW_SAMPLES && now >= *since + SLOW_FOR_NS;
+        let has_cooled = self.transfer.is_none_or(|(_, at, _)| now >= at + COOLDOWN_NS);
+        (is_slow && has_cooled && !self.is_disabled).then_some(age)
+    }
+
+    /// The connected voter whose WAL is furthest, preferably not one that just failed to take over.
+    fn successor(&self, replica: &Replica) -> Option<MemberId> {
+        let failed = self.transfer.filter(|(term, ..)| *term == self.term).map(|(.., to)| to.0);
+        let is_connected = |id| replica.connections.iter().any(|(peer, _)| peer.0 == id);
+        let voters = replica.raft.progress().iter().filter(|peer| !peer.is_learner && is_connected(peer.id));
+        voters.max_by_key(|peer| (Some(peer.id) != failed, peer.matched)).map(|peer| MemberId(peer.id))
+    }
+}

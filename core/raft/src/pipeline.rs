@@ -1,0 +1,128 @@
+//! Pipelined mode: fewer messages, and a Raft loop that runs during its own fsyncs (decision 15).
+//!
+//! Without it Raft equals Go's library message for message. With it every message is still one that Go accepts.
+
+use crate::config::Role;
+use crate::progress::ProgressState;
+use crate::raft::Raft;
+use proto::raftpb::Message;
+use std::collections::BTreeMap;
+use types::LogIndex;
+
+/// Who gets a commit index when there are no entries to carry it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CommitUpdates {
+    /// Every follower.
+    All,
+    /// Only followers whose own proposals or reads wait for it.
+    Awaited,
+}
+
+/// State of one term.
+#[derive(Debug, Default)]
+pub(crate) struct Pipeline {
+    /// Entries were appended or acknowledged since the last flush.
+    pub has_entries: bool,
+    /// Reads were queued since the last flush.
+    pub has_reads: bool,
+    /// By follower, the highest index that its clients wait for.
+    awaited: BTreeMap<u64, u64>,
+    /// Followers that were checked for lost appends in this tick.
+    pub checked: Vec<u64>,
+    /// As a follower, the highest index acknowledged or about to be.
+    acknowledged: u64,
+}
+
+impl Raft {
+    /// Turns on pipelined mode; call it before the first input.
+    ///
+    /// - A leader sends appends, commit updates and ReadIndex heartbeats only in [`Raft::flush`].
+    /// - [`Raft::take_committed`] does not wait for the local fsync, except for configuration changes. The caller must not
+    ///   persist applied state beyond [`Raft::durable_index`].
+    /// - Vote requests wait for the fsync, as responses do.
+    pub fn enable_pipelining(&mut self) {
+        self.pipeline = Some(Pipeline::default());
+        self.log.apply_ahead(self.config.cache_bytes_max.saturating_mul(2));
+    }
+
+    /// The last entry that a restart would find in the WAL; 0 while a snapshot replaces the log.
+    pub fn durable_index(&self) -> LogIndex {
+        LogIndex(if self.log.has_incoming_snapshot() { 0 } else { self.log.durable() })
+    }
+
+    /// Queues the messages for all inputs since the last call. Returns whether a commit update was held back.
+    pub fn flush(&mut self, updates: CommitUpdates) -> bool {
+        let Some(pipeline) = self.pipeline.as_mut().filter(|_| self.role == Role::Leader) else {
+            return false;
+        };
+        let has_entries = std::mem::take(&mut pipeline.has_entries);
+        if std::mem::take(&mut pipeline.has_reads) {
+            self.broadcast_heartbeat();
+        }
+        let mut is_holding = false;
+        for position in 0..self.tracker.members().len() {
+            let id = self.tracker.members()[position].id;
+            if id == self.id {
+                continue;
+            }
+            if has_entries {
+                self.send_all(id);
+            }
+            let progress = &self.tracker.members()[position];
+            if progress.state != ProgressState::Replicate
+                || progress.is_paused
+                || !progress.can_raise_commit(self.log.committed())
+            {
+                continue;
+            }
+            let awaited = self.pipeline.as_ref().and_then(|pipeline| pipeline.awaited.get(&id));
+            // A follower that is being removed cannot be told after apply.
+            if updates == CommitUpdates::All
+                || awaited.is_some_and(|index| *index > progress.sent_commit)
+                || self.log.has_unapplied_conf_change()
+            {
+                self.send_append(id);
+            } else {
+                is_holding = true;
+            }
+        }
+        is_holding
+    }
+
+    /// A client of `follower` waits until `index` is applied there.
+    pub(crate) fn awaits(&mut self, follower: u64, index: u64) {
+        if let Some(pipeline) = &mut self.pipeline
+            && self.tracker.progress(follower).is_some()
+        {
+            let awaited = pipeline.awaited.entry(follower).or_default();
+            *awaited = index.max(*awaited);
+        }
+    }
+
+    /// Whether a read of `follower` needs no heartbeats, because it and the leader are a quorum.
+    ///
+    /// The response carries the leader's term, and a follower drops it if its own is higher. So if it is used, neither
+    /// member had left this term when the read began, and no later leader existed.
+    pub(crate) fn confirms_own_read(&self, follower: u64) -> bool {
+        self.pipeline.is_some() && self.tracker.majority(|id| u64::from(id == self.id || id == follower)) == 1
+    }
+
+    /// Whether a heartbeat response should trigger an append that reveals lost ones. Reads cause many in each tick.
+    pub(crate) fn checks_for_loss(&mut self, follower: u64) -> bool {
+        let Some(pipeline) = &mut self.pipeline else { return true };
+        let is_first = !pipeline.checked.contains(&follower);
+        pipeline.checked.extend(is_first.then_some(follower));
+        is_first
+    }
+
+    /// Whether an accepted `append` needs a response; `committed` is the commit index before it. A commit update does not.
+    /// If the leader meant it as a probe, it repeats it, and then it is no update.
+    pub(crate) fn acknowledges(&mut self, append: &Message, committed: u64) -> bool {
+        let Some(pipeline) = &mut self.pipeline else { return true };
+        let is_update = append.entries.is_empty()
+            && append.index <= pipeline.acknowledged
+            && self.log.committed() > committed;
+        pipeline.acknowledged = pipeline.acknowledged.max(append.index + append.entries.len() as u64);
+        !is_update
+    }
+}
