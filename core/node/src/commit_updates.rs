@@ -3,34 +3,34 @@
 use raft::{CommitUpdates, Raft};
 use types::LogIndex;
 
-/// The longest delay, and the longest gap between the appends of a steady stream.
-const DELAY_NS: u64 = 3_000_000;
 /// Appends in a row after which the next one is expected.
-const STEADY_APPENDS: u32 = 16;
+const STEADY_APPENDS: u32 = 8;
 
 /// Invariant: only a steady stream of appends delays an update, and never one that a request waits for.
 #[derive(Debug, Default)]
 pub(crate) struct CommitPacer {
     last: LogIndex,
-    appended_at: u64,
+    /// The stream ends if no append comes until then.
+    deadline: u64,
     streak: u32,
     is_holding: bool,
 }
 
 impl CommitPacer {
-    pub fn flush(&mut self, raft: &mut Raft, now: u64) {
-        if now >= self.appended_at + DELAY_NS {
+    /// An update waits for at most two batch intervals.
+    pub fn flush(&mut self, raft: &mut Raft, now: u64, interval_ns: u64) {
+        if now >= self.deadline {
             self.streak = 0;
         }
         let last = raft.status().last;
         if std::mem::replace(&mut self.last, last) != last {
-            (self.appended_at, self.streak) = (now, self.streak.saturating_add(1));
+            (self.deadline, self.streak) = (now + 2 * interval_ns, self.streak.saturating_add(1));
         }
         let updates = if self.streak > STEADY_APPENDS { CommitUpdates::Awaited } else { CommitUpdates::All };
         self.is_holding = raft.flush(updates);
     }
 
     pub fn wake_at(&self) -> Option<u64> {
-        self.is_holding.then_some(self.appended_at + DELAY_NS)
+        self.is_holding.then_some(self.deadline)
     }
 }

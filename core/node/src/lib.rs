@@ -15,6 +15,7 @@
 mod apply_stage;
 mod auto_compaction;
 mod backup;
+mod batching;
 pub mod boot;
 mod carry_over;
 mod changes;
@@ -48,6 +49,7 @@ mod ticker;
 mod transfer;
 mod v2_keys;
 mod v2_recovery;
+mod write_batch;
 
 pub use auto_compaction::HistoryKept;
 pub use backup::{BackupConfig, backup};

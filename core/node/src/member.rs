@@ -19,11 +19,13 @@ use crate::shutdown::Shutdown;
 use crate::slow_disk::SlowDisk;
 use crate::ticker::Ticker;
 use crate::transfer::Transfers;
+use crate::write_batch::WriteBatch;
 use auth::Tokens;
 use lease::Lessor;
 use proto::raftpb::{Entry, MessageType};
 use raft::{Raft, Role, Status};
 use std::sync::Arc;
+use std::time::Duration;
 use types::{LogIndex, MemberId, RequestId, RequestIds};
 
 /// Bytes proposed and not yet applied at which proposals are rejected (contract C7).
@@ -37,6 +39,7 @@ pub struct Member {
     replica: Replica,
     ticker: Ticker,
     persistence: Persistence,
+    write_batch: WriteBatch,
     proposals: Proposals,
     changes: ConfChanges,
     internal: InternalProposals,
@@ -64,6 +67,7 @@ impl Member {
             internal: InternalProposals::new(&settings.policy),
             replica: Replica::new(settings, ids, raft, apply),
             persistence: Persistence::new(log),
+            write_batch: WriteBatch::new(),
             proposals: Proposals::default(),
             changes: ConfChanges::default(),
             reads: Reads::default(),
@@ -88,6 +92,15 @@ impl Member {
         self.slow_disk.is_disabled = true;
     }
 
+    /// Sets how long concurrent requests may wait to share a Raft round (`--batch-interval`), up to one tick. Call it
+    /// after each boot.
+    pub fn set_batch_interval(&mut self, interval: Duration) {
+        let interval_ns =
+            u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).min(self.replica.settings.timing.tick_ns);
+        self.write_batch.batcher.interval_ns = interval_ns;
+        self.reads.batcher.interval_ns = interval_ns;
+    }
+
     /// Takes an input. Several inputs may be handed over before the outputs are polled: they become one batch.
     pub fn handle(&mut self, input: Input) {
         let replica = &mut self.replica;
@@ -95,6 +108,16 @@ impl Member {
             return;
         }
         replica.outbox.input_arrived();
+        if matches!(input, Input::Stop) {
+            self.write_batch.take_all().into_iter().for_each(|proposal| self.route(proposal));
+        }
+        if let Some(input) = self.write_batch.hold(&self.replica, input) {
+            self.route(input);
+        }
+    }
+
+    fn route(&mut self, input: Input) {
+        let replica = &mut self.replica;
         match input {
             Input::Wake => {}
             Input::Propose { id, data } => self.proposals.propose(replica, id, data),
@@ -257,6 +280,7 @@ impl Member {
     }
 
     fn feed_raft(&mut self, now: u64) {
+        self.write_batch.take_due(now).into_iter().for_each(|proposal| self.route(proposal));
         let replica = &mut self.replica;
         // A sole voter needs no election timeout.
         if replica.raft.is_sole_voter() && replica.raft.status().role == Role::Follower {
@@ -267,7 +291,7 @@ impl Member {
         self.internal.propose_due(replica, &mut self.primary_lessor, now);
         self.reads.request_index(replica, now);
         self.slow_disk.transfer_if_slow(replica, now);
-        self.commit_pacer.flush(&mut replica.raft, now);
+        self.commit_pacer.flush(&mut replica.raft, now, self.write_batch.batcher.interval_ns);
     }
 
     /// Takes what is new from Raft; false if nothing is.
@@ -349,7 +373,8 @@ impl Member {
             replica.apply.wake_at(),
             self.ticker.wake_at(),
             self.commit_pacer.wake_at(),
-            self.reads.retry_at(),
+            self.reads.wake_at(),
+            self.write_batch.wake_at(),
             self.internal.wake_at(),
             self.primary_lessor.wake_at(replica, now),
             self.shutdown.wake_at(),

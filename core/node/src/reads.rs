@@ -1,5 +1,6 @@
 //! Linearizable reads: all that wait share one round of consensus, which is asked for again until it answers.
 
+use crate::batching::Batcher;
 use crate::event::Event;
 use crate::io::Failure;
 use crate::replica::Replica;
@@ -41,8 +42,8 @@ pub(crate) fn id_of(context: &[u8]) -> RequestId {
 }
 
 /// The reads of a member.
-#[derive(Default)]
 pub(crate) struct Reads {
+    pub batcher: Batcher,
     waiting: Vec<RequestId>,
     round: Option<Round>,
     /// With the index that must be applied first.
@@ -50,8 +51,17 @@ pub(crate) struct Reads {
     last_leader: Option<MemberId>,
 }
 
+impl Default for Reads {
+    fn default() -> Self {
+        // A round without an fsync is short, so a delay has to buy more than for writes.
+        let batcher = Batcher::new(3);
+        Self { batcher, waiting: Vec::new(), round: None, confirmed: Vec::new(), last_leader: None }
+    }
+}
+
 impl Reads {
     pub fn push(&mut self, id: RequestId) {
+        self.batcher.count_request(self.is_asking());
         self.waiting.push(id);
     }
 
@@ -85,20 +95,24 @@ impl Reads {
     }
 
     /// Whether [`Reads::ask`] is due at `now`.
-    fn wants_to_ask(&self, now: u64) -> bool {
+    fn wants_to_ask(&mut self, now: u64) -> bool {
         match &self.round {
             Some(_) => self.retry_at().is_some_and(|at| at <= now),
-            None => !self.waiting.is_empty(),
+            None => self.batcher.begins_round(self.waiting.len(), now),
         }
     }
 
-    /// Whether a round is under way. Reads that come now wait for its end.
+    /// Whether a round is in flight or scheduled, so that another read changes nothing until then.
     pub fn is_asking(&self) -> bool {
-        self.round.is_some()
+        self.round.is_some() || !self.waiting.is_empty()
+    }
+
+    pub fn wake_at(&self) -> Option<u64> {
+        self.retry_at().or_else(|| (!self.waiting.is_empty()).then(|| self.batcher.next_round_at()))
     }
 
     /// When the round under way is to be asked for again.
-    pub fn retry_at(&self) -> Option<u64> {
+    fn retry_at(&self) -> Option<u64> {
         self.round.as_ref().map(|round| round.asked_at + RETRY_NS)
     }
 

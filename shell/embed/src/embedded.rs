@@ -39,6 +39,8 @@ pub struct Extensions {
     pub(crate) url_discovery: Option<v2discovery::Discovery>,
     /// `--fast-failover=false`.
     pub(crate) disables_fast_failover: bool,
+    /// `--batch-interval`.
+    pub(crate) batch_interval: Option<Duration>,
     /// `--slow-disk-transfer=false`.
     pub(crate) disables_slow_disk_transfer: bool,
     /// `--enable-v2` on the v2 store.
@@ -55,6 +57,7 @@ impl Extensions {
             services: Vec::new(),
             url_discovery: v2discovery::Discovery::of(config),
             disables_fast_failover: !config.settings.bool("fast-failover"),
+            batch_interval: Some(config.settings.duration("batch-interval").as_duration()),
             disables_slow_disk_transfer: !config.settings.bool("slow-disk-transfer"),
             enables_v2: serves_v2 && prefix.is_empty(),
             v2v3_prefix: (serves_v2 && !prefix.is_empty()).then(|| prefix.into_encoded_bytes()),

@@ -54,6 +54,9 @@ impl NodeFactory {
         if self.extensions.disables_slow_disk_transfer {
             booted.member.disable_slow_disk_transfer();
         }
+        if let Some(interval) = self.extensions.batch_interval {
+            booted.member.set_batch_interval(interval);
+        }
         if self.extensions.disables_fast_failover {
             booted.member.disable_fast_failover();
         }

@@ -105,4 +105,11 @@ pub(super) const FLAGS: &[Flag] = &[
         "0",
         "Threads that serve clients, at most 256; 0 means one per CPU, up to 8.",
     ),
+    Flag::new(
+        Section::Own,
+        "batch-interval",
+        Kind::Duration,
+        "2ms",
+        "How long concurrent requests may wait to share a Raft round, which saves CPU; 0 gives the lowest latency.",
+    ),
 ];
