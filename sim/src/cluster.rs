@@ -33,6 +33,7 @@ use raft::Role;
 use sim_node::SimNode;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 use stdx::prng::Prng;
 use types::MemberId;
 use vfs::mem::MemDisk;
@@ -207,6 +208,8 @@ struct Cluster {
     plan: Plan,
     shape: Shape,
     pace: Pace,
+    /// Long in some runs, as simulated clients are too slow for batching otherwise.
+    batch_interval: Duration,
     now: u64,
     nodes: Vec<SimNode>,
     /// Messages under way, by the time they arrive.
@@ -253,6 +256,7 @@ impl Cluster {
             old_image: None,
             shape,
             pace: plan.pace,
+            batch_interval: Duration::from_millis(if seed.is_multiple_of(3) { 25 } else { 2 }),
             plan,
             now: 0,
             nodes,
@@ -527,7 +531,8 @@ impl Cluster {
             }
             return Err(reason.into());
         }
-        if let Some(machine) = &node.machine {
+        if let Some(machine) = &mut node.machine {
+            machine.member_mut().set_batch_interval(self.batch_interval);
             let applied = machine.member().applier().applied().0;
             if applied < node.stopped_at {
                 let stopped_at = node.stopped_at;
@@ -630,6 +635,7 @@ impl Cluster {
             let node = &mut self.nodes[place];
             if let Some(machine) = &mut node.machine {
                 machine.set_pace(self.pace);
+                machine.slow_wal(0, 0);
             }
             if node.starts_at.is_some() {
                 node.starts_at = Some(self.now);
@@ -715,5 +721,7 @@ impl Cluster {
     }
 }
 
+#[cfg(test)]
+mod slow_disk_test;
 #[cfg(test)]
 mod tests;

@@ -145,6 +145,8 @@ pub struct Machine {
     member: Member,
     writer: Writer,
     writer_syncs: bool,
+    /// See [`Machine::slow_wal`].
+    slow_wal: (u64, u64),
     /// The commits that the writer was given and whose news are to come; true for those that the member does not know of.
     /// Kept only for bugs that make two of one.
     commits: VecDeque<bool>,
@@ -179,6 +181,7 @@ impl Machine {
             member,
             writer,
             writer_syncs: false,
+            slow_wal: (0, 0),
             commits: VecDeque::new(),
             defragments: false,
             news_at: 0,
@@ -250,6 +253,16 @@ impl Machine {
     /// How long things take from now on.
     pub fn set_pace(&mut self, pace: Pace) {
         self.driving.pace = pace;
+    }
+
+    /// Makes every WAL fsync that begins before `until` take `extra_ns` longer.
+    pub fn slow_wal(&mut self, extra_ns: u64, until: u64) {
+        self.slow_wal = (extra_ns, until);
+    }
+
+    /// For settings that are made after a boot.
+    pub(crate) fn member_mut(&mut self) -> &mut Member {
+        &mut self.member
     }
 
     /// An identity for a request of another kind.
@@ -380,7 +393,8 @@ impl Machine {
 
     fn sync_log(&mut self, target: &Effect) {
         let pending = self.disk.begin(target);
-        let at = self.now + self.draw_sync(|pace| pace.log_sync);
+        let extra = if self.now < self.slow_wal.1 { self.slow_wal.0 } else { 0 };
+        let at = self.now + extra + self.draw_sync(|pace| pace.log_sync);
         if self.driving.planted == Some(Planted::ReplyBeforeSync) {
             self.push(self.now, Due::LogToldEarly);
             self.push(at, Due::LogSyncedUnheard(pending));

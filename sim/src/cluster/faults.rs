@@ -82,7 +82,7 @@ impl Cluster {
         self.summary.disturbances += 1;
         let place = usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("few nodes");
         let is_running = self.nodes[place].machine.is_some();
-        match self.rng.below(18) {
+        match self.rng.below(20) {
             0..3 if is_running => self.crash(place),
             3 => self.cut_off(place),
             4 | 5 => self.cut.clear(),
@@ -101,9 +101,19 @@ impl Cluster {
             14 if is_running => return self.stop(place),
             16 | 17 => return self.keep_up(place),
             15 => return self.leader().map_or(Ok(()), |leader| self.stop(leader)),
+            18 => self.slow_wal(place),
+            19 => self.slow_wal(self.leader().unwrap_or(place)),
             _ => {}
         }
         Ok(())
+    }
+
+    /// Makes one member's WAL trail the quorum, while its backend stays fast.
+    fn slow_wal(&mut self, place: usize) {
+        let extra_ns = pick(&mut self.rng, &[SECOND_NS / 10, SECOND_NS / 2, 3 * SECOND_NS]);
+        if let Some(machine) = &mut self.nodes[place].machine {
+            machine.slow_wal(extra_ns, self.now + 6 * SECOND_NS);
+        }
     }
 
     /// Has a member's file made anew, or written out.

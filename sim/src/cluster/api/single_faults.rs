@@ -21,7 +21,14 @@ impl Cluster {
         match kind {
             0 => self.crash(place),
             1 => self.stop(place)?,
-            // A hung disk blocks the member's thread only.
+            // A hung fsync blocks only the WAL.
+            3 if world.below(2) == 0 => {
+                self.nodes[place]
+                    .machine
+                    .iter_mut()
+                    .for_each(|machine| machine.slow_wal(FAULT_NS, self.now + SECOND_NS));
+            }
+            // A hung write blocks Raft too.
             2 | 3 => self.nodes[place].paused_until = until,
             4 => {
                 self.nodes[place].paused_until = until;

@@ -1,0 +1,138 @@
+//! The messages of pipelined mode.
+#![allow(clippy::unwrap_used)]
+
+use proto::raftpb::{ConfChange, ConfState, HardState, Message, MessageType as Kind};
+use raft::{CommitUpdates, Config, Raft, Restored, Role};
+use types::{LogIndex, MemberId, Term};
+
+/// Member 1 leads; `stalled` completes no fsync.
+struct Group {
+    members: Vec<Raft>,
+    stalled: Option<usize>,
+}
+
+impl Group {
+    fn new(voters: u64, learners: u64) -> Self {
+        let conf_state = ConfState {
+            voters: (1..=voters).collect(),
+            learners: (voters + 1..=voters + learners).collect(),
+            ..ConfState::default()
+        };
+        let restored = Restored {
+            hard_state: HardState { term: 1, vote: 0, commit: 0 },
+            conf_state,
+            snapshot: (Term(0), LogIndex(0)),
+            entries: Vec::new(),
+            applied: LogIndex(0),
+        };
+        let member = |id| {
+            let config = Config { cache_bytes_max: 10_000, ..Config::new(MemberId(id)) };
+            let mut raft = Raft::new(config, restored.clone()).unwrap();
+            raft.enable_pipelining();
+            raft
+        };
+        let mut group = Self { members: (1..=voters + learners).map(member).collect(), stalled: None };
+        group.members[0].campaign();
+        group.settle(CommitUpdates::All);
+        assert_eq!(group.members[0].take_committed().len(), 1);
+        group.members[0].applied(LogIndex(1));
+        group
+    }
+
+    /// Delivers everything, and returns each message's kind and receiver.
+    fn settle(&mut self, updates: CommitUpdates) -> Vec<(Kind, u64)> {
+        let mut log = Vec::new();
+        for _ in 0..12 {
+            let mut messages = Vec::new();
+            for (place, raft) in self.members.iter_mut().enumerate() {
+                raft.flush(updates);
+                messages.extend(raft.take_messages());
+                if self.stalled != Some(place)
+                    && let Some(persist) = raft.take_persist()
+                {
+                    messages.extend(raft.persisted(persist.completion).unwrap());
+                }
+            }
+            for message in messages {
+                log.push((message.r#type(), message.to));
+                self.members[message.to as usize - 1].step(message).unwrap();
+            }
+        }
+        log
+    }
+}
+
+#[test]
+fn a_batch_takes_one_append_and_one_acknowledgement_per_follower() {
+    let mut group = Group::new(3, 0);
+    (0..10).for_each(|_| group.members[0].propose("x".into()).unwrap());
+    let appends = [(Kind::MsgApp, 2), (Kind::MsgApp, 3)];
+    assert_eq!(group.settle(CommitUpdates::Awaited), [appends, [(Kind::MsgAppResp, 1); 2]].concat());
+    assert!(group.members[0].flush(CommitUpdates::Awaited), "the commit index is held back");
+    assert_eq!(group.settle(CommitUpdates::All), appends);
+    assert!(group.members.iter().all(|raft| raft.status().commit == LogIndex(11)));
+}
+
+#[test]
+fn a_commit_index_that_a_request_waits_for_is_not_held_back() {
+    let mut group = Group::new(3, 0);
+    group.members[1].propose("x".into()).unwrap();
+    group.settle(CommitUpdates::Awaited);
+    assert_eq!([1, 2].map(|place| group.members[place].status().commit.0), [2, 1]);
+    group.members[2].read_index("r".into());
+    group.settle(CommitUpdates::Awaited);
+    assert_eq!(group.members[2].status().commit.0, 2);
+}
+
+#[test]
+fn only_a_voter_that_completes_the_quorum_reads_without_heartbeats() {
+    for (voters, reader, needs_heartbeats) in
+        [(3, 1, false), (3, 0, true), (3, 3, true), (4, 1, true), (5, 1, true)]
+    {
+        let mut group = Group::new(voters, 1);
+        group.members[reader].read_index("r".into());
+        let sent = group.settle(CommitUpdates::All);
+        assert_eq!(sent.contains(&(Kind::MsgHeartbeat, 2)), needs_heartbeats, "{voters} {reader}");
+        assert_eq!(group.members[reader].take_reads().len(), 1);
+    }
+}
+
+#[test]
+fn a_follower_in_a_later_term_drops_the_read_index_of_a_deposed_leader() {
+    let mut group = Group::new(3, 0);
+    group.members[1].read_index("r".into());
+    let newer = Message { r#type: Kind::MsgHeartbeat as i32, from: 3, to: 2, term: 3, ..Message::default() };
+    group.members[1].step(newer).unwrap();
+    assert!(group.settle(CommitUpdates::All).contains(&(Kind::MsgReadIndexResp, 2)));
+    assert!(group.members[1].take_reads().is_empty());
+}
+
+#[test]
+fn a_candidate_wins_no_term_that_it_could_forget() {
+    let mut group = Group::new(3, 0);
+    group.stalled = Some(1);
+    group.members[0].transfer_leader(MemberId(2));
+    assert_eq!(group.settle(CommitUpdates::All), [(Kind::MsgTimeoutNow, 2)]);
+    group.stalled = None;
+    group.settle(CommitUpdates::All);
+    assert_eq!(group.members[1].status().role, Role::Leader);
+}
+
+#[test]
+fn apply_passes_the_local_wal_but_not_with_a_configuration_change_or_unbounded_memory() {
+    for is_change in [true, false] {
+        let mut group = Group::new(3, 0);
+        group.stalled = Some(0);
+        group.members[0].propose("x".into()).unwrap();
+        group.settle(CommitUpdates::All);
+        let leader = &mut group.members[0];
+        assert_eq!((leader.take_committed().len(), leader.durable_index()), (1, LogIndex(1)));
+        if is_change {
+            leader.propose_conf_change(&ConfChange::default()).unwrap();
+        } else {
+            leader.propose(vec![0; 20_000].into()).unwrap();
+        }
+        group.settle(CommitUpdates::All);
+        assert_eq!((group.members[0].status().commit.0, group.members[0].take_committed().len()), (3, 0));
+    }
+}

@@ -1,0 +1,106 @@
+//! Latency and leadership under slow disks, in virtual time.
+
+use super::{Cluster, Plan, SECOND_NS};
+use crate::machine::{Delay, Pace};
+use stdx::prng::Prng;
+use vfs::mem::Damage;
+
+const MS: u64 = 1_000_000;
+
+/// Three healthy members with three clients, and the leader's place.
+fn calm() -> (Cluster, usize) {
+    let mut rng = Prng::new(1);
+    let plan = Plan {
+        members: 3,
+        clients: 3,
+        has_false_alarms: false,
+        snapshots: (1_000_000, 0),
+        ..Plan::draw(&mut rng)
+    };
+    let mut cluster = Cluster::with_plan(1, rng, plan, None);
+    cluster.heal();
+    // In order, as over TCP.
+    cluster.plan.delay = Delay { min_ns: MS / 4, max_ns: MS / 4 };
+    cluster.pace = Pace { stall_one_in: u64::MAX, ..Pace::steady() };
+    run(&mut cluster, 4);
+    let leader = cluster.leader().unwrap();
+    (cluster, leader)
+}
+
+/// Returns the requests that got a response.
+fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
+    let before = cluster.clients.answered;
+    cluster.run_until(cluster.now + seconds * SECOND_NS).map_err(|text| text.0).unwrap();
+    cluster.clients.answered - before
+}
+
+fn slow(cluster: &mut Cluster, place: usize, extra_ns: u64) {
+    cluster.nodes[place].machine.as_mut().unwrap().slow_wal(extra_ns, u64::MAX);
+}
+
+#[test]
+fn a_slow_leader_delays_no_request_and_hands_over_once() {
+    let (mut cluster, leader) = calm();
+    let (healthy, terms) = (run(&mut cluster, 2), cluster.checker.leaders());
+    slow(&mut cluster, leader, 300 * MS);
+    assert!(run(&mut cluster, 2) > healthy * 9 / 10);
+    assert_eq!(cluster.leader(), Some(leader), "a short episode moves nothing");
+    run(&mut cluster, 8);
+    assert_ne!(cluster.leader(), Some(leader));
+    assert!(run(&mut cluster, 2) > healthy * 9 / 10, "it serves its clients as a follower too");
+    assert_eq!(cluster.checker.leaders(), terms + 1);
+}
+
+#[test]
+fn slowness_that_follows_the_leader_does_not_make_it_flap() {
+    let (mut cluster, _) = calm();
+    let terms = cluster.checker.leaders();
+    for _ in 0..40 {
+        let leader = cluster.leader();
+        (0..3).for_each(|place| slow(&mut cluster, place, if leader == Some(place) { 100 * MS } else { 0 }));
+        run(&mut cluster, 1);
+    }
+    assert!((2..=3).contains(&(cluster.checker.leaders() - terms)), "each member hands over at most once");
+}
+
+#[test]
+fn with_all_disks_slow_the_leader_stays_and_reads_do_not_wait() {
+    let (mut cluster, _) = calm();
+    let terms = cluster.checker.leaders();
+    (0..3).for_each(|place| slow(&mut cluster, place, 300 * MS));
+    cluster.clients.next_at.push(u64::MAX);
+    for _ in 0..15 {
+        cluster.clients.next_at[3] = u64::MAX;
+        run(&mut cluster, 1);
+        assert!(cluster.ask(3, ("k1".into(), None)).is_ok());
+        assert!(cluster.run_until(cluster.now + 3 * MS).is_ok());
+        assert_eq!(cluster.clients.unanswered(3), None);
+    }
+    assert_eq!(cluster.checker.leaders(), terms);
+}
+
+#[test]
+fn with_transfers_off_only_a_hung_disk_ends_the_leadership() {
+    let (mut cluster, leader) = calm();
+    cluster.nodes[leader].machine.as_mut().unwrap().member_mut().disable_slow_disk_transfer();
+    slow(&mut cluster, leader, 300 * MS);
+    run(&mut cluster, 8);
+    assert_eq!(cluster.leader(), Some(leader));
+    slow(&mut cluster, leader, 1000 * SECOND_NS);
+    run(&mut cluster, 3);
+    assert!(cluster.leader().is_some_and(|new| new != leader));
+}
+
+#[test]
+fn a_member_that_applied_ahead_of_its_wal_survives_a_power_loss() {
+    let (mut cluster, leader) = calm();
+    slow(&mut cluster, leader, 1000 * SECOND_NS);
+    run(&mut cluster, 1);
+    let node = &mut cluster.nodes[leader];
+    let member = node.machine.as_ref().unwrap().member();
+    assert!(member.applier().applied().0.0 > member.raft().durable_index().0 + 50);
+    node.end(node.disk.crash(Damage::LoseAll, &mut cluster.rng), Some(cluster.now));
+    cluster.clients.have_stopped = true;
+    run(&mut cluster, 5);
+    cluster.clients.verify(cluster.nodes[leader].view.as_ref().unwrap()).unwrap();
+}
