@@ -256,7 +256,7 @@ impl Cluster {
             old_image: None,
             shape,
             pace: plan.pace,
-            batch_interval: Duration::from_millis(if seed.is_multiple_of(3) { 25 } else { 2 }),
+            batch_interval: Duration::from_millis(if seed.is_multiple_of(3) { 25 } else { 3 }),
             plan,
             now: 0,
             nodes,

@@ -5,7 +5,7 @@
 //! without spacing, and spacing stays on only while the rates are about equal (decision 15).
 
 /// The default of `--batch-interval`.
-pub(crate) const INTERVAL_NS: u64 = 2_000_000;
+pub(crate) const INTERVAL_NS: u64 = 3_000_000;
 /// Intervals in one measurement.
 const WINDOW_INTERVALS: u64 = 20;
 /// Requests that need not wait for more.

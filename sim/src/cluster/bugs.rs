@@ -101,7 +101,7 @@ impl Bug {
             Self::DeadRenewal => 7,
             Self::RemovalForgotten => 8,
             Self::EarlierAnswer => 12,
-            Self::LateLeaderRevokes => 20,
+            Self::LateLeaderRevokes => 84,
             Self::PromotionForgotten => 42,
         }
     }

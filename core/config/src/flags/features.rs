@@ -109,7 +109,7 @@ pub(super) const FLAGS: &[Flag] = &[
         Section::Own,
         "batch-interval",
         Kind::Duration,
-        "2ms",
+        "3ms",
         "How long concurrent requests may wait to share a Raft round, which saves CPU; 0 gives the lowest latency.",
     ),
 ];
