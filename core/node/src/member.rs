@@ -149,6 +149,8 @@ impl Member {
             }
             Input::Undelivered(message) => self.proposals.park_undelivered(*message),
             Input::Unreachable(id) => replica.raft.report_unreachable(id),
+            // It is repeated, and must not restart an election that waits for an fsync.
+            Input::Gone(_) if replica.raft.status().leader.is_none() && !self.persistence.is_idle() => {}
             Input::Gone(id) => {
                 if let Some(term) = self.failover.process_ended(replica, id) {
                     self.proposals.forwarded.leader_lost(term);
@@ -173,7 +175,7 @@ impl Member {
     pub fn poll_output(&mut self, now: u64) -> Option<Output> {
         if self.replica.outbox.is_empty() && self.replica.phase() != Phase::Ended {
             if !self.replica.outbox.is_halting() {
-                self.ticker.tick_if_due(&mut self.replica, now);
+                self.ticker.tick_if_due(&mut self.replica, !self.persistence.is_idle(), now);
                 self.work(now);
             }
             if let Some(reason) = self.replica.outbox.take_halt() {
@@ -272,7 +274,7 @@ impl Member {
             if self.shutdown.leave_if_removed(&mut self.replica, now) {
                 return;
             }
-            let has_news = self.persistence.advance(&mut self.replica, &mut self.transfers) || has_news;
+            let has_news = self.persistence.advance(&mut self.replica, &mut self.transfers, now) || has_news;
             if self.replica.is_over() || !has_news || !self.replica.outbox.is_empty() {
                 return;
             }
@@ -290,14 +292,17 @@ impl Member {
         self.changes.propose_changes(replica, now);
         self.internal.propose_due(replica, &mut self.primary_lessor, now);
         self.reads.request_index(replica, now);
-        self.slow_disk.transfer_if_slow(replica, now);
+        self.slow_disk.transfer_if_slow(replica, self.persistence.waited_ns(now), now);
         self.commit_pacer.flush(&mut replica.raft, now, self.write_batch.batcher.interval_ns);
     }
 
     /// Takes what is new from Raft; false if nothing is.
     fn take_from_raft(&mut self) -> bool {
         let replica = &mut self.replica;
-        let messages = replica.raft.take_messages();
+        let mut messages = replica.raft.take_messages();
+        if self.slow_disk.is_hung {
+            messages.retain(|message| message.r#type() != MessageType::MsgHeartbeatResp);
+        }
         let mut has_news = !messages.is_empty();
         self.transfers.send(replica, messages);
         has_news |= self.persistence.take_from_raft(replica, &mut self.transfers);

@@ -24,15 +24,22 @@ pub(crate) struct Persistence {
     waits: Option<Wait>,
     /// The effect, until it is handed to the driver.
     effect: Option<Effect>,
+    /// When the effect in flight was handed over.
+    began_at: Option<u64>,
 }
 
 impl Persistence {
     pub fn new(stage: LogStage) -> Self {
-        Self { stage, waits: None, effect: None }
+        Self { stage, waits: None, effect: None, began_at: None }
     }
 
     pub fn is_idle(&self) -> bool {
         self.stage.is_idle() && self.waits.is_none()
+    }
+
+    /// How long the effect in flight has taken.
+    pub fn waited_ns(&self, now: u64) -> u64 {
+        self.began_at.map_or(0, |at| now.saturating_sub(at))
     }
 
     pub fn submit(&mut self, task: LogTask) {
@@ -66,6 +73,7 @@ impl Persistence {
 
     /// Takes the result of [`Output::PerformLog`].
     pub fn performed(&mut self, replica: &mut Replica, transfers: &mut Transfers, result: vfs::Result<()>) {
+        self.began_at = None;
         match (self.waits.take(), result) {
             (Some(Wait::Fsync), Err(error)) => replica.outbox.halt(format!("cannot fsync the WAL: {error}")),
             // The job knows what a failed rename or lock means.
@@ -75,9 +83,10 @@ impl Persistence {
 
     /// Works up to the next effect and requests it; returns whether Raft has news. Effects are requested only here, at the
     /// end of a pass, so that a leader sends heartbeats between the fsyncs of a snapshot.
-    pub fn advance(&mut self, replica: &mut Replica, transfers: &mut Transfers) -> bool {
+    pub fn advance(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
         let has_news = self.step(replica, transfers, Ok(()));
         if let Some(effect) = self.effect.take() {
+            self.began_at = Some(now);
             replica.outbox.push(Output::PerformLog(effect));
         }
         has_news

@@ -20,6 +20,8 @@ const RETRY_NS: u64 = 100_000_000;
 pub(crate) struct Proposals {
     queue: VecDeque<Proposal>,
     bytes: usize,
+    /// A forwarded membership change that waits for the previous one to reach this WAL, and since when.
+    next_change: Option<(Message, Option<u64>)>,
     pub forwarded: Forwarded,
 }
 
@@ -67,6 +69,12 @@ impl Proposals {
         let status = replica.raft.status();
         if status.leader.is_none() || status.transferee.is_some() {
             self.park_undelivered(message);
+        } else if !replica.raft.takes_conf_change()
+            && status.commit > replica.raft.durable_index()
+            && message.entries.iter().any(|entry| entry.r#type() == EntryType::EntryConfChange)
+        {
+            // Followers may have applied the previous one already, and Raft would turn this one into an empty entry.
+            self.next_change.get_or_insert((message, None));
         } else {
             replica.step(message);
         }
@@ -91,6 +99,11 @@ impl Proposals {
     /// Proposes what has waited, as soon as somebody leads. A member that ends waits for nobody: what it cannot pass on
     /// now is given up.
     pub fn propose_parked(&mut self, replica: &mut Replica, now: u64) {
+        self.next_change
+            .take_if(|(_, since)| *since.get_or_insert(now) + AGE_NS_MAX <= now || replica.ignores_peers());
+        if let Some((change, _)) = self.next_change.take_if(|_| replica.raft.takes_conf_change()) {
+            replica.step(change);
+        }
         if self.queue.is_empty() {
             assert_eq!(self.bytes, 0, "only parked proposals are counted");
             return;

@@ -47,7 +47,7 @@ pub(crate) struct Reads {
     waiting: Vec<RequestId>,
     round: Option<Round>,
     /// With the index that must be applied first.
-    confirmed: Vec<(LogIndex, RequestId)>,
+    confirmed: Vec<(LogIndex, Round)>,
     last_leader: Option<MemberId>,
 }
 
@@ -90,7 +90,11 @@ impl Reads {
     /// Takes all reads if the round under way has had no answer for longer than anybody waits, as without a leader.
     fn give_up(&mut self, now: u64, election_ns: u64) -> Vec<RequestId> {
         let is_hopeless = |round: &mut Round| round.begun_at + PATIENCE_NS + 4 * election_ns <= now;
-        let Some(round) = self.round.take_if(is_hopeless) else { return Vec::new() };
+        let Some(round) = self.round.take_if(is_hopeless) else {
+            // Apply can be stuck behind a hung disk while rounds succeed.
+            let stuck = self.confirmed.extract_if(.., |(_, round)| is_hopeless(round));
+            return stuck.flat_map(|(_, round)| round.reads).collect();
+        };
         round.reads.into_iter().chain(std::mem::take(&mut self.waiting)).collect()
     }
 
@@ -134,13 +138,17 @@ impl Reads {
     /// Takes an answer of consensus; returns when its round was begun, if that was still under way.
     pub fn answered(&mut self, state: &ReadState) -> Option<u64> {
         let round = self.round.take_if(|round| round.names.contains(&state.context))?;
-        self.confirmed.extend(round.reads.into_iter().map(|id| (state.index, id)));
-        Some(round.begun_at)
+        let begun_at = round.begun_at;
+        self.confirmed.push((state.index, round));
+        Some(begun_at)
     }
 
     /// Takes the reads that may look at a state with everything up to `applied`.
     pub fn take_ready(&mut self, applied: LogIndex) -> Vec<RequestId> {
-        self.confirmed.extract_if(.., |(index, _)| *index <= applied).map(|(_, id)| id).collect()
+        self.confirmed
+            .extract_if(.., |(index, _)| *index <= applied)
+            .flat_map(|(_, round)| round.reads)
+            .collect()
     }
 
     /// Takes the reads of the round under way, which a change of the leader has made void.
@@ -181,6 +189,16 @@ mod tests {
         assert_eq!(reads.give_up(PATIENCE_NS + 8, 1), []);
         assert_eq!(reads.give_up(PATIENCE_NS + 9, 1), [RequestId(1), RequestId(2)]);
         assert!(!reads.wants_to_ask(u64::MAX));
+    }
+
+    #[test]
+    fn reads_behind_a_stuck_apply_are_not_kept_for_ever() {
+        let mut reads = Reads::default();
+        reads.push(RequestId(1));
+        let name = reads.ask(0, RequestId(10));
+        reads.answered(&state(7, &name));
+        assert_eq!(reads.give_up(PATIENCE_NS, 1), []);
+        assert_eq!(reads.give_up(PATIENCE_NS + 4, 1), [RequestId(1)]);
     }
 
     #[test]

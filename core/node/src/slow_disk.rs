@@ -17,19 +17,20 @@ const SLOW_SAMPLES: u32 = 4;
 const SLOW_FOR_NS: u64 = 3_000_000_000;
 /// The least time between two transfers by one member, unless its disk hangs.
 const COOLDOWN_NS: u64 = 60_000_000_000;
-/// Election timeouts by which the WAL may trail a commit before it counts as hung. Followers of a Go leader wait as long.
+/// Election timeouts after which an fsync counts as hung. Followers of a Go leader wait at most as long.
 const HUNG_ELECTIONS: u64 = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct SlowDisk {
     /// `--slow-disk-transfer=false`; a hung disk still ends the leadership, as in etcd.
     pub is_disabled: bool,
+    /// The member must not look alive to a leader, which would count it for CheckQuorum and send it snapshots.
+    pub is_hung: bool,
     term: Term,
     sample: Option<Sample>,
     /// The start and the number of the slow samples in a row.
     streak: Option<(u64, u32)>,
-    /// The term that this member last tried to end, when, and in favour of whom.
-    transfer: Option<(Term, u64, MemberId)>,
+    transferred_at: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -40,18 +41,24 @@ struct Sample {
 }
 
 impl SlowDisk {
-    pub fn transfer_if_slow(&mut self, replica: &mut Replica, now: u64) {
-        let status = replica.raft.status();
-        if status.role != Role::Leader || std::mem::replace(&mut self.term, status.term) != status.term {
+    /// `fsync_ns` is the age of the fsync in flight.
+    pub fn transfer_if_slow(&mut self, replica: &mut Replica, fsync_ns: u64, now: u64) {
+        let (status, election_ns) = (replica.raft.status(), replica.settings.timing.election_ns());
+        self.is_hung = fsync_ns >= HUNG_ELECTIONS * election_ns;
+        let leads_others = status.role == Role::Leader && !replica.raft.is_sole_voter();
+        if !leads_others || std::mem::replace(&mut self.term, status.term) != status.term {
             (self.sample, self.streak) = (None, None);
             return;
         }
-        let Some(lag) = self.measure(replica, &status, now) else { return };
-        (self.sample, self.streak) = (None, None);
-        if status.transferee.is_none()
-            && let Some(to) = self.successor(replica)
+        if fsync_ns >= (HUNG_ELECTIONS + 1) * election_ns {
+            // The transfer has failed. The others may still be a quorum, and this member cannot campaign.
+            return replica.raft.step_down();
+        }
+        if let Some(lag) = self.measure(replica, &status, now).or(self.is_hung.then_some(fsync_ns))
+            && status.transferee.is_none()
+            && let Some(to) = furthest_voter(replica)
         {
-            self.transfer = Some((status.term, now, to));
+            self.transferred_at = Some(now);
             replica.events.push(Event::SlowDiskTransfer { to, lag: Duration::from_nanos(lag) });
             replica.raft.transfer_leader(to);
         }
@@ -70,8 +77,7 @@ impl SlowDisk {
         let (appended_at, committed_at) = (sample.appended_at, *sample.committed_at.get_or_insert(now));
         let age = now.saturating_sub(appended_at);
         if durable < sample.index {
-            return (now >= committed_at + HUNG_ELECTIONS * replica.settings.timing.election_ns())
-                .then_some(age);
+            return None;
         }
         self.sample = None;
         if age < SLOW_NS.max(SLOW_FACTOR * committed_at.saturating_sub(appended_at)) {
@@ -81,15 +87,14 @@ impl SlowDisk {
         let (since, samples) = self.streak.get_or_insert((appended_at, 0));
         *samples = samples.saturating_add(1);
         let is_slow = *samples >= SLOW_SAMPLES && now >= *since + SLOW_FOR_NS;
-        let has_cooled = self.transfer.is_none_or(|(_, at, _)| now >= at + COOLDOWN_NS);
+        let has_cooled = self.transferred_at.is_none_or(|at| now >= at + COOLDOWN_NS);
         (is_slow && has_cooled && !self.is_disabled).then_some(age)
     }
+}
 
-    /// The connected voter whose WAL is furthest, preferably not one that just failed to take over.
-    fn successor(&self, replica: &Replica) -> Option<MemberId> {
-        let failed = self.transfer.filter(|(term, ..)| *term == self.term).map(|(.., to)| to.0);
-        let is_connected = |id| replica.connections.iter().any(|(peer, _)| peer.0 == id);
-        let voters = replica.raft.progress().iter().filter(|peer| !peer.is_learner && is_connected(peer.id));
-        voters.max_by_key(|peer| (Some(peer.id) != failed, peer.matched)).map(|peer| MemberId(peer.id))
-    }
+/// The connected voter whose WAL is furthest.
+fn furthest_voter(replica: &Replica) -> Option<MemberId> {
+    let is_connected = |id| replica.connections.iter().any(|(peer, _)| peer.0 == id);
+    let voters = replica.raft.progress().iter().filter(|peer| !peer.is_learner && is_connected(peer.id));
+    voters.max_by_key(|peer| peer.matched).map(|peer| MemberId(peer.id))
 }

@@ -20,7 +20,9 @@ impl Ticker {
     }
 
     /// At most one tick, however late it is, and only after the messages that came before. A sole member needs none.
-    pub fn tick_if_due(&mut self, replica: &mut Replica, now: u64) {
+    ///
+    /// Election timeouts pause while the WAL `is_busy`: a vote waits for its fsync, and must not time out by that alone.
+    pub fn tick_if_due(&mut self, replica: &mut Replica, is_busy: bool, now: u64) {
         self.may_advance = self.may_advance && replica.raft.status().leader.is_none();
         if replica.ignores_peers() || (replica.raft.is_sole_voter() && replica.raft.progress().len() == 1) {
             self.tick_at = None;
@@ -28,8 +30,8 @@ impl Ticker {
         }
         match self.tick_at {
             Some(at) if at > now => return,
-            Some(_) => replica.raft.tick(),
-            None => {}
+            Some(_) if !is_busy || replica.raft.status().role == raft::Role::Leader => replica.raft.tick(),
+            _ => {}
         }
         self.tick_at = Some(now + replica.settings.timing.tick_ns);
     }

@@ -19,6 +19,7 @@ impl Raft {
                 self.election_elapsed = 0;
                 self.leader = received.from;
                 match kind {
+                    MessageType::MsgApp if self.is_congested() => Ok(()),
                     MessageType::MsgApp => self.take_entries(&received),
                     MessageType::MsgHeartbeat => self.take_heartbeat(received),
                     _ => self.take_snapshot(received),

@@ -497,10 +497,15 @@ impl Log {
         self.ahead_bytes_max = bytes_max;
     }
 
+    /// Whether the limit of [`Log::apply_ahead`] is reached.
+    pub fn is_full(&self) -> bool {
+        self.cached_bytes >= self.ahead_bytes_max
+    }
+
     /// The last entry that may be handed to apply. A configuration change waits for the local fsync, so that a member
     /// never acts on a configuration that is not in its WAL.
     fn appliable(&self) -> u64 {
-        if self.cached_bytes >= self.ahead_bytes_max {
+        if self.is_full() {
             return self.committed.min(self.durable);
         }
         let volatile_change = self.conf_changes.iter().find(|index| **index > self.durable);

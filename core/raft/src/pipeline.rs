@@ -50,6 +50,18 @@ impl Raft {
         LogIndex(if self.log.has_incoming_snapshot() { 0 } else { self.log.durable() })
     }
 
+    /// Ends this member's leadership without a successor.
+    pub fn step_down(&mut self) {
+        if self.role == Role::Leader {
+            self.become_follower(self.term, 0);
+        }
+    }
+
+    /// Whether an append must be dropped, because too much awaits an fsync. A Go 3.5 leader sends more after each heartbeat.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.pipeline.is_some() && self.log.has_volatile_entries() && self.log.is_full()
+    }
+
     /// Queues the messages for all inputs since the last call. Returns whether a commit update was held back.
     pub fn flush(&mut self, updates: CommitUpdates) -> bool {
         let Some(pipeline) = self.pipeline.as_mut().filter(|_| self.role == Role::Leader) else {

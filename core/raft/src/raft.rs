@@ -15,6 +15,9 @@ use std::collections::VecDeque;
 use stdx::prng::Prng;
 use types::{LogIndex, MemberId, Term};
 
+/// Messages that may wait for a hung disk; more are lost, as any message may be.
+const HELD_MESSAGES_MAX: usize = 4096;
+
 /// Consensus of one member.
 ///
 /// Inputs are [`Raft::tick`], [`Raft::step`], the proposals and reads, and the reports of what was done with the
@@ -561,7 +564,12 @@ impl Raft {
             last.index = last.index.max(message.index);
             return;
         }
-        self.messages_after_persist.push(message);
+        if message.to == self.id
+            || self.pipeline.is_none()
+            || self.messages_after_persist.len() < HELD_MESSAGES_MAX
+        {
+            self.messages_after_persist.push(message);
+        }
     }
 
     /// Ends what belongs to the term or role before.

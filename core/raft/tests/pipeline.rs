@@ -136,3 +136,19 @@ fn apply_passes_the_local_wal_but_not_with_a_configuration_change_or_unbounded_m
         assert_eq!((group.members[0].status().commit.0, group.members[0].take_committed().len()), (3, 0));
     }
 }
+
+#[test]
+fn a_follower_with_a_hung_disk_takes_bounded_memory_and_catches_up_later() {
+    let mut group = Group::new(3, 0);
+    group.stalled = Some(2);
+    for _ in 0..30 {
+        group.members[0].propose(vec![0; 1000].into()).unwrap();
+        group.settle(CommitUpdates::All);
+    }
+    assert!(group.members[2].cached_entries() <= 21);
+    group.stalled = None;
+    group.settle(CommitUpdates::All);
+    group.members[0].tick();
+    group.settle(CommitUpdates::All);
+    assert_eq!(group.members[0].take_disk_read().unwrap().from, group.members[2].status().last.next());
+}

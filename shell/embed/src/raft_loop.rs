@@ -119,6 +119,7 @@ impl RaftLoop {
         loop {
             self.take_messages(running_node)?;
             let mut began = Instant::now();
+            let mut polled_at = began;
             while let Some(output) = running_node.node.poll_output(os::clock::monotonic_ns()) {
                 self.log_events(&mut running_node.node, began);
                 match output {
@@ -176,6 +177,12 @@ impl RaftLoop {
                     Output::Halt(reason) => return Err(reason),
                     Output::Stopped => return Ok(End::Ended(Ended::Stopped)),
                     Output::Removed => return Ok(End::Ended(Ended::Removed)),
+                }
+                if began > polled_at + BUSY_MAX {
+                    tokio::task::yield_now().await;
+                    self.take_messages(running_node)?;
+                    began = Instant::now();
+                    polled_at = began;
                 }
             }
             self.show_view();
@@ -336,6 +343,8 @@ impl RaftLoop {
     }
 }
 
+/// How long a backlog may keep the sockets from being polled.
+const BUSY_MAX: Duration = Duration::from_millis(5);
 /// Half the resolution of tokio's timers.
 const TIMER_SLACK: Duration = Duration::from_micros(500);
 

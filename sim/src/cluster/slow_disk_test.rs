@@ -104,3 +104,38 @@ fn a_member_that_applied_ahead_of_its_wal_survives_a_power_loss() {
     run(&mut cluster, 5);
     cluster.clients.verify(cluster.nodes[leader].view.as_ref().unwrap()).unwrap();
 }
+
+#[test]
+fn a_hung_leader_gives_way_although_nothing_commits() {
+    let (mut cluster, leader) = calm();
+    let (own, other) = (cluster.nodes[leader].id, cluster.nodes[(leader + 1) % 3].id);
+    cluster.cut = vec![(own, other), (other, own)];
+    slow(&mut cluster, leader, 1000 * SECOND_NS);
+    run(&mut cluster, 6);
+    assert!(cluster.leader().is_some_and(|new| new != leader));
+}
+
+#[test]
+fn members_with_very_slow_disks_elect_a_leader() {
+    let (mut cluster, leader) = calm();
+    (0..3).for_each(|place| slow(&mut cluster, place, 1100 * MS));
+    cluster.nodes[leader].paused_until = cluster.now + 100 * SECOND_NS;
+    run(&mut cluster, 60);
+    assert!(cluster.leader().is_some_and(|new| new != leader));
+}
+
+#[test]
+fn membership_changes_in_a_row_pass_a_slow_leader() {
+    let (mut cluster, leader) = calm();
+    slow(&mut cluster, leader, 300 * MS);
+    let follower = (leader + 1) % 3;
+    for (url, wait_ns) in [("http://first:2380", 20 * MS), ("http://second:2380", SECOND_NS)] {
+        let (member, peer_urls) = (cluster.nodes[follower].id, vec![url.to_owned()]);
+        let id = cluster.nodes[follower].machine.as_mut().unwrap().request_id();
+        let change = Box::new(membership::Change::Update { id: member, peer_urls });
+        assert!(cluster.tell(follower, node::Input::ProposeChange { id, change }).is_ok());
+        assert!(cluster.run_until(cluster.now + wait_ns).is_ok());
+        let view = cluster.nodes[follower].view.as_ref().unwrap();
+        assert_eq!(view.state.cluster.member(member).unwrap().peer_urls, [url]);
+    }
+}
