@@ -62,6 +62,8 @@ pub(crate) struct RaftLoop {
     unshown: Option<Arc<View>>,
     /// The last snapshot from the leader.
     install: SnapshotInstall,
+    /// A member that ends for a snapshot ignores inputs, so its successor is told again.
+    is_stopping: bool,
 }
 
 /// How one life of the member ends.
@@ -85,6 +87,7 @@ impl RaftLoop {
             shows_views: vec![false; driver.mailboxes.len()],
             unshown: None,
             install: SnapshotInstall::default(),
+            is_stopping: false,
             driver,
         }
     }
@@ -115,6 +118,9 @@ impl RaftLoop {
 
     /// Drives one boot of the member.
     pub async fn run(&mut self, running_node: &mut RunningNode, wal: &WalQueue) -> Result<End, String> {
+        if self.is_stopping {
+            running_node.node.handle(Input::Stop);
+        }
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             self.take_messages(running_node)?;
@@ -249,7 +255,7 @@ impl RaftLoop {
 
     /// Hands over what waits in the queue.
     fn take_messages(&mut self, running_node: &mut RunningNode) -> Result<(), String> {
-        let Self { driver, waiting, taken, shows_views, .. } = self;
+        let Self { driver, waiting, taken, shows_views, is_stopping, .. } = self;
         driver.member.proposer.wait(Some(Duration::ZERO), false, taken);
         for message in taken.drain(..) {
             let input = match message {
@@ -295,7 +301,10 @@ impl RaftLoop {
                 ToNode::TransferLeader(to) => Input::TransferLeader(to),
                 ToNode::Backend(event) => Input::Backend(event),
                 ToNode::BackendFailed(reason) => return Err(reason),
-                ToNode::Stop => Input::Stop,
+                ToNode::Stop => {
+                    *is_stopping = true;
+                    Input::Stop
+                }
             };
             running_node.node.handle(input);
         }
