@@ -188,7 +188,8 @@ impl Db {
         let from = file.path().to_owned();
         file.set_path(to);
         // Errors under a mapping name the file as it was called when it was mapped.
-        let pages = Pages { view: file.view()?, path: to.into(), ..*pages };
+        let pages =
+            Pages { view: file.view()?, path: to.into(), corruption: pages.corruption.clone(), ..*pages };
         let state = State { pages, file: file.clone(), meta: *meta, buckets: buckets.clone() };
         cx.rename(&from, to).await?;
         self.root = Root::new(state);

@@ -8,7 +8,7 @@ use crate::format::{
 use std::cmp::Ordering;
 use std::ops::{Deref, Range};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use vfs::{File, Page, View};
 
 const _: () = assert!(usize::BITS >= 64, "sums of 32-bit positions are taken in usize");
@@ -36,6 +36,8 @@ pub(crate) struct Pages {
     pub path: Arc<Path>,
     pub page_size: u32,
     pub high_water: PageId,
+    /// The first corruption found in any state of the file.
+    pub corruption: Arc<OnceLock<Error>>,
 }
 
 impl Pages {
@@ -46,7 +48,13 @@ impl Pages {
             Some(_) => self.view.clone(),
             None => file.view()?,
         };
-        Ok(Self { view, path: self.path.clone(), page_size: self.page_size, high_water })
+        Ok(Self {
+            view,
+            path: self.path.clone(),
+            page_size: self.page_size,
+            high_water,
+            corruption: self.corruption.clone(),
+        })
     }
 
     /// Reads the branch or leaf page `id`.
@@ -103,7 +111,9 @@ impl Pages {
     /// The error that page `id` breaks the format as `what` says.
     #[cold]
     pub fn corrupt(&self, id: PageId, what: impl Into<String>) -> Error {
-        Error::Corrupt { path: self.path.to_path_buf(), page: id, what: what.into() }
+        let error = Error::Corrupt { path: self.path.to_path_buf(), page: id, what: what.into() };
+        self.corruption.get_or_init(|| error.clone());
+        error
     }
 
     /// The error that the file uses a feature that etcd's files have not.

@@ -154,6 +154,11 @@ impl Root {
         report.leaked_pages = listed.map_or(0, |listed| report.free_pages - listed);
         Ok(report)
     }
+
+    /// The first corruption that any reader or the writer has found in this file since it was opened.
+    pub fn corruption(&self) -> Option<&Error> {
+        self.state().pages.corruption.get()
+    }
 }
 
 impl State {
@@ -164,6 +169,7 @@ impl State {
             path: file.path().into(),
             page_size: meta.page_size,
             high_water: meta.high_water,
+            corruption: Arc::default(),
         };
         let mut buckets = BTreeMap::new();
         let mut walk = TreeWalk::new(&pages, pages.node(meta.root)?, Content::Buckets, Separators::NotAbove);
