@@ -5,7 +5,7 @@ use crate::format::MAX_DEPTH;
 use crate::page::{Kind, NodePage, Pages};
 use crate::root::Bucket;
 
-/// A position in a bucket. Hands out pairs that stay borrowed until the next call.
+/// A position in a bucket. Hands out pairs that stay borrowed until the next call. Verifies each page that it enters.
 pub struct Cursor<'a> {
     bucket: Bucket<'a>,
     /// Pages from the root to a leaf, each with the element that is next (leaf) or that the page below belongs to.
@@ -91,6 +91,7 @@ impl<'a> Cursor<'a> {
                 return Err(page.corrupt("the B+tree has a cycle or is too deep"));
             }
             self.pages_left -= 1;
+            page.verify()?;
             let index = choose(&page)?;
             let below = match page.kind() {
                 Kind::Branch => Some(self.pages().node(page.child(index)?)?),

@@ -1,6 +1,8 @@
 //! The writer of a file.
 
 use crate::batch::{Batch, BucketBatch};
+use crate::checksum_file::{ChecksumFile, Stored};
+use crate::checksums::{Checksums, NOT_LIVE, checksum};
 use crate::error::{Error, Result};
 use crate::format::{
     FIRST_DATA_PAGE, FRESH_PAGES, Meta, PAGE_SIZES, PageId, TxId, fresh_file, is_interrupted_creation,
@@ -10,8 +12,10 @@ use crate::load::{Loader, Sequential, load_bucket};
 use crate::output::{Output, Run};
 use crate::page::Pages;
 use crate::root::{BucketRoot, Root, State, newest_meta};
+use crate::seal::{MetaPages, meta_page};
 use crate::space::Space;
 use crate::update::{descriptors, update_bucket, update_root_tree};
+use crate::verify::{Expected, Rebuild};
 use crate::walk::PageSet;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -73,8 +77,10 @@ pub struct Stats {
 /// * After a failed commit the object stays unusable: what reached the disk is not known.
 pub struct Db {
     root: Root,
-    /// The page that the meta of `root` lies in.
-    meta_slot: PageId,
+    /// The newest one is that of `root`.
+    metas: MetaPages,
+    checksum_file: Option<ChecksumFile>,
+    rebuild: Option<Rebuild>,
     /// Earlier states that may still be read, in order. Looked through by the next commit.
     older: Vec<(TxId, Arc<State>)>,
     space: Space,
@@ -98,6 +104,15 @@ struct Plan {
     meta: Meta,
     buckets: BTreeMap<Bytes, BucketRoot>,
     runs: Vec<Run>,
+    checksums: Option<Checksums>,
+}
+
+/// Where an open file keeps its checksums.
+#[derive(Clone, Copy)]
+enum Checksummed<'a> {
+    No,
+    InMemory,
+    InFile(&'a Arc<dyn Disk>, &'a Path),
 }
 
 impl Db {
@@ -130,12 +145,22 @@ impl Db {
         options: Options,
         loader: &mut impl Loader,
     ) -> Result<Self> {
-        options.check();
-        let page_size = options.page_size;
-        let file = disk.open(path, OpenMode::Create { mode: options.mode })?;
-        cx.lock(&file, LockKind::FlockExclusive).await?;
-        let is_new = create_if_new(cx, &file, page_size).await?;
-        Self::load(cx, file, is_new, loader).await
+        let (file, is_new) = open_or_create(cx, disk, path, options).await?;
+        Self::load(cx, file, is_new, Checksummed::No, loader).await
+    }
+
+    /// As [`Db::open_with`], with its errors and panics, but verifies every live page and maintains the checksum file
+    /// `checksums`. That file is only read until the first commit or [`Db::rebuild_checksums`].
+    pub async fn open_checksummed(
+        cx: &Cx,
+        disk: &Arc<dyn Disk>,
+        path: &Path,
+        checksums: &Path,
+        options: Options,
+        loader: &mut impl Loader,
+    ) -> Result<Self> {
+        let (file, is_new) = open_or_create(cx, disk, path, options).await?;
+        Self::load(cx, file, is_new, Checksummed::InFile(disk, checksums), loader).await
     }
 
     /// Makes a file without buckets in place of whatever has the name `path`, and locks it. Nothing is durable before the
@@ -147,29 +172,74 @@ impl Db {
     /// # Panics
     /// If the page size of `options` is not one.
     pub async fn create(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path, options: Options) -> Result<Self> {
+        Self::create_as(cx, disk, path, options, Checksummed::No).await
+    }
+
+    /// As [`Db::create`], for a file that will replace this one: it has the same page size, and checksums if this one has.
+    ///
+    /// # Errors
+    /// [`Error::Disk`].
+    pub async fn create_successor(&self, cx: &Cx, disk: &Arc<dyn Disk>, path: &Path) -> Result<Self> {
+        let options = Options { page_size: self.root.page_size(), ..Options::default() };
+        let how = if self.checksums().is_some() { Checksummed::InMemory } else { Checksummed::No };
+        Self::create_as(cx, disk, path, options, how).await
+    }
+
+    async fn create_as(
+        cx: &Cx,
+        disk: &Arc<dyn Disk>,
+        path: &Path,
+        options: Options,
+        how: Checksummed<'_>,
+    ) -> Result<Self> {
         options.check();
         let file = disk.open(path, OpenMode::Truncate { mode: options.mode })?;
         cx.lock(&file, LockKind::FlockExclusive).await?;
         file.write_at(0, &fresh_file(options.page_size))?;
-        Self::load(cx, file, true, &mut Sequential(&mut |_, _, _| {})).await
+        Self::load(cx, file, true, how, &mut Sequential(&mut |_, _, _| {})).await
     }
 
-    async fn load(cx: &Cx, file: Arc<dyn File>, is_new: bool, loader: &mut impl Loader) -> Result<Self> {
-        let (meta, meta_slot) = newest_meta(&*file)?;
-        let used = PageSet::new(meta.high_water);
-        let state = State::load(file, meta, &used)?;
-        for (name, bucket) in &state.buckets {
-            load_bucket(cx, &state.pages, (name, bucket.page(&state.pages)?), &used, loader).await?;
-        }
-        let mut stored_freelist = None;
-        if let Some(id) = meta.freelist {
-            let list = StoredFreelist::read(&state.pages, id, &used)?;
-            stored_freelist = Some((list.first, list.page_count));
-        }
+    async fn load(
+        cx: &Cx,
+        file: Arc<dyn File>,
+        is_new: bool,
+        how: Checksummed<'_>,
+        loader: &mut impl Loader,
+    ) -> Result<Self> {
+        let (meta, slot) = newest_meta(&*file)?;
+        let metas = MetaPages::read(&*file, meta.page_size, slot)?;
+        let has_checksums = !matches!(how, Checksummed::No);
+        let used = if has_checksums {
+            PageSet::with_checksums(meta.high_water)
+        } else {
+            PageSet::new(meta.high_water)
+        };
+        let walk = async {
+            let state = State::load(file.clone(), meta, &metas, &used)?;
+            for (name, bucket) in &state.buckets {
+                load_bucket(cx, &state.pages, (name, bucket.page(&state.pages)?), &used, loader).await?;
+            }
+            let list = meta.freelist.map(|id| StoredFreelist::read(&state.pages, id, &used)).transpose()?;
+            Ok((state, list.map(|list| (list.first, list.page_count))))
+        };
+        let (walked, found) = (walk.await, used.checksums());
+        let ((mut state, stored_freelist), rebuild, checksum_file) = match how {
+            Checksummed::No | Checksummed::InMemory => (walked?, None, None),
+            Checksummed::InFile(disk, path) => {
+                let stored = Stored::read(&**disk, path, meta.high_water);
+                let expected = Expected { file: &*file, meta, metas: &metas, stored };
+                let (walked, rebuild) = expected.check(walked, &found)?;
+                let written = if rebuild.is_none() { found.clone() } else { Checksums::default() };
+                (walked, rebuild, Some(ChecksumFile::new(disk.clone(), path, written)))
+            }
+        };
+        state.pages.checksums = has_checksums.then_some(found);
         Ok(Self {
             file_bytes: state.file.len()?,
             root: Root::new(state),
-            meta_slot,
+            metas,
+            checksum_file,
+            rebuild,
             older: Vec::new(),
             space: Space::new(&used, meta.high_water),
             stored_freelist,
@@ -188,8 +258,7 @@ impl Db {
         let from = file.path().to_owned();
         file.set_path(to);
         // Errors under a mapping name the file as it was called when it was mapped.
-        let pages =
-            Pages { view: file.view()?, path: to.into(), corruption: pages.corruption.clone(), ..*pages };
+        let pages = Pages { view: file.view()?, path: to.into(), ..pages.clone() };
         let state = State { pages, file: file.clone(), meta: *meta, buckets: buckets.clone() };
         cx.rename(&from, to).await?;
         self.root = Root::new(state);
@@ -238,6 +307,56 @@ impl Db {
         Ok(())
     }
 
+    /// Why opening found that the checksum file has to be rebuilt, if it did.
+    pub fn checksum_rebuild(&self) -> Option<Rebuild> {
+        self.rebuild
+    }
+
+    /// Stops writing the checksum file, for a tool that may run as another user. Commits are still sealed.
+    pub fn detach_checksum_file(&mut self) {
+        self.checksum_file = None;
+    }
+
+    /// Seals the state that was found, by an empty commit if necessary, and writes the checksum file durably.
+    ///
+    /// # Errors
+    /// The outer one as [`Db::commit`]. The inner one is that of the checksum file: the database stays usable, and each commit
+    /// retries the write.
+    pub async fn rebuild_checksums(&mut self, cx: &Cx) -> Result<vfs::Result<()>> {
+        self.settle(cx).await?;
+        let base = self.root.state().clone();
+        let Some(table) = &base.pages.checksums else { return Ok(Ok(())) };
+        let sealed = meta_page(&base.meta, self.metas.newest_slot(), Some(table.digest()));
+        if self.metas.pages[self.metas.newest] != sealed {
+            let meta = Meta { txid: next_txid(base.meta.txid, self.metas.newest_slot()), ..base.meta };
+            self.is_broken = true;
+            self.write_meta(cx, meta, base.buckets.clone(), Some(table.clone())).await?;
+        }
+        let Some(file) = &mut self.checksum_file else { return Ok(Ok(())) };
+        let save = async {
+            cx.sync_data(&file.write(&self.metas, table)?).await?;
+            cx.sync_dir(parent_of(&file.path)).await
+        };
+        Ok(save.await)
+    }
+
+    /// Takes over the checksum file of `old`, which this file has durably replaced.
+    pub fn inherit_checksum_file(&mut self, old: &Self) {
+        self.checksum_file.clone_from(&old.checksum_file);
+        self.update_checksum_file();
+    }
+
+    fn checksums(&self) -> Option<&Checksums> {
+        self.root.state().pages.checksums.as_ref()
+    }
+
+    fn update_checksum_file(&mut self) {
+        if let (Some(file), Some(table)) = (&mut self.checksum_file, &self.root.state().pages.checksums) {
+            // The commit is durable and its seal covers the pages, so a full disk must not fail it.
+            let _retried_by_next_commit = file.write(&self.metas, table);
+        }
+    }
+
     /// Commits `batch` as one transaction and returns the new state, durable. Writes nothing if there is no change.
     ///
     /// Order (contract C1): pages, sync, meta, sync. A crash before the second sync is done leaves the old state or the
@@ -247,6 +366,7 @@ impl Db {
     /// [`Error::PairSize`] and [`Error::NoSuchBucket`] for what the batch asks for: nothing happened then. After any
     /// other error every later commit is refused with [`Error::Unusable`]; the same holds if the future is dropped.
     pub async fn commit(&mut self, cx: &Cx, batch: Batch) -> Result<Root> {
+        self.root.ensure_sound()?;
         let file = self.root.state().file.clone();
         if self.is_broken {
             return Err(Error::Unusable { path: file.path().to_owned() });
@@ -257,7 +377,7 @@ impl Db {
         }
         self.settle(cx).await?;
         self.is_broken = true;
-        let Plan { meta, buckets, runs } = self.plan(buckets)?;
+        let Plan { meta, buckets, runs, checksums } = self.plan(buckets)?;
         let page_size = u64::from(meta.page_size);
         self.grow(&*file, &meta)?;
         for run in &runs {
@@ -265,17 +385,35 @@ impl Db {
         }
         drop(runs);
         cx.sync_data(&file).await?;
-        let slot = other_slot(self.meta_slot);
-        file.write_at(slot.0 * page_size, &meta.encode(slot))?;
-        cx.sync_data(&file).await?;
+        self.write_meta(cx, meta, buckets, checksums).await?;
+        self.update_checksum_file();
+        Ok(self.root())
+    }
 
-        let pages = self.root.state().pages.grown_to(meta.high_water, &*file)?;
+    /// Ends a commit whose pages are durable.
+    async fn write_meta(
+        &mut self,
+        cx: &Cx,
+        meta: Meta,
+        buckets: BTreeMap<Bytes, BucketRoot>,
+        checksums: Option<Checksums>,
+    ) -> Result<()> {
+        let base = self.root.state();
+        let (file, slot) = (base.file.clone(), other_slot(self.metas.newest_slot()));
+        let page = meta_page(&meta, slot, checksums.as_ref().map(Checksums::digest));
+        base.pages.meta_checksums.set(slot, None);
+        file.write_at(slot.0 * u64::from(meta.page_size), &page)?;
+        cx.sync_data(&file).await?;
+        base.pages.meta_checksums.set(slot, Some(checksum(&page)));
+
+        let pages = base.pages.grown_to(meta.high_water, checksums, &*file)?;
         let root = Root::new(State { pages, file, meta, buckets });
         let previous = std::mem::replace(&mut self.root, root);
         self.older.push((previous.txid(), previous.into_state()));
-        self.meta_slot = slot;
+        self.metas.newest = slot.0 as usize;
+        self.metas.pages[self.metas.newest] = page;
         self.is_broken = false;
-        Ok(self.root())
+        Ok(())
     }
 
     /// The changes of `batch`, without buckets that it leaves as they are.
@@ -302,7 +440,7 @@ impl Db {
     fn plan(&mut self, changed: BTreeMap<Bytes, BucketBatch>) -> Result<Plan> {
         let base = self.root.state().clone();
         let pins = self.pins();
-        let txid = next_txid(base.meta.txid, self.meta_slot);
+        let txid = next_txid(base.meta.txid, self.metas.newest_slot());
         self.space
             .begin(&pins)
             .map_err(|page| base.pages.corrupt(page, "referenced twice, detected when freed"))?;
@@ -330,7 +468,16 @@ impl Db {
         let mut buckets = base.buckets.clone();
         buckets.append(&mut updated);
         let meta = Meta { root, freelist: None, high_water: self.space.high_water(), txid, ..base.meta };
-        Ok(Plan { meta, buckets, runs })
+        let mut checksums = base.pages.checksums.clone();
+        if let Some(table) = &mut checksums {
+            self.space.freed_by(txid).for_each(|id| table.set(id, NOT_LIVE));
+            for run in &runs {
+                for (id, page) in (run.first.0..).zip(run.bytes.chunks(meta.page_size as usize)) {
+                    table.set(PageId(id), checksum(page));
+                }
+            }
+        }
+        Ok(Plan { meta, buckets, runs, checksums })
     }
 
     /// How many committed states were pinned at the last commit, the newest included.
@@ -359,6 +506,20 @@ impl Db {
 
 /// How far the file is grown beyond what is needed.
 const GROWTH_BYTES: u64 = 16 << 20;
+
+/// Opens and locks the file; also returns whether it is new.
+async fn open_or_create(
+    cx: &Cx,
+    disk: &Arc<dyn Disk>,
+    path: &Path,
+    options: Options,
+) -> Result<(Arc<dyn File>, bool)> {
+    options.check();
+    let file = disk.open(path, OpenMode::Create { mode: options.mode })?;
+    cx.lock(&file, LockKind::FlockExclusive).await?;
+    let is_new = create_if_new(cx, &file, options.page_size).await?;
+    Ok((file, is_new))
+}
 
 /// Writes the pages of an empty file if the file holds nothing yet; returns whether it did.
 async fn create_if_new(cx: &Cx, file: &Arc<dyn File>, page_size: u32) -> Result<bool> {

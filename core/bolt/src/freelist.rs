@@ -31,7 +31,7 @@ impl StoredFreelist {
             );
         }
         let page_count = u64::from(header.overflow) + 1;
-        if !used.insert(id, page_count) {
+        if !used.insert_read(id, page_count, &bytes) {
             return Err(pages.corrupt(id, "used twice"));
         }
         let numbers = &bytes[PAGE_HEADER_LEN..];

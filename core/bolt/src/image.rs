@@ -1,13 +1,16 @@
 //! A file made of one committed state, as snapshots carry it.
 
-use crate::error::{Error, Result};
-use crate::format::{FIRST_DATA_PAGE, Meta, PageId, TxId};
+use crate::checksums::Checksums;
+use crate::error::Result;
+use crate::format::{Meta, PageId, TxId};
 use crate::root::Root;
+use crate::seal::meta_page;
 use bytes::{Bytes, BytesMut};
 
 /// The bytes of a file whose only state is that of a [`Root`]: both metas say so. Pins the root.
 ///
-/// The bytes of free pages are copied as they are, whatever they hold.
+/// The bytes of free pages are copied as they are, whatever they hold. If the root has checksums, live pages are verified
+/// as they are read and the metas are sealed, so that a receiver can verify them again.
 pub struct Image {
     root: Root,
     metas: Vec<u8>,
@@ -17,7 +20,8 @@ impl Image {
     pub(crate) fn new(root: Root) -> Self {
         let newest = root.state().meta;
         let older = Meta { txid: TxId(newest.txid.0.saturating_sub(1)), ..newest };
-        let metas = [newest.encode(PageId(0)), older.encode(PageId(1))].concat();
+        let digest = root.state().pages.checksums.as_ref().map(Checksums::digest);
+        let metas = [meta_page(&newest, PageId(0), digest), meta_page(&older, PageId(1), digest)].concat();
         Self { root, metas }
     }
 
@@ -29,22 +33,26 @@ impl Image {
     /// Copies from `offset` until `buffer` is full or the image ends; returns the bytes copied.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if the file has become shorter.
+    /// [`crate::Error::Corrupt`] if a page fails verification or the file has become shorter.
     pub fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize> {
         let wanted = self.size_bytes().saturating_sub(offset).min(buffer.len() as u64) as usize;
         let (metas, pages) = buffer[..wanted].split_at_mut(self.metas_at(offset).len().min(wanted));
         metas.copy_from_slice(&self.metas_at(offset)[..metas.len()]);
         if !pages.is_empty() {
-            let state = self.root.state();
-            let start = offset + metas.len() as u64;
-            let bytes = state.pages.view.page(start, pages.len()).ok_or_else(|| Error::Corrupt {
-                path: state.pages.path.to_path_buf(),
-                page: PageId(start / u64::from(state.meta.page_size)).max(FIRST_DATA_PAGE),
-                what: "beyond the end of the file".to_owned(),
-            })?;
-            pages.copy_from_slice(&bytes);
+            self.copy_pages(offset + metas.len() as u64, pages)?;
         }
         Ok(wanted)
+    }
+
+    fn copy_pages(&self, start: u64, buffer: &mut [u8]) -> Result<()> {
+        let pages = &self.root.state().pages;
+        let page_size = u64::from(pages.page_size);
+        let (first, skipped) = (PageId(start / page_size), (start % page_size) as usize);
+        let len = (skipped + buffer.len()).next_multiple_of(page_size as usize);
+        let whole = pages.view.page(first.0 * page_size, len);
+        let whole = whole.ok_or_else(|| pages.corrupt(first, "beyond the end of the file"))?;
+        buffer.copy_from_slice(&whole[skipped..skipped + buffer.len()]);
+        pages.verify_live(first, if len == buffer.len() { buffer } else { &whole })
     }
 
     /// All of it in order, `piece_bytes` at a time and the rest at the end. A piece may have to come from the disk first.
@@ -59,7 +67,7 @@ impl Image {
     }
 
     /// The metas from `offset` on.
-    fn metas_at(&self, offset: u64) -> &[u8] {
+    pub(crate) fn metas_at(&self, offset: u64) -> &[u8] {
         usize::try_from(offset).ok().and_then(|offset| self.metas.get(offset..)).unwrap_or_default()
     }
 }

@@ -18,10 +18,15 @@
 //! walk visits no page twice, so a damaged file is an error and never a panic, a hang or an unbounded allocation
 //! (contract C18).
 //!
+//! **Checksums.** A file opened by [`Db::open_checksummed`] has a checksum for every live page. Opening, commits, cursors,
+//! images and a [`Scrub`] verify them; plain lookups do not. After the first finding, every read and commit fails.
+//!
 //! Not supported, since etcd has none: buckets in buckets, and plain keys in the root.
 
 mod arena;
 mod batch;
+mod checksum_file;
+mod checksums;
 mod cursor;
 mod db;
 mod error;
@@ -33,8 +38,11 @@ mod lookup;
 mod output;
 mod page;
 mod root;
+mod scrub;
+mod seal;
 mod space;
 mod update;
+mod verify;
 mod walk;
 
 pub use batch::Batch;
@@ -43,6 +51,8 @@ pub use db::{Db, Options, Stats, Visit};
 pub use error::{Error, Result};
 pub use format::{MAX_KEY_LEN, MAX_VALUE_LEN, PageId, TxId};
 pub use image::Image;
-pub use load::Loader;
+pub use load::{Loader, Sequential};
 pub use page::Value;
 pub use root::{Bucket, Report, Root};
+pub use scrub::{ReadPages, Scrub, Scrubbed};
+pub use verify::{Rebuild, Verified, verify};

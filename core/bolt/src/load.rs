@@ -23,7 +23,7 @@ pub trait Loader: Send {
 }
 
 /// Passes every key-value to a function.
-pub(crate) struct Sequential<'a, 'b>(pub &'a mut Visit<'b>);
+pub struct Sequential<'a, 'b>(pub &'a mut Visit<'b>);
 
 impl Loader for Sequential<'_, '_> {
     type Part = ();

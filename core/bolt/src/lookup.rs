@@ -30,6 +30,7 @@ impl<'a> Bucket<'a> {
         keys: &[K],
         mut use_value: impl FnMut(usize, Option<&[u8]>),
     ) -> Result<()> {
+        self.pages().ensure_sound()?;
         for (some, first) in keys.chunks(TOGETHER).zip((0..).step_by(TOGETHER)) {
             let leaves = self.leaves(some);
             for ((key, leaf), place) in some.iter().map(AsRef::as_ref).zip(leaves).zip(first..) {

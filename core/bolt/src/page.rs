@@ -1,10 +1,12 @@
 //! Branch and leaf pages as they lie in the file, checked as they are read.
 
+use crate::checksums::{Checksums, checksum};
 use crate::error::{Error, Result};
 use crate::format::{
     ELEMENT_BUCKET, ELEMENT_LEN, FIRST_DATA_PAGE, FLAG_BRANCH, FLAG_LEAF, MAX_COUNT, MAX_KEY_LEN,
     PAGE_HEADER_LEN, PageHeader, PageId, u32_at, u64_at,
 };
+use crate::scrub::MetaChecksums;
 use std::cmp::Ordering;
 use std::ops::{Deref, Range};
 use std::path::Path;
@@ -31,6 +33,7 @@ impl Deref for Value<'_> {
 }
 
 /// Where pages come from: the file as of one committed state.
+#[derive(Clone)]
 pub(crate) struct Pages {
     pub view: Arc<dyn View>,
     pub path: Arc<Path>,
@@ -38,11 +41,26 @@ pub(crate) struct Pages {
     pub high_water: PageId,
     /// The first corruption found in any state of the file.
     pub corruption: Arc<OnceLock<Error>>,
+    /// `None` for a file that was opened without checksums, and during the walk that computes them.
+    pub checksums: Option<Checksums>,
+    pub meta_checksums: Arc<MetaChecksums>,
+    /// Whether the state was sealed when the file was opened.
+    pub is_sealed: bool,
+}
+
+/// Describes a page that fails verification.
+pub(crate) fn mismatch(found: u32, expected: u32) -> String {
+    format!("checksum mismatch: expected {expected:#010x}, found {found:#010x}")
 }
 
 impl Pages {
     /// The pages of a later state of the same file, through the same view for as long as it reaches.
-    pub fn grown_to(&self, high_water: PageId, file: &dyn File) -> Result<Self> {
+    pub fn grown_to(
+        &self,
+        high_water: PageId,
+        checksums: Option<Checksums>,
+        file: &dyn File,
+    ) -> Result<Self> {
         let last_page = (high_water.0 - 1) * u64::from(self.page_size);
         let view = match self.view.page(last_page, self.page_size as usize) {
             Some(_) => self.view.clone(),
@@ -54,7 +72,32 @@ impl Pages {
             page_size: self.page_size,
             high_water,
             corruption: self.corruption.clone(),
+            checksums,
+            meta_checksums: self.meta_checksums.clone(),
+            is_sealed: self.is_sealed,
         })
+    }
+
+    /// Fails once corruption was found in a file with checksums.
+    pub fn ensure_sound(&self) -> Result<()> {
+        match self.corruption.get() {
+            Some(error) if self.checksums.is_some() => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Verifies the live ones of the whole pages in `bytes`, which start at page `first`.
+    pub fn verify_live(&self, first: PageId, bytes: &[u8]) -> Result<()> {
+        let Some(table) = &self.checksums else { return Ok(()) };
+        self.ensure_sound()?;
+        let pages = (first.0..).map(PageId).zip(bytes.chunks(self.page_size as usize));
+        for (id, page) in pages.filter(|(id, _)| table.is_live(*id)) {
+            let (found, expected) = (checksum(page), table.get(id));
+            if found != expected {
+                return Err(self.corrupt(id, mismatch(found, expected)));
+            }
+        }
+        Ok(())
     }
 
     /// Reads the branch or leaf page `id`.
@@ -114,12 +157,6 @@ impl Pages {
         let error = Error::Corrupt { path: self.path.to_path_buf(), page: id, what: what.into() };
         self.corruption.get_or_init(|| error.clone());
         error
-    }
-
-    /// The error that the file uses a feature that etcd's files have not.
-    #[cold]
-    pub fn unsupported(&self, what: impl Into<String>) -> Error {
-        Error::Unsupported { path: self.path.to_path_buf(), what: what.into() }
     }
 }
 
@@ -197,6 +234,20 @@ impl<'a> NodePage<'a> {
         self.page_count
     }
 
+    /// The page with its overflow pages.
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Verifies its checksums, if the file has any. An inline page is a copy of verified bytes.
+    pub fn verify(&self) -> Result<()> {
+        match &self.pages.checksums {
+            Some(table) if table.is_live(self.id) => self.pages.verify_live(self.id, &self.bytes),
+            Some(_) if self.id != PageId(0) => Err(self.corrupt("a branch refers to this free page")),
+            _ => Ok(()),
+        }
+    }
+
     /// The key of element `index`.
     pub fn key(&self, index: usize) -> Result<&[u8]> {
         self.raw_key(index).map(|(key, _)| key).ok_or_else(|| self.bad_element(index))
@@ -227,7 +278,7 @@ impl<'a> NodePage<'a> {
     pub fn pair(&self, index: usize) -> Result<(&[u8], &[u8])> {
         let element = self.leaf(index)?;
         if element.flags != 0 {
-            return Err(self.pages.unsupported("a nested bucket"));
+            return Err(self.unsupported("a nested bucket"));
         }
         Ok((element.key, element.value))
     }
@@ -236,7 +287,7 @@ impl<'a> NodePage<'a> {
     pub fn into_value(self, index: usize) -> Result<Value<'a>> {
         match self.raw_leaf(index).map(|(flags, _, value)| (flags, value)) {
             Some((0, range)) => Ok(Value { page: self.bytes, range }),
-            Some(_) => Err(self.pages.unsupported("a nested bucket")),
+            Some(_) => Err(self.unsupported("a nested bucket")),
             None => Err(self.bad_element(index)),
         }
     }
@@ -278,10 +329,10 @@ impl<'a> NodePage<'a> {
                 match (self.leaf(index)?.flags, content) {
                     (0, Content::Pairs) | (ELEMENT_BUCKET, Content::Buckets) => {}
                     (0, Content::Buckets) => {
-                        return Err(self.pages.unsupported("a non-bucket key in the root bucket"));
+                        return Err(self.unsupported("a non-bucket key in the root bucket"));
                     }
                     (ELEMENT_BUCKET, Content::Pairs) => {
-                        return Err(self.pages.unsupported("a nested bucket"));
+                        return Err(self.unsupported("a nested bucket"));
                     }
                     (flags, _) => return Err(self.corrupt(format!("element {index} has flags {flags:#x}"))),
                 }
@@ -294,6 +345,15 @@ impl<'a> NodePage<'a> {
     #[cold]
     pub fn corrupt(&self, what: impl Into<String>) -> Error {
         self.pages.corrupt(self.id, what)
+    }
+
+    /// The error that the page uses a feature that etcd's files lack. A file with checksums is known to have had none.
+    #[cold]
+    fn unsupported(&self, what: &str) -> Error {
+        if self.pages.is_sealed || self.pages.checksums.is_some() {
+            return self.corrupt(format!("element flags changed to those of {what}"));
+        }
+        Error::Unsupported { path: self.pages.path.to_path_buf(), what: what.into() }
     }
 
     #[cold]

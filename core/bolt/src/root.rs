@@ -9,6 +9,8 @@ use crate::format::{
 use crate::freelist::StoredFreelist;
 use crate::image::Image;
 use crate::page::{Content, Kind, NodePage, Pages, Value};
+use crate::scrub::MetaChecksums;
+use crate::seal::MetaPages;
 use crate::walk::{PageSet, Separators, TreeWalk};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -73,8 +75,9 @@ impl Root {
     pub fn open_read_only(disk: &dyn Disk, path: &Path) -> Result<Self> {
         let file = disk.open(path, OpenMode::Read)?;
         file.try_lock(LockKind::FlockShared)?;
-        let (meta, _) = newest_meta(&*file)?;
-        State::load(file, meta, &PageSet::new(meta.high_water)).map(Self::new)
+        let (meta, slot) = newest_meta(&*file)?;
+        let metas = MetaPages::read(&*file, meta.page_size, slot)?;
+        State::load(file, meta, &metas, &PageSet::new(meta.high_water)).map(Self::new)
     }
 
     pub(crate) fn new(state: State) -> Self {
@@ -159,17 +162,43 @@ impl Root {
     pub fn corruption(&self) -> Option<&Error> {
         self.state().pages.corruption.get()
     }
+
+    /// Records corruption that the caller has found at `page`, and returns it as an error.
+    pub fn report_corruption(&self, page: PageId, what: impl Into<String>) -> Error {
+        self.state.pages.corrupt(page, what)
+    }
+
+    /// Records that `key` in `bucket` is missing or malformed. The error names the first page on the way to it that fails
+    /// verification, or else its leaf.
+    pub fn report_bad_record(&self, bucket: &[u8], key: &[u8], what: impl Into<String>) -> Error {
+        match self.bucket(bucket).map(|bucket| bucket.leaf(key, NodePage::verify)) {
+            Some(Err(error)) => error,
+            Some(Ok(leaf)) if leaf.id() != PageId(0) => leaf.corrupt(what),
+            _ => self.report_corruption(self.state.meta.root, what),
+        }
+    }
+
+    /// Checks that the file may still be read.
+    ///
+    /// # Errors
+    /// [`Root::corruption`], if the file has checksums.
+    pub fn ensure_sound(&self) -> Result<()> {
+        self.state.pages.ensure_sound()
+    }
 }
 
 impl State {
     /// Reads the names and roots of the buckets; adds the pages of the root tree to `seen`.
-    pub fn load(file: Arc<dyn File>, meta: Meta, seen: &PageSet) -> Result<Self> {
+    pub fn load(file: Arc<dyn File>, meta: Meta, metas: &MetaPages, seen: &PageSet) -> Result<Self> {
         let pages = Pages {
             view: file.view()?,
             path: file.path().into(),
             page_size: meta.page_size,
             high_water: meta.high_water,
             corruption: Arc::default(),
+            checksums: None,
+            meta_checksums: Arc::new(MetaChecksums::of(metas)),
+            is_sealed: metas.digest().is_some(),
         };
         let mut buckets = BTreeMap::new();
         let mut walk = TreeWalk::new(&pages, pages.node(meta.root)?, Content::Buckets, Separators::NotAbove);
@@ -236,13 +265,32 @@ impl<'a> Bucket<'a> {
     /// # Errors
     /// [`Error::Corrupt`] if a page on the way breaks the format.
     pub fn get(&self, key: &[u8]) -> Result<Option<Value<'a>>> {
+        let leaf = self.leaf(key, |_| Ok(()))?;
+        leaf.search(key)?.ok().map(|index| leaf.into_value(index)).transpose()
+    }
+
+    /// As [`Bucket::get`], for a value that is stored again or decides a write: verifies the checksum of its leaf.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`].
+    pub fn get_verified(&self, key: &[u8]) -> Result<Option<Value<'a>>> {
+        let leaf = self.leaf(key, |_| Ok(()))?;
+        leaf.verify()?;
+        match leaf.search(key)? {
+            Ok(index) => leaf.into_value(index).map(Some),
+            // A corrupt branch may have led to the wrong leaf.
+            Err(_) => self.leaf(key, NodePage::verify).map(|_| None),
+        }
+    }
+
+    /// The leaf where `key` belongs. `check` sees each page on the way.
+    #[inline]
+    fn leaf(&self, key: &[u8], check: impl Fn(&NodePage<'a>) -> Result<()>) -> Result<NodePage<'a>> {
         let mut page = self.root_page()?;
         for _ in 0..MAX_DEPTH {
+            check(&page)?;
             if page.kind() == Kind::Leaf {
-                return match page.search(key)? {
-                    Ok(index) => page.into_value(index).map(Some),
-                    Err(_) => Ok(None),
-                };
+                return Ok(page);
             }
             page = self.pages.node(page.child(page.search_child(key)?)?)?;
         }
@@ -255,6 +303,7 @@ impl<'a> Bucket<'a> {
     }
 
     pub(crate) fn root_page(&self) -> Result<NodePage<'a>> {
+        self.pages.ensure_sound()?;
         self.root.page(self.pages)
     }
 

@@ -97,6 +97,17 @@ impl Space {
         }
     }
 
+    /// The pages that `by`, the newest transaction, has replaced.
+    pub fn freed_by(&self, by: TxId) -> impl Iterator<Item = PageId> {
+        let spans = self
+            .pending
+            .last()
+            .filter(|group| group.freed_by == by)
+            .into_iter()
+            .flat_map(|group| &group.spans);
+        spans.flat_map(|span| span.first.0..span.first.0 + span.count).map(PageId)
+    }
+
     /// The first page that was never allocated.
     pub fn high_water(&self) -> PageId {
         self.high_water

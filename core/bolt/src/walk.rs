@@ -1,20 +1,49 @@
 //! Every page of a tree once, checked.
 
+use crate::checksums::{Checksums, NOT_LIVE, checksum};
 use crate::error::Result;
 use crate::format::{MAX_DEPTH, PageId};
 use crate::page::{Content, Kind, NodePage, Pages};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// A set of pages, which the workers of one walk share.
 pub(crate) struct PageSet {
     words: Vec<AtomicU64>,
     high_water: PageId,
+    /// By page; empty if the walk computes none.
+    checksums: Vec<AtomicU32>,
 }
 
 impl PageSet {
     /// The empty set of pages below `high_water`, which the caller has checked against the length of the file.
     pub fn new(high_water: PageId) -> Self {
-        Self { words: (0..high_water.0.div_ceil(64)).map(|_| AtomicU64::new(0)).collect(), high_water }
+        Self {
+            words: (0..high_water.0.div_ceil(64)).map(|_| AtomicU64::new(0)).collect(),
+            high_water,
+            checksums: Vec::new(),
+        }
+    }
+
+    /// As [`PageSet::new`], for a walk that computes checksums.
+    pub fn with_checksums(high_water: PageId) -> Self {
+        let checksums = (0..high_water.0).map(|_| AtomicU32::new(NOT_LIVE)).collect();
+        Self { checksums, ..Self::new(high_water) }
+    }
+
+    /// As [`PageSet::insert`], for pages whose content is `bytes`.
+    #[must_use]
+    pub fn insert_read(&self, first: PageId, count: u64, bytes: &[u8]) -> bool {
+        let entries = self.checksums.get(first.0 as usize..).unwrap_or_default();
+        for (entry, page) in entries.iter().zip(bytes.chunks(bytes.len() / count as usize)) {
+            entry.store(checksum(page), Ordering::Relaxed);
+        }
+        self.insert(first, count)
+    }
+
+    /// The checksums of the pages read so far.
+    pub fn checksums(&self) -> Checksums {
+        let entries: Vec<_> = self.checksums.iter().map(|entry| entry.load(Ordering::Relaxed)).collect();
+        Checksums::from_entries(&entries)
     }
 
     /// Adds `count` pages from `first`; returns whether all of them were missing and within the set's bound.
@@ -68,7 +97,8 @@ fn first_key<'a>(page: &'a NodePage<'_>) -> Result<&'a [u8]> {
 /// Checks a page by itself and adds it to `seen`. A walk passes every live branch and leaf through here exactly once, on
 /// any of its workers. The page of an inline bucket has ID 0, and is part of a leaf of the root tree.
 pub(crate) fn visit_page(page: &NodePage<'_>, content: Content, seen: &PageSet) -> Result<()> {
-    if page.id() != PageId(0) && !seen.insert(page.id(), page.page_count()) {
+    page.verify()?;
+    if page.id() != PageId(0) && !seen.insert_read(page.id(), page.page_count(), page.bytes()) {
         return Err(page.corrupt("used twice"));
     }
     page.validate(content)

@@ -44,6 +44,10 @@ pub trait File: Send + Sync {
     fn set_path(&self, path: &Path);
     /// Reads at `offset` until `buf` is full or the file ends; returns the bytes read.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize>;
+    /// As [`File::read_at`], from the device instead of the page cache where the system allows it.
+    fn read_uncached_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize> {
+        self.read_at(offset, buf)
+    }
     /// Writes all of `data` at `offset`, extending the file if needed. Durable only after a sync.
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()>;
     /// Length in bytes.

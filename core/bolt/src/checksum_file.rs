@@ -1,0 +1,139 @@
+//! The checksum file: a header and the table of page checksums, in self-checked blocks.
+//!
+//! It is written after the commit that it describes is durable, so it can lag but never lead. The seal decides whether the
+//! pages are intact; this file tells which one is not. Format: `docs/internals/formats/checksums.md`.
+
+use crate::checksums::{BLOCK_ENTRIES, Checksums, NOT_LIVE};
+use crate::format::{PageId, u32_at};
+use crate::seal::{HEAD_LEN, Head, MetaPages};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use vfs::{Disk, ErrorKind, File, OpenMode};
+
+const MAGIC: &[u8; 8] = b"oxetcdck";
+const VERSION: u32 = 1;
+const PAYLOAD_LEN: usize = BLOCK_ENTRIES * 4;
+const BLOCK_LEN: usize = PAYLOAD_LEN + 4;
+const MODE: u32 = 0o600;
+
+/// The meta pages as they were after a durable commit.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Header {
+    pub newest: usize,
+    pub heads: [Head; 2],
+}
+
+impl Header {
+    pub fn of(metas: &MetaPages) -> Self {
+        Self { newest: metas.newest, heads: metas.heads() }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let newest = (self.newest as u32).to_le_bytes();
+        [&MAGIC[..], &VERSION.to_le_bytes(), &newest, &self.heads[0], &self.heads[1]].concat()
+    }
+
+    fn decode(payload: &[u8]) -> Option<Self> {
+        let rest = payload.strip_prefix(MAGIC)?.strip_prefix(&VERSION.to_le_bytes())?;
+        let newest = u32_at(rest, 0).filter(|slot| *slot < 2)? as usize;
+        let head = |slot: usize| rest.get(4 + slot * HEAD_LEN..)?.first_chunk().copied();
+        Some(Self { newest, heads: [head(0)?, head(1)?] })
+    }
+}
+
+/// The valid parts of a checksum file.
+#[derive(Default)]
+pub(crate) struct Stored {
+    pub header: Option<Header>,
+    pub table: Checksums,
+}
+
+impl Stored {
+    /// Reads the entries below `high_water`; `None` if the file is missing. What cannot be read counts as invalid.
+    pub fn read(disk: &dyn Disk, path: &Path, high_water: PageId) -> Option<Self> {
+        let file = match disk.open(path, OpenMode::Read) {
+            Ok(file) => file,
+            Err(error) => return (error.kind != ErrorKind::NotFound).then(Self::default),
+        };
+        let Some(header) = read_block(&*file, 0).and_then(|block| Header::decode(&block)) else {
+            return Some(Self::default());
+        };
+        let mut entries = vec![NOT_LIVE; high_water.0 as usize];
+        for (number, entries) in (1..).zip(entries.chunks_mut(BLOCK_ENTRIES)) {
+            let Some(block) = read_block(&*file, number) else { continue };
+            for (entry, bytes) in entries.iter_mut().zip(block.as_chunks().0) {
+                *entry = u32::from_le_bytes(*bytes);
+            }
+        }
+        Some(Self { header: Some(header), table: Checksums::from_entries(&entries) })
+    }
+}
+
+/// The writer of a checksum file.
+#[derive(Clone)]
+pub(crate) struct ChecksumFile {
+    disk: Arc<dyn Disk>,
+    pub path: PathBuf,
+    file: Option<Arc<dyn File>>,
+    /// The table that the file holds; empty if unknown.
+    written: Checksums,
+}
+
+impl ChecksumFile {
+    /// Touches nothing before the first write.
+    pub fn new(disk: Arc<dyn Disk>, path: &Path, written: Checksums) -> Self {
+        Self { disk, path: path.to_owned(), file: None, written }
+    }
+
+    /// Writes the blocks that have changed, then the header. After an error, the next call writes all blocks.
+    pub fn write(&mut self, metas: &MetaPages, table: &Checksums) -> vfs::Result<Arc<dyn File>> {
+        let file = self.open()?;
+        let written = std::mem::take(&mut self.written);
+        let (old, new) = (written.blocks(), table.blocks());
+        for (index, block) in new.iter().enumerate() {
+            if !old.get(index).is_some_and(|old| Arc::ptr_eq(old, block)) {
+                write_block(&*file, index + 1, block.map(u32::to_le_bytes).as_flattened())?;
+            }
+        }
+        if old.is_empty() || old.len() > new.len() {
+            file.set_len(((new.len() + 1) * BLOCK_LEN) as u64)?;
+        }
+        write_block(&*file, 0, &Header::of(metas).encode())?;
+        self.written = table.clone();
+        Ok(file)
+    }
+
+    fn open(&mut self) -> vfs::Result<Arc<dyn File>> {
+        if let Some(file) = &self.file {
+            return Ok(file.clone());
+        }
+        let file = match self.disk.open(&self.path, OpenMode::Create { mode: MODE }) {
+            // Another user has left it: replace it.
+            Err(error) if error.kind == ErrorKind::PermissionDenied => {
+                self.written = Checksums::default();
+                self.disk.open(&self.path, OpenMode::Truncate { mode: MODE })?
+            }
+            opened => opened?,
+        };
+        Ok(self.file.insert(file).clone())
+    }
+}
+
+/// Includes the block's number, so a misdirected write is invalid.
+fn block_crc(number: usize, block: &[u8; BLOCK_LEN]) -> [u8; 4] {
+    (crc32fast::hash(&block[..PAYLOAD_LEN]) ^ number as u32).to_le_bytes()
+}
+
+fn read_block(file: &dyn File, number: usize) -> Option<[u8; BLOCK_LEN]> {
+    let mut block = [0; BLOCK_LEN];
+    let read = file.read_at((number * BLOCK_LEN) as u64, &mut block).ok()?;
+    (read == BLOCK_LEN && block[PAYLOAD_LEN..] == block_crc(number, &block)).then_some(block)
+}
+
+fn write_block(file: &dyn File, number: usize, payload: &[u8]) -> vfs::Result<()> {
+    let mut block = [0; BLOCK_LEN];
+    block[..payload.len()].copy_from_slice(payload);
+    let crc = block_crc(number, &block);
+    block[PAYLOAD_LEN..].copy_from_slice(&crc);
+    file.write_at((number * BLOCK_LEN) as u64, &block)
+}

@@ -1,0 +1,77 @@
+//! The checksums of the live pages of one committed state, in memory.
+
+use crate::format::PageId;
+use std::sync::Arc;
+
+/// Checksums in a block. With the block's own checksum they fill 4 KiB of the checksum file.
+pub(crate) const BLOCK_ENTRIES: usize = 1023;
+/// The entry of a meta page or a free page.
+pub(crate) const NOT_LIVE: u32 = 0;
+
+pub(crate) type Block = [u32; BLOCK_ENTRIES];
+
+/// The checksum of one page; never [`NOT_LIVE`].
+pub(crate) fn checksum(page: &[u8]) -> u32 {
+    crc32fast::hash(page).max(1)
+}
+
+/// A checksum per page. Blocks are copied on write, so each root has its own table, whatever later commits free or reuse.
+#[derive(Clone, Default)]
+pub(crate) struct Checksums {
+    blocks: Vec<Arc<Block>>,
+    digest: u64,
+}
+
+impl Checksums {
+    /// The table with `entries` from page 0 on.
+    pub fn from_entries(entries: &[u32]) -> Self {
+        let block = |entries: &[u32]| {
+            let mut block = [NOT_LIVE; BLOCK_ENTRIES];
+            block[..entries.len()].copy_from_slice(entries);
+            Arc::new(block)
+        };
+        let terms = (0..).zip(entries).map(|(id, sum)| digest_term(PageId(id), *sum));
+        Self {
+            blocks: entries.chunks(BLOCK_ENTRIES).map(block).collect(),
+            digest: terms.fold(0, u64::wrapping_add),
+        }
+    }
+
+    pub fn get(&self, id: PageId) -> u32 {
+        let id = id.0 as usize;
+        self.blocks.get(id / BLOCK_ENTRIES).map_or(NOT_LIVE, |block| block[id % BLOCK_ENTRIES])
+    }
+
+    pub fn is_live(&self, id: PageId) -> bool {
+        self.get(id) != NOT_LIVE
+    }
+
+    pub fn set(&mut self, id: PageId, sum: u32) {
+        let (block, entry) = (id.0 as usize / BLOCK_ENTRIES, id.0 as usize % BLOCK_ENTRIES);
+        if block >= self.blocks.len() {
+            self.blocks.resize(block + 1, Arc::new([NOT_LIVE; BLOCK_ENTRIES]));
+        }
+        let old = std::mem::replace(&mut Arc::make_mut(&mut self.blocks[block])[entry], sum);
+        self.digest = self.digest.wrapping_sub(digest_term(id, old)).wrapping_add(digest_term(id, sum));
+    }
+
+    /// Depends on the ID and checksum of every live page. It is a sum, so a commit updates it incrementally.
+    pub fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    pub fn blocks(&self) -> &[Arc<Block>] {
+        &self.blocks
+    }
+}
+
+/// A bijective mix (the finalizer of SplitMix64): one changed checksum always changes the digest.
+fn digest_term(id: PageId, sum: u32) -> u64 {
+    if sum == NOT_LIVE {
+        return 0;
+    }
+    let term = id.0.rotate_left(32) ^ u64::from(sum);
+    let term = (term ^ term >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    let term = (term ^ term >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
+    term ^ term >> 31
+}
