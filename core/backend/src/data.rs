@@ -70,7 +70,7 @@ impl Data {
         let bucket = self.key_bucket()?;
         match bucket.get(&revision.to_key())? {
             Some(value) => Ok(use_value(&value)),
-            None => Err(Error::MissingRevision(revision)),
+            None => Err(self.missing(revision)),
         }
     }
 
@@ -93,14 +93,28 @@ impl Data {
         result
     }
 
-    /// A copy of the encoded `mvccpb.KeyValue` of the put at `revision`; errors as [`Data::with_value`].
+    /// A copy of the encoded `mvccpb.KeyValue` of the put at `revision`; errors as [`Data::with_value`]. Its checksum is
+    /// verified, because apply compares such values and stores them again.
     pub fn value(&self, revision: Revision) -> Result<Bytes> {
         for segment in self.segments.iter().rev() {
             if let Some(value) = segment.get(revision) {
                 return Ok(value);
             }
         }
-        self.with_value(revision, Bytes::copy_from_slice)
+        let value = self.key_bucket()?.get_verified(&revision.to_key())?;
+        value.as_deref().map(Bytes::copy_from_slice).ok_or_else(|| self.missing(revision))
+    }
+
+    /// Marks the file as corrupt ([`bolt::Root::corruption`]) because of the record at `revision`.
+    #[cold]
+    pub fn report_bad_record(&self, revision: Revision, what: &str) {
+        let what = format!("record of revision {revision}: {what}");
+        self.file.root.report_bad_record(Bucket::Key.name().as_bytes(), &revision.to_key(), what);
+    }
+
+    fn missing(&self, revision: Revision) -> Error {
+        self.report_bad_record(revision, "missing");
+        Error::MissingRevision(revision)
     }
 
     /// Visits the records (deletions too) from `from` on, in order, as (key, value) of bucket `key`, until `visit` breaks
@@ -109,6 +123,13 @@ impl Data {
     /// # Errors
     /// Those of the file.
     pub fn scan(&self, from: Revision, visit: &mut Visit<'_>) -> Result<Option<Revision>> {
+        let rest = self.visit_from(from, visit)?;
+        // `visit` cannot fail, but its own reads may have found corruption.
+        self.file.root.ensure_sound()?;
+        Ok(rest)
+    }
+
+    fn visit_from(&self, from: Revision, visit: &mut Visit<'_>) -> Result<Option<Revision>> {
         let in_segments = self.segments.iter().find_map(|segment| segment.first_revision());
         if in_segments.is_none_or(|first| from < first) {
             let bucket = self.key_bucket()?;

@@ -104,8 +104,7 @@ impl Copy {
     /// An empty copy of `db`.
     pub async fn begin(cx: &Cx, disk: &Arc<dyn Disk>, db: &bolt::Db) -> Result<Self> {
         check_space(&**disk, db)?;
-        let options = bolt::Options { page_size: db.root().page_size(), ..bolt::Options::default() };
-        let copy = bolt::Db::create(cx, disk, &temporary_path(db.path()), options).await?;
+        let copy = db.create_successor(cx, disk, &temporary_path(db.path())).await?;
         Ok(Self { db: copy, next: Vec::new() })
     }
 
@@ -127,9 +126,12 @@ impl Copy {
         if !is_last {
             return Ok(Progress::Part(self));
         }
+        // A finding in the old file must reach the member, and that file is the one to set aside.
+        root.ensure_sound().map_err(Error::from)?;
         self.db.rename(cx, db.path()).await.map_err(Error::from)?;
         let synced = cx.sync_dir(parent(db.path())).await;
         synced.map_err(|error| Trouble::InDoubt(bolt::Error::from(error).into()))?;
+        self.db.inherit_checksum_file(db);
         Ok(Progress::Replaced(Box::new(self.db)))
     }
 

@@ -203,7 +203,8 @@ impl Place {
             return Ok(());
         }
         let len = data.with_value(self.revision(), <[u8]>::len)?;
-        self.len = u32::try_from(len).map_err(|_| Error::BadRecord(format!("it has {len} bytes")))?;
+        self.len = u32::try_from(len)
+            .map_err(|_| Error::bad_record(data, self.revision(), format!("it has {len} bytes")))?;
         Ok(())
     }
 }
@@ -242,9 +243,15 @@ impl Unread {
         pairs.begin_piece(self.len);
         let before = pairs.len();
         let (revisions, len) = next_batch(self.places.iter(), usize::MAX, PIECE_BYTES);
+        // A repaired member may still be replaying: records that it lacks are not corruption.
+        if revisions.iter().any(|revision| revision.main > view.revision) {
+            return Err(Error::Outlived);
+        }
         view.data.with_each(&revisions, |value| pairs.push_stored(value))?;
         if pairs.len() - before != len {
-            return Err(Error::BadRecord("its length has changed".to_owned()));
+            // A verified read names the page.
+            revisions.iter().try_for_each(|revision| view.data.value(*revision).map(drop))?;
+            return Err(Error::bad_record(&view.data, revisions[0], "its length has changed".to_owned()));
         }
         self.places.drain(..revisions.len());
         self.len -= len;

@@ -87,6 +87,10 @@ impl RangeChunks {
         limits: ChunkLimits,
         budget: &mut Budget,
     ) -> Result<Option<RangeChunk>> {
+        // A repaired member may still be replaying: records that it lacks are not corruption.
+        if view.revision < self.revision {
+            return Err(crate::Error::Outlived);
+        }
         // Whatever is deleted later, this view still has it.
         view.check_not_compacted(self.revision, self.is_explicit)?;
         while !budget.is_spent() {

@@ -86,7 +86,11 @@ impl HashRead {
                     ControlFlow::Continue(())
                 })?;
                 if let Some(error) = bad {
-                    return Err(Error::BadRecord(error.to_string()));
+                    return Err(Error::bad_record(
+                        self.view.data(),
+                        rest.unwrap_or(*next),
+                        error.to_string(),
+                    ));
                 }
                 if let Some(rest) = rest.filter(|rest| rest.main <= self.revision) {
                     *next = rest;

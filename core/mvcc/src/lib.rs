@@ -61,6 +61,15 @@ pub enum Error {
     Backend(#[from] backend::Error),
 }
 
+impl Error {
+    /// [`Error::BadRecord`] for the record at `revision`. Marks the file of `data` as corrupt.
+    #[cold]
+    pub fn bad_record(data: &backend::Data, revision: types::Revision, what: String) -> Self {
+        data.report_bad_record(revision, &what);
+        Self::BadRecord(what)
+    }
+}
+
 impl From<bolt::Error> for Error {
     fn from(error: bolt::Error) -> Self {
         Self::Backend(error.into())

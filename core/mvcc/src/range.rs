@@ -299,7 +299,7 @@ impl RangeRead {
                 SortTarget::Value => {
                     let value = self.view.data.value(found.modified)?;
                     bytes = value.len();
-                    Rank::Value(decode(value)?.value)
+                    Rank::Value(decode(&self.view.data, &found, value)?.value)
                 }
             };
             budget.spend(1, bytes);
@@ -347,7 +347,7 @@ impl RangeRead {
             if self.request.sort_target() == SortTarget::Value {
                 let value = self.view.data.value(found.modified)?;
                 bytes += value.len();
-                lease = decode(value)?.lease;
+                lease = decode(&self.view.data, found, value)?.lease;
             }
             let pair = KeyPair::new(SplitKey::whole(key), found, lease);
             add_key(&pair, &mut self.pairs, &mut self.packed, self.copied_max);
@@ -401,8 +401,8 @@ fn passes(request: &RangeRequest, found: &Found) -> bool {
 }
 
 /// Decodes a stored pair.
-pub(crate) fn decode(value: Bytes) -> Result<KeyValue> {
-    KeyValue::decode(value).map_err(|error| Error::BadRecord(error.to_string()))
+pub(crate) fn decode(data: &backend::Data, found: &Found, value: Bytes) -> Result<KeyValue> {
+    KeyValue::decode(value).map_err(|error| Error::bad_record(data, found.modified, error.to_string()))
 }
 
 fn plan(request: &RangeRequest) -> Plan {

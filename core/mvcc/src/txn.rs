@@ -213,8 +213,8 @@ impl WriteTxn<'_> {
             _ => None,
         };
         let (mut value, mut lease) = (put.value, put.lease);
-        if let Some(previous) = previous.as_ref().filter(|_| keeps) {
-            let present = decode(previous.clone())?;
+        if let Some((previous, found)) = previous.as_ref().zip(found.as_ref()).filter(|_| keeps) {
+            let present = decode(self.data, found, previous.clone())?;
             if put.keeps_value {
                 value = present.value;
             }

@@ -134,6 +134,6 @@ impl View {
     /// # Errors
     /// [`Error::Backend`] if it cannot be read, [`Error::BadRecord`] if it does not decode.
     pub fn pair(&self, found: &Found) -> Result<KeyValue> {
-        decode(self.data.value(found.modified)?)
+        decode(&self.data, found, self.data.value(found.modified)?)
     }
 }

@@ -69,7 +69,7 @@ impl EventReader {
                 return ControlFlow::Break(());
             }
             records += 1;
-            match record.head() {
+            match record.head(view) {
                 Ok(head) if self.range.contains(head.key) => {
                     bytes += record.write(&head, view, self.wants, &mut None, &mut events);
                 }

@@ -24,9 +24,10 @@ impl<'a> Record<'a> {
     ///
     /// # Errors
     /// [`Error::BadRecord`].
-    pub fn head(&self) -> Result<RecordHead<'a>> {
-        RecordHead::parse(self.value)
-            .ok_or_else(|| Error::BadRecord(format!("of revision {}", self.revision)))
+    pub fn head(&self, view: &View) -> Result<RecordHead<'a>> {
+        RecordHead::parse(self.value).ok_or_else(|| {
+            Error::bad_record(view.data(), self.revision, format!("of revision {}", self.revision))
+        })
     }
 
     /// Writes its event, if a watcher wants it; returns the bytes. `previous` is the pair before it, once somebody has
@@ -61,6 +62,6 @@ impl<'a> Record<'a> {
 /// The encoded pair that a key had before `revision`, if it had one that is not compacted.
 fn pair_before(view: &View, key: &[u8], revision: i64) -> Option<Bytes> {
     let found = view.index().get(key, revision - 1)?;
-    // The index forgets before the file does, so only what is gone for good is missing here.
+    // The index forgets before the file does, so an error is corruption, which fails the enclosing scan.
     view.data().value(found.modified).ok()
 }

@@ -174,7 +174,7 @@ impl WatcherGroup {
 
     /// Writes the events of one record; returns their bytes.
     fn take(&mut self, view: &View, record: &Record<'_>) -> Result<usize> {
-        let head = record.head()?;
+        let head = record.head(view)?;
         self.found.clear();
         self.work += 1 + self.ranges.find(head.key, &mut self.found) + self.found.len();
         let mut written = 0;
