@@ -5,6 +5,7 @@
 
 use crate::apply_stage::ApplyStage;
 use crate::carry_over::CarryOver;
+use crate::checksums;
 use crate::event::Event;
 use crate::force_new_cluster::{force_new_cluster, is_go_backup};
 use crate::io::{Policy, Settings, Timing};
@@ -331,6 +332,9 @@ async fn restart(
 
     // From here on the backend counts as durable at its index: a snapshot may be recorded there (contract C2).
     db.settle(cx).await?;
+    let rebuilt = checksums::rebuild(cx, &mut db, paths).await?;
+    // A new member's first checksums are not worth a log line.
+    let rebuilt = rebuilt.filter(|event| consistent.0 > 0 || matches!(event, Event::ChecksumsNotSaved(_)));
     let corrected_members = membership_repair::write(cx, &mut db, corrections).await?;
     snap::remove_temporaries(&*disk, &paths.snap)?;
     snap::remove_above(&*disk, &paths.snap, LogIndex(log.snapshot.index))?;
@@ -342,12 +346,16 @@ async fn restart(
     }
     log.repaired =
         replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
-    assemble(disk, config, paths, Opened { db, scan, cluster, log, raft, wal, v2, corrected_members })
+    let mut booted =
+        assemble(disk, config, paths, Opened { db, scan, cluster, log, raft, wal, v2, corrected_members })?;
+    rebuilt.into_iter().for_each(|event| booted.member.record(event));
+    Ok(booted)
 }
 
 async fn open_backend(cx: &Cx, disk: &Arc<dyn Disk>, paths: &Paths) -> Result<(bolt::Db, Scan), BootError> {
     let mut scan = Scan::with_workers(cx.workers());
-    let opened = bolt::Db::open_with(cx, disk, &paths.db, bolt::Options::default(), &mut scan).await;
+    let (checksums, options) = (checksums::path(paths), bolt::Options::default());
+    let opened = bolt::Db::open_checksummed(cx, disk, &paths.db, &checksums, options, &mut scan).await;
     let db = opened.map_err(|error| match error {
         bolt::Error::Disk(error) if error.kind == vfs::ErrorKind::Locked => {
             BootError::InUse(paths.data.clone())

@@ -21,6 +21,10 @@ const FAILURES_MAX: usize = 100;
 pub enum Event {
     /// An election, a vote, or another state change of Raft.
     Raft(raft::Event),
+    /// Boot wrote the backend's checksum file from scratch.
+    ChecksumsRebuilt { path: std::path::PathBuf, reason: bolt::Rebuild },
+    /// Boot could not write the checksum file; each commit retries.
+    ChecksumsNotSaved(vfs::Error),
     /// A change of the auth store.
     Auth(AuthEvent),
     /// Apply rejected a committed request, given as by [`apply::summarize`].

@@ -8,6 +8,7 @@
 //! Source: `docs/internals/formats/backend.md 11`; what differs from etcd's tool stands in `docs/compat.md`.
 
 use crate::boot::{BootError, Identity, create_buckets};
+use crate::checksums::checksums_path;
 use crate::paths::{Paths, make_dirs, missing_dirs};
 use crate::restore::Scan;
 use aws_lc_rs::digest::{Context, SHA256};
@@ -211,7 +212,13 @@ async fn make(
     }
 
     let unusable = |reason: String| RestoreError::Unusable { path: config.snapshot.clone(), reason };
-    let (mut db, mut scan) = open(cx, disk, &unfinished).await.map_err(|error| match error {
+    let opened = async {
+        if !additions.skips_database {
+            source.verify_copy(&**disk, &unfinished)?;
+        }
+        open(cx, disk, &unfinished).await
+    };
+    let (mut db, mut scan) = opened.await.map_err(|error| match error {
         bolt::Error::Disk(error) => error.into(),
         bolt::Error::NotBolt { what, .. } => unusable(what),
         bolt::Error::Corrupt { page, what, .. } => unusable(format!("page {page}: {what}")),
@@ -347,6 +354,7 @@ struct Source {
     file: Arc<dyn File>,
     /// Without the digest.
     database_bytes: u64,
+    has_digest: bool,
     /// What the database must hash to.
     digest: Option<[u8; DIGEST_BYTES]>,
 }
@@ -367,7 +375,17 @@ impl Source {
             file.read_at(database_bytes, &mut stored)?;
             digest = Some(stored);
         }
-        Ok(Self { file, database_bytes, digest })
+        Ok(Self { file, database_bytes, has_digest, digest })
+    }
+
+    /// A member's own file has no SHA-256, so its page checksums are verified instead, unless the operator has removed them.
+    fn verify_copy(&self, disk: &dyn Disk, copy: &Path) -> bolt::Result<()> {
+        let checksums = checksums_path(self.file.path());
+        let is_removed = checksums.as_ref().is_some_and(|path| disk.exists(path) == Ok(false));
+        if self.has_digest || is_removed || self.database_bytes == 0 {
+            return Ok(());
+        }
+        bolt::verify(disk, copy, checksums.as_deref(), &mut |_, _, _| {}, &mut |_, _| {}).map(drop)
     }
 
     /// Copies the database to `path`, which is not durable then, and verifies it.

@@ -125,6 +125,22 @@ impl Scan {
         }
     }
 
+    /// Checks a record of the `key` bucket without indexing it. `recent` holds the last records and their bytes.
+    pub fn check_record(&mut self, recent: &mut (Part, usize), key: &[u8], value: &[u8]) {
+        let (part, bytes) = recent;
+        <Self as bolt::Loader>::extract(part, key, value);
+        self.last_revision = self.last_revision.max(part.records.newest().map_or(0, |newest| newest.main));
+        if part.bad.is_some() {
+            self.bad(Bucket::Key, key);
+        }
+        *bytes += key.len() + value.len();
+        if *bytes > 1 << 20 {
+            // The next record is checked against this one only.
+            *recent = Default::default();
+            <Self as bolt::Loader>::extract(&mut recent.0, key, value);
+        }
+    }
+
     fn bad(&mut self, bucket: Bucket, key: &[u8]) {
         let what =
             || format!("bucket {} has a malformed record at key {}", bucket.name(), stdx::hex::encode(key));

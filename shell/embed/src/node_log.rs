@@ -77,6 +77,10 @@ pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &Boot
             "snapshot-index" = snapshot.0,
             "Recovering from snapshot backend"
         ),
+        Event::ChecksumsRebuilt { path, reason } => {
+            info!(path = %path.display(), %reason, "rebuilt backend checksums")
+        }
+        Event::ChecksumsNotSaved(error) => warn!(%error, "failed to save backend checksums; will retry"),
         Event::CompactionStarted { revision, is_resumed: true } => {
             info!("scheduled-compact-revision" = revision, "resume scheduled compaction");
         }

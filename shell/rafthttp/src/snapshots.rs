@@ -194,27 +194,44 @@ fn nanoseconds(since: Instant) -> u64 {
     u64::try_from(since.elapsed().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Writes the rest of `body` to the file of a snapshot at `index`, durably; returns its length and the nanoseconds of the
-/// fsync.
+/// Writes the rest of `body` to the file of a snapshot at `index`, verified and durable; returns its length and the
+/// nanoseconds of the fsync.
 async fn save(transport: &Transport, index: LogIndex, body: &mut Arrivals) -> Result<(u64, u64), io::Error> {
     let (disk, dir) = transport.snapshots();
-    let unfinished = Unfinished { disk: disk.clone(), path: dir.join(transport.temporary_name()) };
-    let (path, opener) = (unfinished.path.clone(), disk.clone());
-    let open = move || opener.open(&path, OpenMode::Truncate { mode: 0o600 });
-    let file = in_background(open).await?;
+    let name = transport.temporary_name();
     let (frames, arrived) = mpsc::channel(PIECES_AHEAD);
-    let target = file.clone();
-    let writing = in_background(move || write_frames(&*target, arrived));
+    let (complete, completed) = oneshot::channel();
+    let storing = in_background(move || store(disk, &dir, &name, index, arrived, completed));
     // Nobody takes the next one if the disk has failed.
     while let Some(frame) = body.frame().await?
         && frames.send(frame).await.is_ok()
     {}
     drop(frames);
-    let written = writing.await?;
-    let (from, to) = (unfinished.path.clone(), dir.join(snap::database_name(index)));
-    let finish = move || finish(&*disk, file, &from, &to, &dir);
+    let _failed_already = complete.send(());
+    storing.await
+}
+
+/// The disk work of [`save`]. Its thread owns the temporary file `name`, so the Raft thread never waits for a large file to be
+/// closed or unlinked. The sender of `completed` is dropped if the transfer is aborted.
+fn store(
+    disk: Arc<dyn Disk>,
+    dir: &Path,
+    name: &str,
+    index: LogIndex,
+    arrived: mpsc::Receiver<Bytes>,
+    completed: oneshot::Receiver<()>,
+) -> io::Result<(u64, u64)> {
+    let Unfinished { disk, path } = &Unfinished { disk, path: dir.join(name) };
+    let file = disk.open(path, OpenMode::Truncate { mode: 0o600 }).map_err(io::Error::other)?;
+    let written = write_frames(&*file, arrived).map_err(io::Error::other)?;
+    completed.blocking_recv().map_err(io::Error::other)?;
+    node::verify_received(&**disk, path, index).map_err(|error| {
+        io::Error::other(format!(
+            "the received database failed verification: {error}; check the sender's data directory"
+        ))
+    })?;
     let began = Instant::now();
-    in_background(finish).await?;
+    finish(&**disk, file, path, &dir.join(snap::database_name(index)), dir).map_err(io::Error::other)?;
     Ok((written, nanoseconds(began)))
 }
 
@@ -327,6 +344,25 @@ mod tests {
         let mut written = vec![0; whole.len() + 1];
         assert_eq!(file.read_at(0, &mut written).unwrap(), whole.len());
         assert!(written.starts_with(&whole));
+    }
+
+    #[test]
+    fn an_aborted_or_invalid_snapshot_leaves_no_file() {
+        for is_complete in [false, true] {
+            let disk = MemDisk::new();
+            let ((frames, arrived), (complete, completed)) = (mpsc::channel(1), oneshot::channel());
+            frames.blocking_send(vec![7; 20_000].into()).unwrap();
+            drop(frames);
+            if is_complete {
+                complete.send(()).unwrap()
+            } else {
+                drop(complete)
+            }
+            let stored =
+                store(Arc::new(disk.clone()), Path::new("/"), "tmp", LogIndex(9), arrived, completed);
+            assert_eq!(stored.unwrap_err().to_string().contains("failed verification"), is_complete);
+            assert_eq!(disk.files(), []);
+        }
     }
 
     #[tokio::test]

@@ -18,7 +18,8 @@ pub(crate) fn open(path: &Path, lock_timeout: Duration) -> Result<Root, Failure>
     unlocked(path, lock_timeout, || Root::open_read_only(&disk, path))
 }
 
-/// Opens the file `path` of a stopped member for changes, which nobody else can open then. Waits as [`open`] does.
+/// Opens the file `path` of a stopped member for changes, which nobody else can open then. Verifies its checksums.
+/// Waits as [`open`] does.
 pub(crate) fn open_to_write(
     disk: &Arc<dyn Disk>,
     path: &Path,
@@ -28,7 +29,15 @@ pub(crate) fn open_to_write(
     unlocked(path, lock_timeout, || {
         let (shared, path) = (disk.clone(), path.to_owned());
         let job = Job::new(|cx| async move {
-            Db::open(&cx, &shared, &path, bolt::Options::default(), &mut |_, _, _| {}).await
+            let (options, loader) = (bolt::Options::default(), &mut bolt::Sequential(&mut |_, _, _| {}));
+            let mut db = match node::checksums_path(&path) {
+                Some(checksums) => {
+                    Db::open_checksummed(&cx, &shared, &path, &checksums, options, loader).await?
+                }
+                None => Db::open_with(&cx, &shared, &path, options, loader).await?,
+            };
+            db.detach_checksum_file();
+            Ok(db)
         });
         drive(&**disk, job)
     })
