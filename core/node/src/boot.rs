@@ -78,6 +78,32 @@ pub struct BootConfig {
 }
 
 impl BootConfig {
+    pub(crate) fn settings(&self, own: MemberId) -> Settings {
+        Settings {
+            own,
+            name: self.name.clone(),
+            client_urls: self.client_urls.clone(),
+            hold: self.hold,
+            timing: self.timing,
+            snapshot_count: self.snapshot_count,
+            catch_up_entries: self.catch_up_entries,
+            limits: self.limits,
+            compaction_batch_limit: self.compaction_batch_limit,
+            defragmentation: self.defragmentation,
+            policy: self.policy.clone(),
+        }
+    }
+
+    pub(crate) fn apply_options(&self, own: MemberId, log_end: (LogIndex, Term)) -> ApplyOptions {
+        ApplyOptions {
+            own,
+            quota: Quota::from_flag(self.quota_bytes),
+            min_lease_ttl: self.min_lease_ttl,
+            max_learners: self.max_learners,
+            log_end,
+        }
+    }
+
     fn now_ns(&self) -> i64 {
         self.now_ms.cast_signed().saturating_mul(1_000_000)
     }
@@ -129,6 +155,19 @@ pub enum BootError {
     /// The configuration asks for something impossible.
     #[error("{0}")]
     Config(String),
+}
+
+impl BootError {
+    /// Whether the backend is corrupt or missing, so that a [`crate::Repair`] may help.
+    pub fn is_backend_corrupt(&self) -> bool {
+        match self {
+            Self::Backend(error) => {
+                matches!(error, bolt::Error::Corrupt { .. } | bolt::Error::NotBolt { .. })
+            }
+            Self::Inconsistent { reason, .. } => reason.starts_with(crate::paths::BAD_BACKEND),
+            _ => false,
+        }
+    }
 }
 
 /// What is worth telling about a start.
@@ -229,8 +268,9 @@ pub async fn renew(
     config: BootConfig,
     carry_over: CarryOver,
 ) -> Result<Booted, BootError> {
-    let demands = Demands { hold: None, ..Demands::of(&config) };
-    let config = BootConfig { forces_new_cluster: false, ..config };
+    let demands = Demands { hold: config.hold.filter(|_| carry_over.is_first), ..Demands::of(&config) };
+    let config =
+        BootConfig { forces_new_cluster: config.forces_new_cluster && carry_over.is_first, ..config };
     let mut booted = open(cx, disk, &config, &demands).await?;
     booted.member.inherit(carry_over);
     Ok(booted)
@@ -297,10 +337,10 @@ async fn create(
 pub(crate) fn check_backend_file(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
     let shown = paths.db.display();
     if !disk.exists(&paths.db)? {
-        return Err(paths.inconsistent(format!("database file ({shown}) of the backend is missing")));
+        return Err(paths.bad_backend(format!("database file ({shown}) of the backend is missing")));
     }
     if disk.open(&paths.db, vfs::OpenMode::Read)?.len()? == 0 {
-        return Err(paths.inconsistent(format!("database file ({shown}) of the backend is empty")));
+        return Err(paths.bad_backend(format!("database file ({shown}) of the backend is empty")));
     }
     Ok(())
 }
@@ -363,7 +403,7 @@ async fn open_backend(cx: &Cx, disk: &Arc<dyn Disk>, paths: &Paths) -> Result<(b
         error => BootError::Backend(error),
     })?;
     match scan.bad.take() {
-        Some(reason) => Err(paths.inconsistent(reason)),
+        Some(reason) => Err(paths.bad_backend(reason)),
         None => Ok((db, scan)),
     }
 }
@@ -501,7 +541,7 @@ pub(crate) fn load_cluster(paths: &Paths, scan: &Scan) -> Result<Cluster, BootEr
     let members = scan.members.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
     let removed = scan.removed.iter().map(AsRef::as_ref);
     let cluster = scan.cluster.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
-    Cluster::load(members, removed, cluster).map_err(|error| paths.inconsistent(error.to_string()))
+    Cluster::load(members, removed, cluster).map_err(|error| paths.bad_backend(error))
 }
 
 /// What a directory has to allow.
@@ -528,7 +568,7 @@ pub(crate) fn check(
     if let Some(missing) =
         Bucket::ALL.into_iter().find(|bucket| root.bucket(bucket.name().as_bytes()).is_none())
     {
-        return Err(paths.inconsistent(format!("the backend has no bucket {}", missing.name())));
+        return Err(paths.bad_backend(format!("the backend has no bucket {}", missing.name())));
     }
     let level = types::ETCD_VERSION.level();
     let storage = match scan.version(&scan.meta, backend::META_STORAGE_VERSION) {
@@ -569,7 +609,9 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootErr
             "failed to find database snapshot file (snap: snapshot file doesn't exist): backend consistent index \
              {consistent} is older than the WAL's snapshot index {snapshot}; check --wal-dir, or replace the member"
         );
-        return Err(paths.inconsistent(reason));
+        // Unless it is another member's, it has lost writes, or was created empty in place of a lost one.
+        let is_own = consistent == 0 || load_cluster(paths, scan)?.member(log.own()).is_some();
+        return Err(if is_own { paths.bad_backend(reason) } else { paths.inconsistent(reason) });
     }
     if consistent > last {
         let reason = format!(
@@ -661,7 +703,7 @@ fn assemble(
 ) -> Result<Booted, BootError> {
     let Opened { db, mut scan, cluster, log, raft, wal, v2, corrected_members } = opened;
     let Some(auth) = scan.take_auth() else {
-        return Err(paths.inconsistent("a user or a role is malformed"));
+        return Err(paths.bad_backend("a user or a role is malformed"));
     };
     let own = log.own();
     let index = scan.consistent();
@@ -690,26 +732,8 @@ fn assemble(
         file: backend::FileState::of(&db),
     };
     let last = raft.status().last;
-    let options = ApplyOptions {
-        own,
-        quota: Quota::from_flag(config.quota_bytes),
-        min_lease_ttl: config.min_lease_ttl,
-        max_learners: config.max_learners,
-        log_end: (last, raft.term_of(last).unwrap_or_default()),
-    };
-    let settings = Settings {
-        own,
-        name: config.name.clone(),
-        client_urls: config.client_urls.clone(),
-        hold: config.hold,
-        timing: config.timing,
-        snapshot_count: config.snapshot_count,
-        catch_up_entries: config.catch_up_entries,
-        limits: config.limits,
-        compaction_batch_limit: config.compaction_batch_limit,
-        defragmentation: config.defragmentation,
-        policy: config.policy.clone(),
-    };
+    let options = config.apply_options(own, (last, raft.term_of(last).unwrap_or_default()));
+    let settings = config.settings(own);
     let last_snapshot = LogIndex(log.snapshot.index);
     let (mut applier, drops_v2_keys) = (Applier::new(options, restored), v2.is_none());
     applier.restore_v2(v2.unwrap_or_default(), config.now_ns());

@@ -2,10 +2,11 @@
 
 use crate::auto_compaction::AutoCompaction;
 use crate::internal_proposals::InternalProposals;
+use crate::io::Policy;
 use crate::replica::Replica;
 use auth::Tokens;
 use std::sync::Arc;
-use types::RequestIds;
+use types::{LogIndex, RequestIds};
 
 /// See [`crate::boot::renew`].
 #[derive(Debug)]
@@ -18,11 +19,34 @@ pub struct CarryOver {
     /// That of the users for whom the tokens stand.
     auth_revision: u64,
     v2: Arc<apply::v2::Shared>,
+    /// The applied index of the last published view.
+    pub(crate) shown: LogIndex,
+    /// The process has not booted the member yet.
+    pub(crate) is_first: bool,
 }
 
 impl CarryOver {
-    pub(crate) fn take(replica: Replica, internal: InternalProposals) -> Self {
+    pub(crate) fn first(ids: RequestIds, policy: &Policy) -> Self {
         Self {
+            ids,
+            auto_compaction: InternalProposals::new(policy).auto_compaction,
+            tokens: Arc::new(Tokens::new(policy.token_life_ns)),
+            auth_revision: 0,
+            v2: Arc::default(),
+            shown: LogIndex(0),
+            is_first: true,
+        }
+    }
+
+    /// The v2 store that the next member publishes to.
+    pub fn v2_shared(&self) -> &Arc<apply::v2::Shared> {
+        &self.v2
+    }
+
+    pub(crate) fn take(replica: Replica, internal: InternalProposals, shown: LogIndex) -> Self {
+        Self {
+            shown,
+            is_first: false,
             auto_compaction: internal.auto_compaction,
             tokens: replica.apply.tokens().clone(),
             auth_revision: replica.apply.applier().auth().revision(),

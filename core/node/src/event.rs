@@ -65,6 +65,8 @@ pub enum Event {
     TransferStarted(MemberId),
     /// The leader transfers its leadership, because an entry needed `lag` to reach its WAL, far longer than to commit.
     SlowDiskTransfer { to: MemberId, lag: Duration },
+    /// The backend is corrupt: withdraw its view. See [`crate::Member::corruption`].
+    BackendCorrupt(bolt::Error),
     /// Another member leads.
     TransferFinished { leader: MemberId, took: Duration },
     /// No voter is connected, or none took over in time.

@@ -40,7 +40,9 @@ mod persistence;
 pub mod preflight;
 mod proposals;
 mod publisher;
+mod quarantine;
 mod reads;
+mod repair;
 mod replica;
 mod restore;
 mod shutdown;
@@ -67,6 +69,7 @@ pub use io::{
 pub use log::Retention;
 pub use member::Member;
 pub use migrate::{MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version};
+pub use repair::{Repair, RepairStep};
 pub use survey::{survey, survey_wal, survey_with_topology};
 pub use v2_keys::V2Keys;
 pub use verify_database::{VerifiedDatabase, verify_database, verify_received};

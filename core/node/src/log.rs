@@ -172,7 +172,7 @@ async fn save_batch(
     Ok(LogEvent::Persisted(completion))
 }
 
-fn record_of(snapshot: &raftpb::Snapshot) -> walpb::Snapshot {
+pub(crate) fn record_of(snapshot: &raftpb::Snapshot) -> walpb::Snapshot {
     let SnapshotMetadata { conf_state, index, term } = &snapshot.metadata;
     walpb::Snapshot { index: *index, term: *term, conf_state: Some(conf_state.clone()) }
 }

@@ -13,6 +13,7 @@ use crate::log::{LogStage, LogTask};
 use crate::persistence::Persistence;
 use crate::proposals::Proposals;
 use crate::publisher::Publisher;
+use crate::quarantine::Quarantine;
 use crate::reads::{self, Reads};
 use crate::replica::{Phase, Replica};
 use crate::shutdown::Shutdown;
@@ -51,6 +52,7 @@ pub struct Member {
     commit_pacer: CommitPacer,
     slow_disk: SlowDisk,
     shutdown: Shutdown,
+    quarantine: Option<Quarantine>,
 }
 
 impl Member {
@@ -78,6 +80,7 @@ impl Member {
             commit_pacer: CommitPacer::default(),
             slow_disk: SlowDisk::default(),
             shutdown: Shutdown::default(),
+            quarantine: None,
         }
     }
 
@@ -120,6 +123,11 @@ impl Member {
         let replica = &mut self.replica;
         match input {
             Input::Wake => {}
+            Input::Message(_) | Input::Snapshot(_) | Input::Propose { .. } | Input::Gone(_)
+                if self.quarantine.as_ref().is_some_and(Quarantine::is_closing) => {}
+            Input::Message(message) if crate::repair::is_request(&message) => {
+                self.transfers.take_repair_request(replica, &message)
+            }
             Input::Propose { id, data } => self.proposals.propose(replica, id, data),
             Input::ProposeChange { id, change } => self.changes.take_change(replica, id, *change),
             Input::ReadIndex(id) => self.reads.push(id),
@@ -213,6 +221,16 @@ impl Member {
         self.reads.is_asking()
     }
 
+    /// The corruption found in the backend. The member then ends with [`Output::Restart`], and needs a [`crate::Repair`]
+    /// before its next boot.
+    pub fn corruption(&self) -> Option<&bolt::Error> {
+        self.quarantine.as_ref().map(|quarantine| &quarantine.cause).or(self
+            .applier()
+            .file()
+            .root
+            .corruption())
+    }
+
     /// Where consensus stands.
     pub fn status(&self) -> Status {
         self.replica.raft.status()
@@ -240,7 +258,7 @@ impl Member {
 
     /// Ends the member and closes its files.
     pub fn into_carry_over(self) -> CarryOver {
-        CarryOver::take(self.replica, self.internal)
+        CarryOver::take(self.replica, self.internal, self.publisher.shown())
     }
 
     /// Alias of [`Self::into_carry_over`].
@@ -253,6 +271,7 @@ impl Member {
     }
 
     pub(crate) fn inherit(&mut self, carry_over: CarryOver) {
+        self.publisher.withhold_until(carry_over.shown);
         carry_over.restore(&mut self.replica, &mut self.internal);
     }
 
@@ -260,13 +279,20 @@ impl Member {
     /// that a driver that blocks in it does not delay them.
     fn work(&mut self, now: u64) {
         loop {
+            if self.corruption().is_some() {
+                return self.wind_down(now);
+            }
             self.feed_raft(now);
             let has_news = self.take_from_raft();
             // Followers learn the commit index first, so that all members apply at the same time.
             if !self.replica.outbox.is_empty() && self.replica.apply.has_entries() {
                 return;
             }
-            if let Err(reason) = self.run_apply(now) {
+            let applied = self.run_apply(now);
+            if self.corruption().is_some() {
+                continue;
+            }
+            if let Err(reason) = applied {
                 return self.replica.outbox.halt(reason);
             }
             self.shutdown.transfer_leadership(&mut self.replica, now);
@@ -278,6 +304,32 @@ impl Member {
             if self.replica.is_over() || !has_news || !self.replica.outbox.is_empty() {
                 return;
             }
+        }
+    }
+
+    /// Runs only Raft and the WAL, until a corrupt member can end.
+    fn wind_down(&mut self, now: u64) {
+        self.quarantine =
+            self.quarantine.take().or_else(|| Quarantine::begin_if_corrupt(&mut self.replica, now));
+        self.write_batch.take_all().into_iter().for_each(|proposal| self.route(proposal));
+        let deadline =
+            self.quarantine.as_mut().and_then(|quarantine| quarantine.await_successor(&self.replica, now));
+        self.proposals.propose_parked(&mut self.replica, now);
+        loop {
+            self.replica.raft.flush(raft::CommitUpdates::All);
+            self.take_from_raft();
+            if !self.persistence.advance(&mut self.replica, &mut self.transfers, now) {
+                break;
+            }
+        }
+        if self.replica.is_over() {
+            return;
+        }
+        self.replica.outbox.wake_at(deadline.into_iter().chain(self.ticker.wake_at()).min());
+        if deadline.is_none() && self.persistence.is_idle() {
+            let end = if self.replica.is_stopping() { Output::Stopped } else { Output::Restart };
+            self.replica.enter(Phase::Ended);
+            self.replica.outbox.push(end);
         }
     }
 

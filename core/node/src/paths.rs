@@ -32,6 +32,11 @@ impl Paths {
         BootError::Inconsistent { path: self.data.clone(), reason: reason.into() }
     }
 
+    /// See [`BootError::is_backend_corrupt`].
+    pub fn bad_backend(&self, reason: impl std::fmt::Display) -> BootError {
+        self.inconsistent(format!("{BAD_BACKEND}{reason}"))
+    }
+
     /// The directory that the log's lies in.
     pub fn above_wal(&self) -> &Path {
         parent(&self.wal)
@@ -86,3 +91,5 @@ fn parent(path: &Path) -> &Path {
 }
 
 const DIR_MODE: u32 = 0o700;
+/// Marks the reason, as [`BootError`] cannot gain a variant.
+pub(crate) const BAD_BACKEND: &str = "unusable backend: ";

@@ -11,16 +11,27 @@ pub(crate) struct Publisher {
     last: (LogIndex, Term, Option<MemberId>),
     /// The last view shows the present backend file.
     has_current_file: bool,
+    /// What readers of this process saw before the boot. A repaired backend can be older.
+    floor: LogIndex,
 }
 
 impl Publisher {
+    pub fn withhold_until(&mut self, applied: LogIndex) {
+        self.floor = applied;
+    }
+
+    /// The highest applied index that readers have seen.
+    pub fn shown(&self) -> LogIndex {
+        self.floor.max(self.last.0)
+    }
+
     pub fn backend_changed(&mut self) {
         self.has_current_file = false;
     }
 
     pub fn publish_if_changed(&mut self, replica: &mut Replica, status: &Status) {
         let next = (replica.applied(), status.term, status.leader);
-        if self.has_current_file && self.last == next {
+        if self.has_current_file && self.last == next || next.0 < self.floor {
             return;
         }
         assert!(next.0 >= self.last.0 && next.1 >= self.last.1, "readers never go back in time");

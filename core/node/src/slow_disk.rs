@@ -93,7 +93,7 @@ impl SlowDisk {
 }
 
 /// The connected voter whose WAL is furthest.
-fn furthest_voter(replica: &Replica) -> Option<MemberId> {
+pub(crate) fn furthest_voter(replica: &Replica) -> Option<MemberId> {
     let is_connected = |id| replica.connections.iter().any(|(peer, _)| peer.0 == id);
     let voters = replica.raft.progress().iter().filter(|peer| !peer.is_learner && is_connected(peer.id));
     voters.max_by_key(|peer| peer.matched).map(|peer| MemberId(peer.id))

@@ -52,6 +52,22 @@ impl Transfers {
         }
     }
 
+    /// Queues a snapshot for a member under repair; any role may send one. It has no term, so that Raft drops it if it
+    /// arrives after the repair.
+    pub fn take_repair_request(&mut self, replica: &Replica, request: &Message) {
+        let to = MemberId(request.from);
+        let is_served = self.waiting.iter().any(|other| other.to == to.0)
+            || self.under_way.iter().any(|(other, _)| *other == to);
+        if !is_served
+            && !replica.is_stopping()
+            && replica.cluster().member(to).is_some()
+            && replica.applied().0 >= request.index
+        {
+            let (kind, from) = (MessageType::MsgSnap as i32, replica.settings.own.0);
+            self.waiting.push(Message { r#type: kind, from, to: to.0, ..Message::default() });
+        }
+    }
+
     /// Asks for an image if somebody waits for one, and sends the one that is ready (contract C8).
     pub fn send_snapshots(&mut self, replica: &mut Replica, now: u64) {
         for delivered in &mut self.delivered {
@@ -64,9 +80,9 @@ impl Transfers {
         let status = replica.raft.status();
         for message in std::mem::take(&mut self.waiting) {
             // Whoever follows another leader by now gets what it needs from that one.
-            if status.role == Role::Leader && status.term.0 == message.term {
+            if message.term == 0 || status.role == Role::Leader && status.term.0 == message.term {
                 // Consensus goes on behind the snapshot that it knows of, which is older than the image.
-                let known = message.snapshot.as_ref().map_or(0, |known| known.metadata.index);
+                let known = message.snapshot.as_ref().unwrap_or(&snapshot).metadata.index;
                 self.under_way.push((MemberId(message.to), LogIndex(known)));
                 let message = Message { snapshot: Some(snapshot.clone()), ..message };
                 let outgoing = OutgoingSnapshot { message, file: file.clone() };
