@@ -33,6 +33,7 @@ mod options;
 mod peers;
 mod program;
 mod raft_loop;
+mod repair;
 mod running;
 mod security;
 mod srv_discovery;

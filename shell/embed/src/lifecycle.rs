@@ -4,7 +4,7 @@ use crate::backend_log::BackendLog;
 use crate::backend_thread::{self, BackendQueue};
 use crate::embedded::Extensions;
 use crate::fail_points::reach;
-use node::{BootConfig, BootError, Booted, CarryOver};
+use node::{BootConfig, BootError, Booted, CarryOver, Repair};
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -21,18 +21,46 @@ pub(crate) struct NodeFactory {
     pub extensions: Extensions,
 }
 
+/// A data directory as the process finds it.
+pub(crate) enum Opened {
+    Sound(Box<Booted>),
+    Corrupt(Box<CarryOver>, Box<Repair>),
+}
+
+impl Opened {
+    pub fn info_and_memory(&self) -> (node::BootInfo, Memory) {
+        match self {
+            Self::Sound(booted) => (booted.info.clone(), Memory::of(&booted.member)),
+            Self::Corrupt(carry_over, repair) => (repair.info(), Memory::before_boot(carry_over)),
+        }
+    }
+}
+
 impl NodeFactory {
-    /// Opens the data directory.
+    /// Opens the data directory at the start of the process.
     ///
     /// # Errors
     /// [`BootError`].
-    pub fn boot(&self) -> Result<Booted, BootError> {
+    pub fn open(&self) -> Result<Opened, BootError> {
         let (disk, config) = (self.disk.clone(), self.config());
+        let job = Job::new(async move |cx| node::boot(&cx.with_workers(os::workers()), disk, config).await);
+        match vfs::drive(&*self.disk, job) {
+            Err(cause) if cause.is_backend_corrupt() && !crate::joining::is_new(&self.config) => {
+                crate::repair::log_corruption(&cause);
+                let repair = self.open_repair(cause, true)?;
+                Ok(Opened::Corrupt(Box::new(repair.first_carry_over()), repair))
+            }
+            booted => Ok(Opened::Sound(Box::new(booted?))),
+        }
+    }
+
+    /// `--force-new-cluster` counts only at the start of the process.
+    pub fn open_repair(&self, cause: BootError, is_start: bool) -> Result<Box<Repair>, BootError> {
+        let (disk, mut config) = (self.disk.clone(), self.config());
+        config.forces_new_cluster &= is_start;
         vfs::drive(
             &*self.disk,
-            Job::new(
-                move |cx| async move { node::boot(&cx.with_workers(os::workers()), disk, config).await },
-            ),
+            Job::new(async move |cx| Repair::open(&cx, disk, config, &cause).await.map(Box::new)),
         )
     }
 
@@ -78,12 +106,11 @@ impl NodeFactory {
         })
     }
 
-    /// Ends `running_node` and begins another one on the same directory.
+    /// Boots the directory again, after a snapshot or a repair.
     ///
     /// # Errors
     /// In words, for the log.
-    pub fn renew(&self, running_node: RunningNode, member: &Arc<Member>) -> Result<RunningNode, String> {
-        let carry_over = running_node.end();
+    pub fn renew(&self, carry_over: CarryOver, member: &Arc<Member>) -> Result<RunningNode, String> {
         // What the writer has said concerns files that are there no more.
         drop(member.proposer.take_if(|it| matches!(it, ToNode::Backend(_) | ToNode::BackendFailed(_))));
         reach("applyBeforeOpenSnapshot");

@@ -2,9 +2,11 @@
 
 use crate::options::Options;
 use crate::running::StartError;
-use grpc::{HttpConnection, HttpRequest, HttpResponse, Listener, NetPool, Server, Services};
+use grpc::{
+    HttpConnection, HttpRequest, HttpResponse, Listener, Mailbox, NetPool, Server, Services, mailbox,
+};
 use node::{Input, View};
-use rafthttp::{Identity, Settings, Transport, lowest_release_with};
+use rafthttp::{Identity, Settings, ToPeers, Transport, lowest_release_with};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
 use std::rc::Rc;
@@ -33,6 +35,7 @@ pub(crate) fn transport() -> Rc<Transport> {
 /// The thread with everything about other members.
 pub(crate) struct Peers {
     pub pool: NetPool,
+    pub orders: Mailbox<ToPeers>,
 }
 
 impl Peers {
@@ -47,6 +50,7 @@ impl Peers {
         acquaintances: Vec<(MemberId, Vec<String>)>,
     ) -> Result<Self, StartError> {
         let pool = NetPool::start(NonZeroUsize::MIN, "raft")?;
+        let (orders, mut received) = mailbox::<ToPeers>();
         let settings = Settings {
             identity: Identity {
                 own: member.id,
@@ -66,9 +70,14 @@ impl Peers {
             let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
             let transport = Transport::new(settings, Box::new(deliver));
             TRANSPORT.set(Some(transport.clone()));
-            unwind::spawn_local(watch_releases(transport, member));
+            unwind::spawn_local(watch_releases(transport.clone(), member));
+            unwind::spawn_local(async move {
+                while let Some(batch) = received.next_batch().await {
+                    batch.into_iter().for_each(|order| transport.obey(order));
+                }
+            });
         });
-        Ok(Self { pool })
+        Ok(Self { pool, orders })
     }
 
     /// Answers other members on `listeners`; `local` is the thread's access to the member.

@@ -39,6 +39,8 @@ pub(crate) enum Notice {
 pub(crate) struct Driver {
     pub factory: NodeFactory,
     pub member: Arc<Member>,
+    /// For a repair, which does not run on the Raft thread.
+    pub peers: Mailbox<ToPeers>,
     pub mailboxes: Vec<Mailbox<ToNet>>,
     pub notices: Sender<Notice>,
     /// What compactions of the member's own keep.
@@ -63,7 +65,11 @@ pub(crate) struct RaftLoop {
     /// The last snapshot from the leader.
     install: SnapshotInstall,
     /// A member that ends for a snapshot ignores inputs, so its successor is told again.
-    is_stopping: bool,
+    pub is_stopping: bool,
+    /// The last [`Input::Connections`].
+    pub connections: Vec<(types::MemberId, u64)>,
+    /// The corruption of this boot has been reported.
+    is_quarantined: bool,
 }
 
 /// How one life of the member ends.
@@ -75,11 +81,11 @@ pub(crate) enum End {
 }
 
 impl RaftLoop {
-    pub fn new(driver: Driver, node: &node::Member) -> Self {
+    pub fn new(driver: Driver, cluster: &Cluster) -> Self {
         Self {
             waiting: HashMap::new(),
             taken: Vec::new(),
-            changes: Changes::new(driver.member.id, driver.member.cluster, node.applier().cluster()),
+            changes: Changes::new(driver.member.id, driver.member.cluster, cluster),
             apply_metrics: ApplyMetrics::default(),
             heartbeats: Heartbeats::default(),
             cluster: None,
@@ -88,23 +94,40 @@ impl RaftLoop {
             unshown: None,
             install: SnapshotInstall::default(),
             is_stopping: false,
+            connections: Vec::new(),
+            is_quarantined: false,
             driver,
+        }
+    }
+
+    /// Drops what belongs to a boot that has ended.
+    pub fn forget_boot(&mut self) {
+        // Whether they were done is not known here any more.
+        self.refuse_all(&Failure::LeaderChanged);
+        self.wake_at = None;
+        self.apply_metrics.renew();
+        self.is_quarantined = false;
+    }
+
+    /// Stops serving from a corrupt backend.
+    pub fn quarantine(&mut self, cause: &dyn std::fmt::Display) {
+        if !std::mem::replace(&mut self.is_quarantined, true) {
+            crate::repair::log_corruption(cause);
+            self.unshown = None;
+            self.driver.member.quarantine();
         }
     }
 
     /// Boots the member again on a received snapshot. It blocks, so it is not for the Raft thread.
     pub fn install_snapshot(&mut self, running_node: RunningNode) -> Result<RunningNode, String> {
-        // Whether they were done is not known here any more.
-        self.refuse_all(&Failure::LeaderChanged);
-        self.wake_at = None;
-        self.apply_metrics.renew();
+        self.forget_boot();
         node_log::snapshot_install(&self.install, "applying snapshot");
         reach("raftAfterSaveSnap");
         reach("raftBeforeApplySnap");
         let snapshots_applied = &self.driver.member.stats.member.snapshots_in_progress;
         snapshots_applied.set(1);
         let began = Instant::now();
-        let renewed = self.driver.factory.renew(running_node, &self.driver.member);
+        let renewed = self.driver.factory.renew(running_node.end(), &self.driver.member);
         snapshots_applied.set(0);
         let renewed = renewed?;
         node_log::snapshot_install(&self.install, "applied snapshot");
@@ -200,6 +223,10 @@ impl RaftLoop {
     /// Logs what happened in the pass that `began` then.
     fn log_events(&mut self, node: &mut node::Member, began: Instant) {
         while let Some(event) = node.poll_event() {
+            if let Event::BackendCorrupt(cause) = &event {
+                self.quarantine(cause);
+                continue;
+            }
             if let Event::SnapshotReceived(install) = event {
                 self.install = install;
             }
@@ -255,8 +282,16 @@ impl RaftLoop {
 
     /// Hands over what waits in the queue.
     fn take_messages(&mut self, running_node: &mut RunningNode) -> Result<(), String> {
-        let Self { driver, waiting, taken, shows_views, is_stopping, .. } = self;
-        driver.member.proposer.wait(Some(Duration::ZERO), false, taken);
+        let failure = self.take_inputs(Duration::ZERO, |input| running_node.node.handle(input));
+        // A writer that has met corruption fails too, but that is repaired.
+        failure.filter(|_| running_node.node.corruption().is_none()).map_or(Ok(()), Err)
+    }
+
+    /// Passes on the queue, after waiting up to `timeout` if it is empty. Returns the failure of another thread.
+    pub fn take_inputs(&mut self, timeout: Duration, mut handle: impl FnMut(Input)) -> Option<String> {
+        let Self { driver, waiting, taken, shows_views, is_stopping, connections, .. } = self;
+        driver.member.proposer.wait(Some(timeout), false, taken);
+        let mut failure = None;
         for message in taken.drain(..) {
             let input = match message {
                 ToNode::Propose { thread, ticket, id, data } => {
@@ -300,15 +335,21 @@ impl RaftLoop {
                 ToNode::FromPeers(input, _taken) => input,
                 ToNode::TransferLeader(to) => Input::TransferLeader(to),
                 ToNode::Backend(event) => Input::Backend(event),
-                ToNode::BackendFailed(reason) => return Err(reason),
+                ToNode::BackendFailed(reason) => {
+                    failure.get_or_insert(reason);
+                    continue;
+                }
                 ToNode::Stop => {
                     *is_stopping = true;
                     Input::Stop
                 }
             };
-            running_node.node.handle(input);
+            if let Input::Connections(peers) = &input {
+                connections.clone_from(peers);
+            }
+            handle(input);
         }
-        Ok(())
+        failure
     }
 
     /// Completes waiting handlers: one batch and one wake-up for each net thread (contract C12).

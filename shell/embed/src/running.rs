@@ -28,7 +28,7 @@ use std::time::Duration;
 use types::RequestIds;
 use unwind::Scope;
 use v3rpc::stats::LogStats;
-use v3rpc::{Local, Logins, Member, Memory, ToNet, ToNode};
+use v3rpc::{Local, Logins, Member, ToNet, ToNode};
 
 /// Why a member does not start.
 #[derive(Debug, thiserror::Error)]
@@ -158,18 +158,18 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         compaction_pause: options.compaction_pause,
         extensions: options.extensions.clone(),
     };
-    let booted = factory.boot()?;
-    let info = booted.info.clone();
+    let opened = factory.open()?;
+    let (info, memory) = opened.info_and_memory();
     let ids = RequestIds::for_clients(info.member, os::clock::wall_ms());
     let mut key = [0; 32];
     os::entropy::fill(&mut key)?;
     let mut member = Member::new(
-        booted.info.member,
-        booted.info.cluster,
+        info.member,
+        info.cluster,
         options.limits.clone(),
         ids,
         Logins::new(options.logins.clone(), key),
-        (Memory::of(&booted.member), os::clock::monotonic_ns),
+        (memory, os::clock::monotonic_ns),
     );
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
@@ -183,15 +183,15 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     mailboxes.extend(open_mailboxes(&peers.pool, &member, net.threads()));
     peers.serve(peer_listeners, http_only(), local)?;
     let spans = options.tracing.map(spans::Exporter::start).transpose()?;
-    let running_node = factory.begin(booted, &member)?;
     let driver = Driver {
         history_kept: factory.config.policy.auto_compaction,
         factory,
         member: member.clone(),
+        peers: peers.orders,
         mailboxes,
         notices,
     };
-    let thread = crate::wal_thread::spawn(driver, running_node, &peers.pool)?;
+    let thread = crate::wal_thread::spawn(driver, opened, &peers.pool)?;
     let (data_dir, enables_v2) = (options.boot.data_dir, options.extensions.enables_v2);
     peers.pool.run_on(0, move || crate::v2_tasks::spawn(local(), &data_dir, enables_v2));
     let site = site(options.site, &options.extensions, &member);

@@ -1,9 +1,10 @@
-//! The thread that owns the member and does what would block Raft: WAL fsyncs, snapshot installs and the final close.
+//! The thread that owns the member and does what would block Raft: WAL fsyncs, snapshot installs, repairs and the final close.
 //!
 //! It lends each boot of the member to the Raft thread, and performs its fsyncs until it gets it back.
 
-use crate::lifecycle::RunningNode;
+use crate::lifecycle::{Opened, RunningNode};
 use crate::raft_loop::{Driver, End, Notice, RaftLoop};
+use crate::repair;
 use crate::running::Ended;
 use grpc::{Mailbox, NetPool, Received, mailbox};
 use node::{Failure, Input};
@@ -22,7 +23,7 @@ use vfs::{Disk, Effect};
 const FAST_FSYNC: Duration = Duration::from_millis(2);
 
 /// Starts the thread, and its task on the thread of `raft`.
-pub(crate) fn spawn(driver: Driver, node: RunningNode, raft: &NetPool) -> std::io::Result<JoinHandle<()>> {
+pub(crate) fn spawn(driver: Driver, opened: Opened, raft: &NetPool) -> std::io::Result<JoinHandle<()>> {
     let (loans, mut received) = mailbox::<Loan>();
     raft.run_on(0, move || {
         unwind::spawn_local(async move {
@@ -33,22 +34,41 @@ pub(crate) fn spawn(driver: Driver, node: RunningNode, raft: &NetPool) -> std::i
     });
     unwind::spawn_thread("wal", move || {
         let notices = driver.notices.clone();
-        let ended = Scope::current().catch(|| supervise(driver, node, &loans)).unwrap_or_else(Ended::Failed);
+        let ended =
+            Scope::current().catch(|| supervise(driver, opened, &loans)).unwrap_or_else(Ended::Failed);
         // Nobody listens any more if the process is exiting.
         let _ = notices.send(Notice::Ended(ended));
     })
 }
 
-fn supervise(driver: Driver, mut node: RunningNode, loans: &Mailbox<Loan>) -> Ended {
-    let mut raft_loop = RaftLoop::new(driver, &node.node);
+fn supervise(driver: Driver, opened: Opened, loans: &Mailbox<Loan>) -> Ended {
+    let mut raft_loop;
+    let mut next = match opened {
+        Opened::Sound(booted) => {
+            let cluster = booted.member.applier().cluster().clone();
+            let begun = driver.factory.begin(*booted, &driver.member);
+            raft_loop = RaftLoop::new(driver, &cluster);
+            begun.map_err(|error| Ended::Failed(format!("cannot start a thread: {error}")))
+        }
+        Opened::Corrupt(carry_over, repair) => {
+            driver.member.quarantine();
+            raft_loop = RaftLoop::new(driver, &membership::Cluster::default());
+            repair::run(&mut raft_loop, repair, *carry_over)
+        }
+    };
     let ended = loop {
-        let boot = lend(Boot { raft_loop, node, end: None }, loans);
+        let boot = match next {
+            Ok(node) => lend(Boot { raft_loop, node, end: None }, loans),
+            Err(ended) => break ended,
+        };
         raft_loop = boot.raft_loop;
         match boot.end {
-            Some(End::Renewed) => match raft_loop.install_snapshot(boot.node) {
-                Ok(renewed) => node = renewed,
-                Err(reason) => break Ended::Failed(reason),
-            },
+            Some(End::Renewed) => {
+                next = match boot.node.node.corruption().cloned() {
+                    Some(cause) => repair::replace(&mut raft_loop, boot.node, cause.into()),
+                    None => raft_loop.install_snapshot(boot.node).map_err(Ended::Failed),
+                }
+            }
             Some(End::Ended(ended)) => break ended,
             None => {
                 let panic = Scope::current().failure();

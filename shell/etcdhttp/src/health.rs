@@ -34,6 +34,11 @@ pub(crate) async fn health(query: &Query<'_>, local: &Local, site: &Site) -> Htt
 }
 
 async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
+    let asks_this_member = query.values("serializable").next().is_some_and(|value| value == "true");
+    if local.member().is_repairing() {
+        // The serializable form is the liveness probe of etcd 3.5.
+        return during_repair(local, asks_this_member);
+    }
     let no_leader = || "RAFT NO LEADER".to_owned();
     // A view holds pages of the file: it must not outlive the look at it.
     let has_leader = {
@@ -52,7 +57,6 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
         }
         view.leader.is_some()
     };
-    let asks_this_member = query.values("serializable").next().is_some_and(|value| value == "true");
     if !asks_this_member && !has_leader {
         tracing::warn!("serving /health false; no leader");
         return Err(no_leader());
@@ -139,12 +143,26 @@ impl Check {
 /// In etcd a hung backend commit blocks reads, which is how probes notice it. Reads here never wait for a write, so the check
 /// looks at the disk too.
 async fn read(local: &Local, kind: ReadKind) -> Result<(), String> {
+    check_disk(local)?;
+    local.try_read(kind).await.map_err(|status| status.message.into_owned())
+}
+
+fn check_disk(local: &Local) -> Result<(), String> {
     let waited = local.member().stats.disk.oldest().map_or(Duration::ZERO, |began| began.elapsed());
     if waited >= DISK_STALL {
         let seconds = waited.as_secs();
         return Err(format!("disk stalled: a write or fsync has not returned for {seconds}s"));
     }
-    local.try_read(kind).await.map_err(|status| status.message.into_owned())
+    Ok(())
+}
+
+/// A member under repair is not ready, but it is live: a restart would only begin the repair again.
+fn during_repair(local: &Local, is_liveness: bool) -> Result<(), String> {
+    if is_liveness {
+        check_disk(local)
+    } else {
+        Err("the backend is corrupt and is being repaired".to_owned())
+    }
 }
 
 impl Checkup {
@@ -174,7 +192,11 @@ impl Checkup {
             if self.only.is_none() && query.values("exclude").any(|excluded| excluded == name) {
                 continue;
             }
-            let outcome = check.run(local).await;
+            let outcome = if local.member().is_repairing() {
+                during_repair(local, self.probe == Probe::Livez)
+            } else {
+                check.run(local).await
+            };
             let label = (self.probe.name(), name);
             site.counts.lock().checks.entry(label).or_default().count(outcome.is_ok());
             match outcome {

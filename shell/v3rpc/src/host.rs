@@ -44,7 +44,13 @@ impl Host for Local {
     }
 
     fn published(&self) -> Option<Arc<View>> {
-        self.member().view()
+        let view = self.member().view()?;
+        if view.state.store.data().file().root.corruption().is_some() {
+            // An idle sole member has no tick that would notice.
+            self.member().proposer.push(ToNode::FromPeers(node::Input::Wake, None));
+            return None;
+        }
+        Some(view)
     }
 
     fn leader_change(&self, known: Option<MemberId>) -> impl Future<Output = ()> {

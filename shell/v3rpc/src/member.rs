@@ -199,6 +199,15 @@ pub struct Memory {
 }
 
 impl Memory {
+    /// That of a member that is repaired before its first boot: no leases and no tokens.
+    pub fn before_boot(carry_over: &node::CarryOver) -> Self {
+        Self {
+            lessor: Arc::new(Lessor::new(false)),
+            tokens: Arc::new(Tokens::new(0)),
+            v2: carry_over.v2_shared().clone(),
+        }
+    }
+
     /// That of `member`.
     pub fn of(member: &node::Member) -> Self {
         Self {
@@ -284,6 +293,19 @@ impl Member {
         view
     }
 
+    /// Counts a corrupt backend, and serves nothing until the next [`Member::publish`].
+    pub fn quarantine(&self) {
+        self.stats.repair.detected.add(1);
+        self.view.store(None);
+        self.leader_changed_at.store(self.now(), Ordering::Relaxed);
+        self.leader_changed.notify_waiters();
+    }
+
+    /// Whether the member has found its backend corrupt, and does not serve from a new one yet.
+    pub fn is_repairing(&self) -> bool {
+        self.stats.repair.detected.get() > 0 && self.view.load().is_none()
+    }
+
     /// The time since the member started.
     pub fn uptime(&self) -> Duration {
         Duration::from_nanos(self.now().saturating_sub(self.started_at))
@@ -294,7 +316,7 @@ impl Member {
         Duration::from_nanos(self.now().saturating_sub(self.leader_changed_at.load(Ordering::Relaxed)))
     }
 
-    /// The newest view; `None` before the member has started.
+    /// The newest view; `None` before the member has started, and during a repair.
     pub fn view(&self) -> Option<Arc<View>> {
         self.view.load_full()
     }

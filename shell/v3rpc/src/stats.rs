@@ -33,6 +33,18 @@ pub struct Stats {
     pub peers: Arc<PeerStats>,
     /// Of inner steps.
     pub debugging: DebuggingStats,
+    /// Of corruption and repair.
+    pub repair: RepairStats,
+}
+
+/// Counters of backend corruption.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct RepairStats {
+    /// Times that the backend was found corrupt or missing.
+    pub detected: Counter,
+    /// Times that it was replaced.
+    pub repaired: Counter,
 }
 
 impl Stats {

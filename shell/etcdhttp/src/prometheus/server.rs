@@ -86,6 +86,16 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
         "Whether a snapshot from the leader is being applied.",
     )
     .value(member.snapshots_in_progress.get());
+    let repair = &sources.member.stats.repair;
+    page.counter("oxetcd_corruption_detected_total", "Times the backend was found corrupt or missing.")
+        .value(repair.detected.get());
+    page.counter("oxetcd_corruption_repaired_total", "Times a corrupt or missing backend was replaced.")
+        .value(repair.repaired.get());
+    page.gauge(
+        "oxetcd_corruption_repair_in_progress",
+        "Whether the member serves nothing because of a corrupt backend.",
+    )
+    .value(u64::from(sources.member.is_repairing()));
 }
 
 fn requests(page: &mut Page, sources: &Sources<'_>) {
