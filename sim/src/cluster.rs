@@ -14,6 +14,7 @@ mod disaster;
 mod faults;
 mod leases;
 mod network;
+pub mod rot;
 mod sim_node;
 mod users;
 mod watchers;
@@ -229,6 +230,7 @@ struct Cluster {
     change: Option<faults::ChangeUnderWay>,
     /// The clients and network threads of [`api`], in its runs.
     world: Option<Rc<api::World>>,
+    rot: rot::State,
     summary: Summary,
 }
 
@@ -267,6 +269,7 @@ impl Cluster {
             told: watchers::Told::new(),
             change: None,
             world: None,
+            rot: rot::State::default(),
             summary: Summary::default(),
         }
     }

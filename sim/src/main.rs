@@ -42,6 +42,9 @@ struct Arguments {
     /// Runs clusters whose clients use the whole API through the request path, with auth enabled.
     #[arg(long, group = "mode")]
     api: bool,
+    /// Runs clusters whose backends rot and are repaired.
+    #[arg(long, group = "mode", conflicts_with = "plant")]
+    rot: bool,
     /// Requests of the workload.
     #[arg(long, default_value_t = 300)]
     requests: u64,
@@ -97,6 +100,8 @@ fn main() -> ExitCode {
     let mut progress = Progress::new();
     let outcome = if arguments.crash_points || arguments.faults {
         enumerations(&arguments, &mut progress)
+    } else if arguments.rot {
+        rotting_clusters(&arguments, &mut progress)
     } else if arguments.api {
         api_clusters(&arguments, &mut progress)
     } else if arguments.cluster {
@@ -178,6 +183,17 @@ fn clusters(arguments: &Arguments, progress: &mut Progress) -> Result<String, Fo
             .show(|| format!("seed {seed}: {} requests answered, {} crashes", total.answers, total.crashes));
     }
     Ok(format!("{count} clusters: {total}"))
+}
+
+fn rotting_clusters(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {
+    let mut total = sim::cluster::rot::Counts::new();
+    for seed in seeds(arguments) {
+        let counts = sim::cluster::rot::run(seed)
+            .map_err(|what| Found { what, replay: format!("cargo xtask sim --rot --seed {seed}") })?;
+        counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
+        progress.show(|| format!("seed {seed}"));
+    }
+    Ok(total.iter().map(|(what, count)| format!("{count} {what}")).collect::<Vec<_>>().join(", "))
 }
 
 fn api_bug(name: &str) -> Option<api::Bug> {

@@ -179,6 +179,9 @@ impl Cluster {
     }
 
     pub(super) fn tell(&mut self, place: usize, input: Input) -> Result<(), Text> {
+        if self.nodes[place].repair.is_some() {
+            return self.step_repair(place, input);
+        }
         let now = self.now;
         let node = &mut self.nodes[place];
         let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= now) else { return Ok(()) };

@@ -83,7 +83,10 @@ impl Cluster {
 
     /// Where a member runs, if `from` reaches it.
     fn place_of(&self, from: MemberId, to: MemberId) -> Option<usize> {
-        let place = self.nodes.iter().position(|node| node.id == to && node.machine.is_some());
+        let place = self
+            .nodes
+            .iter()
+            .position(|node| node.id == to && (node.machine.is_some() || node.repair.is_some()));
         place.filter(|_| !self.cut.contains(&(from, to)))
     }
 

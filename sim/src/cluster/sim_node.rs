@@ -28,6 +28,10 @@ pub struct SimNode {
     pub disk: MemDisk,
     /// The member, while it runs.
     pub machine: Option<Machine>,
+    /// Its backend was damaged, so a boot may find that.
+    pub is_damaged: bool,
+    /// What runs in place of the member while its backend is repaired.
+    pub repair: Option<Box<node::Repair>>,
     pub view: Option<Box<View>>,
     pub watcher: Option<Watcher>,
     pub seen: Progress,
@@ -72,6 +76,8 @@ impl SimNode {
             name: name.to_owned(),
             disk: MemDisk::new(),
             machine: None,
+            is_damaged: false,
+            repair: None,
             view: None,
             watcher: None,
             seen: Progress::default(),
@@ -149,6 +155,14 @@ impl SimNode {
     pub fn start(&mut self, now: u64, shape: &Shape, driving: Driving) -> Result<(), String> {
         self.life += 1;
         let booted = Machine::boot(&self.disk, self.config(shape), driving);
+        if let Err(cause) = &booted
+            && self.is_damaged
+            && cause.is_backend_corrupt()
+        {
+            (self.repair, self.starts_at) =
+                (Some(super::rot::open_repair(&self.disk, self.config(shape), cause.clone())?), None);
+            return Ok(());
+        }
         let (mut machine, _) = booted.map_err(|error| format!("{} does not start: {error}", self.name))?;
         machine.pass_to(now);
         self.machine = Some(machine);
@@ -183,6 +197,7 @@ impl SimNode {
     /// Ends the process without a word; `disk` is what it leaves.
     pub fn end(&mut self, disk: MemDisk, starts_at: Option<u64>) {
         self.machine = None;
+        self.repair = None;
         self.view = None;
         self.watcher = None;
         self.has_faults = false;

@@ -39,6 +39,7 @@ mod preflight;
 mod promises;
 mod protocols;
 mod refusals;
+mod repair;
 mod session;
 mod snapshots;
 mod soak;
