@@ -3,6 +3,7 @@
 use crate::auto_compaction::AutoCompaction;
 use crate::internal_proposals::InternalProposals;
 use crate::io::Policy;
+use crate::publisher::Publisher;
 use crate::replica::Replica;
 use auth::Tokens;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub struct CarryOver {
     auth_revision: u64,
     v2: Arc<apply::v2::Shared>,
     /// The applied index of the last published view.
-    pub(crate) shown: LogIndex,
+    shown: LogIndex,
     /// The process has not booted the member yet.
     pub(crate) is_first: bool,
 }
@@ -43,22 +44,32 @@ impl CarryOver {
         &self.v2
     }
 
-    pub(crate) fn take(replica: Replica, internal: InternalProposals, shown: LogIndex) -> Self {
+    pub(crate) fn take(replica: Replica, internal: InternalProposals, publisher: Publisher) -> Self {
         Self {
-            shown,
+            shown: publisher.shown(),
             is_first: false,
             auto_compaction: internal.auto_compaction,
             tokens: replica.apply.tokens().clone(),
             auth_revision: replica.apply.applier().auth().revision(),
-            v2: replica.apply.applier().v2_shared().clone(),
+            v2: publisher.withheld_v2.unwrap_or_else(|| replica.apply.applier().v2_shared().clone()),
             ids: replica.ids,
         }
     }
 
     /// Tokens stay valid unless the snapshot has changed the auth store.
-    pub(crate) fn restore(self, replica: &mut Replica, internal: &mut InternalProposals) {
+    pub(crate) fn restore(
+        self,
+        replica: &mut Replica,
+        internal: &mut InternalProposals,
+        publisher: &mut Publisher,
+    ) {
         (replica.ids, internal.auto_compaction) = (self.ids, self.auto_compaction);
-        replica.apply.inherit_v2(self.v2);
+        publisher.withhold_until(self.shown);
+        if replica.applied() < self.shown {
+            publisher.withheld_v2 = Some(self.v2);
+        } else {
+            replica.apply.inherit_v2(self.v2);
+        }
         if self.auth_revision == replica.apply.applier().auth().revision() {
             replica.apply.replace_tokens(self.tokens);
         }

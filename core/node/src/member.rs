@@ -258,7 +258,7 @@ impl Member {
 
     /// Ends the member and closes its files.
     pub fn into_carry_over(self) -> CarryOver {
-        CarryOver::take(self.replica, self.internal, self.publisher.shown())
+        CarryOver::take(self.replica, self.internal, self.publisher)
     }
 
     /// Alias of [`Self::into_carry_over`].
@@ -271,8 +271,7 @@ impl Member {
     }
 
     pub(crate) fn inherit(&mut self, carry_over: CarryOver) {
-        self.publisher.withhold_until(carry_over.shown);
-        carry_over.restore(&mut self.replica, &mut self.internal);
+        carry_over.restore(&mut self.replica, &mut self.internal, &mut self.publisher);
     }
 
     /// Runs the jobs until there is an output or nothing to do. Replies go out before the next fsync is requested, so

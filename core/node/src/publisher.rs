@@ -3,6 +3,7 @@
 use crate::io::{Output, View};
 use crate::replica::Replica;
 use raft::Status;
+use std::sync::Arc;
 use types::{LogIndex, MemberId, Term};
 
 /// Invariant: neither the applied index nor the term of the published views decreases.
@@ -13,6 +14,8 @@ pub(crate) struct Publisher {
     has_current_file: bool,
     /// What readers of this process saw before the boot. A repaired backend can be older.
     floor: LogIndex,
+    /// The v2 store that they see until then: an older one would bring back old passwords and repeat events.
+    pub withheld_v2: Option<Arc<apply::v2::Shared>>,
 }
 
 impl Publisher {
@@ -36,6 +39,9 @@ impl Publisher {
         }
         assert!(next.0 >= self.last.0 && next.1 >= self.last.1, "readers never go back in time");
         (self.last, self.has_current_file) = (next, true);
+        if let Some(shared) = self.withheld_v2.take() {
+            replica.apply.inherit_v2(shared);
+        }
         let view = View {
             is_learner: replica.cluster().member(replica.settings.own).is_some_and(|own| own.is_learner),
             state: replica.apply.publish(),

@@ -20,7 +20,7 @@ use proto::raftpb::{
 use raft::Raft;
 use sources::Sources;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{ClusterId, LogIndex, MemberId, RequestIds, Term};
 use vfs::{Cx, Disk};
@@ -34,7 +34,7 @@ pub enum RepairStep {
     Send(Vec<Message>),
     /// The new backend is in place: drop the repair and boot.
     Repaired {
-        /// The peer that sent it; `None` if it was rebuilt from the WAL.
+        /// The peer that sent it; `None` if the member's own files sufficed.
         from: Option<MemberId>,
     },
 }
@@ -52,6 +52,8 @@ pub struct Repair {
     sources: Sources,
     is_alone: bool,
     can_rebuild: bool,
+    /// The database of the WAL's newest snapshot, if a crash has interrupted its install.
+    received: Option<PathBuf>,
     tick_at: u64,
 }
 
@@ -70,7 +72,9 @@ impl Repair {
         let mut log = read_log(&*disk, &paths)?;
         let is_alone = config.forces_new_cluster || members_of(&log).into_iter().eq([log.own().0]);
         let can_rebuild = rebuild::history(&*disk, &paths, &log.snapshot)?.is_some();
-        if is_alone && !can_rebuild {
+        let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
+        let received = disk.exists(&received)?.then_some(received);
+        if is_alone && !can_rebuild && received.is_none() {
             let cause = match cause {
                 BootError::Inconsistent { reason, .. } => reason.clone(),
                 cause => cause.to_string(),
@@ -95,7 +99,7 @@ impl Repair {
         paths.sync_dirs(cx, &make_dirs(&*disk, &paths.snap)?).await?;
         snap::remove_temporaries(&*disk, &paths.snap)?;
         let sources = Sources::new(log.own(), log.snapshot.index, election_ticks);
-        Ok(Self { disk, config, paths, log, wal, raft, sources, is_alone, can_rebuild, tick_at: 0 })
+        Ok(Self { disk, config, paths, log, wal, raft, sources, is_alone, can_rebuild, received, tick_at: 0 })
     }
 
     /// What the WAL alone says about the member.
@@ -123,6 +127,10 @@ impl Repair {
     /// # Errors
     /// The member must stop.
     pub async fn step(&mut self, cx: &Cx, input: Input, now: u64) -> Result<RepairStep, BootError> {
+        if let Some(received) = &self.received {
+            self.replace_backend(cx, received).await?;
+            return Ok(RepairStep::Repaired { from: None });
+        }
         let mut outgoing = Vec::new();
         match input {
             Input::Connections(peers) => self.sources.peers = peers.into_iter().map(|(id, _)| id).collect(),
@@ -208,7 +216,7 @@ impl Repair {
             cx.sync_dir(&aside).await?;
             cx.sync_dir(&paths.snap).await?;
         }
-        //DISCARD
+        crate::checksums::discard(cx, disk, paths).await?;
         cx.rename(new, &paths.db).await?;
         Ok(cx.sync_dir(&paths.snap).await?)
     }

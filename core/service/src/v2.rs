@@ -136,6 +136,8 @@ async fn admit(host: &impl V2Host) -> Result<()> {
     if !known.is_probed(epoch) || check().is_err() {
         probe_peers(host).await;
     }
+    // Without a view there would be no peers to object.
+    host.view()?;
     check().map_err(|reason| Error::new(Code::FailedPrecondition, reason))?;
     if needs_alignment {
         // Go etcd 3.6 and oxetcd 0.1.0 renumber the store in each snapshot, so members may have started from different indexes.

@@ -68,7 +68,7 @@ pub(crate) fn run(
             tracing::warn!(
                 took = ?began.elapsed(),
                 "connected-peers" = raft_loop.connections.len(),
-                "waiting for a snapshot to repair the backend; if no member has a sound one, restore a backup"
+                "waiting for a snapshot to repair the backend; if none comes, run etcdctl member replace, or without a quorum restore a backup"
             );
         }
         // A failure is that of the old backend's writer, unless it is a panic.

@@ -156,13 +156,11 @@ fn check_disk(local: &Local) -> Result<(), String> {
     Ok(())
 }
 
+pub(crate) const REPAIRING: &str = "the backend is corrupt and is being repaired";
+
 /// A member under repair is not ready, but it is live: a restart would only begin the repair again.
 fn during_repair(local: &Local, is_liveness: bool) -> Result<(), String> {
-    if is_liveness {
-        check_disk(local)
-    } else {
-        Err("the backend is corrupt and is being repaired".to_owned())
-    }
+    if is_liveness { check_disk(local) } else { Err(REPAIRING.to_owned()) }
 }
 
 impl Checkup {

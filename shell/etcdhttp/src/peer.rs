@@ -28,6 +28,7 @@ pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
     match path {
         "/version" => not_get(&request)
             .unwrap_or_else(|| local.report_v2_store(request.uri(), version(member.view().as_deref()))),
+        "/members" if member.is_repairing() => text_error(503, crate::health::REPAIRING),
         "/members" => {
             not_get(&request).unwrap_or_else(|| signed(member, reply(200, JSON, members_json(local))))
         }

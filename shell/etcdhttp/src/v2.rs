@@ -20,6 +20,9 @@ pub(crate) async fn handle(
     v3_prefix: Option<&bytes::Bytes>,
     local: &Rc<Local>,
 ) -> HttpResponse {
+    if local.published().is_none() {
+        return net::text_error(503, crate::health::REPAIRING);
+    }
     if let Some(prefix) = v3_prefix {
         let (kv, member) = (v3rpc::AnonymousKv(local), Replicated(local));
         let emulation = v2v3::Emulation::new(prefix.clone(), &kv, &member);

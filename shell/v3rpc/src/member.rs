@@ -301,6 +301,16 @@ impl Member {
         self.leader_changed.notify_waiters();
     }
 
+    /// Completes at the next [`Member::quarantine`].
+    pub(crate) async fn quarantined(&self) {
+        loop {
+            self.leader_changed.notified().await;
+            if self.is_repairing() {
+                return;
+            }
+        }
+    }
+
     /// Whether the member has found its backend corrupt, and does not serve from a new one yet.
     pub fn is_repairing(&self) -> bool {
         self.stats.repair.detected.get() > 0 && self.view.load().is_none()

@@ -32,8 +32,6 @@ pub struct Watches {
     is_shown: Cell<bool>,
     /// Tells the driver that there is work.
     work: Notify,
-    /// Why nobody is told anything any more.
-    failure: RefCell<Option<Status>>,
     /// Whether authentication was on in the last view, and its revision.
     auth: Cell<(bool, u64)>,
 }
@@ -42,6 +40,8 @@ pub struct Watches {
 struct Outlet {
     target: Target,
     is_full: Cell<bool>,
+    /// Why the stream has to end.
+    failure: RefCell<Option<Status>>,
     /// Of the stream's task.
     waker: Cell<Option<Waker>>,
     /// The user for whom it is, as far as that is known.
@@ -143,12 +143,30 @@ impl Watches {
                 }
                 Err(error) => {
                     tracing::error!(%error, "cannot read the history for watchers");
-                    let status = Status::new(Code::Internal, format!("etcdserver: {error}"));
-                    *self.failure.borrow_mut() = Some(status);
-                    self.streams.borrow().values().for_each(|outlet| outlet.wake());
-                    return;
+                    self.fail_all(&Status::new(Code::Internal, format!("etcdserver: {error}")));
+                    self.work.notified().await;
                 }
             }
+        }
+    }
+
+    /// Sends the clients of a member under repair elsewhere.
+    async fn fail_during_repairs(self: Rc<Self>, local: Rc<Local>) {
+        loop {
+            local.member().quarantined().await;
+            self.fail_all(&Status::new(Code::Unavailable, "etcdserver: the backend is being repaired"));
+        }
+    }
+
+    /// Ends the open streams; later ones are served again.
+    fn fail_all(&self, status: &Status) {
+        let Some(hub) = &mut *self.hub.borrow_mut() else { return };
+        for (stream, outlet) in &*self.streams.borrow() {
+            for watch_id in hub.ranges(*stream).map(|(watch_id, _)| watch_id).collect::<Vec<_>>() {
+                hub.cancel(*stream, watch_id);
+            }
+            outlet.failure.replace(Some(status.clone()));
+            outlet.wake();
         }
     }
 
@@ -256,12 +274,12 @@ impl Stream {
     }
 
     fn open(local: &Rc<Local>, target: Target) -> Result<Self, Status> {
-        let watches = local.watches();
+        let (watches, view) = (local.watches(), local.view()?);
         let mut hub = watches.hub.borrow_mut();
         let hub = match &mut *hub {
             Some(hub) => hub,
             none => {
-                let view = local.view()?;
+                unwind::spawn_local(watches.clone().fail_during_repairs(local.clone()));
                 unwind::spawn_local(watches.clone().drive(local.clone()));
                 let hub = none.insert(Hub::new(view.state.store.clone()));
                 // Nobody watches yet, and maybe nobody will.
@@ -274,6 +292,7 @@ impl Stream {
         let outlet = Rc::new(Outlet {
             target,
             is_full: Cell::new(false),
+            failure: RefCell::default(),
             waker: Cell::new(None),
             user: RefCell::default(),
             delayed: RefCell::default(),
@@ -350,7 +369,7 @@ impl Stream {
     }
 
     fn poll_room(&self, cx: &Context<'_>) -> Poll<Result<(), Status>> {
-        if let Some(status) = &*self.local.watches().failure.borrow() {
+        if let Some(status) = &*self.outlet.failure.borrow() {
             return Poll::Ready(Err(status.clone()));
         }
         self.outlet.waker.set(Some(cx.waker().clone()));

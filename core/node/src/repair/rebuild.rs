@@ -8,7 +8,7 @@ use crate::restore::Scan;
 use apply::Applier;
 use backend::{FileState, Writer, WriterStep};
 use lease::Lessor;
-use proto::raftpb::{Entry, EntryType};
+use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::walpb;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -78,6 +78,20 @@ pub(super) async fn run(
         stage.cut_rest();
         stage.take_tasks(end.0).into_iter().for_each(|task| writer.submit(task));
         drain(cx, &mut writer, &mut stage).await.map_err(|error| failed(error.to_string()))?;
+    }
+    let sorted = |mut state: ConfState| {
+        state.voters.sort_unstable();
+        state.learners.sort_unstable();
+        (state.voters, state.learners)
+    };
+    if log
+        .snapshot
+        .conf_state
+        .clone()
+        .filter(|_| log.snapshot.index > 0)
+        .is_some_and(|recorded| sorted(recorded) != sorted(stage.applier().cluster().conf_state()))
+    {
+        return Err(failed("it gives other members than its snapshot has; restart with the --max-learners that they were added under".into()));
     }
     Ok(path)
 }

@@ -90,14 +90,22 @@ impl Sources {
             MessageType::MsgApp if self.fresh_term == term && received.index > 0 => {
                 Some(Message { index: received.index, reject: true, ..response(MessageType::MsgAppResp) })
             }
-            // If nobody can take over, the silence makes the leader lose its quorum, which brings a new term too.
             MessageType::MsgHeartbeat if self.ticks >= self.transfer_at => {
                 let others: Vec<_> =
                     self.peers.iter().copied().filter(|peer| peer.0 != received.from).collect();
-                let transferee = pick(&others, self.transfers.into())?;
+                let transferee = pick(&others, self.transfers.into())
+                    .filter(|_| (self.transfers as usize) < 2 * others.len());
                 self.transfers += 1;
                 self.transfer_at = self.ticks + (self.election_ticks << self.transfers.min(8));
-                Some(Message { from: transferee.0, ..response(MessageType::MsgTransferLeader) })
+                Some(match transferee {
+                    Some(to) => Message { from: to.0, ..response(MessageType::MsgTransferLeader) },
+                    // Nobody takes over. A higher term makes the leader step down, and promises nothing.
+                    None => Message {
+                        term: term.0.saturating_add(1),
+                        reject: true,
+                        ..response(MessageType::MsgAppResp)
+                    },
+                })
             }
             _ => None,
         }

@@ -152,8 +152,19 @@ impl Drop for Unmount<'_> {
 
 #[test]
 fn a_damaged_file_is_refused_with_its_name() {
-    let Some(programs) = Programs::find(&["etcd", "probe"]) else { return };
+    let Some(programs) = Programs::find(&["etcd", "probe", "etcdctl-3.7", "etcdutl-3.7"]) else { return };
     let place = Place::new("damage");
+    // Restored, so that its WAL cannot repair it.
+    let (server, backup) =
+        (place.start(&ours("etcd"), &[]), place.path().join("backup").display().to_string());
+    programs
+        .run("etcdctl-3.7", &["--endpoints", &place.endpoint(), "snapshot", "save", &backup])
+        .expect_success();
+    server.stop();
+    std::fs::remove_dir_all(place.data()).expect("it exists");
+    programs
+        .run("etcdutl-3.7", &["snapshot", "restore", &backup, "--data-dir", &place.data().to_string_lossy()])
+        .expect_success();
     let server = place.start(&ours("etcd"), &[]);
     programs.probe(&["fill", "--endpoint", &place.endpoint(), "--seed", "9"]);
     server.stop();

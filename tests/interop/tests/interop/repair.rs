@@ -78,7 +78,10 @@ fn a_member_with_an_incomplete_wal_heals_from_go_peers() {
         rot(&cluster.data(2));
         assert!(!save(&programs, &endpoint, &cluster.data(2).with_extension("bad")));
         cluster.server(2).wait_for("detected backend corruption");
-        assert_eq!(["/readyz", "/health", "/livez"].map(|path| get(&endpoint, path).status), [503, 503, 200]);
+        assert_eq!(
+            ["/readyz", "/health", "/livez"].map(|path| get(&endpoint, path).status),
+            ["503", "503", "200"]
+        );
         let stale = ["--endpoints", &endpoint, "get", "rots", "--consistency=s", "--command-timeout=200ms"];
         assert_ne!(programs.run("etcdctl-3.7", &stale).code(), 0);
         // The repair also has to work from a cold start.
@@ -101,11 +104,24 @@ fn a_sole_member_heals_from_its_wal_unless_it_was_restored() {
     let (endpoint, data, backup) = (place.endpoint(), place.data(), place.data().with_extension("good"));
     let mut server = place.start(&own, &["--snapshot-count=50"]);
     programs.probe(&["fill", "--endpoint", &endpoint, "--ops=300", "--compact"]);
-    ask(&programs, &endpoint, &["put", "rots", VALUE]);
+    let put = ask(&programs, &endpoint, &["put", "rots", VALUE, "-w=fields"]);
+    let revision =
+        put.lines().find_map(|line| line.strip_prefix("\"Revision\" : ")).expect("it has a header");
     let before = programs.probe(&["dump", "--endpoint", &endpoint]);
     assert!(save(&programs, &endpoint, &backup));
     rot(&data);
-    assert!(!save(&programs, &endpoint, &data.with_extension("bad")));
+    // A watcher that reads the history finds it, and resumes by itself after the repair.
+    let mut watch = std::process::Command::new("timeout");
+    watch.arg("60").arg(programs.path("etcdctl-3.7")).args([
+        "--endpoints",
+        &endpoint,
+        "watch",
+        "rots",
+        "--rev",
+        revision,
+    ]);
+    let seen = watch.args(["--", "false"]).output().expect("it runs").stdout;
+    assert_eq!(String::from_utf8_lossy(&seen), format!("PUT\nrots\n{VALUE}\n"));
     server.wait_for("repaired the backend");
     assert_eq!(programs.probe(&["dump", "--endpoint", &endpoint]), before);
     server.stop();
