@@ -13,6 +13,7 @@ mod conf_state;
 mod ids;
 mod initial_cluster;
 mod member;
+pub mod replace;
 mod strict;
 mod url;
 mod v2_request;

@@ -1,0 +1,245 @@
+//! Replacing a member that must not vote under its ID again: remove it, add a learner, let that catch up, promote it.
+//!
+//! The cluster's member list is the only state. A driver observes it, performs [`Replacement::next`] and observes again, so
+//! it can be interrupted anywhere, and a change with an unknown outcome needs no special case.
+
+use proto::etcdserverpb::Member;
+use types::MemberId;
+
+/// What a driver has seen of the cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Observation<'a> {
+    /// From a linearizable MemberList, which proves that there is a quorum.
+    pub members: &'a [Member],
+    /// The members that serve clients and have a leader.
+    pub healthy: &'a [MemberId],
+}
+
+/// Which member is replaced, and where.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replacement {
+    /// The ID to retire; `None` if it is removed already.
+    pub old: Option<MemberId>,
+    /// Those of the new member.
+    pub peer_urls: Vec<String>,
+    /// Accepts a healthy member, and members whose health the driver cannot see.
+    pub is_forced: bool,
+}
+
+/// What the driver does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// MemberRemove.
+    Remove(MemberId),
+    /// MemberAdd of a learner with [`Replacement::peer_urls`].
+    AddLearner,
+    /// Start this learner on an empty data directory.
+    Start(MemberId),
+    /// Wait until it serves clients, which it does once it has applied the entry of its own start.
+    CatchUp(MemberId),
+    /// MemberPromote.
+    Promote(MemberId),
+    /// Nothing: the new member votes.
+    Done(MemberId),
+}
+
+/// Why no step is taken.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Obstacle {
+    /// The member to replace works.
+    #[error("member {0} is healthy; stop it first, or use etcdctl member replace --force")]
+    Healthy(MemberId),
+    /// The others are too few.
+    #[error(
+        "a quorum needs {needed} of the other voters, but {healthy} are healthy at their client URLs; bring them back, or \
+         restore a snapshot. If only those URLs are unreachable from here, use etcdctl member replace --force"
+    )]
+    NoQuorum {
+        /// Other voters that are healthy.
+        healthy: usize,
+        /// The quorum.
+        needed: usize,
+    },
+    /// The new member could not be added.
+    #[error("a peer URL belongs to member {0}; use other peer URLs, or replace that member")]
+    UrlTaken(MemberId),
+    /// Nothing tells where the new member is.
+    #[error("no member has the ID or name {0:?}; to resume after its removal, pass its --peer-urls")]
+    Unknown(String),
+    /// Names need not be unique.
+    #[error("several members are named {0:?}; pass the ID")]
+    Ambiguous(String),
+}
+
+impl Replacement {
+    /// The replacement that an operator asks for by ID or name. Empty `peer_urls` keep the member's. The name of a learner
+    /// resumes a replacement, and its ID begins another.
+    ///
+    /// # Errors
+    /// [`Obstacle::Unknown`], [`Obstacle::Ambiguous`].
+    pub fn of_target(target: &str, peer_urls: &[String], members: &[Member]) -> Result<Self, Obstacle> {
+        let id = u64::from_str_radix(target, 16).ok();
+        let named: Vec<_> = members.iter().filter(|member| member.name == target).collect();
+        let unstarted: Vec<_> = members.iter().filter(|member| is_unstarted_learner(member)).collect();
+        let (old, urls) =
+            match (members.iter().find(|member| Some(member.id) == id), &named[..], &unstarted[..]) {
+                (Some(member), ..) => (Some(member.id), &member.peer_ur_ls[..]),
+                (_, [member], _) => {
+                    let resumes = member.is_learner
+                        && (peer_urls.is_empty() || shares_url(&member.peer_ur_ls, peer_urls));
+                    ((!resumes).then_some(member.id), &member.peer_ur_ls[..])
+                }
+                (_, [_, ..], _) => return Err(Obstacle::Ambiguous(target.to_owned())),
+                _ if !peer_urls.is_empty() => (None, peer_urls),
+                (.., [learner]) => (None, &learner.peer_ur_ls[..]),
+                _ => return Err(Obstacle::Unknown(target.to_owned())),
+            };
+        let peer_urls = if peer_urls.is_empty() { urls } else { peer_urls }.to_vec();
+        Ok(Self { old: old.map(MemberId), peer_urls, is_forced: false })
+    }
+
+    /// The replacement of a member without a usable WAL by itself; to be derived from each observation. The only identity
+    /// that it may take is that of a learner that has never started, and is not the `fenced` one.
+    pub fn of_self(name: &str, peer_urls: &[String], fenced: Option<MemberId>, members: &[Member]) -> Self {
+        let own = members.iter().find(|member| shares_url(&member.peer_ur_ls, peer_urls));
+        let own = own.or_else(|| members.iter().find(|member| !name.is_empty() && member.name == name));
+        let old = own.filter(|own| !is_unstarted_learner(own) || fenced == Some(MemberId(own.id)));
+        Self { old: old.map(|old| MemberId(old.id)), peer_urls: peer_urls.to_vec(), is_forced: false }
+    }
+
+    /// Decides the next step.
+    ///
+    /// # Errors
+    /// [`Obstacle`].
+    pub fn next(&self, seen: Observation<'_>) -> Result<Step, Obstacle> {
+        let old = self.old.filter(|old| seen.members.iter().any(|member| member.id == old.0));
+        let mut others = seen.members.iter().filter(|member| Some(MemberId(member.id)) != old);
+        let Some(new) = others.find(|member| shares_url(&member.peer_ur_ls, &self.peer_urls)) else {
+            return old.map_or(Ok(Step::AddLearner), |old| self.remove(old, seen));
+        };
+        let id = MemberId(new.id);
+        let is_up = self.is_forced || seen.healthy.contains(&id);
+        match (new.is_learner, is_up) {
+            _ if old.is_some() => Err(Obstacle::UrlTaken(id)),
+            _ if is_unstarted_learner(new) => Ok(Step::Start(id)),
+            (true, false) => Ok(Step::CatchUp(id)),
+            (true, true) => Ok(Step::Promote(id)),
+            (false, true) => Ok(Step::Done(id)),
+            (false, false) => Err(Obstacle::UrlTaken(id)),
+        }
+    }
+
+    fn remove(&self, old: MemberId, seen: Observation<'_>) -> Result<Step, Obstacle> {
+        let voters = seen.members.iter().filter(|member| !member.is_learner).map(|voter| MemberId(voter.id));
+        let needed = voters.clone().count() / 2 + 1;
+        let healthy = voters.filter(|id| *id != old && seen.healthy.contains(id)).count();
+        match (seen.healthy.contains(&old), self.is_forced) {
+            (true, false) => Err(Obstacle::Healthy(old)),
+            // If it is down, the quorum that confirmed the member list consists of others.
+            (false, true) => Ok(Step::Remove(old)),
+            _ if healthy < needed => Err(Obstacle::NoQuorum { healthy, needed }),
+            _ => Ok(Step::Remove(old)),
+        }
+    }
+}
+
+/// Whether every peer that responded with its member list awaits the first start of a voter at `peer_urls`, as in a cluster that
+/// is being bootstrapped or restored. `None` if no peer knows any members.
+pub fn awaits_first_start(peer_urls: &[String], lists: &[Vec<crate::Member>]) -> Option<bool> {
+    let is_awaited = |member: &crate::Member| {
+        shares_url(&member.peer_urls, peer_urls) && !member.is_learner && member.client_urls.is_empty()
+    };
+    lists.iter().filter(|list| !list.is_empty()).map(|list| list.iter().any(is_awaited)).min()
+}
+
+fn is_unstarted_learner(member: &Member) -> bool {
+    member.is_learner && member.name.is_empty() && member.client_ur_ls.is_empty()
+}
+
+fn shares_url(some: &[String], others: &[String]) -> bool {
+    some.iter().any(|url| others.contains(url))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Voters 1 and 2, and maybe a member at URL `u3`, by ID, name and whether it is a learner.
+    fn members(third: Option<(u64, &str, bool)>) -> Vec<Member> {
+        let member = |(id, name, is_learner): (u64, &str, bool)| Member {
+            id,
+            name: name.into(),
+            is_learner,
+            peer_ur_ls: vec![format!("u{}", id.min(3))],
+            client_ur_ls: Vec::new(),
+        };
+        [(1, "m1", false), (2, "m2", false)].into_iter().chain(third).map(member).collect()
+    }
+
+    fn next(replacement: &Replacement, members: &[Member], healthy: &[u64]) -> Result<Step, Obstacle> {
+        let healthy: Vec<_> = healthy.iter().copied().map(MemberId).collect();
+        replacement.next(Observation { members, healthy: &healthy })
+    }
+
+    #[test]
+    fn an_operator_resumes_at_every_step() {
+        for (third, healthy, step) in [
+            (Some((3, "m3", false)), &[1, 2][..], Step::Remove(MemberId(3))),
+            (None, &[1, 2], Step::AddLearner),
+            (Some((4, "", true)), &[1, 2], Step::Start(MemberId(4))),
+            (Some((4, "m3", true)), &[1, 2], Step::CatchUp(MemberId(4))),
+            (Some((4, "m3", true)), &[1, 2, 4], Step::Promote(MemberId(4))),
+        ] {
+            let members = members(third);
+            let resume = |target, urls: &[String]| {
+                next(&Replacement::of_target(target, urls, &members)?, &members, healthy)
+            };
+            assert_eq!(resume("3", &["u3".into()]), Ok(step));
+            assert_eq!(resume("m3", &["u3".into()]), Ok(step));
+            assert_eq!(resume("m3", &[]), third.map(|_| step).ok_or(Obstacle::Unknown("m3".into())));
+        }
+    }
+
+    #[test]
+    fn a_removal_needs_a_quorum_of_others_and_free_urls() {
+        let (old, no_quorum) = (MemberId(3), Err(Obstacle::NoQuorum { healthy: 1, needed: 2 }));
+        for (url, is_forced, healthy, expected) in [
+            ("u3", false, &[1, 2, 3][..], Err(Obstacle::Healthy(old))),
+            ("u3", true, &[1, 2, 3], Ok(Step::Remove(old))),
+            ("u3", true, &[1, 3], no_quorum.clone()),
+            ("u3", false, &[1], no_quorum),
+            ("u2", true, &[1, 2], Err(Obstacle::UrlTaken(MemberId(2)))),
+        ] {
+            let replacement = Replacement { old: Some(old), peer_urls: vec![url.into()], is_forced };
+            assert_eq!(next(&replacement, &members(Some((3, "m3", false))), healthy), expected);
+        }
+        let twins = members(Some((3, "m2", false)));
+        assert_eq!(Replacement::of_target("m2", &[], &twins), Err(Obstacle::Ambiguous("m2".into())));
+    }
+
+    #[test]
+    fn a_member_takes_only_an_identity_that_has_never_run() {
+        let id = MemberId(4);
+        for (name, is_learner, fenced, step) in [
+            ("", true, None, Step::Start(id)),
+            ("", true, Some(id), Step::Remove(id)),
+            ("m3", true, None, Step::Remove(id)),
+            ("", false, None, Step::Remove(id)),
+        ] {
+            let members = members(Some((4, name, is_learner)));
+            let replacement = Replacement::of_self("m3", &["u3".into()], fenced, &members);
+            assert_eq!(next(&replacement, &members, &[1, 2]), Ok(step));
+        }
+    }
+
+    #[test]
+    fn one_peer_that_has_seen_the_member_run_rules_out_a_first_start() {
+        let urls = vec!["u".to_owned()];
+        let new = crate::Member { peer_urls: urls.clone(), ..Default::default() };
+        let published = crate::Member { client_urls: vec!["c".into()], ..new.clone() };
+        assert_eq!(awaits_first_start(&urls, &[vec![]]), None);
+        assert_eq!(awaits_first_start(&urls, &[vec![new.clone()], vec![]]), Some(true));
+        assert_eq!(awaits_first_start(&urls, &[vec![new], vec![published]]), Some(false));
+    }
+}
