@@ -65,6 +65,9 @@ fn first_word(args: &[Vec<u8>], flags: &Flags) -> Option<usize> {
     None
 }
 
+/// Commands that Go lacks, and that would make its prefixes ambiguous: `member re` is `member remove`.
+const NEVER_ABBREVIATED: [&str; 1] = ["replace"];
+
 /// The command of that name, or the only one of which the word is a prefix; listed commands come first.
 fn select(parent: &'static Command, word: &str) -> Option<&'static Command> {
     if let Some(command) = parent.commands.iter().find(|command| command.name == word) {
@@ -74,7 +77,8 @@ fn select(parent: &'static Command, word: &str) -> Option<&'static Command> {
         let mut matches = parent
             .commands
             .iter()
-            .filter(|command| command.is_listed() == is_listed && command.name.starts_with(word));
+            .filter(|command| command.is_listed() == is_listed && command.name.starts_with(word))
+            .filter(|command| !NEVER_ABBREVIATED.contains(&command.name));
         match (matches.next(), matches.next()) {
             (Some(command), None) => return Some(command),
             (Some(_), Some(_)) => return None,

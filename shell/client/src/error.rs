@@ -77,6 +77,21 @@ impl Error {
         }
     }
 
+    /// Whether the credentials are missing, wrong or insufficient.
+    pub fn is_access_denied(&self) -> bool {
+        // Go's Cluster service returns some of these with code Unknown and the prefix `auth:`.
+        let causes = [
+            "permission denied",
+            "user name is empty",
+            "authentication failed",
+            "invalid auth token",
+            "user name not found",
+            "user not found",
+        ];
+        let Self::Status { code, message } = self else { return false };
+        *code != Code::Unavailable && causes.iter().any(|cause| message.contains(cause))
+    }
+
     /// Whether the server answered with exactly this text.
     pub fn is_message(&self, text: &str) -> bool {
         matches!(self, Self::Status { message, .. } if message == text)

@@ -30,6 +30,7 @@ mod queue;
 mod session;
 mod snapshot;
 mod stream;
+mod survey;
 mod watch;
 
 pub use client::{Client, Config};
@@ -44,6 +45,7 @@ pub use prefix::prefix_end;
 pub use session::Session;
 pub use snapshot::Snapshot;
 pub use stream::{Answers, Exchange};
+pub use survey::Survey;
 /// The status codes of gRPC, as [`Error::Status`] carries them.
 pub use tonic::Code;
 pub use watch::{Watcher, WithoutLeader};

@@ -1,8 +1,10 @@
 //! `member list`, and what all commands about members print.
 
 mod change;
+mod replace;
 
 pub(crate) use change::{ADD, PROMOTE, REMOVE, UPDATE};
+pub(crate) use replace::REPLACE;
 
 use crate::get::is_serializable;
 use crate::print::{

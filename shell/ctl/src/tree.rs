@@ -139,7 +139,7 @@ const MEMBER: Command = Command {
     name: "member",
     about: "Manages cluster membership; see `etcdctl member --help`",
     group: CLUSTER,
-    commands: &[member::ADD, member::LIST, member::PROMOTE, member::REMOVE, member::UPDATE],
+    commands: &[member::ADD, member::LIST, member::PROMOTE, member::REMOVE, member::REPLACE, member::UPDATE],
     ..Command::EMPTY
 };
 
@@ -246,6 +246,8 @@ mod tests {
         for (line, name) in [
             ("endpoint healt", "etcdctl endpoint health"),
             ("--endpoints a:1 -w json mem list", "etcdctl member list"),
+            ("member re 1", "etcdctl member remove"),
+            ("member r 1", "etcdctl member remove"),
             ("ver", "etcdctl version"),
             ("snap stat f", "etcdctl snapshot status"),
             ("snap s f", "etcdctl snapshot save"),

@@ -61,22 +61,22 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
     let added = response.member.clone().unwrap_or_default();
     let answer = Answer { header: response.header, member: Some(&added), members: &response.members };
     let place = if added.is_learner { "added as learner to" } else { "added to" };
-    let simple = simple(added.id, place, response.header) + &environment(&name, invocation, &response);
+    let simple = simple(added.id, place, response.header)
+        + &environment(&name, &invocation.flags.text("peer-urls"), added.id, &response.members);
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
     Ok(())
 }
 
 /// What the new member is to be started with.
-fn environment(name: &str, invocation: &Invocation, response: &pb::MemberAddResponse) -> String {
-    let added = response.member.as_ref().map(|member| member.id);
-    let entries = response.members.iter().flat_map(|member| {
-        let name = if Some(member.id) == added { name } else { &member.name };
+pub(super) fn environment(name: &str, peer_urls: &str, added: u64, members: &[pb::Member]) -> String {
+    let entries = members.iter().flat_map(|member| {
+        let name = if member.id == added { name } else { &member.name };
         member.peer_ur_ls.iter().map(move |url| format!("{name}={url}"))
     });
     let cluster = entries.collect::<Vec<_>>().join(",");
     let line = |variable: &str, value: &str| format!("ETCD_{variable}={}\n", quote(value.as_bytes()));
     ["\n".to_owned(), line("NAME", name), line("INITIAL_CLUSTER", &cluster)].concat()
-        + &line("INITIAL_ADVERTISE_PEER_URLS", &invocation.flags.text("peer-urls"))
+        + &line("INITIAL_ADVERTISE_PEER_URLS", peer_urls)
         + &line("INITIAL_CLUSTER_STATE", "existing")
 }
 
@@ -136,18 +136,23 @@ fn check_urls(urls: &[String]) -> Result<(), Failure> {
 }
 
 /// The answers to all four, which hold the members as they are now.
-struct Answer<'a> {
-    header: Option<pb::ResponseHeader>,
-    member: Option<&'a pb::Member>,
-    members: &'a [pb::Member],
+pub(super) struct Answer<'a> {
+    pub header: Option<pb::ResponseHeader>,
+    pub member: Option<&'a pb::Member>,
+    pub members: &'a [pb::Member],
 }
 
-fn simple(id: u64, what: &str, header: Option<pb::ResponseHeader>) -> String {
+pub(super) fn simple(id: u64, what: &str, header: Option<pb::ResponseHeader>) -> String {
     let cluster = header.unwrap_or_default().cluster_id;
     format!("Member {id:16x} {what} cluster {cluster:16x}\n")
 }
 
-fn text(answer: &Answer<'_>, style: Style, simple: &str, encoded: impl FnOnce() -> Vec<u8>) -> Vec<u8> {
+pub(super) fn text(
+    answer: &Answer<'_>,
+    style: Style,
+    simple: &str,
+    encoded: impl FnOnce() -> Vec<u8>,
+) -> Vec<u8> {
     match style.format {
         Format::Json => {
             let header = if style.is_hex { json_hex_header } else { json_header };

@@ -1,0 +1,77 @@
+//! The members of a cluster, and which of them work.
+
+use crate::{Client, Code, Config, Error, Result};
+use proto::etcdserverpb as pb;
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+use types::MemberId;
+
+/// The result of [`Client::survey`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Survey {
+    /// A linearizable member list.
+    pub list: pb::MemberListResponse,
+    /// The endpoints at which a member of this cluster responded and had a leader.
+    pub statuses: Vec<(String, MemberId, pb::StatusResponse)>,
+}
+
+impl Survey {
+    /// The members that responded and had a leader.
+    pub fn healthy(&self) -> Vec<MemberId> {
+        self.statuses.iter().map(|(_, id, _)| *id).collect()
+    }
+}
+
+impl Client {
+    /// Lists the members, then requests the status at all their client URLs and at this client's endpoints, for up to `timeout`.
+    ///
+    /// # Errors
+    /// Those of MemberList, which needs a quorum; a denied Status.
+    pub async fn survey(&self, timeout: Duration) -> Result<Survey> {
+        let list = self.member_list(pb::MemberListRequest { linearizable: true }).await?;
+        let advertised = list.members.iter().flat_map(|member| &member.client_ur_ls);
+        let endpoints: BTreeSet<_> = advertised.chain(&self.config.endpoints).cloned().collect();
+        let probe = |endpoint: String| async move {
+            let endpoints = vec![endpoint.clone()];
+            let client =
+                Self::new(Config { endpoints, call_timeout: Some(timeout), ..(*self.config).clone() })?;
+            client.on_connect_failure(|_, _| {});
+            Ok((endpoint, client.status().await?))
+        };
+        let mut probes: Vec<_> = endpoints.into_iter().map(probe).map(Box::pin).collect();
+        let mut survey = Survey { list, statuses: Vec::new() };
+        let mut denial = None;
+        poll_fn(|cx| {
+            probes.retain_mut(|probe| {
+                let Poll::Ready(result) = probe.as_mut().poll(cx) else { return true };
+                match result {
+                    Ok((endpoint, status)) => {
+                        let header = status.header.unwrap_or_default();
+                        if status.leader != 0
+                            && header.cluster_id == survey.list.header.unwrap_or_default().cluster_id
+                        {
+                            survey.statuses.push((endpoint, MemberId(header.member_id), status));
+                        }
+                    }
+                    Err(error @ Error::Status { code: Code::PermissionDenied, .. }) => denial = Some(error),
+                    Err(_) => {}
+                }
+                false
+            });
+            let healthy = survey.healthy();
+            let is_settled = |member: &pb::Member| {
+                member.client_ur_ls.is_empty() || healthy.contains(&MemberId(member.id))
+            };
+            if probes.is_empty() || survey.list.members.iter().all(is_settled) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+        denial.filter(|_| survey.statuses.is_empty()).map_or(Ok(survey), Err)
+    }
+}
