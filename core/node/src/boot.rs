@@ -10,6 +10,7 @@ use crate::event::Event;
 use crate::force_new_cluster::{force_new_cluster, is_go_backup};
 use crate::io::{Policy, Settings, Timing};
 use crate::log::{LogStage, Retention};
+use crate::lost_wal::{self, REMEDY};
 use crate::member::{Member, UNAPPLIED_BYTES_MAX};
 use crate::membership_repair;
 use crate::paths::{Paths, make_dirs};
@@ -284,6 +285,9 @@ async fn open(
 ) -> Result<Booted, BootError> {
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
     if wal::exists(&*disk, &paths.wal)? {
+        if !config.forces_new_cluster {
+            lost_wal::check(&*disk, &paths)?;
+        }
         check_backend_file(&*disk, &paths)?;
         // While it is open, nobody else writes to it or to the log.
         let old = open_to_read(&*disk, &paths, &paths.db)?;
@@ -316,11 +320,13 @@ async fn create(
     let (mut db, mut scan) = open_backend(cx, &disk, paths).await?;
     // A crash between backend and log leaves an empty file behind; anything else has lost its log.
     if scan.consistent() > LogIndex(0) || scan.last_revision > 0 {
-        return Err(
-            paths.refused(format!("it has data but no WAL in {}; check --wal-dir", paths.wal.display()))
-        );
+        return Err(paths.refused(format!(
+            "it has data but no WAL in {}; check --wal-dir, or {REMEDY}",
+            paths.wal.display()
+        )));
     }
     create_buckets(cx, &mut db, &mut scan).await?;
+    lost_wal::unfence(cx, &*disk, &paths.data).await?;
     made.extend(make_dirs(&*disk, paths.above_wal())?);
     paths.sync_dirs(cx, &made).await?;
     let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
@@ -383,6 +389,9 @@ async fn restart(
     let (mut wal, replay) = Wal::open(cx, &disk, &paths.wal, &log.snapshot, options).await?;
     if let Some((hard_state, entries)) = seized.filter(|(_, entries)| !entries.is_empty()) {
         wal.save(cx, Some(&hard_state), &entries).await?;
+    }
+    if config.forces_new_cluster {
+        lost_wal::unfence(cx, &*disk, &paths.data).await?;
     }
     log.repaired =
         replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
@@ -615,7 +624,7 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootErr
     }
     if consistent > last {
         let reason = format!(
-            "backend consistent index {consistent} is ahead of the last WAL index {last}; check --wal-dir, or replace the member"
+            "backend consistent index {consistent} is ahead of the last WAL index {last}; check --wal-dir, or {REMEDY}"
         );
         return Err(paths.inconsistent(reason));
     }
@@ -675,7 +684,10 @@ fn restore_raft(
         seed: own.0 ^ config.now_ms.rotate_left(32),
         ..raft::Config::new(own)
     };
-    raft::Raft::new(raft_config, restored).map_err(|error| paths.inconsistent(error.to_string()))
+    raft::Raft::new(raft_config, restored).map_err(|error| match error {
+        raft::Error::BrokenLog(_) => paths.inconsistent(format!("{error}; {REMEDY}")),
+        _ => paths.inconsistent(error.to_string()),
+    })
 }
 
 /// Finds the entries that releases of the cluster's `version` may not read; see [`Applier::last_unreadable`].
@@ -709,7 +721,7 @@ fn assemble(
     let index = scan.consistent();
     let Some(term) = log.term(index) else {
         return Err(paths.inconsistent(format!(
-            "backend consistent index {index} is not in the WAL; check --wal-dir, or replace the member"
+            "backend consistent index {index} is not in the WAL; check --wal-dir, or {REMEDY}"
         )));
     };
     let scheduled = scan.compaction(backend::META_SCHEDULED_COMPACT);

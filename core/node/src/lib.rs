@@ -31,6 +31,7 @@ mod internal_proposals;
 mod io;
 mod leases;
 mod log;
+pub mod lost_wal;
 mod member;
 mod membership_repair;
 mod migrate;

@@ -231,6 +231,15 @@ impl Member {
             .corruption())
     }
 
+    /// Whether it halts because its WAL lacks acknowledged entries. The driver must then [fence](crate::lost_wal::fence) it.
+    pub fn has_lost_wal(&self) -> bool {
+        self.replica.has_lost_wal
+    }
+
+    pub(crate) fn id(&self) -> MemberId {
+        self.replica.settings.own
+    }
+
     /// Where consensus stands.
     pub fn status(&self) -> Status {
         self.replica.raft.status()

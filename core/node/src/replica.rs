@@ -38,6 +38,8 @@ pub(crate) struct Replica {
     pub events: Events,
     /// The connected peers, and since when.
     pub connections: Vec<(MemberId, u64)>,
+    /// A leader has shown that the WAL lacks entries which this member had acknowledged.
+    pub has_lost_wal: bool,
     phase: Phase,
 }
 
@@ -52,6 +54,7 @@ impl Replica {
             outbox,
             events: Events::default(),
             connections,
+            has_lost_wal: false,
             phase: Phase::Starting,
         }
     }
@@ -96,6 +99,7 @@ impl Replica {
         if let Err(error) = self.raft.step(message)
             && error.is_fatal()
         {
+            self.has_lost_wal |= matches!(error, raft::Error::BrokenLog(_));
             self.outbox.halt(error.to_string());
         }
     }

@@ -320,7 +320,7 @@ impl Log {
             let text = format!(
                 "entry {index} is committed, but the log ends at {last}: the data directory was wiped, corrupted or \
                  restored from an older copy. Remove this member (etcdctl member remove), delete its data directory \
-                 and add it again (etcdctl member add)"
+                 and add it again (etcdctl member add); etcdctl member replace and --auto-rejoin make both changes"
             );
             return Err(Error::BrokenLog(text));
         }

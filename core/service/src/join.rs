@@ -4,6 +4,7 @@ use crate::Clock;
 use crate::wait::{all, timeout};
 use membership::Member;
 use node::Joining;
+use node::lost_wal::REMEDY;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use types::{ClusterId, MemberId, Version};
@@ -65,7 +66,9 @@ pub enum Rejection {
         supported: RangeInclusive<Version>,
     },
     /// A member with this ID has run before: its data is lost, or elsewhere.
-    #[error("member {0} has already been bootstrapped")]
+    #[error(
+        "member {0} has already been bootstrapped, but has no WAL here; check --data-dir and --wal-dir, or {REMEDY}"
+    )]
     Bootstrapped(MemberId),
 }
 
@@ -78,10 +81,18 @@ pub async fn check_new(peers: &impl Peers, flags: &Flags<'_>) -> Result<(), Reje
         return Ok(());
     };
     let own = membership::member_id(urls, flags.token, None);
-    let requests =
-        other_urls(flags).into_iter().map(|url| timeout(peers, BOOTSTRAP_TIMEOUT, peers.members(url)));
-    let mut known = all(requests).await.into_iter().flatten().flatten().flat_map(|(_, members)| members);
-    if known.any(|member| member.id == own && !member.client_urls.is_empty()) {
+    check_never_ran(own, &member_lists(peers, other_urls(flags)).await.concat())
+}
+
+/// The member lists of those peers at `urls` that respond promptly.
+pub async fn member_lists(peers: &impl Peers, urls: Vec<&str>) -> Vec<Vec<Member>> {
+    let requests = urls.into_iter().map(|url| timeout(peers, BOOTSTRAP_TIMEOUT, peers.members(url)));
+    all(requests).await.into_iter().flatten().flatten().map(|(_, members)| members).collect()
+}
+
+/// A member publishes its client URLs when it first starts.
+fn check_never_ran(own: MemberId, known: &[Member]) -> Result<(), Rejection> {
+    if known.iter().any(|member| member.id == own && !member.client_urls.is_empty()) {
         return Err(Rejection::Bootstrapped(own));
     }
     Ok(())
@@ -104,6 +115,9 @@ pub async fn join(peers: &impl Peers, flags: &Flags<'_>) -> Result<(Joining, Vec
     let own = find_own(peers, flags, &members)
         .await
         .map_err(|reason| Rejection::Mismatch { found: shown(cluster, &members), reason })?;
+    check_never_ran(own, &members)?;
+    // The first peer to respond may lag.
+    check_never_ran(own, &member_lists(peers, other_urls(flags)).await.concat())?;
     members.retain(|member| member.id != own);
     check_versions(peers, &members).await?;
     Ok((Joining { cluster, member: own }, members))
@@ -309,6 +323,7 @@ mod tests {
         assert_eq!(ready(check_new(&peers, &flags)), Ok(()));
         peers.members[2].client_urls = vec!["http://c:2".into()];
         assert_eq!(ready(check_new(&peers, &flags)), Err(Rejection::Bootstrapped(peers.members[2].id)));
+        assert_eq!(ready(join(&peers, &flags)), Err(Rejection::Bootstrapped(peers.members[2].id)));
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub enum Error {
         dir: PathBuf,
     },
     /// No run of consecutive segments reaches back to the wanted index.
-    #[error("open WAL {}: segments are missing from index {index} on; replace the member, or restore a snapshot if quorum is lost", dir.display())]
+    #[error("open WAL {}: segments are missing from index {index} on; replace the member (etcdctl member replace), or restore a snapshot if quorum is lost", dir.display())]
     NoSegment {
         /// The directory of the log.
         dir: PathBuf,
@@ -33,7 +33,7 @@ pub enum Error {
         index: LogIndex,
     },
     /// The bytes are not a log, or not the one they claim to be.
-    #[error("read WAL {} at offset {offset}: expected {expected}, found {found}; the WAL is corrupt: replace the member, or restore a snapshot if quorum is lost", path.display())]
+    #[error("read WAL {} at offset {offset}: expected {expected}, found {found}; the WAL is corrupt: replace the member (etcdctl member replace), or restore a snapshot if quorum is lost", path.display())]
     Corrupt {
         /// The segment.
         path: PathBuf,
@@ -45,7 +45,9 @@ pub enum Error {
         found: String,
     },
     /// The log has the wanted snapshot's index under another term.
-    #[error("read WAL at snapshot {index}: expected term {expected_term}, found {found_term}")]
+    #[error(
+        "read WAL at snapshot {index}: expected term {expected_term}, found {found_term}; replace the member (etcdctl member replace), or restore a snapshot if quorum is lost"
+    )]
     SnapshotMismatch {
         /// Index of the snapshot.
         index: LogIndex,

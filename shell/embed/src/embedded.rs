@@ -35,6 +35,10 @@ type Extension = Arc<dyn Fn(&mut Services) + Send + Sync>;
 #[derive(Clone, Default)]
 pub struct Extensions {
     services: Vec<Extension>,
+    /// `--auto-rejoin`.
+    pub(crate) rejoin: Option<crate::rejoin::Rejoin>,
+    /// The identity that it has obtained.
+    pub(crate) introduction: Option<crate::joining::Introduction>,
     /// `--discovery`.
     pub(crate) url_discovery: Option<v2discovery::Discovery>,
     /// `--fast-failover=false`.
@@ -55,6 +59,8 @@ impl Extensions {
         let prefix = gostd::arg::to_path(config.settings.text("experimental-enable-v2v3")).into_os_string();
         Self {
             services: Vec::new(),
+            rejoin: crate::rejoin::Rejoin::of(config),
+            introduction: None,
             url_discovery: v2discovery::Discovery::of(config),
             disables_fast_failover: !config.settings.bool("fast-failover"),
             batch_interval: Some(config.settings.duration("batch-interval").as_duration()),

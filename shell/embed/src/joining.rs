@@ -28,7 +28,7 @@ pub enum JoinError {
 }
 
 /// What the others say.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Introduction {
     /// The member's place in a cluster that exists.
     pub joining: Option<Joining>,
@@ -47,6 +47,9 @@ pub(crate) fn is_new(boot: &BootConfig) -> bool {
 /// # Errors
 /// [`JoinError`].
 pub(crate) fn introduce(options: &Options) -> Result<Introduction, JoinError> {
+    if let Some(introduction) = &options.extensions.introduction {
+        return Ok(introduction.clone());
+    }
     let boot = &options.boot;
     if !is_new(boot) || (boot.initial_cluster.len() <= 1 && !options.joins_existing) {
         return Ok(Introduction::default());
@@ -67,6 +70,15 @@ pub(crate) fn introduce(options: &Options) -> Result<Introduction, JoinError> {
         let members = others.into_iter().map(|member| (member.id, member.peer_urls)).collect();
         Ok(Introduction { joining: Some(joining), members })
     })
+}
+
+/// The member lists of the peers that respond at `urls`.
+pub(crate) fn member_lists(options: &Options, urls: &[String]) -> Result<Vec<Vec<Member>>, JoinError> {
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    Ok(runtime.block_on(async {
+        let peers = HttpPeers { client: Client::new(options.limits.dialing.clone()), logs_failures: false };
+        join::member_lists(&peers, urls.iter().map(String::as_str).collect()).await
+    }))
 }
 
 fn rejected(rejection: Rejection) -> JoinError {

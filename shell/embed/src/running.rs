@@ -118,7 +118,7 @@ struct Pending {
 /// # Errors
 /// [`StartError`]; the data directory is unchanged if an address is taken or the directory is refused.
 pub fn start(options: Options) -> Result<Running, StartError> {
-    Scope::default().catch(|| assemble(options)).map_err(StartError::Failed)?
+    Scope::default().catch(|| crate::rejoin::start(options, assemble)).map_err(StartError::Failed)?
 }
 
 /// Makes a panic in the current scope halt the member. The network threads stop by themselves.
@@ -286,7 +286,7 @@ impl Running {
     pub fn serve_clients(&self) -> Result<(), StartError> {
         let Some(pending) = self.pending.lock().take() else { return Ok(()) };
         let (site, extensions, times_calls) = (pending.site, pending.extensions, pending.times_calls);
-        let traces = pending.traces;
+        let (traces, rejoin) = (pending.traces, extensions.rejoin.clone());
         let services = move |_: usize| {
             let local = local();
             let mut services = Services::new();
@@ -320,6 +320,12 @@ impl Running {
             unwind::spawn_local(descriptors::watch());
             defragment::at_start(&local(), pending.defragments_from);
         });
+        if let Some(rejoin) = rejoin {
+            let (member, id) = (self.member.clone(), self.info.member);
+            self.net.run_on(0, move || {
+                unwind::spawn_local(rejoin.promote(member, id));
+            });
+        }
         servers.iter().for_each(|server| self.member.stats.add_connections(server.counters().clone()));
         *self.clients.lock() = servers;
         self.wait_for_net_threads();

@@ -69,7 +69,10 @@ fn supervise(driver: Driver, opened: Opened, loans: &Mailbox<Loan>) -> Ended {
                     None => raft_loop.install_snapshot(boot.node).map_err(Ended::Failed),
                 }
             }
-            Some(End::Ended(ended)) => break ended,
+            Some(End::Ended(ended)) => {
+                crate::fence::write_if_lost(&boot.node.node, &ended, &raft_loop.driver.factory);
+                break ended;
+            }
             None => {
                 let panic = Scope::current().failure();
                 break Ended::Failed(panic.unwrap_or_else(|| "the Raft thread has exited".into()));
