@@ -725,6 +725,8 @@ impl Cluster {
 }
 
 #[cfg(test)]
+mod rejoin_test;
+#[cfg(test)]
 mod slow_disk_test;
 #[cfg(test)]
 mod tests;

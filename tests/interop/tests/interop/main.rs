@@ -40,6 +40,7 @@ mod promises;
 mod protocols;
 mod refusals;
 mod repair;
+mod rejoin;
 mod session;
 mod snapshots;
 mod soak;

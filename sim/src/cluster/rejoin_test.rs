@@ -1,0 +1,237 @@
+//! Members lose their WAL under load and replace themselves as `--auto-rejoin` does, with crashes at every step.
+//!
+//! `REJOIN_SEEDS=N` runs more seeds.
+
+use super::sim_node::SimNode;
+use super::{Cluster, Plan, SECOND_NS, Text, faults};
+use crate::machine::{Driving, Machine, Pace};
+use crate::shape::DATA_DIR;
+use membership::replace::{Observation, Replacement, Step, awaits_first_start};
+use membership::{Change, Member};
+use node::lost_wal::{self, Fence};
+use node::{Input, Joining};
+use proto::etcdserverpb as pb;
+use std::path::Path;
+use stdx::prng::Prng;
+use vfs::mem::{Damage, MemDisk};
+use vfs::{Disk, Job, OpenMode};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Loss {
+    Wiped,
+    WalMissing,
+    WalCorrupt,
+    WalRolledBack,
+    AllRolledBack,
+}
+
+const LOSSES: [Loss; 5] =
+    [Loss::Wiped, Loss::WalMissing, Loss::WalCorrupt, Loss::WalRolledBack, Loss::AllRolledBack];
+
+fn text(error: impl ToString) -> Text {
+    Text(error.to_string())
+}
+
+/// What `loss` leaves of `disk`, of which `earlier` is an old copy.
+fn inflict(loss: Loss, disk: MemDisk, earlier: MemDisk) -> vfs::Result<MemDisk> {
+    let wal = Path::new(DATA_DIR).join("member/wal");
+    let segments =
+        |disk: &MemDisk| disk.files().into_iter().map(|(path, _)| path).filter(|path| path.starts_with(&wal));
+    match loss {
+        Loss::Wiped => return Ok(MemDisk::new()),
+        Loss::AllRolledBack => return Ok(earlier),
+        Loss::WalMissing => disk.remove_dir_all(&wal)?,
+        Loss::WalCorrupt => {
+            for path in segments(&disk) {
+                // In the metadata record.
+                disk.open(&path, OpenMode::ReadWrite)?.write_at(44, b"rot")?;
+            }
+        }
+        Loss::WalRolledBack => {
+            segments(&disk).try_for_each(|path| disk.remove_file(&path))?;
+            for path in segments(&earlier) {
+                disk.open(&path, OpenMode::Create { mode: 0o600 })?.write_at(0, &earlier.content(&path)?)?;
+            }
+        }
+    }
+    disk.settle();
+    Ok(disk.kill())
+}
+
+impl Cluster {
+    fn peer_urls_of(&self, place: usize) -> Vec<String> {
+        vec![format!("http://{}:2380", self.nodes[place].name)]
+    }
+
+    fn known_members(&self, place: usize) -> Vec<Member> {
+        self.nodes[place]
+            .machine
+            .iter()
+            .flat_map(|machine| machine.member().applier().cluster().members())
+            .cloned()
+            .collect()
+    }
+
+    /// Takes a member's WAL, and checks that it cannot run under its ID any more.
+    fn lose_wal(&mut self, place: usize, loss: Loss, earlier: MemDisk) -> Result<(), Text> {
+        self.crash(place);
+        let node = &mut self.nodes[place];
+        node.end(inflict(loss, node.disk.kill(), earlier).map_err(text)?, None);
+        if loss == Loss::AllRolledBack {
+            self.start(place)?;
+            let halt = self.run_until(self.now + SECOND_NS);
+            let node = &mut self.nodes[place];
+            let Some(machine) = node.machine.as_ref().filter(|machine| machine.member().has_lost_wal())
+            else {
+                return halt.and(Err(text("the rollback is not found")));
+            };
+            let (fence, disk) = (Fence::of(machine.member()), node.disk.clone());
+            let job =
+                Job::new(
+                    move |cx| async move { lost_wal::fence(&cx, &disk, Path::new(DATA_DIR), &fence).await },
+                );
+            vfs::drive(&node.disk, job).map_err(text)?;
+            node.end(node.disk.crash(Damage::LoseAll, &mut self.rng), None);
+            self.clients.node_ended(place, self.now);
+        }
+        self.check_barred(place)
+    }
+
+    /// Either its directory or its peers must keep the member from starting.
+    fn check_barred(&self, place: usize) -> Result<(), Text> {
+        let driving = Driving { pace: Pace::steady(), planted: None, rng: Prng::new(1) };
+        let lists: Vec<_> = (0..self.nodes.len()).map(|peer| self.known_members(peer)).collect();
+        match Machine::boot(&self.nodes[place].disk.kill(), self.shape.config(1), driving) {
+            Err(error) if error.is_lost_wal() => Ok(()),
+            Err(error) => Err(text(error)),
+            Ok((_, info))
+                if !info.is_restart
+                    && awaits_first_start(&self.peer_urls_of(place), &lists) != Some(true) =>
+            {
+                Ok(())
+            }
+            Ok(_) => Err(text("a member starts under its old ID")),
+        }
+    }
+
+    /// Takes one step, remembering nothing of earlier ones or their outcome. Returns the member's place until it is done.
+    fn rejoin_step(&mut self, place: usize, has_wal: bool) -> Result<Option<(usize, bool)>, Text> {
+        let unchanged = Ok(Some((place, has_wal)));
+        let is_current = |leader: &usize| self.nodes[*leader].seen.applied.0 == self.checker.last_committed();
+        let Some(leader) = self.leader().filter(is_current) else { return unchanged };
+        let listed = |it: Member| pb::Member {
+            id: it.id.0,
+            name: it.name,
+            peer_ur_ls: it.peer_urls,
+            client_ur_ls: it.client_urls,
+            is_learner: it.is_learner,
+        };
+        let members: &Vec<_> = &self.known_members(leader).into_iter().map(listed).collect();
+        let has_leader = |node: &&SimNode| node.view.as_ref().is_some_and(|view| view.leader.is_some());
+        let healthy: &Vec<_> = &self.nodes.iter().filter(has_leader).map(|node| node.id).collect();
+        let (node, peer_urls) = (&self.nodes[place], self.peer_urls_of(place));
+        let replacement = if has_wal {
+            Replacement { old: None, peer_urls: peer_urls.clone(), is_forced: false }
+        } else {
+            let fence = Fence::read(&node.disk, Path::new(DATA_DIR)).map_err(text)?;
+            Replacement::of_self(&node.name, &peer_urls, fence.and_then(|fence| fence.own), members)
+        };
+        let change = match replacement.next(Observation { members, healthy }) {
+            Ok(Step::Remove(id)) => Change::Remove(id),
+            Ok(Step::AddLearner) => {
+                let id = membership::member_id(&peer_urls, "", Some(self.now / SECOND_NS));
+                Change::Add(Member { id, peer_urls, is_learner: true, ..Member::default() })
+            }
+            Ok(Step::Start(member)) if !has_wal => {
+                return self.start_learner(place, Joining { cluster: self.cluster_id(), member }).map(Some);
+            }
+            Ok(Step::Promote(id)) => Change::Promote(id),
+            Ok(Step::Done(_)) => return Ok(None),
+            Ok(Step::Start(_) | Step::CatchUp(_)) | Err(_) => return unchanged,
+        };
+        let id = self.nodes[leader].machine.as_mut().expect("a leader runs").request_id();
+        self.tell(leader, Input::ProposeChange { id, change: Box::new(change) })?;
+        unchanged
+    }
+
+    /// Sets the old files aside and starts the learner in a new place, unless the power fails first.
+    fn start_learner(&mut self, place: usize, joining: Joining) -> Result<(usize, bool), Text> {
+        let node = &mut self.nodes[place];
+        let disk = node.disk.clone();
+        disk.crash_after(disk.op_count() + 1 + self.rng.below(50));
+        let job =
+            Job::new(
+                move |cx| async move { lost_wal::set_aside(&cx, &disk, Path::new(DATA_DIR), None).await },
+            );
+        let is_complete = vfs::drive(&node.disk, job).is_ok();
+        node.disk = node.disk.crash(faults::damage(&mut self.rng), &mut self.rng);
+        if !is_complete {
+            return self.check_barred(place).map(|()| (place, false));
+        }
+        let mut learner = SimNode::new(&node.name, &[], Some(joining)).with_plan(&self.plan);
+        (learner.disk, node.is_gone) = (node.disk.kill(), true);
+        self.nodes.push(learner);
+        self.start(self.nodes.len() - 1)?;
+        Ok((self.nodes.len() - 1, true))
+    }
+
+    /// The largest minority loses its WALs at once.
+    fn run_rejoins(&mut self, first_loss: usize) -> Result<(), Text> {
+        let voters = self.nodes.len();
+        self.heal();
+        self.run_until(3 * SECOND_NS)?;
+        let earlier: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
+        self.run_until(4 * SECOND_NS)?;
+        let leader = self.leader().ok_or(text("no leader"))?;
+        let mut pending = Vec::new();
+        for number in (0..voters / 2).rev() {
+            let loss = LOSSES[(first_loss + number) % LOSSES.len()];
+            // Only a leader that stays can find a rollback.
+            let hits_leader = number == 0 && loss != Loss::AllRolledBack && self.rng.chance(1, 2);
+            let place = if hits_leader { leader } else { (leader + 1 + number) % voters };
+            self.lose_wal(place, loss, earlier[place].kill())?;
+            pending.push((place, false));
+        }
+        let retired: Vec<_> = pending.iter().map(|(place, _)| self.nodes[*place].id).collect();
+        self.plan.lost = 20;
+        for round in 0..600 {
+            let Some((place, has_wal)) = pending.pop() else { break };
+            pending.splice(..0, self.rejoin_step(place, has_wal)?);
+            // Often while the change is in flight.
+            let soon = self.now + self.rng.below(SECOND_NS / 200);
+            self.run_until(soon)?;
+            let any = usize::try_from(self.rng.below(self.nodes.len() as u64)).map_err(text)?;
+            if round < 60 && self.nodes[any].machine.is_some() && self.rng.chance(1, 6) {
+                self.crash(any);
+            }
+            self.run_until(self.now + SECOND_NS / 5)?;
+        }
+        self.heal();
+        self.clients.have_stopped = true;
+        self.holders.stop();
+        self.run_until(self.now + 8 * SECOND_NS)?;
+        let is_quiet = |cluster: &Self| !cluster.has_leases() && cluster.is_converged();
+        self.run_until_done(self.now + super::leases::ALL_GONE_NS, is_quiet)
+            .map_err(|text| self.explain(text, "no convergence"))?;
+        let members = self.known_members(self.leader().ok_or(text("no leader"))?);
+        if members.len() != voters
+            || members.iter().any(|member| member.is_learner || retired.contains(&member.id))
+        {
+            return Err(text(format!("the rejoin ends with {members:?}")));
+        }
+        self.verify()
+    }
+}
+
+#[test]
+fn members_that_lose_their_wal_return_under_new_ids_and_no_write_is_lost() {
+    for number in 0..std::env::var("REJOIN_SEEDS").map_or(20, |count| count.parse().unwrap()) {
+        let seed = number as u64;
+        let mut rng = Prng::new(seed);
+        let plan =
+            Plan { members: 3 + seed % 2 * 2, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
+        if let Err(Text(what)) = Cluster::with_plan(seed, rng, plan, None).run_rejoins(number) {
+            panic!("seed {seed}: {what}");
+        }
+    }
+}
