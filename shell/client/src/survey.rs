@@ -26,6 +26,25 @@ impl Survey {
 }
 
 impl Client {
+    /// Promotes a learner, at the leader if `survey` has found it: a follower cannot forward the identity of a client certificate.
+    ///
+    /// # Errors
+    /// Those of MemberPromote.
+    pub async fn promote_at_leader(
+        &self,
+        survey: &Survey,
+        learner: MemberId,
+    ) -> Result<pb::MemberPromoteResponse> {
+        let leader = survey.statuses.iter().find(|(_, id, status)| status.leader == id.0);
+        let client = match leader {
+            Some((endpoint, ..)) => {
+                Self::new(Config { endpoints: vec![endpoint.clone()], ..(*self.config).clone() })?
+            }
+            None => self.clone(),
+        };
+        client.member_promote(pb::MemberPromoteRequest { id: learner.0 }).await
+    }
+
     /// Lists the members, then requests the status at all their client URLs and at this client's endpoints, for up to `timeout`.
     ///
     /// # Errors

@@ -174,10 +174,11 @@ impl Rejoin {
 
     async fn try_promote(&self, own: &Member, known: &[Member]) -> Result<(), Setback> {
         let client = self.client(known.iter())?;
-        let members = &client.member_list(pb::MemberListRequest { linearizable: true }).await?.members;
+        let survey = client.survey(PROBE_TIMEOUT).await?;
+        let members = &survey.list.members;
         let replacement = Replacement { old: None, peer_urls: own.peer_urls.clone(), is_forced: false };
         if let Step::Promote(id) = replacement.next(Observation { members, healthy: &[own.id] })? {
-            client.member_promote(pb::MemberPromoteRequest { id: id.0 }).await?;
+            client.promote_at_leader(&survey, id).await?;
             tracing::info!("local-member-id" = %id, "rejoined as a voter");
         }
         Ok(())

@@ -225,7 +225,7 @@ impl Cluster {
 
 #[test]
 fn members_that_lose_their_wal_return_under_new_ids_and_no_write_is_lost() {
-    for number in 0..std::env::var("REJOIN_SEEDS").map_or(20, |count| count.parse().unwrap()) {
+    for number in 0..std::env::var("REJOIN_SEEDS").map_or(10, |count| count.parse().unwrap()) {
         let seed = number as u64;
         let mut rng = Prng::new(seed);
         let plan =

@@ -56,6 +56,10 @@ fn replace(invocation: &Invocation) -> Result<(), Failure> {
             Failure::error(format!("{error}{hint}"))
         })?;
         let mut driver = Driver::new(&session, &target, &urls, &survey)?;
+        // The cluster forgets the name with the removal, so prefer it where it means the same.
+        let by_name = Replacement::of_target(&driver.name, &urls, &survey.list.members);
+        let target =
+            if by_name.is_ok_and(|it| it.old == driver.replacement.old) { &driver.name } else { &*target };
         let resume = format!(
             "resume with: etcdctl member replace {target} --peer-urls={}",
             driver.replacement.peer_urls.join(",")
@@ -164,7 +168,7 @@ impl<'a> Driver<'a> {
             Step::CatchUp(id) => self.wait(progress(id, survey)).await,
             Step::Promote(id) => {
                 self.report(progress(id, survey));
-                let response = self.client.member_promote(pb::MemberPromoteRequest { id: id.0 }).await?;
+                let response = self.client.promote_at_leader(survey, id).await?;
                 self.finish(id, *header, response.members);
             }
             Step::Done(id) => self.finish(id, *header, members.clone()),
