@@ -92,7 +92,7 @@ fn a_file_that_cannot_be_read_is_named() {
 #[test]
 fn every_oxetcd_only_flag_and_variable_applies_alongside_a_file() {
     for flag in config::all_flags().filter(|flag| flag.section == config::Section::Own) {
-        let value = if flag.kind == config::Kind::Level { "3.5" } else { flag.default };
+        let value = if flag.default.is_empty() { "3.5" } else { flag.default };
         let (by_flag, _) = start_with(&format!("--{}={value}", flag.name), &[], "name: m").unwrap();
         assert_eq!(by_flag.settings.get(flag.name).origin, config::Origin::CommandLine);
         let (by_variable, _) = start_with("", &[(&flag.env_name().unwrap(), value)], "name: m").unwrap();
