@@ -12,6 +12,7 @@ pub(crate) use sources::is_request;
 use crate::boot::{BootConfig, BootError, BootInfo, LogContent, read_log};
 use crate::carry_over::CarryOver;
 use crate::io::Input;
+use crate::lost_wal::{self, Fence};
 use crate::paths::{Paths, make_dirs};
 use prost::Message as _;
 use proto::raftpb::{
@@ -69,6 +70,9 @@ impl Repair {
         cause: &BootError,
     ) -> Result<Self, BootError> {
         let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+        if !config.forces_new_cluster {
+            lost_wal::check(&*disk, &paths)?;
+        }
         let mut log = read_log(&*disk, &paths)?;
         let is_alone = config.forces_new_cluster || members_of(&log).into_iter().eq([log.own().0]);
         let can_rebuild = rebuild::history(&*disk, &paths, &log.snapshot)?.is_some();
@@ -170,6 +174,10 @@ impl Repair {
         if let Err(error) = self.raft.step(message)
             && error.is_fatal()
         {
+            if matches!(error, raft::Error::BrokenLog(_)) {
+                let fence = Fence { own: Some(self.log.own()), members: Vec::new() };
+                lost_wal::fence(cx, &*self.disk, &self.paths.data, &fence).await?;
+            }
             return Err(broken(error));
         }
         // Heartbeat responses, on which `sources` decides.
