@@ -94,6 +94,10 @@ fn check(disk: &MemDisk, choices: &Choices, segment_count: usize) -> bool {
             check_suffix(replay, &at, &read_only(disk, &walpb::Snapshot::default()));
         }
     }
+    let mut scrub = wal::Scrub::new(disk, Path::new(DIR), None).ok();
+    while let Some(scrub) = scrub.as_mut().filter(|scrub| !scrub.is_done()) {
+        let _corrupt = scrub.step(disk, 512);
+    }
     assert_eq!(contents_of(disk), before, "reading changes nothing");
 
     match (read, open(disk, &at, choices.options)) {
@@ -162,7 +166,7 @@ fn go_on(disk: &MemDisk, at: &walpb::Snapshot, options: Options, opened: (Wal, R
     if last.0 > u64::MAX - 8 {
         return; // no log comes there, and there is no room for more entries
     }
-    let term = last.1.max(expected.hard_state.term);
+    let term = last.1.max(expected.hard_state.term).max(1);
     let appended: Vec<Entry> = (last.0 + 1..last.0 + 4).map(|index| entry(index, term)).collect();
     let state = HardState { term, vote: 3, commit: last.0 + 2 };
     let snapshot = walpb::Snapshot {

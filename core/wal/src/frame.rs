@@ -4,7 +4,7 @@
 pub(crate) const WORD_LEN: usize = 8;
 
 /// Disks write sectors of this size or a multiple whole or not at all, in bytes.
-const SECTOR_LEN: u64 = 512;
+pub(crate) const SECTOR_LEN: u64 = 512;
 
 /// What a length word says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

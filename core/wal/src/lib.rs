@@ -7,7 +7,7 @@
 //! **Format** (etcd 3.4 to 3.7, `docs/internals/formats/wal.md 1 to 3`): segments `<sequence>-<index>.wal`, each a run of
 //! frames. A frame is a length word, a [`proto::walpb::Record`] and padding to eight bytes; `frame` and `record`
 //! hold these. One running CRC-32C covers the data of all records, across segments; it does not cover a record's
-//! type, so a damaged type is found only where what follows makes no sense. Zero bytes after the last frame are
+//! type or length, which `bit_flip` checks by other means. Zero bytes after the last frame are
 //! space reserved for later.
 //!
 //! **Writing.** One call is one write, then at most one sync: [`Wal::save`] syncs iff there are entries or term or
@@ -23,6 +23,7 @@
 //!
 //! Contracts: C1 (split-phase), C2 (order of state and snapshot records), C3 (what is durable when `save` returns).
 
+mod bit_flip;
 mod error;
 mod frame;
 mod read_back;
@@ -30,11 +31,13 @@ mod reader;
 mod record;
 mod repair;
 mod replay;
+mod scrub;
 mod segment;
 mod writer;
 
 pub use error::{Error, Result};
 pub use read_back::Wanted;
 pub use replay::{Replay, TornTail, read_only, valid_snapshots, valid_snapshots_on};
+pub use scrub::{Scrub, Synced};
 pub use segment::{SegmentName, exists, segments};
 pub use writer::{DEFAULT_SEGMENT_SIZE_BYTES, Options, Wal};

@@ -1,5 +1,6 @@
 //! Reads the records of consecutive segments in order, and decides how they end.
 
+use crate::bit_flip::{self, Cause, HEADER_LEN_MAX, Header};
 use crate::error::{Error, Result};
 use crate::frame::{Length, WORD_LEN, has_unwritten_sector};
 use crate::record::Kind;
@@ -40,6 +41,8 @@ pub(crate) struct End {
     pub(crate) crc: u32,
     /// Why what follows is a frame that a crash cut short; `None` for a clean end.
     pub(crate) torn: Option<String>,
+    /// Bytes of the last segment that were corrected while reading, by offset; see [`Cause::Either`].
+    pub(crate) restored: Vec<(u64, u8)>,
 }
 
 /// What comes next.
@@ -63,6 +66,8 @@ pub(crate) struct Reader<'a> {
     /// Whether CRC and METADATA of this segment were read. They are durable before the segment has its name, so no
     /// crash can have cut them short.
     has_head: bool,
+    allows_torn_write: bool,
+    restored: Vec<(u64, u8)>,
 }
 
 impl<'a> Reader<'a> {
@@ -81,12 +86,24 @@ impl<'a> Reader<'a> {
             window: Window::default(),
             crc: 0,
             has_head: false,
+            allows_torn_write: true,
+            restored: Vec::new(),
         })
     }
 
     /// Goes on in the first segment at a place of [`Reader::place`].
     pub(crate) fn go_to(&mut self, offset: u64, crc: u32) {
         (self.offset, self.crc, self.has_head) = (offset, crc, true);
+    }
+
+    /// Reads from the device where the file system allows it.
+    pub(crate) fn bypass_page_cache(&mut self) {
+        self.window.is_uncached = true;
+    }
+
+    /// For a caller that reads only what was fsynced.
+    pub(crate) fn expect_no_torn_write(&mut self) {
+        self.allows_torn_write = false;
     }
 
     /// Behind the last record: segment, offset and running CRC.
@@ -100,11 +117,13 @@ impl<'a> Reader<'a> {
             match self.next_frame()? {
                 Frame::Whole(length) => match self.decode(length)? {
                     Next::Record(record) if record.kind == Kind::Crc => {}
+                    Next::End(_) if self.check_for_flip()? => {}
                     next => return Ok(next),
                 },
                 Frame::None if !self.has_head => {
                     return Err(self.corrupt("a CRC and a METADATA record", "nothing"));
                 }
+                Frame::None | Frame::CutShort { .. } if self.check_for_flip()? => {}
                 Frame::None => match self.later.split_first() {
                     Some((segment, later)) => self.enter(segment, later)?,
                     None => return Ok(self.end(None)),
@@ -117,23 +136,53 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Fails if the records seem to end here only because a bit has flipped. Returns true if it restored the bit in the
+    /// window instead, so that the frame is to be read again.
+    fn check_for_flip(&mut self) -> Result<bool> {
+        let (offset, left) = (self.offset, self.segment_len.saturating_sub(self.offset));
+        if left == 0 {
+            return Ok(false);
+        }
+        self.load(offset, left.min(HEADER_LEN_MAX))?;
+        let headers = Header::candidates(self.window.slice(offset, left.min(HEADER_LEN_MAX)));
+        for header in headers.iter().filter(|header| header.frame_len() <= left) {
+            let len = left.min(header.frame_len() + WORD_LEN as u64);
+            self.load(offset, len)?;
+            let (frame, after) = self.window.slice(offset, len).split_at(header.frame_len() as usize);
+            let Some(bit) = header.flipped_bit(frame, self.crc) else { continue };
+            let at = offset + bit as u64 / 8;
+            let is_first_try = self.restored.last().is_none_or(|(last, _)| *last < offset);
+            match bit_flip::cause(offset, frame, bit / 8, after.iter().all(|&byte| byte == 0)) {
+                Cause::TornWrite => {}
+                Cause::Either if self.may_be_torn() && is_first_try => {
+                    let byte = &mut self.window.bytes[(at - self.window.offset) as usize];
+                    *byte ^= 1 << (bit % 8);
+                    self.restored.push((at, *byte));
+                    return Ok(true);
+                }
+                _ => return Err(self.corrupt("a valid record", format!("a flipped bit at offset {at}"))),
+            }
+        }
+        Ok(false)
+    }
+
     fn enter(&mut self, segment: &'a Segment, later: &'a [Segment]) -> Result<()> {
         self.segment_len = segment.file.len()?;
         self.segment = segment;
         self.later = later;
         self.offset = 0;
-        self.window = Window::default();
+        self.window.bytes.clear();
         self.has_head = false;
         Ok(())
     }
 
     /// Whether a crash can have come while what lies here was written: only the last segment is written to.
     fn may_be_torn(&self) -> bool {
-        self.later.is_empty() && self.has_head
+        self.later.is_empty() && self.has_head && self.allows_torn_write
     }
 
     fn end(&self, torn: Option<String>) -> Next<'a> {
-        Next::End(End { offset: self.offset, crc: self.crc, torn })
+        Next::End(End { offset: self.offset, crc: self.crc, torn, restored: self.restored.clone() })
     }
 
     fn corrupt(&self, expected: impl Into<String>, found: impl Into<String>) -> Error {
@@ -142,7 +191,7 @@ impl<'a> Reader<'a> {
 
     /// Looks at the next length word.
     fn next_frame(&mut self) -> Result<Frame> {
-        let left = self.segment_len - self.offset;
+        let left = self.segment_len.saturating_sub(self.offset);
         if left == 0 {
             return Ok(Frame::None);
         }
@@ -165,6 +214,10 @@ impl<'a> Reader<'a> {
         if length.body() > left_for_body {
             let expected = format!("a record of {} bytes", length.body());
             return Ok(Frame::CutShort { expected, found: format!("{left_for_body} bytes") });
+        }
+        // Releases before 3.0 wrote neither padding nor flags.
+        if word[WORD_LEN - 1] != 0 && !length.body().is_multiple_of(WORD_LEN as u64) {
+            return Err(self.corrupt("a record padded to 8 bytes", format!("{} bytes", length.body())));
         }
         Ok(Frame::Whole(length))
     }
@@ -193,6 +246,9 @@ impl<'a> Reader<'a> {
             return Err(
                 self.corrupt(format!("CRC {:08x} carried over", self.crc), format!("{:08x}", record.crc))
             );
+        }
+        if !bit_flip::has_plausible_type(kind, record.data.as_deref().unwrap_or_default(), self.has_head) {
+            return Err(self.corrupt("a record whose type fits its data and position", format!("{kind:?}")));
         }
         self.has_head |= kind == Kind::Metadata;
         let offset = self.offset;
@@ -236,6 +292,10 @@ struct Fault {
 fn decode(bytes: &[u8], running: u32) -> std::result::Result<walpb::Record, Fault> {
     let record = walpb::Record::decode(bytes)
         .map_err(|error| Fault { expected: "a record".to_owned(), found: error.to_string() })?;
+    if bytes.len() > record.encoded_len() {
+        let expected = format!("a record of {} bytes", record.encoded_len());
+        return Err(Fault { expected, found: format!("{} bytes", bytes.len()) });
+    }
     if record.r#type == Kind::Crc as i64 {
         return Ok(record);
     }
@@ -251,6 +311,7 @@ fn decode(bytes: &[u8], running: u32) -> std::result::Result<walpb::Record, Faul
 #[derive(Default)]
 struct Window {
     bytes: Vec<u8>,
+    is_uncached: bool,
     offset: u64,
 }
 
@@ -270,7 +331,11 @@ impl Window {
 
     fn fill(&mut self, segment: &Segment, offset: u64, len: u64) -> Result<()> {
         self.bytes.resize(len as usize, 0);
-        let read = segment.file.read_at(offset, &mut self.bytes)?;
+        let read = if self.is_uncached {
+            segment.file.read_uncached_at(offset, &mut self.bytes)?
+        } else {
+            segment.file.read_at(offset, &mut self.bytes)?
+        };
         self.bytes.truncate(read);
         self.offset = offset;
         Ok(())

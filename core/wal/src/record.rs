@@ -130,9 +130,9 @@ impl Batch {
     }
 }
 
-const TYPE_TAG: u8 = 1 << 3;
-const CRC_TAG: u8 = 2 << 3;
-const DATA_TAG: u8 = 3 << 3 | 2;
+pub(crate) const TYPE_TAG: u8 = 1 << 3;
+pub(crate) const CRC_TAG: u8 = 2 << 3;
+pub(crate) const DATA_TAG: u8 = 3 << 3 | 2;
 
 /// Up to four numeric fields, encoded on the stack.
 struct Fields {

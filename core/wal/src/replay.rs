@@ -105,6 +105,7 @@ pub(crate) fn replay(segments: &[Segment], at: &walpb::Snapshot) -> Result<(Repl
 ///
 /// A later one may belong to a commit that was lost in a crash; its `.snap` file does not count either. Tolerates a
 /// torn end, because it runs before the repair of [`crate::Wal::open`].
+/// A corrupt or unreadable segment is an error only if every snapshot needs it; those that do are left out.
 ///
 /// # Errors
 /// [`Error::NoSegment`] without any segment, [`Error::Corrupt`], [`Error::Disk`].
@@ -122,12 +123,27 @@ pub fn valid_snapshots_on(workers: Workers, disk: &dyn Disk, dir: &Path) -> Resu
         names.into_iter().map(|name| Segment::open_to_read(disk, dir, name)).collect();
     let opened = opened?;
     let (mut snapshots, mut commit) = (Vec::new(), 0);
-    for found in workers.map(0..opened.len(), |first| snapshots_of_first(&opened[first..])) {
-        let (more, last_commit) = found?;
-        snapshots.extend(more);
-        commit = last_commit.unwrap_or(commit);
+    let mut last_failure = None;
+    let found = workers.map(0..opened.len(), |first| snapshots_of_first(&opened[first..]));
+    for (position, found) in found.into_iter().enumerate() {
+        match found {
+            Ok((more, last_commit)) => {
+                snapshots.extend(more);
+                commit = last_commit.unwrap_or(commit);
+            }
+            Err(error) => {
+                snapshots.clear();
+                last_failure = Some((&opened[position + 1..], error));
+            }
+        }
     }
     snapshots.retain(|snapshot| snapshot.index <= commit);
+    if let Some((sound, error)) = last_failure {
+        snapshots.retain(|snapshot| sound.iter().any(|segment| segment.name.first_index.0 <= snapshot.index));
+        if snapshots.is_empty() {
+            return Err(error);
+        }
+    }
     Ok(snapshots)
 }
 

@@ -6,6 +6,7 @@ use crate::reader::End;
 use crate::record::Batch;
 use crate::repair::keep_broken_copy;
 use crate::replay::{Replay, replay};
+use crate::scrub::Synced;
 use crate::segment::{self, Segment, SegmentName};
 use bytes::Bytes;
 use prost::Message as _;
@@ -48,7 +49,8 @@ pub struct Wal {
     offset: u64,
     cut_at: u64,
     batch: Batch,
-    has_unsynced: bool,
+    /// How much of the last segment is durable.
+    synced_offset: u64,
     is_in_doubt: bool,
     /// Where the last read has ended.
     read_to: Option<Place>,
@@ -113,7 +115,7 @@ impl Wal {
             offset,
             cut_at: options.segment_size_bytes,
             batch,
-            has_unsynced: false,
+            synced_offset: offset,
             is_in_doubt: false,
             read_to: None,
         })
@@ -162,7 +164,7 @@ impl Wal {
             offset: end.offset,
             cut_at: options.segment_size_bytes,
             batch: Batch::new(end.crc),
-            has_unsynced: false,
+            synced_offset: end.offset,
             is_in_doubt: false,
             read_to: None,
         };
@@ -199,7 +201,7 @@ impl Wal {
             self.sync_tail(cx).await?;
         }
         if self.offset >= self.cut_at {
-            self.cut(cx).await?;
+            self.cut(cx, None).await?;
         }
         self.is_in_doubt = false;
         Ok(())
@@ -248,7 +250,7 @@ impl Wal {
     /// As [`Wal::save`].
     pub async fn sync(&mut self, cx: &Cx) -> Result<()> {
         self.enter_doubt()?;
-        if self.has_unsynced {
+        if self.synced_offset < self.offset {
             self.sync_tail(cx).await?;
         }
         self.is_in_doubt = false;
@@ -285,6 +287,74 @@ impl Wal {
         Ok(removed)
     }
 
+    /// The directory of the segments.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// How far a [`crate::Scrub`] may read.
+    pub fn synced(&self) -> Synced {
+        Synced { segment: self.tail().name, offset: self.synced_offset }
+    }
+
+    /// Continues in a new segment if `corrupt` is the current one and the disk has room.
+    ///
+    /// # Errors
+    /// As [`Wal::save`].
+    pub async fn leave(&mut self, cx: &Cx, corrupt: SegmentName) -> Result<()> {
+        self.enter_doubt()?;
+        if self.tail().name == corrupt {
+            self.cut(cx, None).await?;
+        }
+        self.is_in_doubt = false;
+        Ok(())
+    }
+
+    /// Releases the segments up to `corrupt`, if the `snapshot` that was just saved can do without them. Returns whether
+    /// it can.
+    ///
+    /// # Errors
+    /// As [`Wal::save`].
+    pub async fn release_corrupt(
+        &mut self,
+        cx: &Cx,
+        corrupt: SegmentName,
+        snapshot: &walpb::Snapshot,
+    ) -> Result<bool> {
+        let is_start =
+            |segment: &Segment| segment.name > corrupt && segment.name.first_index.0 <= snapshot.index;
+        // An idle member has no entry in the new segment that a snapshot could cover.
+        if !self.segments.iter().any(is_start) && snapshot.index == self.last_index.0 {
+            self.enter_doubt()?;
+            self.cut(cx, Some(snapshot)).await?;
+            self.is_in_doubt = false;
+        }
+        let is_unneeded = self.segments.iter().any(is_start);
+        if is_unneeded {
+            self.segments.retain(|segment| segment.name > corrupt);
+        }
+        Ok(is_unneeded)
+    }
+
+    /// Renames the released segment `corrupt` to `<name>.broken`. Go etcd rejects a gap, so older segments go first: they
+    /// are removed, or renamed too if `keeps_all`.
+    ///
+    /// # Errors
+    /// [`Error::Disk`]; the WAL itself is unharmed.
+    pub async fn set_aside(&mut self, cx: &Cx, corrupt: SegmentName, keeps_all: bool) -> Result<()> {
+        let names = segment::segments(&*self.disk, &self.dir)?;
+        for name in names.into_iter().take_while(|&name| name <= corrupt && name < self.segments[0].name) {
+            let path = self.dir.join(name.to_string());
+            if name == corrupt || keeps_all {
+                cx.rename(&path, &self.dir.join(format!("{name}.broken"))).await?;
+            } else {
+                self.disk.remove_file(&path)?;
+            }
+            cx.sync_dir(&self.dir).await?;
+        }
+        Ok(())
+    }
+
     fn enter_doubt(&mut self) -> Result<()> {
         if self.is_in_doubt {
             return Err(Error::Poisoned { dir: self.dir.clone() });
@@ -304,20 +374,20 @@ impl Wal {
         self.tail().file.write_at(self.offset, self.batch.bytes())?;
         self.offset += self.batch.bytes().len() as u64;
         self.batch.clear();
-        self.has_unsynced = true;
         Ok(())
     }
 
     async fn sync_tail(&mut self, cx: &Cx) -> Result<()> {
         cx.sync_data(&self.tail().file).await?;
-        self.has_unsynced = false;
+        self.synced_offset = self.offset;
         Ok(())
     }
 
     /// Ends this segment and goes on in a new one, which becomes part of the log only when its head is durable.
-    async fn cut(&mut self, cx: &Cx) -> Result<()> {
-        let name =
-            SegmentName { sequence: self.tail().name.sequence + 1, first_index: self.last_index.next() };
+    /// With a `snapshot` of the last entry, the WAL can be opened there from the new segment alone.
+    async fn cut(&mut self, cx: &Cx, snapshot: Option<&walpb::Snapshot>) -> Result<()> {
+        let first_index = snapshot.map_or(self.last_index.next(), |snapshot| LogIndex(snapshot.index));
+        let name = SegmentName { sequence: self.tail().name.sequence + 1, first_index };
         let unfinished = self.dir.join(format!("{}.tmp", name.sequence % 2));
         let file = match self.reserve(&unfinished) {
             Ok(file) => file,
@@ -334,6 +404,9 @@ impl Wal {
 
         self.batch.push_crc();
         self.batch.push_metadata(&self.metadata);
+        if let Some(snapshot) = snapshot {
+            self.batch.push_snapshot(snapshot);
+        }
         if self.state != raftpb::HardState::default() {
             self.batch.push_state(&self.state);
         }
@@ -345,6 +418,7 @@ impl Wal {
         // Opened anew, so that messages show its final name.
         self.segments.push(Segment::open_to_write(cx, &*self.disk, &self.dir, name).await?);
         self.offset = self.batch.bytes().len() as u64;
+        self.synced_offset = self.offset;
         self.cut_at = self.options.segment_size_bytes;
         self.batch.clear();
         Ok(())
@@ -438,6 +512,9 @@ async fn sync_parent(cx: &Cx, dir: &Path) -> vfs::Result<()> {
 
 /// Erases what follows the last whole frame, and makes that and the frames durable.
 async fn erase_tail(cx: &Cx, tail: &Segment, end: &End, options: Options) -> vfs::Result<()> {
+    for (offset, byte) in &end.restored {
+        tail.file.write_at(*offset, &[*byte])?;
+    }
     tail.file.set_len(end.offset)?;
     if end.offset < options.segment_size_bytes {
         tail.file.allocate(options.segment_size_bytes)?;
