@@ -67,6 +67,8 @@ pub struct ApplyStage {
     image: Option<(raftpb::Snapshot, FileState)>,
     defragmentations: Defragmentations,
     last_snapshot: LogIndex,
+    /// Forces a snapshot, even at the index of the last one.
+    pub(crate) is_snapshot_requested: bool,
     wants_no_space_alarm: bool,
     changes: Vec<ConfChange>,
     lessor: Arc<Lessor>,
@@ -104,6 +106,7 @@ impl ApplyStage {
             image: None,
             defragmentations: Defragmentations::default(),
             last_snapshot,
+            is_snapshot_requested: false,
             wants_no_space_alarm: false,
             changes: Vec::new(),
             lessor: Arc::new(lessor),
@@ -481,6 +484,7 @@ impl ApplyStage {
         let (index, term) = self.applier.applied();
         let has_reached_count = index.0 - self.last_snapshot.0 > self.settings.snapshot_count;
         let is_due = has_reached_count
+            || self.is_snapshot_requested
             || self
                 .applier
                 .last_unreadable()
@@ -488,7 +492,11 @@ impl ApplyStage {
         if self.snapshot.is_some() || !is_due {
             return;
         }
-        self.cut();
+        if std::mem::take(&mut self.is_snapshot_requested) {
+            self.cut_rest();
+        } else {
+            self.cut();
+        }
         let (previous, is_forced) = (self.last_snapshot, !has_reached_count);
         self.events.push(Event::SnapshotTriggered { applied: index, previous, is_forced });
         self.snapshot = Some(PendingSnapshot { index, snapshot: self.make_snapshot(index, term) });

@@ -760,7 +760,7 @@ fn assemble(
         // Interrupted: its index part is redone as well, which changes nothing that is done already.
         stage.start_compaction(compacted, None);
     }
-    let log_stage = LogStage::new(disk.clone(), paths.snap.clone(), config.retention, wal);
+    let log_stage = LogStage::new(disk.clone(), paths.snap.clone(), config.retention, wal, &log.snapshot);
     let info = BootInfo {
         member: own,
         cluster: ClusterId(log.metadata.cluster_id),

@@ -6,6 +6,7 @@ use apply::{AuthEvent, Refusal};
 use membership::Change;
 use proto::raftpb::ConfChangeType;
 use std::collections::VecDeque;
+use std::path::PathBuf;
 use std::time::Duration;
 use types::{LogIndex, MemberId, RequestId, Term, Version};
 
@@ -22,7 +23,7 @@ pub enum Event {
     /// An election, a vote, or another state change of Raft.
     Raft(raft::Event),
     /// Boot wrote the backend's checksum file from scratch.
-    ChecksumsRebuilt { path: std::path::PathBuf, reason: bolt::Rebuild },
+    ChecksumsRebuilt { path: PathBuf, reason: bolt::Rebuild },
     /// Boot could not write the checksum file; each commit retries.
     ChecksumsNotSaved(vfs::Error),
     /// A change of the auth store.
@@ -55,6 +56,12 @@ pub enum Event {
     SnapshotReceived(SnapshotInstall),
     /// The boot replaced the backend with that of a received snapshot.
     SnapshotBackendRecovered { consistent: LogIndex, snapshot: LogIndex },
+    /// A WAL segment is corrupt or unreadable at or after this offset; its repair begins.
+    WalCorrupt { path: PathBuf, offset: u64, reason: String },
+    /// The same for the newest `.snap` file.
+    SnapFileCorrupt { path: PathBuf, reason: String },
+    /// A new snapshot has made these corrupt files unnecessary.
+    WalRepaired { files: Vec<PathBuf> },
     /// The key index is compacted at this revision; if resumed, a restart had interrupted that.
     CompactionStarted { revision: i64, is_resumed: bool },
     /// One step of that was done, during which no entry was applied.

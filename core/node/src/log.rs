@@ -1,13 +1,16 @@
 //! The log stage: one batch at a time into the segments, and the log's part of a local snapshot (contract C2).
 
+use crate::wal_repair::{Finding, LogFiles};
+use parking_lot::Mutex;
 use proto::raftpb::{self, Entry, HardState, SnapshotMetadata};
 use proto::walpb;
+use snap::SnapshotName;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use types::LogIndex;
+use types::{LogIndex, Term};
 use vfs::{Cx, Disk, Effect, Job, Step};
-use wal::Wal;
+use wal::{SegmentName, Wal};
 
 /// How many old files stay (`--max-wals`, `--max-snapshots`); 0 keeps all.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +28,8 @@ pub enum LogTask {
     Persist(Box<raft::Persist>),
     /// Read entries back that are not in memory any more.
     Read(raft::DiskRead),
+    /// Stop appending to this corrupt segment.
+    Leave(SegmentName),
     /// Before a stop in order: write the last hard state and make everything durable.
     Close(HardState),
     /// Write a local snapshot whose state the backend already holds durably.
@@ -45,6 +50,8 @@ pub enum LogEvent {
     Persisted(raft::Completion),
     /// Entries that were read back; none if they are gone.
     Read(Vec<Entry>),
+    /// [`LogTask::Leave`] is done.
+    Left,
     /// Everything is durable; the log may go.
     Closed,
     /// The snapshot is recorded and what it makes superfluous is released.
@@ -53,6 +60,8 @@ pub enum LogEvent {
         metadata: SnapshotMetadata,
         /// Entries up to here are not kept.
         until: LogIndex,
+        /// The corrupt segment that it made unnecessary.
+        set_aside: Option<SegmentName>,
     },
 }
 
@@ -75,7 +84,9 @@ type Done = (Box<Wal>, Result<LogEvent, String>);
 /// The stage. Invariant: `wal` is here exactly while no job runs.
 pub struct LogStage {
     disk: Arc<dyn Disk>,
-    snap_dir: PathBuf,
+    pub(crate) files: Arc<LogFiles>,
+    /// The newest corrupt segment that is still part of the WAL.
+    corrupt: Option<SegmentName>,
     retention: Retention,
     wal: Option<Box<Wal>>,
     queue: VecDeque<LogTask>,
@@ -83,14 +94,45 @@ pub struct LogStage {
 }
 
 impl LogStage {
-    /// The stage that writes to `wal`, and to `.snap` files in `snap_dir`.
-    pub fn new(disk: Arc<dyn Disk>, snap_dir: PathBuf, retention: Retention, wal: Wal) -> Self {
-        Self { disk, snap_dir, retention, wal: Some(Box::new(wal)), queue: VecDeque::new(), job: None }
+    /// The stage that writes to `wal`, which was opened `at` a snapshot, and to `.snap` files in `snap_dir`.
+    pub fn new(
+        disk: Arc<dyn Disk>,
+        snap_dir: PathBuf,
+        retention: Retention,
+        wal: Wal,
+        at: &walpb::Snapshot,
+    ) -> Self {
+        let files = Arc::new(LogFiles {
+            wal_dir: wal.dir().to_owned(),
+            snap_dir,
+            synced: Mutex::new(wal.synced()),
+            snapshot: Mutex::new((at.index > 0).then(|| name_of(at))),
+            findings: Mutex::default(),
+        });
+        Self {
+            disk,
+            files,
+            corrupt: None,
+            retention,
+            wal: Some(Box::new(wal)),
+            queue: VecDeque::new(),
+            job: None,
+        }
     }
 
     /// Queues a task.
     pub fn submit(&mut self, task: LogTask) {
         self.queue.push_back(task);
+    }
+
+    /// Stops appending to a corrupt segment. The first snapshot that can do without it sets it aside.
+    pub fn leave(&mut self, corrupt: SegmentName) {
+        self.corrupt = self.corrupt.max(Some(corrupt));
+        self.submit(LogTask::Leave(corrupt));
+    }
+
+    pub fn has_corrupt_segment(&self) -> bool {
+        self.corrupt.is_some()
     }
 
     /// Whether nothing runs and nothing waits.
@@ -110,7 +152,13 @@ impl LogStage {
             Step::Yield => LogStep::Continue,
             Step::Done((wal, result)) => {
                 self.job = None;
+                *self.files.synced.lock() = wal.synced();
                 self.wal = Some(wal);
+                if let Ok(LogEvent::SnapshotSaved { set_aside, .. }) = &result
+                    && *set_aside == self.corrupt
+                {
+                    self.corrupt = None;
+                }
                 match result {
                     Ok(event) => LogStep::Event(event),
                     Err(error) => LogStep::Failed(error),
@@ -121,10 +169,11 @@ impl LogStage {
 
     fn start(&mut self, task: LogTask) {
         let mut wal = self.wal.take().expect("the log is here while no job runs");
-        let (disk, snap_dir, retention) = (self.disk.clone(), self.snap_dir.clone(), self.retention);
+        let (disk, files, retention, corrupt) =
+            (self.disk.clone(), self.files.clone(), self.retention, self.corrupt);
         self.job = Some(match task {
             LogTask::Persist(persist) => Job::new(move |cx| async move {
-                let saved = save_batch(&cx, &*disk, &snap_dir, &mut wal, *persist).await;
+                let saved = save_batch(&cx, &*disk, &files.snap_dir, &mut wal, *persist).await;
                 (wal, saved)
             }),
             LogTask::Read(read) => Job::new(move |cx| async move {
@@ -132,9 +181,18 @@ impl LogStage {
                 let entries = match wal.read_back(&cx, &wal::Wanted { from, until, bytes_max, terms }).await {
                     // Purged, after a snapshot.
                     Err(wal::Error::NoSegment { .. }) => Ok(Vec::new()),
+                    // A follower gets a snapshot instead.
+                    Err(error) => Finding::of_wal(&error).ok_or(error).map(|finding| {
+                        files.findings.lock().push(finding);
+                        Vec::new()
+                    }),
                     entries => entries,
                 };
                 (wal, entries.map(LogEvent::Read).map_err(|error| error.to_string()))
+            }),
+            LogTask::Leave(corrupt) => Job::new(move |cx| async move {
+                let left = wal.leave(&cx, corrupt).await;
+                (wal, left.map(|()| LogEvent::Left).map_err(|error| error.to_string()))
             }),
             LogTask::Close(hard_state) => Job::new(move |cx| async move {
                 let mut closed = wal.save(&cx, Some(&hard_state), &[]).await;
@@ -144,8 +202,8 @@ impl LogStage {
                 (wal, closed.map(|()| LogEvent::Closed).map_err(|error| error.to_string()))
             }),
             LogTask::Snapshot { hard_state, snapshot, until } => Job::new(move |cx| async move {
-                let dir = SnapDir { disk: &*disk, path: &snap_dir, retention };
-                let saved = save_snapshot(&cx, &dir, &mut wal, &hard_state, &snapshot, until).await;
+                let dir = SnapDir { disk: &*disk, files: &files, retention };
+                let saved = save_snapshot(&cx, &dir, &mut wal, &hard_state, &snapshot, until, corrupt).await;
                 (wal, saved)
             }),
         });
@@ -177,10 +235,14 @@ pub(crate) fn record_of(snapshot: &raftpb::Snapshot) -> walpb::Snapshot {
     walpb::Snapshot { index: *index, term: *term, conf_state: Some(conf_state.clone()) }
 }
 
+fn name_of(record: &walpb::Snapshot) -> SnapshotName {
+    SnapshotName { term: Term(record.term), index: LogIndex(record.index) }
+}
+
 /// Where `.snap` files go.
 struct SnapDir<'a> {
     disk: &'a dyn Disk,
-    path: &'a Path,
+    files: &'a LogFiles,
     retention: Retention,
 }
 
@@ -193,16 +255,29 @@ async fn save_snapshot(
     hard_state: &HardState,
     snapshot: &raftpb::Snapshot,
     until: LogIndex,
+    corrupt: Option<SegmentName>,
 ) -> Result<LogEvent, String> {
-    let SnapDir { disk, path, retention } = *dir;
+    let SnapDir { disk, files, retention } = *dir;
+    let (path, record) = (&files.snap_dir, record_of(snapshot));
+    let (name, previous) = (name_of(&record), files.snapshot.lock().take());
     // Old files that cannot be removed are an annoyance, not a danger; the next snapshot tries again. The new one comes on
     // top of those that are kept, as in etcd until it looks the next time.
     let _ = snap::purge(disk, path, retention.snapshots);
-    snap::save(cx, disk, path, snapshot).await.map_err(|error| error.to_string())?;
-    let saved = wal.save_snapshot(cx, Some(hard_state), &record_of(snapshot)).await;
+    // A repair may repeat the last snapshot, whose file a crash must not find half rewritten.
+    if previous != Some(name) || snap::verify(disk, path, name).is_err() {
+        snap::save(cx, disk, path, snapshot).await.map_err(|error| error.to_string())?;
+    }
+    *files.snapshot.lock() = Some(name);
+    let saved = wal.save_snapshot(cx, Some(hard_state), &record).await;
     saved.map_err(|error| error.to_string())?;
+    let mut set_aside = None;
+    if let Some(corrupt) = corrupt
+        && wal.release_corrupt(cx, corrupt, &record).await.map_err(|error| error.to_string())?
+    {
+        set_aside = wal.set_aside(cx, corrupt, retention.wals == 0).await.is_ok().then_some(corrupt);
+    }
     wal.release_to(until);
     let _ = wal.purge(cx, retention.wals).await;
     let _ = snap::remove_databases_below(disk, path, LogIndex(snapshot.metadata.index));
-    Ok(LogEvent::SnapshotSaved { metadata: snapshot.metadata.clone(), until })
+    Ok(LogEvent::SnapshotSaved { metadata: snapshot.metadata.clone(), until, set_aside })
 }

@@ -16,6 +16,7 @@ use crate::publisher::Publisher;
 use crate::quarantine::Quarantine;
 use crate::reads::{self, Reads};
 use crate::replica::{Phase, Replica};
+use crate::scrub::{ScrubPace, Scrubber};
 use crate::shutdown::Shutdown;
 use crate::slow_disk::SlowDisk;
 use crate::ticker::Ticker;
@@ -238,6 +239,11 @@ impl Member {
 
     pub(crate) fn id(&self) -> MemberId {
         self.replica.settings.own
+    }
+
+    /// The background scrub of this boot's files. Send [`Input::Wake`] when it finds corruption.
+    pub fn scrubber(&self, pace: ScrubPace, now: u64) -> Scrubber {
+        Scrubber::new(self.persistence.files(), pace, now)
     }
 
     /// Where consensus stands.

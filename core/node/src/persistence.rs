@@ -5,7 +5,9 @@ use crate::io::{Note, Output};
 use crate::log::{LogEvent, LogStage, LogStep, LogTask};
 use crate::replica::{Phase, Replica};
 use crate::transfer::Transfers;
+use crate::wal_repair::{LogFiles, WalRepair};
 use proto::raftpb::Snapshot;
+use std::sync::Arc;
 use types::LogIndex;
 use vfs::Effect;
 
@@ -21,6 +23,7 @@ enum Wait {
 /// Invariant: there is at most one effect, and the stage is not stepped until its result has come.
 pub(crate) struct Persistence {
     stage: LogStage,
+    repair: WalRepair,
     waits: Option<Wait>,
     /// The effect, until it is handed to the driver.
     effect: Option<Effect>,
@@ -30,7 +33,11 @@ pub(crate) struct Persistence {
 
 impl Persistence {
     pub fn new(stage: LogStage) -> Self {
-        Self { stage, waits: None, effect: None, began_at: None }
+        Self { stage, repair: WalRepair::default(), waits: None, effect: None, began_at: None }
+    }
+
+    pub fn files(&self) -> Arc<LogFiles> {
+        self.stage.files.clone()
     }
 
     pub fn is_idle(&self) -> bool {
@@ -84,7 +91,7 @@ impl Persistence {
     /// Works up to the next effect and requests it; returns whether Raft has news. Effects are requested only here, at the
     /// end of a pass, so that a leader sends heartbeats between the fsyncs of a snapshot.
     pub fn advance(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
-        let has_news = self.step(replica, transfers, Ok(()));
+        let has_news = self.repair.advance(replica, &mut self.stage) | self.step(replica, transfers, Ok(()));
         if let Some(effect) = self.effect.take() {
             self.began_at = Some(now);
             replica.outbox.push(Output::PerformLog(effect));
@@ -109,6 +116,9 @@ impl Persistence {
                 }
                 LogStep::Event(event) => {
                     has_news = true;
+                    if matches!(event, LogEvent::SnapshotSaved { .. }) {
+                        self.repair.snapshot_saved(replica, &self.stage);
+                    }
                     take_event(replica, transfers, event);
                 }
                 LogStep::Continue => {
@@ -131,10 +141,11 @@ fn take_event(replica: &mut Replica, transfers: &mut Transfers, event: LogEvent)
                 replica.outbox.halt(error.to_string());
             }
         }
-        LogEvent::SnapshotSaved { metadata, until } => {
+        LogEvent::SnapshotSaved { metadata, until, .. } => {
             replica.outbox.push(Output::Note(Note::SnapshotSaved(LogIndex(metadata.index))));
             replica.raft.compact(Snapshot { data: None, metadata }, until);
         }
+        LogEvent::Left => {}
         LogEvent::Closed => {
             replica.enter(Phase::Ended);
             replica.outbox.push(Output::Stopped);

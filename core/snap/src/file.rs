@@ -7,7 +7,7 @@ use prost::Message as _;
 use proto::{raftpb, walpb};
 use std::path::{Path, PathBuf};
 use types::{LogIndex, Term};
-use vfs::{Cx, Disk, OpenMode};
+use vfs::{Cx, Disk, File, OpenMode};
 
 /// Writes `snapshot` to its file in `dir`, and returns when file and name are durable.
 ///
@@ -44,10 +44,24 @@ async fn write(cx: &Cx, disk: &dyn Disk, dir: &Path, path: &Path, content: &[u8]
 /// # Errors
 /// [`Error::Corrupt`], [`Error::Disk`].
 pub fn load(disk: &dyn Disk, path: &Path) -> Result<raftpb::Snapshot> {
+    load_with(disk, path, File::read_at)
+}
+
+/// Checks the file `name` in `dir`, bypassing the page cache where possible.
+///
+/// # Errors
+/// [`Error::Corrupt`], [`Error::Disk`].
+pub fn verify(disk: &dyn Disk, dir: &Path, name: SnapshotName) -> Result<()> {
+    load_named(disk, &dir.join(name.to_string()), name, File::read_uncached_at).map(drop)
+}
+
+type Read = fn(&(dyn File + 'static), u64, &mut [u8]) -> vfs::Result<usize>;
+
+fn load_with(disk: &dyn Disk, path: &Path, read: Read) -> Result<raftpb::Snapshot> {
     let file = disk.open(path, OpenMode::Read)?;
     let len = usize::try_from(file.len()?).expect("a file's length fits the address space of 64 bits");
     let mut content = vec![0; len];
-    let read = file.read_at(0, &mut content)?;
+    let read = read(&*file, 0, &mut content)?;
     content.truncate(read);
     decode(Bytes::from(content)).map_err(|(expected, found)| Error::Corrupt {
         path: path.to_owned(),
@@ -109,7 +123,7 @@ pub async fn load_newest_available(
     let mut loaded = Loaded::default();
     for name in names.into_iter().rev() {
         let path = dir.join(name.to_string());
-        match load_named(disk, &path, name) {
+        match load_named(disk, &path, name, File::read_at) {
             Ok(snapshot) => {
                 loaded.snapshot = Some(snapshot);
                 break;
@@ -125,8 +139,8 @@ pub async fn load_newest_available(
     Ok(loaded)
 }
 
-fn load_named(disk: &dyn Disk, path: &Path, name: SnapshotName) -> Result<raftpb::Snapshot> {
-    let snapshot = load(disk, path)?;
+fn load_named(disk: &dyn Disk, path: &Path, name: SnapshotName, read: Read) -> Result<raftpb::Snapshot> {
+    let snapshot = load_with(disk, path, read)?;
     let found = name_of(&snapshot.metadata);
     if found == name {
         return Ok(snapshot);

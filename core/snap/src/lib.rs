@@ -20,7 +20,7 @@ pub use directory::{
     SnapshotName, database_name, purge, remove_above, remove_databases_below, remove_temporaries,
 };
 pub use error::{Error, Result};
-pub use file::{Broken, Loaded, load, load_newest_available, save};
+pub use file::{Broken, Loaded, load, load_newest_available, save, verify};
 
 #[cfg(doc)]
 use proto::raftpb;

@@ -43,6 +43,8 @@ pub struct Extensions {
     pub(crate) url_discovery: Option<v2discovery::Discovery>,
     /// `--fast-failover=false`.
     pub(crate) disables_fast_failover: bool,
+    /// `--scrub-interval` and `--scrub-bytes-per-second`.
+    pub(crate) scrub: Option<node::ScrubPace>,
     /// `--batch-interval`.
     pub(crate) batch_interval: Option<Duration>,
     /// `--slow-disk-transfer=false`.
@@ -63,6 +65,7 @@ impl Extensions {
             introduction: None,
             url_discovery: v2discovery::Discovery::of(config),
             disables_fast_failover: !config.settings.bool("fast-failover"),
+            scrub: crate::scrub_thread::pace(config),
             batch_interval: Some(config.settings.duration("batch-interval").as_duration()),
             disables_slow_disk_transfer: !config.settings.bool("slow-disk-transfer"),
             enables_v2: serves_v2 && prefix.is_empty(),

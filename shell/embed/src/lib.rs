@@ -37,6 +37,7 @@ mod raft_loop;
 mod rejoin;
 mod repair;
 mod running;
+mod scrub_thread;
 mod security;
 mod srv_discovery;
 mod startup_log;

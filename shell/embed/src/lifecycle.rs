@@ -4,6 +4,7 @@ use crate::backend_log::BackendLog;
 use crate::backend_thread::{self, BackendQueue};
 use crate::embedded::Extensions;
 use crate::fail_points::reach;
+use crate::scrub_thread::ScrubThread;
 use node::{BootConfig, BootError, Booted, CarryOver, Repair};
 use std::io;
 use std::sync::Arc;
@@ -90,6 +91,8 @@ impl NodeFactory {
         }
         os::purge_heap();
         tracing::info!("current-rev" = booted.info.revision, "kvstore restored");
+        let scrub =
+            ScrubThread::spawn(self.extensions.scrub, &booted.member, member.clone(), self.disk.clone())?;
         let backend = Arc::new(BackendQueue::default());
         let writer = backend_thread::spawn(
             booted.writer,
@@ -101,6 +104,7 @@ impl NodeFactory {
         )?;
         Ok(RunningNode {
             writer: WriterThread { queue: backend.clone(), thread: Some(writer) },
+            scrub,
             node: booted.member,
             backend,
         })
@@ -130,6 +134,7 @@ impl NodeFactory {
 pub(crate) struct RunningNode {
     /// Dropped first, so that the WAL stays locked while the backend is written.
     writer: WriterThread,
+    scrub: ScrubThread,
     pub node: node::Member,
     pub backend: Arc<BackendQueue>,
 }
@@ -137,6 +142,7 @@ pub(crate) struct RunningNode {
 impl RunningNode {
     /// Closes everything once the writer's step under way is done.
     pub fn end(self) -> CarryOver {
+        drop(self.scrub);
         drop(self.writer);
         self.node.into_carry_over()
     }

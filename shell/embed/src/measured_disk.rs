@@ -144,6 +144,10 @@ impl File for MeasuredFile {
         self.file.set_path(path);
     }
 
+    fn read_uncached_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize> {
+        self.file.read_uncached_at(offset, buf)
+    }
+
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize> {
         self.file.read_at(offset, buf)
     }

@@ -24,6 +24,18 @@ pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &Boot
         Event::ApplyFailed { request, refusal } => {
             warn!(?took, request, response = "", error = internal_text(refusal), "failed to apply request");
         }
+        Event::WalCorrupt { path, offset, reason } => {
+            member.stats.repair.detected.add(1);
+            error!(path = %path.display(), offset, error = reason, "detected WAL corruption");
+        }
+        Event::SnapFileCorrupt { path, reason } => {
+            member.stats.repair.detected.add(1);
+            error!(path = %path.display(), error = reason, "detected snap file corruption");
+        }
+        Event::WalRepaired { files } => {
+            member.stats.repair.repaired.add(files.len() as u64);
+            info!(?files, "repaired the WAL and snap files");
+        }
         Event::QuotaExceeded => {
             let quota = member.limits.quota.reported().unsigned_abs();
             warn!(

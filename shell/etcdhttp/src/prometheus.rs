@@ -8,6 +8,7 @@ mod disk;
 mod network;
 mod process;
 mod runtime;
+mod scrub;
 mod server;
 mod store;
 
@@ -63,6 +64,7 @@ fn page(member: &Member, site: &Site) -> Page {
     server::write(&mut page, &sources);
     store::write(&mut page, &sources);
     disk::write(&mut page, &sources);
+    scrub::write(&mut page, &sources);
     network::write(&mut page, &sources);
     calls::write(&mut page, &sources);
     debugging::write(&mut page, &sources);

@@ -267,6 +267,13 @@ impl File for RealFile {
         self.open.read_at(offset, buf)
     }
 
+    fn read_uncached_at(&self, offset: u64, buf: &mut [u8]) -> Result<usize> {
+        match crate::direct_read::read(self.open.fd(), offset, buf) {
+            Some(read) => read.map_err(|cause| self.open.error("read", cause)),
+            None => self.read_at(offset, buf),
+        }
+    }
+
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()> {
         let mut done = 0;
         while done < data.len() {

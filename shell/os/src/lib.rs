@@ -7,6 +7,7 @@
 
 pub mod clock;
 mod deferred_close;
+mod direct_read;
 mod disk;
 pub mod entropy;
 mod errno;

@@ -43,6 +43,16 @@ pub(crate) fn open_to_write(
     })
 }
 
+/// Keeps a member from starting on `path`, whatever its content; `None` if it cannot be opened. Waits as [`open`] does.
+pub(crate) fn lock_shared(
+    path: &Path,
+    lock_timeout: Duration,
+) -> Result<Option<Arc<dyn vfs::File>>, Failure> {
+    let Ok(file) = RealDisk::new().open(path, vfs::OpenMode::Read) else { return Ok(None) };
+    unlocked(path, lock_timeout, || Ok(file.try_lock(vfs::LockKind::FlockShared)?))?;
+    Ok(Some(file))
+}
+
 fn check_exists(disk: &dyn Disk, path: &Path) -> Result<(), Failure> {
     if disk.exists(path).map_err(Failure::error)? {
         return Ok(());

@@ -21,6 +21,7 @@ mod sample;
 mod security;
 mod status;
 mod tree;
+mod verify;
 mod version;
 
 pub use cli::{self, format};

@@ -1,7 +1,7 @@
 //! Every command of the original, and the global flags.
 
 use crate::cli::{COMPLETION, Command, Flag, Program};
-use crate::{backup, check, defrag, hashkv, migrate, preflight, restore, status, version};
+use crate::{backup, check, defrag, hashkv, migrate, preflight, restore, status, verify, version};
 
 /// `etcdutl`.
 pub(crate) static PROGRAM: Program =
@@ -32,6 +32,7 @@ static ROOT: Command = Command {
             commands: &[restore::COMMAND, status::COMMAND],
             ..Command::EMPTY
         },
+        verify::COMMAND,
         version::COMMAND,
     ],
     ..Command::EMPTY

@@ -14,6 +14,20 @@ use rafthttp::PeerStats;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Progress of the background scrub over one kind of file.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ScrubStats {
+    /// Bytes verified.
+    pub bytes: Counter,
+    /// Completed passes.
+    pub passes: Counter,
+    /// Of the latest pass.
+    pub percent: Counter,
+    /// When the last pass ended, in Unix seconds.
+    pub completed_at: Counter,
+}
+
 /// All counters of a member.
 #[derive(Debug, Default)]
 pub struct Stats {
@@ -25,6 +39,10 @@ pub struct Stats {
     pub member: MemberStats,
     /// Of the thread that drives the backend's writer.
     pub backend: BackendStats,
+    /// Of the scrub of the database.
+    pub database_scrub: ScrubStats,
+    /// Of the scrub of the WAL and the newest `.snap` file.
+    pub wal_scrub: ScrubStats,
     /// Of the log's disk.
     pub log: Arc<LogStats>,
     /// Writes and fsyncs of the WAL and the backend that have not returned.

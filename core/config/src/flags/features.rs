@@ -136,6 +136,20 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     Flag::new(
         Section::Own,
+        "scrub-interval",
+        Kind::Duration,
+        "1m0s",
+        "Minimum time between the starts of two background checks of the database and WAL; 0 disables them.",
+    ),
+    Flag::new(
+        Section::Own,
+        "scrub-bytes-per-second",
+        Kind::Uint,
+        "4194304",
+        "Read rate of the database scrub; the WAL scrub adds a quarter. 0 means unlimited.",
+    ),
+    Flag::new(
+        Section::Own,
         "network-threads",
         Kind::Uint,
         "0",

@@ -9,4 +9,5 @@ mod long_entries;
 mod old_releases;
 mod poison;
 mod requests;
+mod scrub;
 mod v2;

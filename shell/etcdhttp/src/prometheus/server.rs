@@ -87,9 +87,12 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
     )
     .value(member.snapshots_in_progress.get());
     let repair = &sources.member.stats.repair;
-    page.counter("oxetcd_corruption_detected_total", "Times the backend was found corrupt or missing.")
-        .value(repair.detected.get());
-    page.counter("oxetcd_corruption_repaired_total", "Times a corrupt or missing backend was replaced.")
+    page.counter(
+        "oxetcd_corruption_detected_total",
+        "Times the backend, the WAL or a snap file was found corrupt.",
+    )
+    .value(repair.detected.get());
+    page.counter("oxetcd_corruption_repaired_total", "Times a corrupt or missing file was replaced.")
         .value(repair.repaired.get());
     page.gauge(
         "oxetcd_corruption_repair_in_progress",

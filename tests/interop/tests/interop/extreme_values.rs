@@ -197,7 +197,7 @@ fn no_flag_or_argument_crashes_a_tool() {
             ["get" | "watch"] | ["user", "add"] => "k",
             ["lock"] => "k true",
             ["make-mirror"] => &mirror,
-            ["hashkv"] | ["snapshot", "status"] => "db",
+            ["hashkv" | "verify"] | ["snapshot", "status"] => "db",
             ["snapshot", "restore"] => "db --data-dir=new --mark-compacted --bump-revision=1",
             ["defrag" | "preflight"] => "--data-dir=old",
             ["migrate"] => "--data-dir=old --target-version=3.7",

@@ -41,6 +41,7 @@ mod protocols;
 mod refusals;
 mod rejoin;
 mod repair;
+mod scrub;
 mod session;
 mod snapshots;
 mod soak;

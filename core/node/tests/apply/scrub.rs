@@ -1,0 +1,146 @@
+//! The scrub's pace, and the repair of the WAL and `.snap` files under a running member.
+
+use crate::common::{Machine, config};
+use membership::{Change, Member};
+use node::offline_check::{self, Verdict};
+use node::{BootConfig, Event, Input, ScrubPace};
+use proto::raftpb::{Message, MessageType};
+use std::path::{Path, PathBuf};
+use stdx::prng::Prng;
+use vfs::mem::{Damage, MemDisk};
+use vfs::{Disk, OpenMode};
+
+const SECOND: u64 = 1_000_000_000;
+
+fn small() -> BootConfig {
+    BootConfig { segment_size_bytes: 4096, snapshot_count: 30, ..config() }
+}
+
+fn filled() -> Machine {
+    let mut machine = Machine::boot(MemDisk::new(), small()).unwrap();
+    for key in 0..40 {
+        machine.put(&key.to_string(), &"v".repeat(150));
+    }
+    machine.after_commit_interval();
+    machine
+}
+
+fn files(disk: &MemDisk, extension: &str) -> Vec<PathBuf> {
+    let paths = disk.files().into_iter().map(|(path, _)| path);
+    paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
+}
+
+fn flip(disk: &MemDisk, path: &Path) {
+    let byte = disk.content(path).unwrap()[40] ^ 4;
+    disk.open(path, OpenMode::ReadWrite).unwrap().write_at(40, &[byte]).unwrap();
+    disk.settle();
+}
+
+fn scrub_wal(machine: &Machine) {
+    let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 0 }, 0);
+    while !scrubber.step_wal(&machine.disk, 1).unwrap().has_completed_pass {}
+}
+
+fn verdict(disk: &MemDisk) -> Verdict {
+    let checks = offline_check::data_dir(&disk.kill(), Path::new("/data"), None, &mut |_, _, _| {});
+    checks.iter().map(|check| check.verdict).max().unwrap()
+}
+
+#[test]
+fn corrupt_segments_and_snap_files_are_repaired_idle_and_under_writes() {
+    for (extension, is_newest) in [("wal", true), ("wal", false), ("snap", true)] {
+        for puts in [0, 12] {
+            let mut machine = filled();
+            // An idle member's second snapshot has the index of the first.
+            for _ in 0..2 {
+                let files = files(&machine.disk, extension);
+                flip(&machine.disk, &files[if is_newest { files.len() - 1 } else { 0 }]);
+                scrub_wal(&machine);
+                machine.puts_left = puts;
+                machine.pass(1);
+                let events: Vec<_> = std::iter::from_fn(|| machine.member.poll_event()).collect();
+                let is_finding = |event: &&Event| {
+                    matches!(event, Event::WalCorrupt { .. } | Event::SnapFileCorrupt { .. })
+                };
+                assert_eq!(events.iter().filter(is_finding).count(), 1, "{events:?}");
+                assert!(matches!(events.last(), Some(Event::WalRepaired { .. })), "{events:?}");
+            }
+            let (revision, term) = (machine.put("last", "v"), machine.member.status().term);
+            assert_eq!(verdict(&machine.disk), Verdict::Verified);
+            let mut machine = Machine::boot(machine.disk.kill(), small()).unwrap();
+            assert_eq!(
+                (machine.put("next", "v"), machine.member.status().term.0),
+                (revision + 1, term.0 + 1)
+            );
+        }
+    }
+}
+
+#[test]
+fn a_power_loss_during_the_repair_loses_nothing() {
+    let mut machine = filled();
+    let tail = files(&machine.disk, "wal").pop().unwrap();
+    flip(&machine.disk, &tail);
+    scrub_wal(&machine);
+    // With the bit restored, whatever a boot misses is the repair's doing.
+    flip(&machine.disk, &tail);
+    machine.disk.record_images();
+    machine.pass(1);
+    assert_eq!(files(&machine.disk, "broken").len(), 1);
+    let mut rng = Prng::new(1);
+    for image in machine.disk.take_images() {
+        for damage in Damage::ALL {
+            let mut machine = Machine::boot(image.disk.crash(damage, &mut rng), small()).unwrap();
+            assert_eq!(machine.put("next", "v"), 42, "{damage:?}");
+        }
+    }
+}
+
+#[test]
+fn the_scrub_keeps_its_rate_and_rests_between_passes() {
+    let machine = filled();
+    let root = &machine.member.applier().file().root;
+    let mut scrubber =
+        machine.member.scrubber(ScrubPace { interval_ns: 60 * SECOND, bytes_per_second: 4096 }, 0);
+    let (mut passes, mut steps, mut earliest) = (0, 0, 0);
+    while scrubber.wake_at() < 240 * SECOND {
+        let now = scrubber.wake_at();
+        steps += 1;
+        assert!(scrubber.step_wal(&machine.disk, now).is_none_or(|step| !step.has_found_corruption));
+        if let Some(step) = scrubber.step_database(Some(root), now) {
+            assert!(now >= earliest && !step.has_found_corruption);
+            earliest = now + step.bytes / 4096 * SECOND;
+            passes += u32::from(step.has_completed_pass);
+        }
+    }
+    assert!(passes == 3 && (20..100).contains(&steps), "{passes} passes in {steps} steps");
+}
+
+#[test]
+fn an_unreadable_database_is_corrupt() {
+    let machine = filled();
+    let root = &machine.member.applier().file().root;
+    let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 0 }, 0);
+    (0..2).for_each(|op| machine.disk.fail_at(machine.disk.op_count() + op, vfs::ErrorKind::Other));
+    assert!(scrubber.step_database(Some(root), 1).unwrap().has_found_corruption);
+    assert!(root.corruption().is_some());
+}
+
+#[test]
+fn a_follower_gets_a_snapshot_if_its_entries_are_corrupt() {
+    let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
+    machine.put("k", "v");
+    flip(&machine.disk, &files(&machine.disk, "wal")[0]);
+    let (id, peer_urls) = (types::MemberId(7), vec!["http://m7:2380".to_owned()]);
+    machine.change(Change::Add(Member { id, peer_urls, is_learner: true, ..Member::default() })).unwrap();
+    let status = machine.member.status();
+    let (to, term, index) = (status.leader.unwrap().0, status.term.0, status.last.0 - 1);
+    for kind in [MessageType::MsgAppResp, MessageType::MsgHeartbeatResp] {
+        let message =
+            Message { r#type: kind as i32, from: id.0, to, term, index, reject: true, ..Message::default() };
+        machine.member.handle(Input::Message(Box::new(message)));
+        machine.after_commit_interval();
+    }
+    assert_eq!(machine.snapshots_for, [id]);
+    assert_eq!(verdict(&machine.disk), Verdict::Verified);
+}

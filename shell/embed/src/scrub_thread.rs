@@ -1,0 +1,75 @@
+//! The low-priority thread that drives the background scrub.
+
+use node::{Input, ScrubPace, ScrubProgress};
+use os::clock::{monotonic_ns, wall_ms};
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::Duration;
+use v3rpc::stats::ScrubStats;
+use v3rpc::{Member, ToNode};
+use vfs::Disk;
+
+/// Keeps a tiny `--scrub-interval` from spinning.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+
+/// `None` if the scrub is off.
+pub(crate) fn pace(config: &config::Config) -> Option<ScrubPace> {
+    let interval_ns = v3rpc::stats::nanoseconds(config.settings.duration("scrub-interval").as_duration());
+    let bytes_per_second = config.settings.uint("scrub-bytes-per-second");
+    (interval_ns > 0).then_some(ScrubPace { interval_ns, bytes_per_second })
+}
+
+/// Stops the thread when dropped, before the next boot changes the files.
+pub(crate) struct ScrubThread(Option<(Sender<()>, JoinHandle<()>)>);
+
+impl ScrubThread {
+    pub fn spawn(
+        pace: Option<ScrubPace>,
+        node: &node::Member,
+        member: Arc<Member>,
+        disk: Arc<dyn Disk>,
+    ) -> io::Result<Self> {
+        let Some(pace) = pace else { return Ok(Self(None)) };
+        let mut scrubber = node.scrubber(pace, monotonic_ns());
+        let (stop, stopped) = channel();
+        let thread = unwind::spawn_thread("scrub", move || {
+            os::process::give_way();
+            let until = |at: u64| Duration::from_nanos(at.saturating_sub(monotonic_ns())).max(PAUSE_MIN);
+            while stopped.recv_timeout(until(scrubber.wake_at())) == Err(RecvTimeoutError::Timeout) {
+                let now = monotonic_ns();
+                report(scrubber.step_wal(&*disk, now), &member.stats.wal_scrub, &member);
+                let root = member.view().map(|view| view.state.store.data().file().root.clone());
+                report(scrubber.step_database(root.as_ref(), now), &member.stats.database_scrub, &member);
+            }
+        })?;
+        Ok(Self(Some((stop, thread))))
+    }
+}
+
+impl Drop for ScrubThread {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            // Its own panic was reported to the scope.
+            drop(thread.join());
+        }
+    }
+}
+
+fn report(progress: Option<ScrubProgress>, stats: &ScrubStats, member: &Member) {
+    let Some(progress) = progress else { return };
+    stats.bytes.add(progress.bytes);
+    stats.percent.set(progress.percent);
+    if progress.has_completed_pass {
+        stats.passes.add(1);
+        stats.completed_at.set(wall_ms() / 1000);
+    }
+    if progress.has_found_corruption {
+        member.proposer.push(ToNode::FromPeers(Input::Wake, None));
+    }
+    if let Some(error) = progress.error {
+        tracing::warn!(error, "failed to scrub; retrying at the next pass");
+    }
+}

@@ -1,0 +1,87 @@
+//! The scrub of a running member's WAL, and `etcdutl verify`.
+
+use interop::{Place, Programs, contents};
+use serde_json::Value;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+const NEEDED: &[&str] = &["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7"];
+const VALUE: &str = "a-value-to-find";
+
+fn ctl(programs: &Programs, place: &Place, arguments: &[&str]) -> String {
+    programs.run("etcdctl-3.7", &[&["--endpoints", &place.endpoint()], arguments].concat()).expect_success()
+}
+
+/// Flips a bit in each copy of [`VALUE`].
+fn flip(path: &Path) {
+    let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
+    let mut bytes = vec![0; 128 << 10];
+    let read = file.read_at(&mut bytes, 0).unwrap();
+    for at in (0..read).filter(|at| bytes[*at..].starts_with(VALUE.as_bytes())) {
+        file.write_all_at(&[bytes[at] ^ 2], at as u64).unwrap();
+    }
+}
+
+#[track_caller]
+fn verify(programs: &Programs, path: &Path, status: &str) -> Value {
+    let outcome = programs.run("etcdutl", &["verify", "-w", "json", path.to_str().unwrap()]);
+    let report: Value = serde_json::from_str(&outcome.stdout).expect(&outcome.stderr);
+    assert_eq!(
+        (report["status"].as_str(), outcome.code()),
+        (Some(status), i32::from(status == "corrupt")),
+        "{report}"
+    );
+    report
+}
+
+#[test]
+fn a_running_member_repairs_its_wal_and_go_opens_the_result() {
+    let Some(programs) = Programs::find(NEEDED) else { return };
+    let place = Place::new("scrub-wal");
+    let mut server = place.start(&programs.path("etcd"), &["--scrub-interval=20ms"]);
+    ctl(&programs, &place, &["put", "k", VALUE]);
+    flip(&place.data().join("member/wal/0000000000000000-0000000000000000.wal"));
+    server.wait_for("detected WAL corruption");
+    server.wait_for("repaired the WAL");
+    server.kill();
+    verify(&programs, &place.data(), "ok");
+
+    let server =
+        place.start(&programs.path("etcd-3.7"), &["--heartbeat-interval=10", "--election-timeout=100"]);
+    assert!(ctl(&programs, &place, &["get", "k"]).contains(VALUE));
+    let backup = place.path().join("backup");
+    ctl(&programs, &place, &["snapshot", "save", backup.to_str().unwrap()]);
+    server.stop();
+    verify(&programs, &place.data(), "partial");
+    verify(&programs, &backup, "partial");
+    flip(&backup);
+    verify(&programs, &backup, "corrupt");
+}
+
+#[test]
+fn verify_names_file_place_and_remedy_and_changes_nothing() {
+    let Some(programs) = Programs::find(NEEDED) else { return };
+    let place = Place::new("verify");
+    let (data, backup) = (place.data(), place.path().join("backup"));
+    let server = place.start(&programs.path("etcd"), &[]);
+    ctl(&programs, &place, &["put", "k", VALUE]);
+    ctl(&programs, &place, &["snapshot", "save", backup.to_str().unwrap()]);
+    let running = programs.run("etcdutl", &["verify", "--timeout=1ms", data.to_str().unwrap()]);
+    assert!(running.code() == 1 && running.stderr.contains("in use"), "{running:?}");
+    server.stop();
+    verify(&programs, &backup, "ok");
+    verify(&programs, &data, "ok");
+
+    let files = [("member/snap/db", "page"), ("member/wal/0000000000000000-0000000000000000.wal", "offset")];
+    for (file, _) in files {
+        flip(&data.join(file));
+    }
+    let before = contents(&data);
+    let report = verify(&programs, &data, "corrupt");
+    for (position, (file, unit)) in files.into_iter().enumerate() {
+        let check = &report["checks"][position];
+        assert_eq!(check["file"].as_str(), data.join(file).to_str());
+        assert!(check[unit].is_u64() && check["remedy"].is_string(), "{check}");
+    }
+    assert!(contents(&data) == before);
+}
