@@ -4,6 +4,7 @@
 //! mistake is cheapest to find. Nothing here is part of the product.
 
 mod advisories;
+mod bit_flips;
 mod ci;
 mod codegen;
 mod compare;
@@ -72,6 +73,8 @@ enum Task {
         #[arg(long, default_value_t = 20)]
         losses: u32,
     },
+    /// Flips bits in stopped members, and kills members and alternates them with Go etcd; no wrong response or false alarm is allowed.
+    BitFlips(bit_flips::Options),
     /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
     Patroni,
     /// Migrates the cluster of a real kube-apiserver from Go etcd to the dist build (or OXETCD_BIN) and back, under load.
@@ -158,6 +161,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Interop { filter } => interop::run(filter.as_deref()),
         Task::Soak { minutes } => interop::soak(minutes),
         Task::LeaderLosses { losses } => interop::leader_losses(losses),
+        Task::BitFlips(options) => bit_flips::run(&options),
         Task::Patroni => patroni::run(),
         Task::Kubernetes { from } => kubernetes::run(&from),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),

@@ -61,13 +61,20 @@ const BENCHMARK_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "kubernetes-driver", module: "kubernetes", package: "." },
 ];
 
+/// Not part of CI, so built on demand.
+const BIT_FLIPS: GoProgram =
+    GoProgram { name: "bitflips", module: "interop/go/v3.7", package: "./cmd/bitflips" };
+
 /// Builds one Go program and returns its path.
 ///
 /// # Errors
 /// When there is none of that name, or the build fails.
 pub fn go_program(name: &str) -> anyhow::Result<PathBuf> {
-    let mut programs =
-        GO_PROGRAMS.iter().chain(OWN_GO_PROGRAMS).chain(BENCHMARK_PROGRAMS).chain([&LAST_RELEASE]);
+    let mut programs = GO_PROGRAMS
+        .iter()
+        .chain(OWN_GO_PROGRAMS)
+        .chain(BENCHMARK_PROGRAMS)
+        .chain([&LAST_RELEASE, &BIT_FLIPS]);
     let program =
         programs.find(|program| program.name == name).with_context(|| format!("no Go program {name}"))?;
     let bin = directory().join("bin");
