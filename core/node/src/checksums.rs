@@ -28,7 +28,6 @@ pub(crate) async fn rebuild(cx: &Cx, db: &mut bolt::Db, paths: &Paths) -> bolt::
 
 /// Durably discards the checksums of a database that is being replaced. The file stays, empty, because without it boot would
 /// not verify the new database against its seal.
-#[allow(dead_code, reason = "for repair")]
 pub(crate) async fn discard(cx: &Cx, disk: &dyn Disk, paths: &Paths) -> vfs::Result<()> {
     let file = match disk.open(&path(paths), OpenMode::Create { mode: 0o600 }) {
         // Another user's file, which boot replaces.

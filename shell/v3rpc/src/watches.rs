@@ -154,7 +154,7 @@ impl Watches {
     async fn fail_during_repairs(self: Rc<Self>, local: Rc<Local>) {
         loop {
             local.member().quarantined().await;
-            self.fail_all(&Status::new(Code::Unavailable, "etcdserver: the backend is being repaired"));
+            self.fail_all(&repairing());
         }
     }
 
@@ -199,6 +199,11 @@ impl Watches {
             local.member().proposer.push(ToNode::ShowViews { thread: local.thread(), is_shown });
         }
     }
+}
+
+/// Not `no leader`, on which Go's client gives a watch up instead of resuming it.
+fn repairing() -> Status {
+    Status::new(Code::Unavailable, "etcdserver: the backend is being repaired")
 }
 
 /// Sends a message to a client, in fragments of the given size if need be.
@@ -274,7 +279,7 @@ impl Stream {
     }
 
     fn open(local: &Rc<Local>, target: Target) -> Result<Self, Status> {
-        let (watches, view) = (local.watches(), local.view()?);
+        let (watches, view) = (local.watches(), local.view().map_err(|_| repairing())?);
         let mut hub = watches.hub.borrow_mut();
         let hub = match &mut *hub {
             Some(hub) => hub,

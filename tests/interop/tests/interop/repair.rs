@@ -71,6 +71,7 @@ fn a_member_with_an_incomplete_wal_heals_from_go_peers() {
         programs.probe(&["fill", "--endpoint", &cluster.endpoint(0), "--ops=250"]);
         cluster.run(2, &own, &[]);
         let endpoint = cluster.endpoint(2);
+        assert_eq!(value_at(&programs, &endpoint), "");
         ask(&programs, &endpoint, &["put", "rots", VALUE]);
         assert!(save(&programs, &endpoint, &cluster.data(2).with_extension("good")));
 
@@ -102,7 +103,7 @@ fn a_sole_member_heals_from_its_wal_unless_it_was_restored() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", "etcdutl-3.7", "probe"]) else { return };
     let (own, place) = (ours("etcd"), Place::new("rotten-alone"));
     let (endpoint, data, backup) = (place.endpoint(), place.data(), place.data().with_extension("good"));
-    let mut server = place.start(&own, &["--snapshot-count=50"]);
+    let mut server = place.start(&own, &["--snapshot-count=50", "--network-threads=1"]);
     programs.probe(&["fill", "--endpoint", &endpoint, "--ops=300", "--compact"]);
     let put = ask(&programs, &endpoint, &["put", "rots", VALUE, "-w=fields"]);
     let revision =
@@ -110,7 +111,7 @@ fn a_sole_member_heals_from_its_wal_unless_it_was_restored() {
     let before = programs.probe(&["dump", "--endpoint", &endpoint]);
     assert!(save(&programs, &endpoint, &backup));
     rot(&data);
-    // A watcher that reads the history finds it, and resumes by itself after the repair.
+    // A watcher that reads the history finds it, and its thread serves watches again after the repair.
     let mut watch = std::process::Command::new("timeout");
     watch.arg("60").arg(programs.path("etcdctl-3.7")).args([
         "--endpoints",
@@ -120,9 +121,13 @@ fn a_sole_member_heals_from_its_wal_unless_it_was_restored() {
         "--rev",
         revision,
     ]);
-    let seen = watch.args(["--", "false"]).output().expect("it runs").stdout;
-    assert_eq!(String::from_utf8_lossy(&seen), format!("PUT\nrots\n{VALUE}\n"));
+    watch.args(["--", "false"]);
+    let mut seen = || String::from_utf8_lossy(&watch.output().expect("it runs").stdout).into_owned();
+    let event = format!("PUT\nrots\n{VALUE}\n");
+    assert!([String::new(), event.clone()].contains(&seen()));
     server.wait_for("repaired the backend");
+    assert_eq!(value_at(&programs, &endpoint), VALUE);
+    assert_eq!(seen(), event);
     assert_eq!(programs.probe(&["dump", "--endpoint", &endpoint]), before);
     server.stop();
 
