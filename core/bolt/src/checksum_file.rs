@@ -49,12 +49,13 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    /// Reads the entries below `high_water`; `None` if the file is missing. What cannot be read counts as invalid.
+    /// Reads the entries below `high_water`; `None` for the operator's override. What cannot be read counts as invalid.
     pub fn read(disk: &dyn Disk, path: &Path, high_water: PageId) -> Option<Self> {
-        let file = match disk.open(path, OpenMode::Read) {
-            Ok(file) => file,
-            Err(error) => return (error.kind != ErrorKind::NotFound).then(Self::default),
-        };
+        let Ok(file) = disk.open(path, OpenMode::Read) else { return Some(Self::default()) };
+        let mut start = [0; 6];
+        if file.read_at(0, &mut start).is_ok() && start == *b"accept" {
+            return None;
+        }
         let Some(header) = read_block(&*file, 0).and_then(|block| Header::decode(&block)) else {
             return Some(Self::default());
         };

@@ -18,20 +18,22 @@ use vfs::{Disk, File, LockKind, OpenMode};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Rebuild {
-    /// There is no checksum file. The pages are accepted as they are.
-    Missing,
+    /// The operator has written `accept` into the checksum file. The pages are accepted as they are.
+    Accepted,
     /// A program without checksums committed last. The pages are accepted as they are.
     ForeignCommit,
-    /// The checksum file is invalid or describes another state. The pages match their seal.
+    /// The checksum file is missing, invalid or describes another state. The pages match their seal.
     Outdated,
 }
 
 impl fmt::Display for Rebuild {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Missing => "the checksum file was missing",
+            Self::Accepted => "the checksum file said to accept the database unverified",
             Self::ForeignCommit => "another program wrote the database last",
-            Self::Outdated => "the checksum file was outdated or invalid; the database passed verification",
+            Self::Outdated => {
+                "the checksum file was missing, outdated or invalid; the database passed verification"
+            }
         })
     }
 }
@@ -48,7 +50,7 @@ pub(crate) struct Expected<'a> {
 impl Expected<'_> {
     /// Judges a walk that ended with `walked` and computed `found`.
     pub fn check<T>(&self, walked: Result<T>, found: &Checksums) -> Result<(T, Option<Rebuild>)> {
-        let Some(stored) = &self.stored else { return Ok((walked?, Some(Rebuild::Missing))) };
+        let Some(stored) = &self.stored else { return Ok((walked?, Some(Rebuild::Accepted))) };
         if let Some(header) = &stored.header {
             self.check_metas(header)?;
         }

@@ -144,7 +144,7 @@ fn another_file_or_writer_is_no_alarm_even_at_the_same_txid() {
 }
 
 #[test]
-fn a_corrupt_checksum_file_is_rebuilt_and_hides_nothing_but_a_removed_one_does() {
+fn a_corrupt_or_missing_checksum_file_hides_nothing_but_the_override_does() {
     let (disk, _db) = filled(b"ab");
     for at in (0..8192).step_by(61) {
         let disk = disk.kill();
@@ -153,7 +153,12 @@ fn a_corrupt_checksum_file_is_rebuilt_and_hides_nothing_but_a_removed_one_does()
         flip_value(&disk, b'b');
         corrupt_page(open(&disk));
         disk.remove_file(Path::new(SUMS)).unwrap();
-        assert_eq!(open(&disk).unwrap().checksum_rebuild(), Some(Rebuild::Missing));
+        corrupt_page(open(&disk));
+        disk.open(Path::new(SUMS), OpenMode::Create { mode: 0o600 })
+            .unwrap()
+            .write_at(0, b"accept\n")
+            .unwrap();
+        assert_eq!(open(&disk).unwrap().checksum_rebuild(), Some(Rebuild::Accepted));
         assert_eq!(open(&disk).unwrap().checksum_rebuild(), None);
     }
 }

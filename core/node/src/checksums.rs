@@ -3,7 +3,7 @@
 use crate::event::Event;
 use crate::paths::Paths;
 use std::path::{Path, PathBuf};
-use vfs::{Cx, Disk, OpenMode};
+use vfs::Cx;
 
 /// In `member/`: Go etcd warns about unknown files in `snap/`, `wal/` and the data directory itself.
 const FILE_NAME: &str = "db.checksums";
@@ -24,17 +24,4 @@ pub(crate) async fn rebuild(cx: &Cx, db: &mut bolt::Db, paths: &Paths) -> bolt::
         Ok(()) => Event::ChecksumsRebuilt { path: path(paths), reason },
         Err(error) => Event::ChecksumsNotSaved(error),
     }))
-}
-
-/// Durably discards the checksums of a database that is being replaced. The file stays, empty, because without it boot would
-/// not verify the new database against its seal.
-pub(crate) async fn discard(cx: &Cx, disk: &dyn Disk, paths: &Paths) -> vfs::Result<()> {
-    let file = match disk.open(&path(paths), OpenMode::Create { mode: 0o600 }) {
-        // Another user's file, which boot replaces.
-        Err(error) if error.kind == vfs::ErrorKind::PermissionDenied => return Ok(()),
-        opened => opened?,
-    };
-    file.set_len(0)?;
-    cx.sync_data(&file).await?;
-    cx.sync_dir(&paths.member).await
 }

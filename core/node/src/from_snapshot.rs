@@ -300,8 +300,11 @@ async fn make_log(
 /// Opens the copy and reads all of it.
 async fn open(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path) -> bolt::Result<(bolt::Db, Scan)> {
     let mut scan = Scan::default();
-    let mut visit = |bucket: &[u8], key: &[u8], value: &[u8]| scan.visit(bucket, key, value);
-    let db = bolt::Db::open(cx, disk, path, bolt::Options::default(), &mut visit).await?;
+    // Its commits are sealed, so that the first boot verifies it. That boot also writes the checksum file.
+    let absent = path.with_extension("checksums");
+    let mut db =
+        bolt::Db::open_checksummed(cx, disk, path, &absent, bolt::Options::default(), &mut scan).await?;
+    db.detach_checksum_file();
     Ok((db, scan))
 }
 

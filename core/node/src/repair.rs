@@ -224,7 +224,6 @@ impl Repair {
             cx.sync_dir(&aside).await?;
             cx.sync_dir(&paths.snap).await?;
         }
-        crate::checksums::discard(cx, disk, paths).await?;
         cx.rename(new, &paths.db).await?;
         Ok(cx.sync_dir(&paths.snap).await?)
     }

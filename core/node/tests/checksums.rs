@@ -52,7 +52,7 @@ fn a_rejected_directory_stays_unchanged() {
     assert!(verify_database(&disk, Path::new(DB), &mut |_, _| {}).is_err());
     assert_eq!(disk.digest(), before);
 
-    disk.remove_file(Path::new(SUMS)).unwrap();
+    disk.open(Path::new(SUMS), OpenMode::Truncate { mode: 0o600 }).unwrap().write_at(0, b"accept").unwrap();
     let before = disk.digest();
     let held = BootConfig { hold: Some("3.5.0".parse().unwrap()), ..config() };
     assert!(matches!(Machine::boot(disk.clone(), held), Err(BootError::Refused { .. })));
