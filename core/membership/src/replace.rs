@@ -101,9 +101,9 @@ impl Replacement {
 
     /// The replacement of a member without a usable WAL by itself; to be derived from each observation. The only identity
     /// that it may take is that of a learner that has never started, and is not the `fenced` one.
-    pub fn of_self(name: &str, peer_urls: &[String], fenced: Option<MemberId>, members: &[Member]) -> Self {
+    pub fn of_self(peer_urls: &[String], fenced: Option<MemberId>, members: &[Member]) -> Self {
         let own = members.iter().find(|member| shares_url(&member.peer_ur_ls, peer_urls));
-        let own = own.or_else(|| members.iter().find(|member| !name.is_empty() && member.name == name));
+        let own = own.or_else(|| members.iter().find(|member| fenced == Some(MemberId(member.id))));
         let old = own.filter(|own| !is_unstarted_learner(own) || fenced == Some(MemberId(own.id)));
         Self { old: old.map(|old| MemberId(old.id)), peer_urls: peer_urls.to_vec(), is_forced: false }
     }
@@ -150,7 +150,13 @@ pub fn awaits_first_start(peer_urls: &[String], lists: &[Vec<crate::Member>]) ->
     let is_awaited = |member: &crate::Member| {
         shares_url(&member.peer_urls, peer_urls) && !member.is_learner && member.client_urls.is_empty()
     };
-    lists.iter().filter(|list| !list.is_empty()).map(|list| list.iter().any(is_awaited)).min()
+    // A peer that does not list the member may only lag behind its addition.
+    let listing =
+        lists.iter().filter(|list| list.iter().any(|member| shares_url(&member.peer_urls, peer_urls)));
+    listing
+        .map(|list| list.iter().any(is_awaited))
+        .min()
+        .or(lists.iter().any(|list| !list.is_empty()).then_some(false))
 }
 
 fn is_unstarted_learner(member: &Member) -> bool {
@@ -228,7 +234,7 @@ mod tests {
             ("", false, None, Step::Remove(id)),
         ] {
             let members = members(Some((4, name, is_learner)));
-            let replacement = Replacement::of_self("m3", &["u3".into()], fenced, &members);
+            let replacement = Replacement::of_self(&["u3".into()], fenced, &members);
             assert_eq!(next(&replacement, &members, &[1, 2]), Ok(step));
         }
     }
@@ -239,6 +245,8 @@ mod tests {
         let new = crate::Member { peer_urls: urls.clone(), ..Default::default() };
         let published = crate::Member { client_urls: vec!["c".into()], ..new.clone() };
         assert_eq!(awaits_first_start(&urls, &[vec![]]), None);
+        assert_eq!(awaits_first_start(&urls, &[vec![Default::default()]]), Some(false));
+        assert_eq!(awaits_first_start(&urls, &[vec![Default::default()], vec![new.clone()]]), Some(true));
         assert_eq!(awaits_first_start(&urls, &[vec![new.clone()], vec![]]), Some(true));
         assert_eq!(awaits_first_start(&urls, &[vec![new], vec![published]]), Some(false));
     }

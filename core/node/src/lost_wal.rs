@@ -107,8 +107,31 @@ pub async fn unfence(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<(
     Ok(())
 }
 
-/// Moves the member's files, if it has any, to `member/replaced-N`, and returns that. A separate WAL directory gets its own
-/// `replaced-N`, as it may be another file system.
+/// Rules out mistakes that only look like a lost WAL, before the old ID is removed for good.
+///
+/// # Errors
+/// The WAL is at its default place despite `wal_dir`, or another process has the database open.
+pub fn check_replaceable(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), BootError> {
+    let (paths, default) = (Paths::new(data_dir, wal_dir), Paths::new(data_dir, None).wal);
+    if !wal::exists(disk, &paths.wal)? && wal::exists(disk, &default)? {
+        return Err(paths.refused(format!("its WAL is in {}; check --wal-dir", default.display())));
+    }
+    match crate::boot::open_to_read(disk, &paths, &paths.db) {
+        Err(error @ BootError::InUse(_)) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Whether `etcdutl snapshot restore` made the directory, and nothing has happened in it since: only it writes a snapshot in
+/// term 1.
+pub fn is_restored(disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> bool {
+    let names = list(disk, &Paths::new(data_dir, None).snap).unwrap_or_default();
+    fence.unpublished().is_some()
+        && names.iter().filter_map(|name| snap::SnapshotName::parse(name)).any(|name| name.term.0 == 1)
+}
+
+/// Moves the member's files, if it has any, to `member/replaced-N`, and returns that. The WAL directory gets its own
+/// `replaced-N`, as it may be a mount point or a link.
 ///
 /// The fence is written first and moved last, so what a crash leaves cannot boot, and the next call continues.
 ///
@@ -129,9 +152,7 @@ pub async fn set_aside(
     make_dirs(disk, &member)?;
     cx.sync_dir(data_dir).await?;
     fence(cx, disk, data_dir, &Fence::default()).await?;
-    if !wal.starts_with(&member) {
-        move_entries(cx, disk, &wal, is_segment).await?;
-    }
+    move_entries(cx, disk, &wal, is_segment).await?;
     move_entries(cx, disk, &member, is_current).await
 }
 
@@ -144,7 +165,7 @@ fn is_segment(name: &str) -> bool {
 }
 
 fn is_current(name: &str) -> bool {
-    !name.starts_with(ASIDE_PREFIX) && name != "lost+found"
+    !name.starts_with(ASIDE_PREFIX) && !matches!(name, "lost+found" | "wal")
 }
 
 /// Moves entries of `dir` into a new directory below it, so that nothing is overwritten.

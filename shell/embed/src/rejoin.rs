@@ -96,6 +96,11 @@ impl Rejoin {
             }
             // The cluster exists, even if its members stop responding.
             may_bootstrap = false;
+            let (disk, boot) = (RealDisk::new(), &options.boot);
+            lost_wal::check_replaceable(&disk, &boot.data_dir, boot.wal_dir.as_deref())?;
+            if fenced.as_ref().is_some_and(|fence| lost_wal::is_restored(&disk, &boot.data_dir, fence)) {
+                return Err(StartError::Failed("rejoining would discard a restored snapshot; restore the other members too, or empty the data directory".into()));
+            }
             let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
             match runtime.block_on(self.become_learner(
                 urls,
@@ -132,7 +137,15 @@ impl Rejoin {
         loop {
             let survey = client.survey(PROBE_TIMEOUT).await?;
             let members = &survey.list.members;
-            let replacement = Replacement::of_self(&self.0.name, urls, fenced, members);
+            let replacement = Replacement::of_self(urls, fenced, members);
+            if replacement.old.is_none()
+                && let Some(twin) = members.iter().find(|member| member.name == self.0.name)
+            {
+                return Err(Setback::Flags(format!(
+                    "member {} has this name at other peer URLs; if it is gone, run etcdctl member replace --peer-urls",
+                    MemberId(twin.id)
+                )));
+            }
             match replacement.next(Observation { members, healthy: &survey.healthy() })? {
                 Step::Remove(id) => {
                     client.member_remove(pb::MemberRemoveRequest { id: id.0 }).await?;

@@ -134,7 +134,7 @@ impl Cluster {
             Replacement { old: None, peer_urls: peer_urls.clone(), is_forced: false }
         } else {
             let fence = Fence::read(&node.disk, Path::new(DATA_DIR)).map_err(text)?;
-            Replacement::of_self(&node.name, &peer_urls, fence.and_then(|fence| fence.own), members)
+            Replacement::of_self(&peer_urls, fence.and_then(|fence| fence.own), members)
         };
         let change = match replacement.next(Observation { members, healthy }) {
             Ok(Step::Remove(id)) => Change::Remove(id),

@@ -42,6 +42,8 @@ fn member_replace_resumes_among_go_peers() {
     assert!(healthy.code() == 1 && healthy.stderr.contains("is healthy"), "{healthy:?}");
 
     cluster.stop(2);
+    let mistyped = format!("--wal-dir={}", scratch.path().join("wal").display());
+    assert_rejected(&mut cluster, 2, &["--auto-rejoin", &mistyped], &["check --wal-dir"]);
     fs::remove_dir_all(cluster.data(2)).unwrap();
     for flags in [&[][..], &[NEW]] {
         assert_rejected(&mut cluster, 2, flags, &["has already been bootstrapped", "etcdctl member replace"]);
@@ -133,6 +135,7 @@ fn a_cluster_can_be_restored_one_member_at_a_time() {
     restore(&mut cluster, first);
     assert_rejected(&mut cluster, first, &[], &["restored from an older copy"]);
     assert_rejected(&mut cluster, first, &[], &["member/fenced records"]);
+    assert_rejected(&mut cluster, first, &["--auto-rejoin"], &["would discard a restored snapshot"]);
     others.into_iter().for_each(|index| restore(&mut cluster, index));
     cluster.spawn_with_flags(others[0], &etcd, &[]);
     cluster.run(others[1], &etcd, &[]);
