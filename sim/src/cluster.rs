@@ -593,7 +593,8 @@ impl Cluster {
         let Some(machine) = &node.machine else { return Ok(()) };
         let applier = machine.member().applier();
         let (applied, durable) = (applier.applied().0, applier.durable_index());
-        if applied != durable {
+        // A received snapshot that has replaced the Raft log covers the rest, as the next start must show.
+        if applied != durable && machine.member().raft().term_of(applied).is_some() {
             let what = format!("{} stopped at entry {applied} with the file at {durable}", node.name);
             return Err(what.into());
         }

@@ -14,17 +14,18 @@ fn ctl(programs: &Programs, place: &Place, arguments: &[&str]) -> String {
 
 /// Flips a bit in each copy of [`VALUE`].
 fn flip(path: &Path) {
-    let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
+    let file = std::fs::File::options().read(true).write(true).open(path).expect("the file is usable");
     let mut bytes = vec![0; 128 << 10];
-    let read = file.read_at(&mut bytes, 0).unwrap();
+    let read = file.read_at(&mut bytes, 0).expect("the file is usable");
     for at in (0..read).filter(|at| bytes[*at..].starts_with(VALUE.as_bytes())) {
-        file.write_all_at(&[bytes[at] ^ 2], at as u64).unwrap();
+        file.write_all_at(&[bytes[at] ^ 2], at as u64).expect("the file is usable");
     }
 }
 
 #[track_caller]
 fn verify(programs: &Programs, path: &Path, status: &str) -> Value {
-    let outcome = programs.run("etcdutl", &["verify", "-w", "json", path.to_str().unwrap()]);
+    let outcome =
+        programs.run("etcdutl", &["verify", "-w", "json", path.to_str().expect("the file is usable")]);
     let report: Value = serde_json::from_str(&outcome.stdout).expect(&outcome.stderr);
     assert_eq!(
         (report["status"].as_str(), outcome.code()),
