@@ -311,6 +311,7 @@ impl Hub {
         if !stream.asks && !stream.is_ticked {
             self.asking.push(id);
         }
+        stream.asked_at = self.revision;
         mark(stream);
     }
 

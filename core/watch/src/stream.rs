@@ -30,6 +30,8 @@ pub(crate) struct Stream {
     pub asks: bool,
     /// Its watchers are due a progress notification.
     pub is_ticked: bool,
+    /// The hub's revision at the last of these two; the notification must reach it.
+    pub asked_at: i64,
 }
 
 impl Stream {

@@ -170,15 +170,20 @@ impl Hub {
         }
     }
 
-    /// Sends the progress notifications that are due, once the watchers that keep up have all events.
+    /// Sends the progress notifications that are due, once the watchers that keep up have all events up to the request.
     fn answer_asking(&mut self, sink: Sink<'_>) {
-        let revision = self.revision;
-        if self.live <= revision || !self.deferred.is_empty() {
+        // With many watchers, a newer view may always arrive before a piece is delivered.
+        let revision = self.revision.min(self.live - 1);
+        if !self.deferred.is_empty() {
             return;
         }
         let progress = |watch_id| Message { watch_id, revision, content: Content::Progress };
         for id in std::mem::take(&mut self.asking) {
             let Some(stream) = self.streams.get_mut(&id) else { continue };
+            if stream.asked_at > revision {
+                self.asking.push(id);
+                continue;
+            }
             let live = self.shared.places.get(&(revision + 1)).copied();
             let was_blocked = stream.is_blocked();
             self.work += 1;

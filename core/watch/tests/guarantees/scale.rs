@@ -165,3 +165,26 @@ fn a_stalled_client_holds_only_a_part_of_a_large_revision() {
     assert!(crowd.hub.counts().watchers_behind > 130, "their events stay in history");
     crowd.expect_one_each(is_one_event);
 }
+
+#[test]
+fn progress_is_told_although_every_piece_takes_several_steps() {
+    let mut crowd = Crowd::new(3000, 1, Shape::OneKey);
+    crowd.watch(|_| 0);
+    crowd.count = 1;
+    crowd.put(1, 1);
+    crowd.hub.ask_progress(crowd.streams[0]);
+    let mut messages = Vec::new();
+    for _ in 0..6 {
+        crowd.put(1, 1);
+        crowd
+            .hub
+            .step(&mut |_, message| {
+                messages.push(message);
+                Room::Left
+            })
+            .unwrap();
+    }
+    let at = messages.iter().position(|message| matches!(message.content, Content::Progress)).unwrap();
+    assert!(messages[..at].iter().all(|message| message.revision <= messages[at].revision));
+    assert!(messages[at + 1..].iter().all(|message| message.revision > messages[at].revision));
+}
