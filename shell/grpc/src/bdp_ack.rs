@@ -23,6 +23,10 @@ impl BdpAck {
     /// Removes the ACK from the front of `output`, or puts it back there. `output` is about to be written at `position`,
     /// which is a frame boundary.
     pub(crate) fn edit(&mut self, output: &mut Vec<u8>, position: u64, now: Instant) {
+        // A blocked write is offered again, with the ACK that was already released.
+        if self.last_sent.is_some() && position == self.position {
+            return;
+        }
         let is_bulk = position + output.len() as u64 - self.position >= BULK_BYTES;
         if let Some(since) = self.held_since {
             if !is_bulk && now - since < DELAY && !output.starts_with(&ACK[..HEADER_BYTES]) {

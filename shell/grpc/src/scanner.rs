@@ -18,9 +18,11 @@ pub(crate) struct Scanner {
 }
 
 impl Scanner {
-    /// Whether the next byte begins a frame.
+    /// Whether any frame may come next: not inside a frame, nor inside a header block.
     pub(crate) fn is_between_frames(&self) -> bool {
-        self.header_bytes == 0 && self.payload_left == 0
+        let is_in_block =
+            matches!(self.header[3], kind::HEADERS | kind::CONTINUATION) && self.header[4] & END_HEADERS == 0;
+        self.header_bytes == 0 && self.payload_left == 0 && !is_in_block
     }
 
     /// The next frame whose header ends in `bytes`, which becomes what follows it; none once `bytes` is used up.
@@ -54,13 +56,24 @@ pub(crate) mod kind {
     pub(crate) const PING: u8 = 6;
     pub(crate) const GO_AWAY: u8 = 7;
     pub(crate) const WINDOW_UPDATE: u8 = 8;
+    pub(crate) const CONTINUATION: u8 = 9;
 }
 
+const END_HEADERS: u8 = 4;
 pub(crate) const HEADER_BYTES: usize = 9;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nothing_may_interrupt_a_header_block() {
+        let mut scanner = Scanner::default();
+        for (kind, flags, is_free) in [(kind::HEADERS, 0, false), (kind::CONTINUATION, END_HEADERS, true)] {
+            scanner.next_in(&mut &[0, 0, 0, kind, flags, 0, 0, 0, 1][..]);
+            assert_eq!(scanner.is_between_frames(), is_free);
+        }
+    }
 
     #[test]
     fn frames_are_found_however_the_bytes_are_cut() {
