@@ -73,7 +73,7 @@ mod tests {
 
     fn edited(acks: &mut BdpAck, output: &[u8], now: Instant) -> Vec<u8> {
         let mut output = output.to_vec();
-        acks.edit(&mut output, 0, now);
+        acks.edit(&mut output, acks.position + 1, now);
         output
     }
 
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn rare_probes_and_those_that_can_widen_the_window_are_not_delayed() {
         let now = Instant::now();
-        for (position, at) in [(0, now + BUSY_INTERVAL), (43_000, now)] {
+        for (position, at) in [(100, now + BUSY_INTERVAL), (43_000, now)] {
             let mut output = ACK.to_vec();
             busy(now).edit(&mut output, position, at);
             assert_eq!(output, ACK);
