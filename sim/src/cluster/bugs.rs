@@ -90,19 +90,16 @@ impl Bug {
     pub fn seed(self) -> u64 {
         match self {
             Self::ReplyBeforeSync
-            | Self::IndexApartFromData
             | Self::LocalReads
             | Self::ResentProposal
             | Self::MemberDiffers
             | Self::ReturnedAndDelivered => 1,
-            Self::UncheckedVote => 2,
-            Self::SnapshotReplaysEvents => 3,
-            Self::OldImage | Self::SnapshotsMixed => 5,
-            Self::DeadRenewal => 7,
-            Self::RemovalForgotten => 8,
-            Self::EarlierAnswer => 12,
-            Self::LateLeaderRevokes => 84,
-            Self::PromotionForgotten => 42,
+            Self::IndexApartFromData | Self::UncheckedVote => 2,
+            Self::OldImage | Self::SnapshotsMixed | Self::SnapshotReplaysEvents => 9,
+            Self::DeadRenewal => 11,
+            Self::EarlierAnswer => 33,
+            Self::RemovalForgotten => 42,
+            Self::LateLeaderRevokes | Self::PromotionForgotten => 84,
         }
     }
 
