@@ -238,6 +238,7 @@ impl LogContent {
 struct Opened {
     db: bolt::Db,
     scan: Scan,
+    auth: auth::Auth,
     cluster: Cluster,
     log: LogContent,
     raft: raft::Raft,
@@ -360,10 +361,13 @@ async fn restart(
     opened: (bolt::Db, Scan, LogContent),
 ) -> Result<Booted, BootError> {
     // Up to the checks everything is only read.
-    let (mut db, scan, mut log) = opened;
+    let (mut db, mut scan, mut log) = opened;
     let mut cluster = load_cluster(paths, &scan)?;
     let corrections = membership_repair::correct(&mut cluster, &*disk, paths, &scan, &log);
     check(demands, paths, &db.root(), &scan, &cluster, &log)?;
+    let Some(auth) = scan.take_auth() else {
+        return Err(paths.bad_backend("a user or a role is malformed"));
+    };
     let (consistent, now) = (scan.consistent(), config.now_ns());
     let v2 = Recovery { disk: &*disk, paths, log: &log, records: &cluster, consistent, now }.for_boot()?;
     let seized = if config.forces_new_cluster {
@@ -395,8 +399,12 @@ async fn restart(
     }
     log.repaired =
         replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
-    let mut booted =
-        assemble(disk, config, paths, Opened { db, scan, cluster, log, raft, wal, v2, corrected_members })?;
+    let mut booted = assemble(
+        disk,
+        config,
+        paths,
+        Opened { db, scan, auth, cluster, log, raft, wal, v2, corrected_members },
+    )?;
     rebuilt.into_iter().for_each(|event| booted.member.record(event));
     Ok(booted)
 }
@@ -713,10 +721,7 @@ fn assemble(
     paths: &Paths,
     opened: Opened,
 ) -> Result<Booted, BootError> {
-    let Opened { db, mut scan, cluster, log, raft, wal, v2, corrected_members } = opened;
-    let Some(auth) = scan.take_auth() else {
-        return Err(paths.bad_backend("a user or a role is malformed"));
-    };
+    let Opened { db, mut scan, auth, cluster, log, raft, wal, v2, corrected_members } = opened;
     let own = log.own();
     let index = scan.consistent();
     let Some(term) = log.term(index) else {

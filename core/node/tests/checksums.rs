@@ -145,3 +145,20 @@ fn a_backup_does_not_copy_a_corrupt_page() {
     rot(&disk, DB);
     assert!(back_up(disk).unwrap_err().to_string().contains("checksum mismatch"));
 }
+
+#[test]
+fn a_malformed_user_is_rejected_before_it_is_checksummed() {
+    let disk = stopped();
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    let job = Job::new(async move |cx| {
+        let mut db =
+            bolt::Db::open(&cx, &shared, Path::new(DB), Default::default(), &mut |_, _, _| {}).await.unwrap();
+        let mut batch = bolt::Batch::new();
+        batch.put(b"authUsers", "user".into(), vec![0xff].into());
+        db.commit(&cx, batch).await.unwrap();
+    });
+    drive(&disk, job);
+    let before = disk.digest();
+    assert!(Machine::boot(disk.clone(), config()).is_err_and(|error| error.is_backend_corrupt()));
+    assert_eq!(disk.digest(), before);
+}
