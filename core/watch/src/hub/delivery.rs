@@ -14,7 +14,9 @@ impl Hub {
     /// The file cannot be read; nobody can be told anything any more.
     pub fn step(&mut self, sink: Sink<'_>) -> Result<bool> {
         let Some(view) = self.view.clone() else { return Ok(false) };
-        self.answer_asking(sink);
+        if self.live > self.revision {
+            self.answer_asking(sink);
+        }
         self.is_turn_of_resumed = !self.is_turn_of_resumed;
         let has_worked = self.step_deferred(sink)
             || self.is_turn_of_resumed && self.step_resumed(&view, sink)?
