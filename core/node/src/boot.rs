@@ -627,8 +627,10 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootErr
              {consistent} is older than the WAL's snapshot index {snapshot}; check --wal-dir, or replace the member"
         );
         // Unless it is another member's, it has lost writes, or was created empty in place of a lost one.
-        let is_own = consistent == 0 || load_cluster(paths, scan)?.member(log.own()).is_some();
-        return Err(if is_own { paths.bad_backend(reason) } else { paths.inconsistent(reason) });
+        // A sole member stops on a sound older copy, as in etcd: its operator may have meant to go back to it.
+        let cluster = load_cluster(paths, scan)?;
+        let repairs = consistent == 0 || cluster.member(log.own()).is_some() && cluster.members().len() > 1;
+        return Err(if repairs { paths.bad_backend(reason) } else { paths.inconsistent(reason) });
     }
     if consistent > last {
         let reason = format!(

@@ -46,6 +46,10 @@ pub fn run(seed: u64) -> Result<Counts, String> {
         cluster.run_until(4 * SECOND_NS)?;
         (0..ROUNDS).try_for_each(|_| cluster.rot_round())
     });
+    // A lost write of the newest meta page leaves a sound older copy, on which a sole member has to stop.
+    if members == 1 && matches!(&outcome, Err(Text(what)) if what.contains("older than the WAL's snapshot")) {
+        return Ok(cluster.rot.counts);
+    }
     outcome.map_err(|Text(what)| format!("rot seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
     Ok(cluster.rot.counts)
 }
