@@ -191,7 +191,7 @@ impl Repair {
         Ok(outgoing)
     }
 
-    /// Installs a received snapshot, unless the WAL begins after it. Whoever sent it, it holds only committed entries. WAL
+    /// Installs a received snapshot, unless the WAL begins after it. From any sender it holds only committed entries. WAL
     /// entries after it stay, unless they conflict with it.
     async fn install(&mut self, cx: &Cx, snapshot: &Snapshot) -> Result<bool, BootError> {
         let (index, term) = (snapshot.metadata.index, snapshot.metadata.term);

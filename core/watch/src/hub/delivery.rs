@@ -86,7 +86,7 @@ impl Hub {
     fn step_group(&mut self, (id, until): (GroupId, i64), view: &View, sink: Sink<'_>) -> Result<()> {
         let Some(mut group) = self.groups.remove(&id) else { return Ok(()) };
         let from = group.next;
-        // As in etcd, whoever keeps up is told even what was compacted just now.
+        // As in etcd, a synced watcher also gets events that were just compacted.
         let is_live = from == self.live;
         let history_from = if is_live { view.history_from() } else { view.compact_revision() };
         if from < history_from {
