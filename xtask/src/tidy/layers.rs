@@ -28,6 +28,7 @@ const CORE: &[&str] = &[
     "config",
     "v2edge",
     "v2v3",
+    "archive",
 ];
 
 /// Crates that touch the world and decide nothing; they stand on all of core.
@@ -50,6 +51,7 @@ const SHELL: &[&str] = &[
     "v2http",
     "etcdhttp",
     "httpclient",
+    "objects",
     "v2discovery",
     "v2proxy",
     "embed",

@@ -1,0 +1,5 @@
+//! The backup archive.
+
+mod store;
+
+pub use store::{Store, StoreError, StoreResult};

@@ -1,0 +1,59 @@
+//! Where an archive is kept.
+
+use bytes::Bytes;
+
+/// A failure of the store. The text names cause and remedy, and holds no credentials.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum StoreError {
+    /// No object has this name.
+    #[error("{0} does not exist")]
+    NotFound(String),
+    /// Anything else; a later attempt may succeed.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// The result of a store operation.
+pub type StoreResult<T> = Result<T, StoreError>;
+
+/// Immutable objects with names such as `a/b/c`, relative to the archive's URL. Every method blocks.
+pub trait Store: Send + Sync {
+    /// The distinct first components of all names, in any order. Empty directories may be among them.
+    fn directories(&self) -> StoreResult<Vec<String>>;
+
+    /// Calls `each` with the full name and size of every object below `directory`, at any depth, whose name sorts after
+    /// `after`. The order is unspecified. A missing directory is empty.
+    fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()>;
+
+    /// Stores the `size` bytes of `pieces` atomically and durably; an error among them leaves no object. A name determines
+    /// its content, so an object that exists already is a success.
+    fn create(
+        &self,
+        name: &str,
+        size: u64,
+        pieces: &mut dyn Iterator<Item = StoreResult<Bytes>>,
+    ) -> StoreResult<()>;
+
+    /// Passes an object to `each` piece by piece, until that fails.
+    fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()>;
+
+    /// Reads small objects, given with their listed sizes, concurrently where that helps. A longer object is an error.
+    fn read_many(&self, objects: &[(String, u64)]) -> Vec<StoreResult<Bytes>> {
+        let read = |(name, size): &(String, u64)| {
+            let mut content = Vec::new();
+            self.read(name, &mut |piece| {
+                if (content.len() + piece.len()) as u64 > *size {
+                    return Err(StoreError::Failed(format!("{name} is longer than listed")));
+                }
+                content.extend_from_slice(piece);
+                Ok(())
+            })?;
+            Ok(content.into())
+        };
+        objects.iter().map(read).collect()
+    }
+
+    /// Deletes objects. One that is missing is no error.
+    fn delete(&self, names: &[String]) -> StoreResult<()>;
+}
