@@ -1,1 +1,71 @@
-//! Object storage for backups.
+//! Backup targets: [`archive::Store`] on a directory or an S3 bucket.
+//!
+//! Layer: shell, above `dial`, `tls` and `os`. `docs/backup-targets.md` describes the URLs.
+
+mod file;
+mod location;
+mod object;
+mod s3;
+
+use archive::Store;
+use location::Location;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// A parsed backup URL. It holds no credentials.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    location: Location,
+    data_dirs: Vec<PathBuf>,
+}
+
+impl Target {
+    /// Parses `file:///DIR` or `s3://BUCKET/PREFIX?PARAMETERS`, without I/O.
+    ///
+    /// # Errors
+    /// The text quotes no part of the URL, which may contain a secret by mistake.
+    pub fn parse(url: &str) -> Result<Self, String> {
+        Ok(Self { location: Location::parse(url)?, data_dirs: Vec::new() })
+    }
+
+    /// Makes writes fail that would leave too little space on the file system of one of a member's `data_dirs`.
+    #[must_use]
+    pub fn protecting(mut self, data_dirs: &[PathBuf]) -> Self {
+        self.data_dirs.extend_from_slice(data_dirs);
+        self
+    }
+
+    /// The store, configured by the URL and the `AWS_*` variables. Sends no request and creates no file.
+    ///
+    /// # Errors
+    /// A setting is invalid, or names a file that cannot be used.
+    pub fn open(&self) -> Result<Arc<dyn Store>, String> {
+        let lossy = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+        self.open_with_env(
+            &std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect::<Vec<_>>(),
+        )
+    }
+
+    /// As [`Target::open`], with `env` in place of the process's `AWS_*` variables. The last value of a name wins.
+    ///
+    /// # Errors
+    /// As [`Target::open`].
+    pub fn open_with_env(&self, env: &[(String, String)]) -> Result<Arc<dyn Store>, String> {
+        Ok(match &self.location {
+            Location::Directory(root) => Arc::new(file::FileStore::new(root.clone(), self.data_dirs.clone())),
+            Location::Bucket(bucket) => Arc::new(s3::S3Store::open(bucket, env)?),
+        })
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.location {
+            Location::Directory(root) => write!(f, "file://{}", root.display()),
+            Location::Bucket(bucket) => {
+                write!(f, "s3://{}/{}", bucket.name, bucket.prefix.trim_end_matches('/'))
+            }
+        }
+    }
+}

@@ -13,6 +13,7 @@ const MEMBER_CRATES: &[&str] = &[
     "gateway",
     "etcdhttp",
     "httpclient",
+    "objects",
     "v2discovery",
     "v2proxy",
     "embed",

@@ -1,0 +1,184 @@
+//! An archive in a directory, which several members may share.
+//!
+//! `object_store`'s `LocalFileSystem` is not used because it cannot set file modes.
+
+mod publish;
+mod reserve;
+mod temporary;
+
+use crate::object::{self, Pieces};
+use archive::{Store, StoreError, StoreResult};
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::fs::{self, DirEntry, File};
+use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use temporary::Temporary;
+
+/// Bounds the dirty pages that a WAL fsync on the same device may wait for.
+const WRITEBACK_BYTES: usize = 2 << 20;
+const READ_BYTES: u64 = 256 << 10;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) struct FileStore {
+    root: PathBuf,
+    data_dirs: Vec<PathBuf>,
+    next_sweep: Mutex<Instant>,
+}
+
+impl FileStore {
+    pub fn new(root: PathBuf, data_dirs: Vec<PathBuf>) -> Self {
+        Self { root, data_dirs, next_sweep: Mutex::new(Instant::now()) }
+    }
+
+    fn path(&self, name: &str) -> StoreResult<PathBuf> {
+        object::check_name(name).map(|()| self.root.join(name))
+    }
+
+    fn is_sweep_due(&self) -> bool {
+        let (mut next, now) = (self.next_sweep.lock(), Instant::now());
+        let is_due = *next <= now;
+        if is_due {
+            *next = now + SWEEP_INTERVAL;
+        }
+        is_due
+    }
+
+    /// The directories between `path` and the root, innermost first.
+    fn parents<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Path> {
+        path.ancestors().skip(1).take_while(|parent| *parent != self.root)
+    }
+}
+
+impl Store for FileStore {
+    fn directories(&self) -> StoreResult<Vec<String>> {
+        let mut names = Vec::new();
+        visit(&self.root, &mut |name, entry| {
+            if fs::metadata(entry.path())?.is_dir() {
+                names.push(name.to_owned());
+            }
+            Ok(())
+        })?;
+        Ok(names)
+    }
+
+    fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        let mut pending = vec![object::prefix_of(directory)?];
+        while let Some(prefix) = pending.pop() {
+            if *prefix < *after && !after.starts_with(&prefix) {
+                continue;
+            }
+            visit(&self.root.join(&prefix), &mut |name, entry| {
+                let name = [&prefix, name].concat();
+                if entry.file_type()?.is_dir() {
+                    pending.push(name + "/");
+                } else if *name > *after {
+                    let metadata = fs::metadata(entry.path())?;
+                    if metadata.is_file() {
+                        each(&name, metadata.len());
+                    }
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    fn create(&self, name: &str, size: u64, pieces: Pieces<'_>) -> StoreResult<()> {
+        let path = self.path(name)?;
+        let failed = |error| failure("write", &path, &error);
+        if self.is_sweep_due() {
+            temporary::remove_stale(&self.root);
+        }
+        publish::create_directories(&self.root).map_err(|error| failure("create", &self.root, &error))?;
+        reserve::check(&self.root, &self.data_dirs, size).map_err(failed)?;
+        let (temporary, mut file) = Temporary::create(&self.root).map_err(failed)?;
+        let (mut left, mut dirty) = (size, 0);
+        object::consume(name, size, pieces, &mut |piece| {
+            for chunk in piece.chunks(WRITEBACK_BYTES) {
+                if dirty >= WRITEBACK_BYTES {
+                    publish::write_back(&file).map_err(failed)?;
+                    reserve::check(&self.root, &self.data_dirs, left).map_err(failed)?;
+                    dirty = 0;
+                }
+                io::Write::write_all(&mut file, chunk).map_err(failed)?;
+                dirty += chunk.len();
+                left -= chunk.len() as u64;
+            }
+            Ok(())
+        })?;
+        file.sync_all().map_err(failed)?;
+        // CIFS may not rename an open file.
+        drop(file);
+        publish::publish(temporary.path(), &path).map_err(failed)?;
+        drop(temporary);
+        // All of them: the member that created one may have been killed before its fsync.
+        self.parents(&path).chain([&*self.root]).try_for_each(publish::sync_directory).map_err(failed)
+    }
+
+    fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()> {
+        let path = self.path(name)?;
+        let failed = |error: io::Error| match error.kind() {
+            ErrorKind::NotFound => StoreError::NotFound(name.to_owned()),
+            _ => failure("read", &path, &error),
+        };
+        let mut file = File::open(&path).map_err(failed)?;
+        let mut buffer = vec![0; file.metadata().map_err(failed)?.len().clamp(4096, READ_BYTES) as usize];
+        loop {
+            match file.read(&mut buffer) {
+                Ok(0) => return Ok(()),
+                Ok(count) => each(&buffer[..count])?,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(failed(error)),
+            }
+        }
+    }
+
+    fn delete(&self, names: &[String]) -> StoreResult<()> {
+        let mut parents = BTreeSet::new();
+        for name in names {
+            let path = self.path(name)?;
+            unless_missing(fs::remove_file(&path)).map_err(|error| failure("delete", &path, &error))?;
+            parents.extend(self.parents(&path).map(Path::to_owned));
+        }
+        for parent in parents.iter().rev() {
+            // rmdir fails unless the directory is empty, and `publish` recreates one that it needs.
+            if fs::remove_dir(parent).is_err() {
+                publish::sync_directory(parent).map_err(|error| failure("fsync", parent, &error))?;
+            }
+        }
+        publish::sync_directory(&self.root).map_err(|error| failure("fsync", &self.root, &error))
+    }
+}
+
+/// Calls `each` for the entries that may belong to an archive. What is deleted meanwhile is skipped.
+fn visit(directory: &Path, each: &mut dyn FnMut(&str, &DirEntry) -> io::Result<()>) -> StoreResult<()> {
+    let is_foreign =
+        |name: &str| name.starts_with('.') || name == "lost+found" || name.contains(char::is_control);
+    let visited = fs::read_dir(directory).and_then(|entries| {
+        for entry in entries {
+            let entry = entry?;
+            if let Some(name) = entry.file_name().to_str().filter(|name| !is_foreign(name)) {
+                unless_missing(each(name, &entry))?;
+            }
+        }
+        Ok(())
+    });
+    unless_missing(visited).map_err(|error| failure("list", directory, &error))
+}
+
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+fn failure(action: &str, path: &Path, error: &io::Error) -> StoreError {
+    let remedy = match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            "free space, shorten --backup-retention or use another target"
+        }
+        ErrorKind::PermissionDenied => "run as the user who owns the backup directory",
+        _ => "check the backup directory and its mount",
+    };
+    StoreError::Failed(format!("cannot {action} {}: {}; {remedy}", path.display(), os::words(error)))
+}

@@ -1,0 +1,147 @@
+//! An HTTP/1.1 connection that times out when no bytes move. `httpclient`'s timeout would include a whole upload.
+
+use super::failure::Failure;
+use bytes::Bytes;
+use dial::{Address, Proxies, RequestTarget, Route, SocketOptions};
+use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
+use http::{HeaderValue, Method, Response, Uri};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper_util::rt::TokioIo;
+use object_store::client::{HttpRequest, HttpRequestBody};
+use parking_lot::Mutex;
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+/// AWS closes idle connections after 20 s, and NAT gateways drop them silently.
+const IDLE_MAX: Duration = Duration::from_secs(15);
+
+pub(super) struct Connection {
+    requests: SendRequest<HttpRequestBody>,
+    target: RequestTarget,
+    last_write: Arc<Mutex<Instant>>,
+    driver: JoinHandle<()>,
+}
+
+impl Connection {
+    pub async fn open(
+        uri: &Uri,
+        tls: Option<&tls::Client>,
+        proxies: &Proxies,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let is_tls = uri.scheme_str() == Some("https");
+        let address =
+            Address::of_url(&uri.to_string(), if is_tls { 443 } else { 80 }).ok_or("invalid endpoint")?;
+        let route = Route::http(&address, is_tls, proxies).await.map_err(|error| Failure::network(&error))?;
+        let io =
+            tokio::time::timeout(timeout, route.connect(SocketOptions::default(), &tls::Handshaker(tls)))
+                .await;
+        let io = io.map_err(|_| Failure::Timeout(timeout))?.map_err(|error| Failure::network(&error))?;
+        let last_write = Arc::new(Mutex::new(Instant::now()));
+        let (requests, driver) =
+            handshake(TokioIo::new(Observed { io, last_write: last_write.clone() })).await?;
+        // The request in flight reports a failure.
+        let driver = unwind::spawn_local(async { drop(driver.await) });
+        Ok(Self { requests, target: route.request_target(), last_write, driver })
+    }
+
+    pub fn is_reusable(&self) -> bool {
+        !self.requests.is_closed() && self.last_write.lock().elapsed() < IDLE_MAX
+    }
+
+    /// Waits for the head of the response until `timeout` after the last write.
+    pub async fn send(
+        &mut self,
+        request: &HttpRequest,
+        timeout: Duration,
+    ) -> Result<Response<Incoming>, Failure> {
+        let mut outgoing = request.clone();
+        *outgoing.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
+        self.target.apply(&mut outgoing);
+        let headers = outgoing.headers_mut();
+        headers.insert(USER_AGENT, HeaderValue::from_static(concat!("oxetcd/", env!("CARGO_PKG_VERSION"))));
+        // The signature covers this spelling of the host.
+        if let Some(host) = request.headers().get(HOST) {
+            headers.insert(HOST, host.clone());
+        }
+        if matches!(*request.method(), Method::PUT | Method::POST) {
+            headers.insert(CONTENT_LENGTH, request.body().content_length().into());
+        }
+        let mut response = pin!(async {
+            self.requests.ready().await?;
+            self.requests.send_request(outgoing).await
+        });
+        let mut deadline = Instant::now() + timeout;
+        while Instant::now() < deadline {
+            if let Ok(response) = tokio::time::timeout_at(deadline, &mut response).await {
+                return Ok(response?);
+            }
+            deadline = *self.last_write.lock() + timeout;
+        }
+        Err(Failure::Timeout(timeout))
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        // hyper would keep flushing to a stalled server, and hold the socket and the request body.
+        self.driver.abort();
+    }
+}
+
+pub(super) async fn next_piece(body: &mut Incoming, timeout: Duration) -> Result<Option<Bytes>, Failure> {
+    let frame = tokio::time::timeout(timeout, body.frame()).await.map_err(|_| Failure::Timeout(timeout))?;
+    Ok(frame.transpose()?.map(|frame| frame.into_data().unwrap_or_default()))
+}
+
+struct Observed {
+    io: dial::Stream,
+    last_write: Arc<Mutex<Instant>>,
+}
+
+impl AsyncRead for Observed {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Observed {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = std::task::ready!(Pin::new(&mut self.io).poll_write_vectored(cx, slices));
+        *self.last_write.lock() = Instant::now();
+        Poll::Ready(written)
+    }
+
+    /// Otherwise hyper copies each body.
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,92 @@
+//! Why a request failed. Servers echo credentials in error bodies and `object_store` quotes those, so the text of
+//! neither is shown.
+
+use object_store::client::{HttpError, HttpErrorKind};
+use std::error::Error;
+use std::time::Duration;
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum Failure {
+    /// `code` is empty if the response has none that is safe to show.
+    #[error("the server responded {}; {}", format!("{status} {code}").trim_end(), remedy(*status, code))]
+    Rejected { status: u16, code: String },
+    #[error("timeout: no progress for {0:?}; check the server, or raise the URL parameter timeout")]
+    Timeout(Duration),
+    #[error("{0}; check the endpoint, the network and, for a private CA, the URL parameter ca-file")]
+    Network(String),
+    #[error(
+        "the response is malformed or too large; check that the endpoint serves the S3 API with ListObjectsV2"
+    )]
+    Malformed,
+    #[error("{0}")]
+    Credentials(String),
+    #[error("{0}")]
+    Other(&'static str),
+}
+
+impl Failure {
+    pub fn network(error: &(dyn Error + 'static)) -> Self {
+        Self::Network(tls::describe(error).chars().filter(|it| !it.is_control()).take(400).collect())
+    }
+
+    pub fn is_missing_object(&self) -> bool {
+        matches!(self, Self::Rejected { status: 404, code } if code == "NoSuchKey")
+    }
+
+    pub fn is_transient(&self) -> bool {
+        match self {
+            // 200: a multipart upload failed after the status was sent. 409: concurrent conditional puts.
+            Self::Rejected { status, code } => {
+                matches!(status, 200 | 408 | 409 | 429 | 500 | 502..=504) || code == "RequestTimeout"
+            }
+            _ => matches!(self, Self::Timeout(_) | Self::Network(_)),
+        }
+    }
+}
+
+fn remedy(status: u16, code: &str) -> &'static str {
+    match (status, code) {
+        (_, "NoSuchBucket") => "the bucket does not exist: create it, or correct the URL",
+        (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") => {
+            "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+        }
+        (_, "ExpiredToken" | "InvalidToken") => "renew the session token",
+        (_, "RequestTimeTooSkewed") => "correct this host's clock",
+        (_, "InvalidObjectState") => "restore the object from its archival storage class",
+        (300..=399, _) | (_, "AuthorizationHeaderMalformed") => {
+            "set the URL parameter region or endpoint to the bucket's"
+        }
+        (507, _) | (_, "QuotaExceeded") => "free space in the bucket, or shorten --backup-retention",
+        (401 | 403, _) => "check the credentials and their permissions on the bucket and its encryption key",
+        (400, _) => "check the endpoint's scheme, the region and the encryption settings",
+        _ => "check the endpoint and the server's log",
+    }
+}
+
+impl From<&'static str> for Failure {
+    fn from(text: &'static str) -> Self {
+        Self::Other(text)
+    }
+}
+
+impl From<hyper::Error> for Failure {
+    fn from(error: hyper::Error) -> Self {
+        Self::network(error.source().unwrap_or(&error))
+    }
+}
+
+impl From<Failure> for HttpError {
+    fn from(failure: Failure) -> Self {
+        Self::new(HttpErrorKind::Unknown, failure)
+    }
+}
+
+impl From<object_store::Error> for Failure {
+    fn from(error: object_store::Error) -> Self {
+        if matches!(error, object_store::Error::InvalidPath { .. }) {
+            return "a foreign key has an empty component or a control character; give the archive its own prefix".into();
+        }
+        let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
+        causes.find_map(|cause| cause.downcast_ref::<Self>()).cloned().unwrap_or(Self::Malformed)
+    }
+}

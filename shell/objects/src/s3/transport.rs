@@ -1,0 +1,141 @@
+//! `object_store`'s HTTP client: connection reuse, retries and limits. It never passes an error body on.
+
+use super::connection::{Connection, next_piece};
+use super::failure::Failure;
+use super::response;
+use dial::Proxies;
+use http::Method;
+use http_body_util::StreamBody;
+use hyper::body::{Frame, Incoming};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpResponseBody, HttpService,
+};
+use parking_lot::Mutex;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Few, because the archiver retries too.
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(250)];
+/// For all but objects. A page of 1,000 of the longest keys fits.
+const BODY_BYTES_MAX: usize = 8 << 20;
+/// Some servers copy all parts before they respond to `CompleteMultipartUpload`. The request has about 100 bytes a part.
+const COMPLETION_BYTES_PER_TIMEOUT: usize = 2 << 10;
+/// Proxies buffer an upload, which hides its progress.
+const UPLOAD_BYTES_PER_TIMEOUT: usize = 4 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Service {
+    S3,
+    Credentials,
+}
+
+/// Sends requests to one server.
+#[derive(Clone)]
+pub(super) struct Transport {
+    service: Service,
+    tls: Option<Arc<tls::Client>>,
+    timeout: Duration,
+    idle: Arc<Mutex<Vec<Connection>>>,
+}
+
+impl Transport {
+    pub fn new(service: Service, tls: Option<Arc<tls::Client>>, timeout: Duration) -> Self {
+        Self { service, tls, timeout, idle: Arc::default() }
+    }
+
+    async fn connection(&self, request: &HttpRequest, timeout: Duration) -> Result<Connection, Failure> {
+        self.idle.lock().retain(Connection::is_reusable);
+        if let Some(connection) = self.idle.lock().pop() {
+            return Ok(connection);
+        }
+        // A proxy would fetch its own host's credentials.
+        let is_local = self.service == Service::Credentials && request.uri().scheme_str() == Some("http");
+        let proxies = if is_local { &Proxies::default() } else { Proxies::from_env() };
+        Connection::open(request.uri(), self.tls.as_deref(), proxies, timeout).await
+    }
+
+    async fn attempt(&self, request: &HttpRequest, timeout: Duration) -> Result<HttpResponse, Failure> {
+        let mut connection = self.connection(request, timeout).await?;
+        let is_post = request.method() == Method::POST;
+        let unit = if is_post { COMPLETION_BYTES_PER_TIMEOUT } else { UPLOAD_BYTES_PER_TIMEOUT };
+        let timeout = timeout * (1 + request.body().content_length() / unit) as u32;
+        let (head, mut incoming) = connection.send(request, timeout).await?.into_parts();
+        let is_s3_get = self.service == Service::S3 && request.method() == Method::GET;
+        if head.status.is_success() && is_s3_get && request.uri().query().is_none() {
+            return Ok(HttpResponse::from_parts(head, self.stream(incoming, connection, timeout)));
+        }
+        let mut body = Vec::new();
+        while let Some(piece) = next_piece(&mut incoming, timeout).await? {
+            if body.len() + piece.len() > BODY_BYTES_MAX {
+                return Err(Failure::Malformed);
+            }
+            body.extend_from_slice(&piece);
+        }
+        let body = String::from_utf8_lossy(&body);
+        let body = body.trim();
+        if !head.status.is_success() || (is_post && body.contains("<Error>")) {
+            let code = response::error_code(body).filter(|code| !echoes(request, code)).unwrap_or_default();
+            return Err(Failure::Rejected { status: head.status.as_u16(), code: code.to_owned() });
+        }
+        let is_metadata = self.service == Service::Credentials
+            && ["/api/token", "/security-credentials/"].iter().any(|end| request.uri().path().ends_with(end));
+        if (is_s3_get && !response::is_listing(body)) || (is_metadata && !response::is_metadata_value(body)) {
+            return Err(Failure::Malformed);
+        }
+        self.idle.lock().push(connection);
+        Ok(HttpResponse::from_parts(head, body.to_owned().into()))
+    }
+
+    fn stream(&self, incoming: Incoming, connection: Connection, timeout: Duration) -> HttpResponseBody {
+        let state = (incoming, connection, self.idle.clone());
+        let frames =
+            futures_util::stream::try_unfold(state, move |(mut incoming, connection, idle)| async move {
+                let Some(piece) = next_piece(&mut incoming, timeout).await? else {
+                    idle.lock().push(connection);
+                    return Ok::<_, HttpError>(None);
+                };
+                Ok(Some((Frame::data(piece), (incoming, connection, idle))))
+            });
+        HttpResponseBody::new(StreamBody::new(frames))
+    }
+}
+
+/// Whether `text` repeats a part of the request that may be a credential.
+fn echoes(request: &HttpRequest, text: &str) -> bool {
+    let headers = request.headers().values().filter_map(|value| value.to_str().ok());
+    headers.chain(request.uri().query()).any(|value| value.contains(text))
+}
+
+#[async_trait::async_trait]
+impl HttpService for Transport {
+    /// Every request that the store makes is safe to repeat. A timeout is retried once, with twice the time.
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (mut delays, mut timeout) = (RETRY_DELAYS.into_iter(), self.timeout);
+        loop {
+            let failure = match self.attempt(&request, timeout).await {
+                Err(failure) if failure.is_transient() => failure,
+                result => return Ok(result?),
+            };
+            // The other connections probably share the fault.
+            self.idle.lock().clear();
+            if matches!(failure, Failure::Timeout(_)) {
+                timeout *= 2;
+            }
+            tokio::time::sleep(delays.next().filter(|_| timeout <= 2 * self.timeout).ok_or(failure)?).await;
+        }
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(Self::new(self.service, self.tls.clone(), self.timeout)))
+    }
+}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.service.fmt(f)
+    }
+}
