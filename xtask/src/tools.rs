@@ -2,7 +2,7 @@
 //!
 //! Everything lands in `target/interop`. A program is made again only when the file that pins its version changed.
 
-use crate::process;
+use crate::{conda, process};
 use anyhow::{Context, bail};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -156,6 +156,11 @@ pub fn run() -> anyhow::Result<()> {
     }
     if has("npm", "the test with the Node client etcd3")? {
         make_node()?;
+    }
+    if process::is_installed("weed") || has("micromamba", "the tests with the S3 server SeaweedFS")? {
+        // 4.18 holds back writes for its first 15 s.
+        let weed = conda::program("weed", "seaweedfs=4.09")?;
+        write_script("weed", &format!("exec '{}' \"$@\"", weed.display()))?;
     }
     Ok(())
 }

@@ -9,6 +9,8 @@ mod cluster;
 mod directory;
 mod place;
 mod program;
+mod relay;
+mod s3_server;
 mod server;
 
 pub use certificates::{Authority, Certificate};
@@ -16,4 +18,5 @@ pub use cluster::Cluster;
 pub use directory::{Scratch, contents, copy};
 pub use place::{Place, free_ports};
 pub use program::{Outcome, Programs, ours, skip};
+pub use s3_server::S3Server;
 pub use server::Server;

@@ -32,6 +32,7 @@ mod lock_command;
 mod manual;
 mod mirror;
 mod monitoring;
+mod object_stores;
 mod other_clients;
 mod outage;
 mod outage_logs;
