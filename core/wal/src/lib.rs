@@ -33,6 +33,7 @@ mod repair;
 mod replay;
 mod scrub;
 mod segment;
+mod tail;
 mod writer;
 
 pub use error::{Error, Result};
@@ -40,4 +41,5 @@ pub use read_back::Wanted;
 pub use replay::{Replay, TornTail, read_only, valid_snapshots, valid_snapshots_on};
 pub use scrub::{Scrub, Synced};
 pub use segment::{SegmentName, exists, segments};
+pub use tail::{Committed, Tail};
 pub use writer::{DEFAULT_SEGMENT_SIZE_BYTES, Options, Wal};
