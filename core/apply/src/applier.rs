@@ -345,6 +345,11 @@ impl Applier {
         self.options.min_lease_ttl
     }
 
+    /// For a replay of entries that were applied under other timing flags.
+    pub fn set_min_lease_ttl(&mut self, seconds: i64) {
+        self.options.min_lease_ttl = seconds;
+    }
+
     /// Whether a CORRUPT alarm is in force: then no lease can be revoked.
     pub fn has_corrupt_alarm(&self) -> bool {
         self.alarm_gate().enforced == Some(AlarmKind::Corrupt)

@@ -401,6 +401,10 @@ impl ApplyStage {
         &self.applier
     }
 
+    pub fn set_min_lease_ttl(&mut self, seconds: i64) {
+        self.applier.set_min_lease_ttl(seconds);
+    }
+
     /// When leases end.
     pub fn lessor(&self) -> &Arc<Lessor> {
         &self.lessor

@@ -555,10 +555,7 @@ impl Identity {
 }
 
 pub(crate) fn load_cluster(paths: &Paths, scan: &Scan) -> Result<Cluster, BootError> {
-    let members = scan.members.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
-    let removed = scan.removed.iter().map(AsRef::as_ref);
-    let cluster = scan.cluster.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
-    Cluster::load(members, removed, cluster).map_err(|error| paths.bad_backend(error))
+    scan.load_cluster().map_err(|error| paths.bad_backend(error))
 }
 
 /// What a directory has to allow.
@@ -723,7 +720,7 @@ fn assemble(
     paths: &Paths,
     opened: Opened,
 ) -> Result<Booted, BootError> {
-    let Opened { db, mut scan, auth, cluster, log, raft, wal, v2, corrected_members } = opened;
+    let Opened { db, scan, auth, cluster, log, raft, wal, v2, corrected_members } = opened;
     let own = log.own();
     let index = scan.consistent();
     let Some(term) = log.term(index) else {
@@ -731,25 +728,10 @@ fn assemble(
             "backend consistent index {index} is not in the WAL; check --wal-dir, or {REMEDY}"
         )));
     };
-    let scheduled = scan.compaction(backend::META_SCHEDULED_COMPACT);
-    let finished = scan.compaction(backend::META_FINISHED_COMPACT);
-    let compacted = scheduled.max(finished).unwrap_or(-1);
-    let revision = scan.last_revision.max(compacted).max(1);
-    let storage_version = scan.version(&scan.meta, backend::META_STORAGE_VERSION).and_then(Result::ok);
-    let cluster_version = cluster.version();
-    let store = mvcc::Store::new(scan.finish(), revision, compacted);
-    let restored = apply::Restored {
-        store,
-        leases: scan.leases,
-        alarms: scan.alarms,
-        auth,
-        cluster,
-        storage_version,
-        applied: (index, term),
-        last_v2: log.last_v2,
-        last_above: log.last_above,
-        file: backend::FileState::of(&db),
-    };
+    let (cluster_version, interrupted) = (cluster.version(), scan.interrupted_compaction());
+    let state = scan.into_state(auth, cluster, term, &db);
+    let restored = apply::Restored { last_v2: log.last_v2, last_above: log.last_above, ..state };
+    let revision = restored.store.revision();
     let last = raft.status().last;
     let options = config.apply_options(own, (last, raft.term_of(last).unwrap_or_default()));
     let settings = config.settings(own);
@@ -763,7 +745,7 @@ fn assemble(
         Lessor::new(config.policy.checkpoints_leases),
     );
     stage.drops_v2_keys = drops_v2_keys;
-    if scheduled > finished {
+    if let Some(compacted) = interrupted {
         // Interrupted: its index part is redone as well, which changes nothing that is done already.
         stage.start_compaction(compacted, None);
     }

@@ -46,6 +46,17 @@ pub struct RestoreConfig {
     pub segment_size_bytes: u64,
 }
 
+impl RestoreConfig {
+    /// Rejects flags and directories that a restore would reject.
+    ///
+    /// # Errors
+    /// [`RestoreError`].
+    pub fn check(&self, disk: &dyn Disk) -> Result<(), RestoreError> {
+        Identity::of_founder(&self.name, &self.initial_cluster, &self.token)?;
+        check_free(disk, self, &Paths::new(&self.data_dir, self.wal_dir.as_deref()))
+    }
+}
+
 /// Who the new member is.
 #[derive(Clone, Debug)]
 pub struct Restored {
@@ -134,6 +145,20 @@ pub async fn restore_snapshot(
     restore_with(cx, disk, config, Additions::default(), report).await
 }
 
+/// [`restore_snapshot`] for a bare database that the caller has built in the data directory after
+/// [`RestoreConfig::check`]. The file is moved, not copied.
+///
+/// # Errors
+/// [`RestoreError`]; the file may be gone.
+pub async fn restore_database(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: RestoreConfig,
+) -> Result<Restored, RestoreError> {
+    let additions = Additions { moves_database: true, ..Additions::default() };
+    restore_with(cx, disk, RestoreConfig { checks_digest: false, ..config }, additions, |_| {}).await
+}
+
 /// What a backup has that a snapshot file lacks.
 #[derive(Default)]
 pub(crate) struct Additions {
@@ -142,6 +167,8 @@ pub(crate) struct Additions {
     pub entries: Vec<raftpb::Entry>,
     /// Start from an empty database instead.
     pub skips_database: bool,
+    /// See [`restore_database`].
+    pub moves_database: bool,
 }
 
 pub(crate) async fn restore_with(
@@ -153,7 +180,9 @@ pub(crate) async fn restore_with(
 ) -> Result<Restored, RestoreError> {
     let identity = Identity::of_founder(&config.name, &config.initial_cluster, &config.token)?;
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
-    check_free(&*disk, &config, &paths)?;
+    if !additions.moves_database {
+        check_free(&*disk, &config, &paths)?;
+    }
     let source = Source::open(&*disk, &config)?;
 
     let mut new_dirs = [missing_dirs(&*disk, &paths.snap)?, missing_dirs(&*disk, &paths.wal)?].concat();
@@ -207,7 +236,9 @@ async fn make(
     let unfinished = paths.snap.join(TEMPORARY_NAME);
     check_unused(&**disk, paths, new_files)?;
     new_files.push(unfinished.clone());
-    if !additions.skips_database {
+    if additions.moves_database {
+        cx.rename(&config.snapshot, &unfinished).await?;
+    } else if !additions.skips_database {
         source.copy(cx, &**disk, &unfinished, report).await?;
     }
 
@@ -298,7 +329,7 @@ async fn make_log(
 }
 
 /// Opens the copy and reads all of it.
-async fn open(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path) -> bolt::Result<(bolt::Db, Scan)> {
+pub(crate) async fn open(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path) -> bolt::Result<(bolt::Db, Scan)> {
     let mut scan = Scan::default();
     // Its commits are sealed, so that the first boot verifies it. That boot also writes the checksum file.
     let absent = path.with_extension("checksums");
@@ -335,7 +366,7 @@ fn membership_changes(scan: &Scan, identity: &Identity) -> Result<(bolt::Batch, 
 }
 
 /// The revision that a member started on the database would be at.
-fn latest_revision(scan: &Scan) -> i64 {
+pub(crate) fn latest_revision(scan: &Scan) -> i64 {
     let compactions =
         [backend::META_FINISHED_COMPACT, META_SCHEDULED_COMPACT].map(|key| scan.compaction(key));
     compactions.into_iter().flatten().fold(scan.last_revision.max(FIRST_REVISION), i64::max)

@@ -45,6 +45,7 @@ mod publisher;
 mod quarantine;
 mod reads;
 mod repair;
+mod replay;
 mod replica;
 mod restore;
 mod scrub;
@@ -66,7 +67,7 @@ pub use carry_over::{CarryOver, CarryOver as Heritage};
 pub use checksums::checksums_path;
 pub use corruption::{Contradiction, PeerHash, minority};
 pub use event::{Event, SnapshotInstall};
-pub use from_snapshot::{Copied, RestoreConfig, RestoreError, Restored, restore_snapshot};
+pub use from_snapshot::{Copied, RestoreConfig, RestoreError, Restored, restore_database, restore_snapshot};
 pub use io::{
     BackendEvent, Failure, Input, Note, OutgoingSnapshot, Output, Policy, Reply, Settings, Timing, View,
 };
@@ -74,7 +75,9 @@ pub use log::Retention;
 pub use member::Member;
 pub use migrate::{MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version};
 pub use repair::{Repair, RepairStep};
+pub use replay::{Replay, ReplayError, position_of};
 pub use scrub::{ScrubPace, ScrubProgress, Scrubber};
 pub use survey::{survey, survey_wal, survey_with_topology};
 pub use v2_keys::V2Keys;
 pub use verify_database::{VerifiedDatabase, verify_database, verify_received};
+pub use wal_repair::LiveWal;

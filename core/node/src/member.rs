@@ -246,6 +246,11 @@ impl Member {
         Scrubber::new(self.persistence.files(), pace, now)
     }
 
+    /// Its WAL, until the next boot.
+    pub fn wal(&self) -> crate::LiveWal {
+        crate::LiveWal(self.persistence.files())
+    }
+
     /// Where consensus stands.
     pub fn status(&self) -> Status {
         self.replica.raft.status()

@@ -4,9 +4,10 @@ use apply::{Alarm, Leases};
 use auth::Auth;
 use backend::Bucket;
 use bytes::Bytes;
+use membership::Cluster;
 use mvcc::{Index, Record, RecordHead, Records, Restorer};
 use std::collections::{BTreeMap, BTreeSet};
-use types::{LogIndex, Revision, Version};
+use types::{LogIndex, Revision, Term, Version};
 
 /// Everything that the pass collects.
 #[derive(Default)]
@@ -182,6 +183,37 @@ impl Scan {
         let revision =
             revision.and_then(|value| value.as_ref().try_into().ok()).map_or(1, u64::from_be_bytes);
         Auth::restore(is_enabled, revision, std::mem::take(&mut self.users), std::mem::take(&mut self.roles))
+    }
+
+    pub fn load_cluster(&self) -> Result<Cluster, membership::Error> {
+        let members = self.members.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
+        let cluster = self.cluster.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
+        Cluster::load(members, self.removed.iter().map(AsRef::as_ref), cluster)
+    }
+
+    /// The revision of a compaction that was accepted and not finished.
+    pub fn interrupted_compaction(&self) -> Option<i64> {
+        let finished = self.compaction(backend::META_FINISHED_COMPACT);
+        self.compaction(backend::META_SCHEDULED_COMPACT).filter(|scheduled| Some(*scheduled) > finished)
+    }
+
+    /// The state machine's state; `term` is that of the consistent index.
+    pub fn into_state(mut self, auth: Auth, cluster: Cluster, term: Term, db: &bolt::Db) -> apply::Restored {
+        let compacted =
+            self.interrupted_compaction().or(self.compaction(backend::META_FINISHED_COMPACT)).unwrap_or(-1);
+        let revision = self.last_revision.max(compacted).max(1);
+        apply::Restored {
+            store: mvcc::Store::new(self.finish(), revision, compacted),
+            storage_version: self.version(&self.meta, backend::META_STORAGE_VERSION).and_then(Result::ok),
+            applied: (self.consistent(), term),
+            leases: self.leases,
+            alarms: self.alarms,
+            auth,
+            cluster,
+            last_v2: None,
+            last_above: None,
+            file: backend::FileState::of(db),
+        }
     }
 }
 

@@ -106,7 +106,7 @@ fn cluster(root: &Root, scan: &Scan) -> bolt::Result<Cluster> {
         .map_err(|error| corrupt(root, Bucket::Members, error.to_string()))
 }
 
-fn check_buckets(root: &Root, required: &[Bucket]) -> bolt::Result<()> {
+pub(crate) fn check_buckets(root: &Root, required: &[Bucket]) -> bolt::Result<()> {
     match required.iter().find(|bucket| root.bucket(bucket.name().as_bytes()).is_none()) {
         Some(missing) => Err(corrupt(root, *missing, format!("bucket {} is missing", missing.name()))),
         None => Ok(()),

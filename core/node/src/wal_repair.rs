@@ -6,7 +6,8 @@ use crate::log::LogStage;
 use crate::replica::Replica;
 use parking_lot::Mutex;
 use snap::SnapshotName;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use types::LogIndex;
 use wal::SegmentName;
 
@@ -62,6 +63,22 @@ pub(crate) struct LogFiles {
     /// The newest `.snap` file; `None` while one is being written.
     pub snapshot: Mutex<Option<SnapshotName>>,
     pub findings: Mutex<Vec<Finding>>,
+}
+
+/// The WAL of a running member, for a reader on another thread.
+#[derive(Clone)]
+pub struct LiveWal(pub(crate) Arc<LogFiles>);
+
+impl LiveWal {
+    /// Its directory.
+    pub fn dir(&self) -> &Path {
+        &self.0.wal_dir
+    }
+
+    /// How far it may be read.
+    pub fn synced(&self) -> wal::Synced {
+        *self.0.synced.lock()
+    }
 }
 
 /// Decides when the repair's snapshot is taken.

@@ -6,7 +6,7 @@ use crate::io::Settings;
 use crate::paths::Paths;
 use crate::restore::Scan;
 use apply::Applier;
-use backend::{FileState, Writer, WriterStep};
+use backend::{Writer, WriterStep};
 use lease::Lessor;
 use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::walpb;
@@ -53,18 +53,8 @@ pub(super) async fn run(
     let (mut db, mut scan) =
         (bolt::Db::create(cx, disk, &path, bolt::Options::default()).await?, Scan::default());
     create_buckets(cx, &mut db, &mut scan).await?;
-    let restored = apply::Restored {
-        store: mvcc::Store::new(scan.finish(), 1, -1),
-        auth: scan.take_auth().expect("an empty auth store is valid"),
-        leases: scan.leases,
-        alarms: scan.alarms,
-        cluster: membership::Cluster::default(),
-        storage_version: None,
-        applied: (LogIndex(0), Term(0)),
-        last_v2: None,
-        last_above: None,
-        file: FileState::of(&db),
-    };
+    let auth = scan.take_auth().expect("an empty auth store is valid");
+    let restored = scan.into_state(auth, membership::Cluster::default(), Term(0), &db);
     let end = (LogIndex(log.snapshot.index), Term(log.snapshot.term));
     let applier = Applier::new(config.apply_options(log.own(), end), restored);
     let settings = Settings { snapshot_count: u64::MAX, ..config.settings(log.own()) };
