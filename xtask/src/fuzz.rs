@@ -23,6 +23,7 @@ struct Target {
 
 const TARGETS: &[Target] = &[
     Target { name: "wal", input_max: 4096 },
+    Target { name: "archive", input_max: 4096 },
     Target { name: "snap", input_max: 4096 },
     Target { name: "bolt", input_max: 32 << 10 },
     Target { name: "checksums", input_max: 16 << 10 },

@@ -1,0 +1,180 @@
+//! What the Raft thread, the archiver and the metrics share (contract C19). The lock is never held during I/O.
+
+use crate::name::Point;
+use crate::segment::Mark;
+use bolt::Image;
+use node::{LiveWal, Member};
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use types::{LogIndex, Term};
+
+/// Beyond this, as in an outage, marks are thinned evenly.
+const MARKS_MAX: usize = 1 << 16;
+
+/// The state of a member's backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The age of the oldest applied entry that is not known to be restorable.
+    pub lag_ns: u64,
+    /// The newest revision known to be restorable, or 0.
+    pub revision: i64,
+    /// When the newest base was taken, in Unix microseconds, or 0.
+    pub base_time_us: u64,
+    /// Failed attempts.
+    pub failures: u64,
+    /// What this member has uploaded.
+    pub uploaded_bytes: u64,
+}
+
+/// Tells the archiver what its member has applied, and when. The entries themselves come from the WAL.
+#[derive(Default)]
+pub struct Feed(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    wal: Option<LiveWal>,
+    applied: (LogIndex, Term),
+    /// Each with its monotonic time. Some that are archived stay, as another timeline may need them.
+    marks: VecDeque<(Mark, u64)>,
+    /// The end of the archived log.
+    archived: u64,
+    /// The member has replayed its WAL.
+    is_ready: bool,
+    /// When the oldest entry was applied that is archived but has no base.
+    baseless_since: Option<u64>,
+    /// The image of a base, and the database size at which it is given up.
+    pinned: Option<(Arc<Image>, u64)>,
+    status: Status,
+}
+
+impl State {
+    fn archived_marks(&self) -> usize {
+        self.marks.partition_point(|(mark, _)| mark.index <= self.archived)
+    }
+
+    fn unarchived_since(&self) -> Option<u64> {
+        self.marks.get(self.archived_marks()).map(|(_, at)| *at)
+    }
+}
+
+impl Feed {
+    /// To be called after each boot.
+    pub fn booted(&self, member: &Member) {
+        self.0.lock().wal = Some(member.wal());
+    }
+
+    /// To be called before each view is published, with the monotonic and the Unix time in nanoseconds.
+    pub fn record(&self, member: &Member, now: u64, wall_ns: u64) {
+        let (applier, mut state) = (member.applier(), self.0.lock());
+        state.pinned.take_if(|(_, limit)| applier.file().size_bytes() > *limit);
+        if applier.applied().0 > state.applied.0 {
+            state.applied = applier.applied();
+            let mark = Mark {
+                index: state.applied.0.0,
+                revision: applier.revision(),
+                time_us: wall_ns / 1000,
+                is_late: !state.is_ready,
+            };
+            if state.marks.len() >= MARKS_MAX {
+                let archived = state.archived_marks();
+                state.marks.drain(..archived);
+                thin(&mut state.marks, now);
+            }
+            state.marks.push_back((mark, now));
+        }
+    }
+
+    /// The state at the monotonic time `now`; it is current also while the archiver is blocked.
+    pub fn status(&self, now: u64) -> Status {
+        let state = self.0.lock();
+        let since = state.baseless_since.or(state.unarchived_since());
+        Status { lag_ns: since.map_or(0, |since| now.saturating_sub(since)), ..state.status }
+    }
+
+    pub(crate) fn set_ready(&self) {
+        self.0.lock().is_ready = true;
+    }
+
+    pub(crate) fn count(&self, change: impl FnOnce(&mut Status)) {
+        change(&mut self.0.lock().status);
+    }
+
+    pub(crate) fn wal(&self) -> Option<LiveWal> {
+        self.0.lock().wal.clone()
+    }
+
+    pub(crate) fn applied(&self) -> (LogIndex, Term) {
+        self.0.lock().applied
+    }
+
+    /// When the oldest entry was applied that is not known to be in a segment.
+    pub(crate) fn unarchived_since(&self) -> Option<u64> {
+        self.0.lock().unarchived_since()
+    }
+
+    /// The marks of the entries after `from` up to `to`. The last entry borrows the time of the next mark if it has none.
+    pub(crate) fn marks(&self, from: u64, to: u64, now_us: u64) -> Vec<Mark> {
+        let state = self.0.lock();
+        let [first, end] =
+            [from, to].map(|index| state.marks.partition_point(|(mark, _)| mark.index <= index));
+        let mut marks: Vec<Mark> = state.marks.range(first..end).map(|(mark, _)| *mark).collect();
+        if marks.last().map_or(from, |last| last.index) < to {
+            let (time_us, is_late) =
+                state.marks.get(end).map_or((now_us, true), |(next, _)| (next.time_us, next.is_late));
+            marks.push(Mark { index: to, revision: 0, time_us, is_late });
+        }
+        marks
+    }
+
+    /// The log is archived up to `end`, and `base` is the newest base.
+    pub(crate) fn archived(&self, end: Point, base: Option<Point>, now: u64) {
+        let mut state = self.0.lock();
+        let oldest = state.baseless_since.or(state.unarchived_since());
+        state.baseless_since = base.is_none().then_some(oldest.unwrap_or(now));
+        state.archived = end.link.index;
+        let dropped = state.archived_marks().saturating_sub(MARKS_MAX / 8);
+        state.marks.drain(..dropped);
+        state.marks.iter_mut().take(1).for_each(|(first, _)| first.is_late = true);
+        state.status.revision = base.map_or(0, |_| end.revision);
+        state.status.base_time_us = base.map_or(0, |base| base.time_us);
+    }
+
+    /// Holds `image` until the database exceeds `size_max`: pinned pages are not reused, and an upload may block for long.
+    pub(crate) fn pin(&self, image: Image, size_max: u64) -> Weak<Image> {
+        Arc::downgrade(&self.0.lock().pinned.insert((Arc::new(image), size_max)).0)
+    }
+
+    /// Releases the image of a base, and with it the database file.
+    pub fn unpin(&self) {
+        let pinned = self.0.lock().pinned.take();
+        drop(pinned);
+    }
+}
+
+/// Leaves at most half: the first mark, and the last of each equal span of time.
+fn thin(marks: &mut VecDeque<(Mark, u64)>, now: u64) {
+    let Some(first) = marks.pop_front() else { return };
+    let span = now.saturating_sub(first.1) / (MARKS_MAX as u64 / 2) + 1;
+    let spans = marks.make_contiguous().chunk_by(|a, b| a.1 / span == b.1 / span);
+    *marks = std::iter::once(first).chain(spans.filter_map(|span| span.last().copied())).collect();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thinning_keeps_old_times_as_precise_as_new_ones() {
+        let mut marks = VecDeque::new();
+        for index in 0..1_000_000 {
+            if marks.len() >= MARKS_MAX {
+                thin(&mut marks, index * 1000);
+            }
+            marks.push_back((Mark { index, revision: 1, time_us: 0, is_late: false }, index * 1000));
+        }
+        let widest = marks.make_contiguous().windows(2).map(|pair| pair[1].0.index - pair[0].0.index).max();
+        assert!(marks.len() <= MARKS_MAX && marks[0].0.index == 0 && widest < Some(200), "{widest:?}");
+    }
+}

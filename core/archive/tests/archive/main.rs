@@ -1,0 +1,8 @@
+//! Archivers and restores on a real member in virtual time, over a store in memory.
+#![allow(clippy::unwrap_used)]
+
+mod archiving;
+#[path = "../../../node/tests/common/mod.rs"]
+mod common;
+mod restoring;
+mod world;

@@ -1,0 +1,298 @@
+//! One member, watched by archivers that take it for the leader or for followers.
+
+use crate::common::{self, Machine};
+use archive::{
+    Archiver, Chore, Event, Feed, Host, Recovery, Report, Store, StoreError, StoreResult, Target, Timeline,
+};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use proto::etcdserverpb::InternalRaftRequest;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use types::MemberId;
+use vfs::Disk;
+use vfs::mem::MemDisk;
+
+pub const SECOND: u64 = 1_000_000_000;
+
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Fault {
+    #[default]
+    None,
+    Unreachable,
+    Full,
+    LosesResponses,
+    CorruptsBases,
+    DeniesReads,
+}
+
+#[derive(Default)]
+pub struct Memory {
+    pub objects: Mutex<BTreeMap<String, Vec<u8>>>,
+    pub fault: Mutex<Fault>,
+    pub warnings: Mutex<String>,
+}
+
+impl Memory {
+    fn unless(&self, fault: Fault) -> StoreResult<()> {
+        let fails = [fault, Fault::Unreachable].contains(&self.fault.lock());
+        if fails { Err(StoreError::Failed("injected".into())) } else { Ok(()) }
+    }
+
+    pub fn names(&self, suffix: &str) -> Vec<String> {
+        self.objects.lock().keys().filter(|name| name.ends_with(suffix)).cloned().collect()
+    }
+
+    pub fn timelines(&self) -> Vec<Timeline> {
+        archive::timelines(self).unwrap()
+    }
+
+    pub fn restore(&self, target: Target) -> Result<Content, String> {
+        self.restore_from(&self.timelines(), target)
+    }
+
+    pub fn restore_from(&self, timelines: &[Timeline], target: Target) -> Result<Content, String> {
+        let (disk, path) = (Arc::new(MemDisk::new()), Path::new("/scratch"));
+        Recovery::new(self, disk.clone(), path, &mut &*self).restore(timelines, target)?;
+        Ok(content(&bolt::Root::open_read_only(&*disk, path).unwrap()))
+    }
+
+    pub fn problems(&self) -> Vec<String> {
+        let verify = |timeline| {
+            Recovery::new(self, Arc::new(MemDisk::new()), Path::new("/s"), &mut &*self).verify(&timeline)
+        };
+        self.timelines().into_iter().flat_map(|timeline| verify(timeline).unwrap()).collect()
+    }
+}
+
+impl Store for Memory {
+    fn directories(&self) -> StoreResult<Vec<String>> {
+        let mut all: Vec<String> =
+            self.names("").iter().map(|name| name.split('/').next().unwrap().into()).collect();
+        all.dedup();
+        self.unless(Fault::Unreachable).map(|()| all)
+    }
+
+    fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        for (name, object) in self.objects.lock().iter().rev() {
+            if name.starts_with(directory) && name.as_str() > after {
+                each(name, object.len() as u64);
+            }
+        }
+        self.unless(Fault::Unreachable)
+    }
+
+    fn create(
+        &self,
+        name: &str,
+        size: u64,
+        pieces: &mut dyn Iterator<Item = StoreResult<Bytes>>,
+    ) -> StoreResult<()> {
+        self.unless(Fault::Full)?;
+        let mut object = pieces.collect::<StoreResult<Vec<_>>>()?.concat();
+        assert_eq!(object.len() as u64, size);
+        object[0] ^= u8::from(name.contains("/base/") && self.unless(Fault::CorruptsBases).is_err());
+        let old = self.objects.lock().insert(name.into(), object.clone());
+        assert!(old.is_none_or(|old| old == object), "{name} was overwritten");
+        self.unless(Fault::LosesResponses)
+    }
+
+    fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()> {
+        self.unless(Fault::DeniesReads)?;
+        self.objects
+            .lock()
+            .get(name)
+            .ok_or(StoreError::NotFound(name.into()))?
+            .chunks(4099)
+            .try_for_each(each)
+    }
+
+    fn delete(&self, names: &[String]) -> StoreResult<()> {
+        self.unless(Fault::Unreachable)?;
+        self.objects.lock().retain(|name, _| !names.contains(name));
+        Ok(())
+    }
+}
+
+impl Report for &Memory {
+    fn progress(&mut self, _: &'static str, _: u64, _: u64) {}
+    fn warn(&mut self, text: &str) {
+        self.warnings.lock().push_str(text);
+    }
+    fn time(&self, time_us: u64) -> String {
+        time_us.to_string()
+    }
+}
+
+/// History, leases and auth, by bucket and key.
+pub type Content = BTreeMap<(&'static str, Bytes), Bytes>;
+
+fn content(root: &bolt::Root) -> Content {
+    let mut content = Content::new();
+    for name in ["key", "lease", "auth", "authUsers", "authRoles"] {
+        let mut cursor = root.bucket(name.as_bytes()).unwrap().cursor(&[]);
+        while let Some((key, value)) = cursor.next().unwrap() {
+            content.insert((name, key.to_vec().into()), value.to_vec().into());
+        }
+    }
+    content
+}
+
+pub struct Node {
+    pub machine: RefCell<Machine>,
+    pub now: Cell<u64>,
+    pub clock_error_us: u64,
+    pub events: RefCell<Vec<Event>>,
+}
+
+impl Host for Node {
+    fn now(&self) -> u64 {
+        self.now.get()
+    }
+    fn wall_us(&self) -> u64 {
+        self.now.get() / 1000 + self.clock_error_us
+    }
+    fn view(&self) -> Option<Arc<node::View>> {
+        self.machine.borrow().view.clone().map(Arc::from)
+    }
+    fn catch_up(&self) -> bool {
+        true
+    }
+    fn flush(&self) -> bool {
+        let mut machine = self.machine.borrow_mut();
+        let id = machine.member.request_ids().next_id();
+        machine.member.handle(node::Input::Flush(id));
+        machine.reply_to(id).result.is_ok()
+    }
+    fn record(&self, event: Event) {
+        self.events.borrow_mut().push(event);
+    }
+}
+
+pub struct Driver {
+    archiver: Archiver,
+    pub feed: Arc<Feed>,
+    chore: Option<Chore>,
+    pub is_paused: bool,
+}
+
+pub struct World {
+    pub node: Node,
+    pub store: Arc<Memory>,
+    /// The leader's first.
+    pub archivers: Vec<Driver>,
+    pub settings: archive::Settings,
+    pub config: node::BootConfig,
+    /// The last state of each revision.
+    pub history: BTreeMap<i64, Content>,
+    pub stalls_chores: bool,
+}
+
+impl World {
+    pub fn new(adjust: impl FnOnce(&mut Self)) -> Self {
+        let mut settings = archive::Settings::default();
+        (settings.max_lag_ns, settings.base_interval_ns) = (5 * SECOND, 3600 * SECOND);
+        (settings.snap_dir, settings.min_lease_ttl) = ("/data/member/snap".into(), 2);
+        let config = node::BootConfig { segment_size_bytes: 2048, ..common::config() };
+        let machine = Machine::boot(MemDisk::new(), config.clone()).unwrap().into();
+        let node =
+            Node { machine, now: Cell::new(1000 * SECOND), clock_error_us: 0, events: RefCell::default() };
+        let (store, archivers, history) = Default::default();
+        let mut world = Self { node, store, archivers, settings, config, history, stalls_chores: false };
+        adjust(&mut world);
+        world.restart();
+        world
+    }
+
+    pub fn disk(&self) -> MemDisk {
+        self.node.machine.borrow().disk.kill()
+    }
+
+    pub fn restart(&mut self) {
+        self.boot(self.disk());
+    }
+
+    pub fn boot(&mut self, disk: MemDisk) {
+        self.config.now_ms += 1000;
+        *self.node.machine.get_mut() = Machine::boot(disk, self.config.clone()).unwrap();
+        self.archivers = (0..3).map(|number| self.archiver(number)).collect();
+    }
+
+    pub fn archiver(&self, number: usize) -> Driver {
+        let (machine, feed, mut settings) =
+            (self.node.machine.borrow(), Arc::<Feed>::default(), self.settings.clone());
+        settings.member = MemberId(machine.view.as_ref().unwrap().leader.unwrap().0 + number as u64);
+        feed.booted(&machine.member);
+        feed.record(&machine.member, self.node.now(), self.node.now());
+        let disk: Arc<dyn Disk> = Arc::new(machine.disk.clone());
+        let archiver = Archiver::new(settings, self.store.clone(), disk, feed.clone(), &self.node);
+        Driver { archiver, feed, chore: None, is_paused: false }
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.node.machine.borrow().member.applier().revision()
+    }
+
+    pub fn content(&self) -> Content {
+        self.node.flush();
+        content(&self.node.machine.borrow().member.applier().file().root)
+    }
+
+    pub fn propose(&mut self, request: InternalRaftRequest) {
+        self.node.machine.get_mut().propose(request);
+        self.applied();
+    }
+
+    pub fn put(&mut self, value: &str) {
+        let key = format!("k{}", self.revision() % 5);
+        self.node.machine.get_mut().put(&key, value);
+        self.applied();
+    }
+
+    fn applied(&mut self) {
+        *self.node.now.get_mut() += 1000;
+        self.history.insert(self.revision(), self.content());
+        for driver in &self.archivers {
+            driver.feed.record(&self.node.machine.borrow().member, self.node.now(), self.node.now());
+        }
+    }
+
+    /// One put a second.
+    pub fn write_for(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.put(&format!("{:0100}", self.node.now()));
+            self.pass(1);
+        }
+    }
+
+    pub fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds * 5 {
+            *self.node.now.get_mut() += SECOND / 5;
+            for driver in self.archivers.iter_mut().filter(|driver| !driver.is_paused) {
+                if let Some(chore) = driver.chore.take_if(|_| !self.stalls_chores) {
+                    driver.archiver.chore_done(chore.run(), &self.node);
+                }
+                if let Some(chore) = driver.archiver.step(&self.node) {
+                    assert!(driver.chore.replace(chore).is_none(), "one chore at a time");
+                }
+            }
+        }
+    }
+
+    pub fn status(&self, number: usize) -> archive::Status {
+        self.archivers[number].feed.status(self.node.now())
+    }
+
+    #[track_caller]
+    pub fn assert_restores(&self, revisions: impl IntoIterator<Item = i64>) {
+        for revision in revisions {
+            assert_eq!(
+                self.store.restore(Target::Revision(revision)).unwrap(),
+                self.history[&revision],
+                "{revision}"
+            );
+        }
+    }
+}
