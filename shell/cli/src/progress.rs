@@ -1,6 +1,7 @@
 //! How far long work has come, for somebody who waits at a terminal.
 
 use std::io::{IsTerminal as _, Write as _, stderr};
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// Work that ends sooner shows nothing.
@@ -36,6 +37,33 @@ impl Progress {
             // Nothing depends on it.
             let _ = write!(stderr(), "{ERASE}{}: {percent}%", self.what);
         }
+    }
+
+    /// [`Progress::show`] for work in several phases, each of which may be short.
+    pub fn show_phase(&mut self, what: &'static str, done: u64, whole: u64) {
+        if std::mem::replace(&mut self.what, what) != what {
+            self.shown = self.shown.and(Some(u64::MAX));
+        }
+        self.show(done, whole);
+    }
+
+    /// Shows the seconds that `work` has taken, for work of unknown length.
+    pub fn during<T>(what: &'static str, work: impl FnOnce() -> T) -> T {
+        let mut progress = Self::new(what);
+        std::thread::scope(|scope| {
+            let (_working, done) = channel::<()>();
+            let show = move || {
+                while progress.is_terminal && done.recv_timeout(SHOWN_AFTER) == Err(RecvTimeoutError::Timeout)
+                {
+                    let seconds = *progress.shown.insert(progress.start.elapsed().as_secs());
+                    let _ = write!(stderr(), "{ERASE}{what}: {seconds} s");
+                }
+                drop(progress);
+            };
+            // The work goes on without the thread.
+            let _ = std::thread::Builder::new().spawn_scoped(scope, show);
+            work()
+        })
     }
 }
 

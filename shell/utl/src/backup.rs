@@ -1,4 +1,10 @@
-//! `backup` of etcd 3.5, the only backup that includes the v2 store.
+//! `backup`. Its subcommands read a continuous backup; alone it is etcd 3.5's command, which also copies the v2 store.
+
+mod list;
+mod restore;
+mod scratch;
+mod source;
+mod verify;
 
 use crate::cli::{Command, Failure, Flag, Invocation};
 use node::{BackupConfig, BootError, RestoreError};
@@ -7,7 +13,8 @@ use vfs::{Disk, Job, drive};
 
 pub(crate) const COMMAND: Command = Command {
     name: "backup",
-    about: "Copies a data directory, with its v2 store, as a new one-member cluster",
+    about: "Restores from a continuous backup, or copies a data directory with its v2 store",
+    commands: &[list::COMMAND, restore::COMMAND, verify::COMMAND],
     flags: &[
         Flag::text("backup-dir", "data directory to create"),
         Flag::text("backup-wal-dir", "WAL directory to create"),
@@ -17,7 +24,6 @@ pub(crate) const COMMAND: Command = Command {
     ],
     required: &["backup-dir", "data-dir"],
     run: Some(backup),
-    is_hidden: true,
     ..Command::EMPTY
 };
 

@@ -55,6 +55,17 @@ impl Field {
         let text = value.to_string();
         Self { json_name, name, heading, json: text.clone(), exact: text.clone(), shown: text }
     }
+
+    /// A string.
+    pub(crate) fn text(
+        json_name: &'static str,
+        name: &'static str,
+        heading: &'static str,
+        shown: String,
+    ) -> Self {
+        let json = crate::log::text(&shown);
+        Self { json_name, name, heading, exact: json.clone(), json, shown }
+    }
 }
 
 /// A line, or lines, with all of `fields`.
@@ -77,4 +88,21 @@ pub(crate) fn record(fields: &[Field], format: Format) -> Result<String, Failure
         }
         Format::Protobuf => Err(Failure::feature("protobuf not supported as output format")),
     }
+}
+
+/// Records of one kind; JSON makes them an array.
+pub(crate) fn records(rows: &[Vec<Field>], format: Format) -> Result<String, Failure> {
+    if let (Format::Table, Some(first)) = (format, rows.first()) {
+        let mut table = Table::new(&first.iter().map(|field| field.heading).collect::<Vec<_>>());
+        rows.iter().for_each(|row| table.push(row.iter().map(|field| field.shown.clone())));
+        return Ok(table.draw());
+    }
+    let texts = rows.iter().map(|row| record(row, format)).collect::<Result<Vec<_>, _>>()?;
+    Ok(match format {
+        Format::Json => {
+            format!("[{}]\n", texts.iter().map(|text| text.trim_end()).collect::<Vec<_>>().join(","))
+        }
+        Format::Fields => texts.join("\n"),
+        _ => texts.concat(),
+    })
 }

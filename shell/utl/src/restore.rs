@@ -39,6 +39,9 @@ pub const FLAGS: &[Flag] = &[
 /// # Errors
 /// Whatever is wrong with flags, file or disk; nothing is left behind then.
 pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
+    if invocation.args.len() != 1 {
+        return Err(Failure::arguments("snapshot restore requires exactly one argument"));
+    }
     let config = read(invocation)?;
     let wal_dir = config.wal_dir.clone().unwrap_or_else(|| config.data_dir.join("member/wal"));
     let places = [
@@ -47,7 +50,14 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
         ("data-dir", log::path(&config.data_dir)),
         ("snap-dir", log::path(&config.data_dir.join("member/snap"))),
     ];
-    let Restored { cluster, members, revision, .. } = make(config)?;
+    let restored = make(config)?;
+    log_members(&restored);
+    let fields: Vec<_> = places.into_iter().chain([("revision", restored.revision.to_string())]).collect();
+    log::info("restored snapshot", &fields);
+    Ok(())
+}
+
+pub(crate) fn log_members(Restored { cluster, members, .. }: &Restored) {
     for member in members {
         let urls: Vec<String> = member.peer_urls.iter().map(|url| log::text(url)).collect();
         let fields = [
@@ -57,16 +67,10 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
         ];
         log::info("added member", &fields);
     }
-    let fields: Vec<_> = places.into_iter().chain([("revision", revision.to_string())]).collect();
-    log::info("restored snapshot", &fields);
-    Ok(())
 }
 
-fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
+pub(crate) fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
     let flags = &invocation.flags;
-    if invocation.args.len() != 1 {
-        return Err(Failure::arguments("snapshot restore requires exactly one argument"));
-    }
     let revisions_added = flags.uint("bump-revision");
     if (revisions_added > 0) != flags.bool("mark-compacted") {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));

@@ -1,0 +1,64 @@
+//! `backup list`: what can be restored.
+
+use super::source::{self, TIMELINE, time_text};
+use crate::cli::{Command, Failure, Flag, Invocation, print, warn};
+use crate::format::size_text;
+use crate::print::{Field, Format, records};
+use archive::Timeline;
+
+pub(super) const COMMAND: Command = Command {
+    name: "list",
+    usage: "<URL>",
+    about: "Lists the revisions and times that a continuous backup can restore",
+    flags: &[Flag::switch("bases", "list the base snapshots instead"), TIMELINE],
+    run: Some(run),
+    ..Command::EMPTY
+};
+
+fn run(invocation: &Invocation) -> Result<(), Failure> {
+    let format = Format::of(&invocation.flags)?;
+    let (_, timelines) = source::open(invocation)?;
+    let rows = timelines.iter().flat_map(if invocation.flags.bool("bases") { bases } else { ranges });
+    print(records(&rows.collect::<Vec<_>>(), format)?);
+    for timeline in timelines.iter().filter(|timeline| !timeline.is_complete()) {
+        warn(format!(
+            "Warning: timeline {} is incomplete; etcdutl backup verify names what is missing",
+            timeline.name
+        ));
+    }
+    Ok(())
+}
+
+fn size(bytes: u64) -> Field {
+    Field { shown: size_text(bytes), ..Field::number("size", "Size", "size", bytes.cast_signed()) }
+}
+
+pub(super) fn ranges(timeline: &Timeline) -> Vec<Vec<Field>> {
+    let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    let row = |range: archive::Range| {
+        vec![
+            Field::text("timeline", "Timeline", "timeline", timeline.name.to_string()),
+            Field::text("clusterId", "ClusterID", "cluster id", timeline.name.cluster.to_string()),
+            Field::number("firstRevision", "FirstRevision", "first revision", range.first.revision),
+            Field::number("lastRevision", "LastRevision", "last revision", range.last.revision),
+            Field::text("firstTime", "FirstTime", "first time", time_text(range.first.time_us)),
+            Field::text("lastTime", "LastTime", "last time", time_text(range.last.time_us)),
+            Field::number("bases", "Bases", "bases", count(range.bases)),
+            Field::number("segments", "Segments", "segments", count(range.segments)),
+            size(range.size),
+        ]
+    };
+    timeline.ranges().into_iter().map(row).collect()
+}
+
+fn bases(timeline: &Timeline) -> Vec<Vec<Field>> {
+    let row = |base: &archive::BaseName| {
+        vec![
+            Field::text("name", "Name", "name", base.path(timeline.name)),
+            Field::number("revision", "Revision", "revision", base.at.revision),
+            Field::text("time", "Time", "time", time_text(base.at.time_us)),
+            size(base.size),
+        ]
+    };
+    timeline.bases.iter().map(row).collect()
+}
