@@ -44,7 +44,7 @@ pub(crate) fn read(
         match settings.set(flag, value, Origin::Environment) {
             Ok(()) => {
                 let line = Notice::info("recognized and used environment variable");
-                let value = if flag.name == "discovery-password" { "***" } else { value };
+                let value = if crate::is_secret(flag.name) { "***" } else { value };
                 notices.push(line.text("variable-name", &variable).text("variable-value", value));
             }
             // Logged as unrecognized below, as by etcd 3.7.

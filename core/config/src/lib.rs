@@ -184,3 +184,8 @@ fn refuse(error: &Error, mut notices: Vec<Notice>, logging: Logging) -> Failure 
 const CONFIG_FILE: &str = "ETCD_CONFIG_FILE";
 const FILE_COUNTS: &str = "loaded server configuration, other configuration command line flags and environment variables \
                            will be ignored if provided";
+
+/// Whether the value of a flag is kept out of the log. A mistaken `--backup-url` may hold credentials.
+pub fn is_secret(flag: &str) -> bool {
+    matches!(flag, "discovery-password" | "backup-url")
+}

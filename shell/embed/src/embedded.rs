@@ -39,6 +39,8 @@ pub struct Extensions {
     pub(crate) rejoin: Option<crate::rejoin::Rejoin>,
     /// The identity that it has obtained.
     pub(crate) introduction: Option<crate::joining::Introduction>,
+    /// `--backup-url` and its companions.
+    pub(crate) backup: Option<crate::backup::BackupFlags>,
     /// `--discovery`.
     pub(crate) url_discovery: Option<v2discovery::Discovery>,
     /// `--fast-failover=false`.
@@ -56,11 +58,12 @@ pub struct Extensions {
 }
 
 impl Extensions {
-    pub(crate) fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Config) -> Result<Self, String> {
         let serves_v2 = config.settings.bool("enable-v2");
         let prefix = gostd::arg::to_path(config.settings.text("experimental-enable-v2v3")).into_os_string();
-        Self {
+        Ok(Self {
             services: Vec::new(),
+            backup: crate::backup::BackupFlags::of(config)?,
             rejoin: crate::rejoin::Rejoin::of(config),
             introduction: None,
             url_discovery: v2discovery::Discovery::of(config),
@@ -70,7 +73,7 @@ impl Extensions {
             disables_slow_disk_transfer: !config.settings.bool("slow-disk-transfer"),
             enables_v2: serves_v2 && prefix.is_empty(),
             v2v3_prefix: (serves_v2 && !prefix.is_empty()).then(|| prefix.into_encoded_bytes()),
-        }
+        })
     }
 
     pub(crate) fn register(&self, services: &mut Services) {
@@ -97,7 +100,11 @@ impl Builder {
                 for notice in notices.iter().filter(|notice| notice.level >= config::Level::Warn) {
                     tracing::warn!("{}", notice.message);
                 }
-                Ok(Self { extensions: Extensions::of(&config), config, pages: Pages::default() })
+                Ok(Self {
+                    extensions: Extensions::of(&config).map_err(StartError::Flags)?,
+                    config,
+                    pages: Pages::default(),
+                })
             }
             Ok((Action::PrintHelp | Action::PrintVersion, _)) => {
                 Err(StartError::Flags("--help and --version start no member".to_owned()))

@@ -60,7 +60,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
         logins: logins(config)?,
         site: site(config),
         times_calls: config.settings.text("metrics") == "extensive",
-        extensions: Extensions::of(config),
+        extensions: Extensions::of(config)?,
         keepalive: keepalive(config),
         ping_interval_min: config.settings.duration("grpc-keepalive-min-time").as_duration(),
         concurrent_streams_max: u32::try_from(config.settings.uint("max-concurrent-streams"))

@@ -13,6 +13,7 @@ mod apply_metrics;
 mod auth_log;
 mod backend_log;
 mod backend_thread;
+mod backup;
 mod changes;
 mod corruption;
 mod data_dir;

@@ -89,6 +89,7 @@ impl NodeFactory {
         if self.extensions.disables_fast_failover {
             booted.member.disable_fast_failover();
         }
+        member.backup.iter().for_each(|feed| feed.booted(&booted.member));
         os::purge_heap();
         tracing::info!("current-rev" = booted.info.revision, "kvstore restored");
         let scrub =

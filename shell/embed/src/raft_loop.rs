@@ -167,6 +167,9 @@ impl RaftLoop {
                         self.changes.look(&view.state);
                         let (member, now) = (&self.driver.member, Instant::now());
                         self.apply_metrics.look(&view, now - began, &mut running_node.node, member);
+                        if let Some(feed) = &member.backup {
+                            feed.record(&running_node.node, os::clock::monotonic_ns(), os::clock::wall_ns());
+                        }
                         began = now;
                         self.publish(view);
                     }

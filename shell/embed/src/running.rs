@@ -1,5 +1,6 @@
 //! Starting and stopping.
 
+use crate::backup::{Backup, OpenedBackup};
 use crate::corruption::{self, CorruptionChecks};
 use crate::defragment;
 use crate::descriptors;
@@ -95,6 +96,7 @@ pub struct Running {
     thread: Mutex<Option<JoinHandle<()>>>,
     peers: NetPool,
     pending: Mutex<Option<Pending>>,
+    backup: Mutex<Option<Backup>>,
     /// Sends what is left when it is dropped.
     spans: Mutex<Option<spans::Exporter>>,
 }
@@ -111,6 +113,7 @@ struct Pending {
     traces: Option<spans::Source>,
     checks: CorruptionChecks,
     defragments_from: u64,
+    backup: Option<OpenedBackup>,
 }
 
 /// Listens, boots, and starts the threads. Clients are served from [`Running::serve_clients`] on.
@@ -132,6 +135,8 @@ fn halt_on_panic(member: &Arc<Member>) {
 }
 
 fn assemble(mut options: Options) -> Result<Running, StartError> {
+    let backup = options.extensions.backup.as_ref().map(|flags| flags.open(&options.boot));
+    let backup = backup.transpose().map_err(StartError::Flags)?;
     if let Some(discovery) = options.discovery.take().filter(|_| joining::is_new(&options.boot)) {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
@@ -171,6 +176,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         Logins::new(options.logins.clone(), key),
         (memory, os::clock::monotonic_ns),
     );
+    member.backup = backup.as_ref().map(|backup| backup.feed.clone());
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();
@@ -182,6 +188,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let mut mailboxes = open_mailboxes(&net, &member, 0);
     mailboxes.extend(open_mailboxes(&peers.pool, &member, net.threads()));
     peers.serve(peer_listeners, http_only(), local)?;
+    let limits = client_limits(&options);
     let spans = options.tracing.map(spans::Exporter::start).transpose()?;
     let driver = Driver {
         history_kept: factory.config.policy.auto_compaction,
@@ -196,17 +203,6 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     peers.pool.run_on(0, move || crate::v2_tasks::spawn(local(), &data_dir, enables_v2));
     let site = site(options.site, &options.extensions, &member);
     serve_monitoring(&net, monitoring, &site)?;
-    let (keepalive_interval, keepalive_timeout) =
-        options.keepalive.unwrap_or((NEVER, grpc::Limits::default().keepalive_timeout));
-    let limits = grpc::Limits {
-        keepalive_interval,
-        keepalive_timeout,
-        protocols: if http_clients.is_empty() { Protocols::Both } else { Protocols::GrpcOnly },
-        message_received_max: options.limits.request_bytes_max + MESSAGE_OVERHEAD_BYTES,
-        concurrent_streams_max: options.concurrent_streams_max,
-        ping_interval_min: options.ping_interval_min,
-        ..grpc::Limits::default()
-    };
     Ok(Running {
         member,
         info,
@@ -229,9 +225,29 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
             traces: spans.as_ref().map(spans::Exporter::source),
             checks: options.corruption_checks,
             defragments_from: options.defragments_from,
+            backup,
         })),
+        backup: Mutex::default(),
         spans: Mutex::new(spans),
     })
+}
+
+fn client_limits(options: &Options) -> grpc::Limits {
+    let (keepalive_interval, keepalive_timeout) =
+        options.keepalive.unwrap_or((NEVER, grpc::Limits::default().keepalive_timeout));
+    grpc::Limits {
+        keepalive_interval,
+        keepalive_timeout,
+        protocols: if options.client_http_addresses.is_empty() {
+            Protocols::Both
+        } else {
+            Protocols::GrpcOnly
+        },
+        message_received_max: options.limits.request_bytes_max + MESSAGE_OVERHEAD_BYTES,
+        concurrent_streams_max: options.concurrent_streams_max,
+        ping_interval_min: options.ping_interval_min,
+        ..grpc::Limits::default()
+    }
 }
 
 fn site(settings: etcdhttp::SiteSettings, extensions: &Extensions, member: &Member) -> Arc<Site> {
@@ -307,6 +323,12 @@ impl Running {
         };
         if pending.checks.at_start && self.info.is_restart {
             self.check_corruption()?;
+        }
+        if let Some(opened) = pending.backup {
+            let (backup, serve) =
+                self.scope.catch(|| opened.start(&self.member, &self.info)).map_err(StartError::Failed)??;
+            self.net.run_on(0, move || serve(local()));
+            *self.backup.lock() = Some(backup);
         }
         let mut servers = Vec::new();
         if !pending.http_listeners.is_empty() {
@@ -389,6 +411,7 @@ impl Running {
             // A panic was printed by its thread.
             let _ = thread.join();
         }
+        self.backup.lock().take().into_iter().for_each(Backup::finish);
         drop(self.spans.lock().take());
         if let Some(panic) = self.scope.failure() {
             self.remove_socket_files();

@@ -105,9 +105,9 @@ pub(crate) fn shutdown(config: &Config, message: &str) {
     );
 }
 
-/// The command line, without the value of `--discovery-password`.
+/// The command line, without secrets.
 pub(crate) fn arguments(words: &[&str]) -> Json {
-    let is_secret = |flag: &str| matches!(flag, "--discovery-password" | "-discovery-password");
+    let is_secret = |flag: &str| flag.starts_with('-') && config::is_secret(flag.trim_start_matches('-'));
     let previous = std::iter::once(&"").chain(words);
     Json::strings(words.iter().zip(previous).map(|(word, previous)| match word.split_once('=') {
         _ if is_secret(previous) => "***".to_owned(),

@@ -2,6 +2,7 @@
 //!
 //! The counters of all threads are summed at each scrape. Source: `docs/internals/formats/http.md 9`.
 
+mod backup;
 mod calls;
 mod debugging;
 mod disk;
@@ -64,6 +65,7 @@ fn page(member: &Member, site: &Site) -> Page {
     server::write(&mut page, &sources);
     store::write(&mut page, &sources);
     disk::write(&mut page, &sources);
+    backup::write(&mut page, &sources);
     scrub::write(&mut page, &sources);
     network::write(&mut page, &sources);
     calls::write(&mut page, &sources);

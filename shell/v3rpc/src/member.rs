@@ -237,6 +237,8 @@ pub struct Member {
     pub stats: Stats,
     /// The v2 store, which stays the same object across snapshot installs.
     pub v2: Arc<apply::v2::Shared>,
+    /// With `--backup-url`.
+    pub backup: Option<Arc<archive::Feed>>,
     pub(crate) v2_capabilities: service::v2::Capabilities,
     /// When the member started, and when its leader last changed, on `clock`.
     started_at: u64,
@@ -267,6 +269,7 @@ impl Member {
             proposer: Proposer::default(),
             stats: Stats::default(),
             v2: memory.0.v2.clone(),
+            backup: None,
             v2_capabilities: service::v2::Capabilities::default(),
             started_at: memory.1(),
             leader_changed_at: AtomicU64::new(memory.1()),

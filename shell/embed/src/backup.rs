@@ -1,0 +1,233 @@
+//! `--backup-url`: the threads that drive the archiver, and its log lines.
+
+use archive::{Archiver, Event, Feed};
+use os::clock::monotonic_ns;
+use std::cell::Cell;
+use std::io;
+use std::rc::Rc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use v3rpc::stats::nanoseconds;
+use v3rpc::{Local, Member};
+
+/// How long a stopping member waits for its last upload.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+/// Between two warnings about one lasting problem.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_LAG_MIN: Duration = Duration::from_millis(10);
+
+/// The checked `--backup-*` flags.
+#[derive(Clone)]
+pub(crate) struct BackupFlags {
+    target: objects::Target,
+    settings: archive::Settings,
+}
+
+impl BackupFlags {
+    /// `None` without `--backup-url`.
+    pub fn of(config: &config::Config) -> Result<Option<Self>, String> {
+        let url = config.settings.text("backup-url");
+        if url.is_empty() {
+            return Ok(None);
+        }
+        let target = objects::Target::parse(url).map_err(|error| format!("--backup-url: {error}"))?;
+        let at_least = |name: &str, least: Duration| match config.settings.duration(name).as_duration() {
+            value if value < least => Err(format!("--{name} must be at least {least:?}")),
+            value => Ok(nanoseconds(value)),
+        };
+        let mut settings = archive::Settings::default();
+        settings.max_lag_ns = at_least("backup-max-lag", MAX_LAG_MIN)?;
+        settings.base_interval_ns = at_least("backup-base-interval", MAX_LAG_MIN)?;
+        settings.retention_ns = at_least("backup-retention", Duration::ZERO)?;
+        Ok(Some(Self { target, settings }))
+    }
+
+    /// Opens the target, which needs no network.
+    pub fn open(&self, boot: &node::BootConfig) -> Result<OpenedBackup, String> {
+        let dirs: Vec<_> =
+            [Some(&boot.data_dir), boot.wal_dir.as_ref()].into_iter().flatten().cloned().collect();
+        let store =
+            self.target.clone().protecting(&dirs).open().map_err(|error| format!("--backup-url: {error}"))?;
+        let mut flags = self.clone();
+        flags.settings.snap_dir = boot.data_dir.join("member/snap");
+        flags.settings.quota_bytes =
+            apply::Quota::from_flag(boot.quota_bytes).reported().try_into().unwrap_or(0);
+        flags.settings.min_lease_ttl = boot.min_lease_ttl;
+        Ok(OpenedBackup { flags, store, feed: Arc::default() })
+    }
+}
+
+/// A backup that waits for its member to be ready.
+pub(crate) struct OpenedBackup {
+    flags: BackupFlags,
+    store: Arc<dyn archive::Store>,
+    pub feed: Arc<Feed>,
+}
+
+impl OpenedBackup {
+    /// Starts the archiver. The closure must run on a network thread.
+    pub fn start(
+        self,
+        member: &Arc<Member>,
+        info: &node::BootInfo,
+    ) -> io::Result<(Backup, impl FnOnce(Rc<Local>) + use<>)> {
+        let Self { flags: BackupFlags { target, mut settings }, store, feed } = self;
+        (settings.member, settings.cluster) = (info.member, info.cluster);
+        let max_lag = Duration::from_nanos(settings.max_lag_ns);
+        tracing::info!(url = %target, "max-lag" = ?max_lag, "starting continuous backup");
+        let (requests, received) = unbounded_channel();
+        let host = Host { member: Arc::downgrade(member), requests, warned_at: Cell::new(None) };
+        let archiver = Archiver::new(settings, store, Arc::new(os::RealDisk::new()), feed.clone(), &host);
+        let ((stop, stopped), (running, ended)) = (channel(), channel());
+        let tick = (max_lag / 50).clamp(Duration::from_millis(2), Duration::from_millis(100));
+        let (chores, queued) = channel::<archive::Chore>();
+        let (done, outcomes) = channel();
+        unwind::spawn_thread("archive-base", move || {
+            os::process::give_way();
+            queued.into_iter().try_for_each(|chore| done.send(chore.run()).ok());
+        })?;
+        unwind::spawn_thread("archive", move || {
+            run(archiver, &host, (chores, outcomes), || {
+                stopped.recv_timeout(tick) != Err(RecvTimeoutError::Timeout)
+            });
+            drop(running);
+        })?;
+        let backup = Backup { stop, ended, feed: feed.clone() };
+        Ok((backup, move |local| drop(unwind::spawn_local(serve(local, received, feed, max_lag)))))
+    }
+}
+
+fn run(
+    mut archiver: Archiver,
+    host: &Host,
+    (chores, outcomes): (Sender<archive::Chore>, Receiver<archive::Outcome>),
+    wait_for_stop: impl Fn() -> bool,
+) {
+    loop {
+        outcomes.try_iter().for_each(|outcome| archiver.chore_done(outcome, host));
+        if archiver.step(host).is_some_and(|chore| chores.send(chore).is_err()) || wait_for_stop() {
+            break;
+        }
+    }
+    archiver.finish(host);
+    drop(chores);
+    outcomes.iter().for_each(|outcome| archiver.chore_done(outcome, host));
+}
+
+/// The running threads.
+pub(crate) struct Backup {
+    stop: Sender<()>,
+    ended: Receiver<()>,
+    feed: Arc<Feed>,
+}
+
+impl Backup {
+    /// After the member has stopped. A thread that the target blocks is left behind; it holds no file of the member.
+    pub fn finish(self) {
+        drop(self.stop);
+        let _ended_or_timed_out = self.ended.recv_timeout(STOP_TIMEOUT);
+        self.feed.unpin();
+        let status = self.feed.status(monotonic_ns());
+        if status.lag_ns > 0 {
+            tracing::warn!("archived-revision" = status.revision, "stopping before the backup has caught up");
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Request {
+    CatchUp,
+    Flush,
+}
+
+struct Host {
+    member: Weak<Member>,
+    requests: UnboundedSender<(Request, Sender<bool>)>,
+    warned_at: Cell<Option<Instant>>,
+}
+
+impl Host {
+    fn ask(&self, request: Request) -> bool {
+        let (reply, replied) = channel();
+        self.requests.send((request, reply)).is_ok() && replied.recv() == Ok(true)
+    }
+}
+
+impl archive::Host for Host {
+    fn now(&self) -> u64 {
+        monotonic_ns()
+    }
+
+    fn wall_us(&self) -> u64 {
+        os::clock::wall_ns() / 1000
+    }
+
+    fn view(&self) -> Option<Arc<node::View>> {
+        self.member.upgrade()?.view()
+    }
+
+    fn catch_up(&self) -> bool {
+        self.ask(Request::CatchUp)
+    }
+
+    fn flush(&self) -> bool {
+        self.ask(Request::Flush)
+    }
+
+    fn record(&self, event: Event) {
+        match event {
+            Event::TimelineStarted(timeline, at) => {
+                tracing::info!(%timeline, revision = at.revision, "started a backup timeline");
+            }
+            Event::TimelineFound(timeline, at) => {
+                tracing::info!(%timeline, revision = at.revision, "continuing a backup timeline");
+            }
+            Event::BaseArchived(name, size) => {
+                tracing::info!(name, size = log::size(size), "archived a base snapshot");
+                if self.member.upgrade().is_some_and(|member| member.v2.store().has_user_data()) {
+                    tracing::warn!("v2 keys are not archived; back them up with etcdutl backup --data-dir");
+                }
+            }
+            Event::Pruned(objects) => tracing::info!(objects, "deleted expired backups"),
+            Event::Failed(error) if is_warning_due(&self.warned_at) => {
+                tracing::warn!(%error, "failed to archive")
+            }
+            Event::Resumed if self.warned_at.take().is_some() => tracing::info!("resumed archiving"),
+            _ => {}
+        }
+    }
+}
+
+fn is_warning_due(last: &Cell<Option<Instant>>) -> bool {
+    let is_due = last.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    if is_due {
+        last.set(Some(Instant::now()));
+    }
+    is_due
+}
+
+/// Serves the archiver's requests, and warns of lag, which the archiver cannot while the target blocks it.
+async fn serve(
+    local: Rc<Local>,
+    mut requests: UnboundedReceiver<(Request, Sender<bool>)>,
+    feed: Arc<Feed>,
+    max_lag: Duration,
+) {
+    let warned_at = Cell::new(None);
+    loop {
+        if let Ok(next) = tokio::time::timeout(max_lag / 2, requests.recv()).await {
+            let Some((request, reply)) = next else { return };
+            let _archiver_may_be_gone = reply.send(match request {
+                Request::CatchUp => service::read::linearizable_view(&*local).await.is_ok(),
+                Request::Flush => service::read::flush(&*local).await.is_ok(),
+            });
+        }
+        let status = feed.status(monotonic_ns());
+        let lag = Duration::from_nanos(status.lag_ns);
+        if lag > max_lag && is_warning_due(&warned_at) {
+            tracing::warn!(?lag, "archived-revision" = status.revision, "backup is behind");
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! `oxetcd_backup_*`: the continuous backup, if there is one.
+
+use super::Sources;
+use metrics::Page;
+
+pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
+    let Some(feed) = &sources.member.backup else { return };
+    let status = feed.status(os::clock::monotonic_ns());
+    page.gauge(
+        "oxetcd_backup_lag_seconds",
+        "Age of the oldest applied entry that is not known to be restorable.",
+    )
+    .value(status.lag_ns as f64 / 1e9);
+    page.gauge("oxetcd_backup_revision", "The newest revision known to be restorable; 0 if none.")
+        .value(status.revision.cast_unsigned());
+    page.gauge(
+        "oxetcd_backup_last_base_timestamp_seconds",
+        "When the newest base snapshot was taken; 0 if none.",
+    )
+    .value(status.base_time_us as f64 / 1e6);
+    page.counter("oxetcd_backup_failures_total", "Failed attempts to archive.").value(status.failures);
+    page.counter("oxetcd_backup_uploaded_bytes_total", "Bytes that this member has archived.")
+        .value(status.uploaded_bytes);
+}
