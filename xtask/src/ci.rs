@@ -40,6 +40,8 @@ pub fn run(only: Option<&str>) -> anyhow::Result<()> {
         bail!("no step {:?}; steps: {}", only.unwrap_or_default(), names.join(", "));
     }
     let start = Instant::now();
+    // Many tests mostly wait.
+    let _prebuild = only.is_none().then(dist::Prebuild::start);
     for step in steps {
         eprintln!("ci: {} ...", step.name);
         let step_start = Instant::now();

@@ -9,10 +9,11 @@ mod man;
 use crate::{process, tools};
 use anyhow::{Context, ensure};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 const PROGRAMS: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+const RUSTFLAGS: &str = "-Ctarget-feature=+crt-static";
 const ETCD_BYTES_MAX: u64 = 25_000_000;
 
 /// A CPU architecture, as Debian, OCI and etcd's releases name it.
@@ -142,6 +143,27 @@ pub fn ci() -> anyhow::Result<()> {
     run(&Options { test: has_tools && is_root, ..Options::default() })
 }
 
+/// A compilation of the release binaries on otherwise idle CPU time. Dropping it ends it.
+pub struct Prebuild(Child);
+
+impl Prebuild {
+    /// Starts it. The real build finds its results, and reports any error.
+    pub fn start() -> Option<Self> {
+        let mut command = Command::new("nice");
+        command
+            .args(["-n19", "cargo", "build", "--release", "--locked"])
+            .args(PROGRAMS.map(|name| format!("--package={name}")));
+        set_environment(&mut command, Arch::HOST);
+        command.current_dir(process::root()).stderr(Stdio::null()).spawn().ok().map(Self)
+    }
+}
+
+impl Drop for Prebuild {
+    fn drop(&mut self) {
+        let _may_have_ended = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
 /// Builds this machine's static, stripped binaries and returns their directory.
 ///
 /// # Errors
@@ -154,16 +176,8 @@ fn build(arch: Arch, cargo_arguments: &[String]) -> anyhow::Result<PathBuf> {
     let stage = files::empty(arch.stage())?;
     let (bin, symbols) = (stage.join("bin"), files::empty(stage.join("symbols"))?);
     let mut command = Command::new(process::root().join("build"));
-    command.args(cargo_arguments).env("BINDIR", &bin).env("CARGO_BUILD_TARGET", arch.triple());
-    command.env("CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=+crt-static");
-    if arch != Arch::HOST {
-        let triple = arch.triple().to_uppercase().replace('-', "_");
-        command.env(format!("CARGO_TARGET_{triple}_LINKER"), arch.tool("gcc"));
-    }
-    if arch == Arch::Arm64 {
-        // jemalloc aborts on a kernel with larger pages than it was built for, and arm64 has up to 64 KiB.
-        command.env("JEMALLOC_SYS_WITH_LG_PAGE", "16");
-    }
+    command.args(cargo_arguments).env("BINDIR", &bin);
+    set_environment(&mut command, arch);
     process::run(&mut command)?;
     for program in PROGRAMS {
         let (binary, debug) = (bin.join(program), symbols.join(format!("{program}.debug")));
@@ -174,6 +188,19 @@ fn build(arch: Arch, cargo_arguments: &[String]) -> anyhow::Result<PathBuf> {
     let bytes = bin.join("etcd").metadata()?.len();
     ensure!(bytes <= ETCD_BYTES_MAX, "etcd has {bytes} bytes, above the limit of {ETCD_BYTES_MAX}");
     Ok(bin)
+}
+
+fn set_environment(command: &mut Command, arch: Arch) {
+    command.env("CARGO_BUILD_TARGET", arch.triple());
+    command.env("CARGO_ENCODED_RUSTFLAGS", RUSTFLAGS);
+    if arch != Arch::HOST {
+        let triple = arch.triple().to_uppercase().replace('-', "_");
+        command.env(format!("CARGO_TARGET_{triple}_LINKER"), arch.tool("gcc"));
+    }
+    if arch == Arch::Arm64 {
+        // jemalloc aborts on a kernel with larger pages than it was built for, and arm64 has up to 64 KiB.
+        command.env("JEMALLOC_SYS_WITH_LG_PAGE", "16");
+    }
 }
 
 fn collect_docs(arch: Arch) -> anyhow::Result<PathBuf> {
