@@ -360,6 +360,21 @@ impl Applier {
         self.store.revision()
     }
 
+    /// The revision of the last compaction, or -1.
+    pub fn compact_revision(&self) -> i64 {
+        self.store.compact_revision()
+    }
+
+    /// This member's backend quota.
+    pub fn quota(&self) -> Quota {
+        self.options.quota
+    }
+
+    /// The active alarms of all members.
+    pub fn alarms(&self) -> &BTreeSet<Alarm> {
+        &self.alarms
+    }
+
     /// Whether a NOSPACE alarm is active on this member.
     pub fn has_no_space_alarm(&self) -> bool {
         let kind = proto::etcdserverpb::AlarmType::Nospace as i32;

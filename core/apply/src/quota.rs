@@ -22,6 +22,11 @@ impl Quota {
         self.reported
     }
 
+    /// Whether `used` bytes are at least 80% of the limit.
+    pub fn is_nearly_full(&self, used: u64) -> bool {
+        self.limit.is_some_and(|limit| used >= limit - limit / 5)
+    }
+
     /// Whether a request of `cost` fits while `used` bytes are taken; one that costs nothing always does.
     pub fn allows(&self, used: u64, cost: u64) -> bool {
         cost == 0 || self.limit.is_none_or(|limit| used.saturating_add(cost) < limit)
@@ -60,6 +65,8 @@ mod tests {
         assert!(!Quota::from_flag(100).allows(90, 10));
         assert!(Quota::from_flag(100).allows(90, 9));
         assert!(Quota::from_flag(100).allows(1000, 0));
+        assert_eq!([79, 80].map(|used| Quota::from_flag(100).is_nearly_full(used)), [false, true]);
+        assert!(!Quota::from_flag(-1).is_nearly_full(u64::MAX));
         assert!(Quota::from_flag(-1).allows(u64::MAX, 1));
     }
 }

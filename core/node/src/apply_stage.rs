@@ -2,6 +2,7 @@
 
 use crate::event::{Event, Events};
 use crate::io::{Failure, Reply, Settings};
+use crate::wal_budget::WalBudget;
 use apply::{Answer, Applier, Effect, Refusal, TokensOf};
 use auth::Tokens;
 use backend::{Compaction, CompactionHash, FileState, Task};
@@ -69,6 +70,7 @@ pub struct ApplyStage {
     last_snapshot: LogIndex,
     /// Forces a snapshot, even at the index of the last one.
     pub(crate) is_snapshot_requested: bool,
+    pub(crate) wal_budget: WalBudget,
     wants_no_space_alarm: bool,
     changes: Vec<ConfChange>,
     lessor: Arc<Lessor>,
@@ -107,6 +109,7 @@ impl ApplyStage {
             defragmentations: Defragmentations::default(),
             last_snapshot,
             is_snapshot_requested: false,
+            wal_budget: WalBudget::unlimited(),
             wants_no_space_alarm: false,
             changes: Vec::new(),
             lessor: Arc::new(lessor),
@@ -159,7 +162,7 @@ impl ApplyStage {
                 self.dirty_since.get_or_insert(now);
             }
             self.cut_if_due(now);
-            self.snapshot_if_due();
+            self.snapshot_if_due(now);
             if is_resumed {
                 // Flushes and snapshots for followers could not start amid the entry: they go before the next one.
                 if self.barriers.back().is_some_and(|barrier| barrier.index > self.applier.frozen_index()) {
@@ -184,6 +187,7 @@ impl ApplyStage {
         if let Some(event) = self.applier.take_auth_event() {
             self.events.push(Event::Auth(*event));
         }
+        self.wal_budget.applied(&entry);
         let cost = (effort, entry.data.as_ref().map_or(0, |data| data.len()));
         if self.costliest.as_ref().is_none_or(|(most, _)| cost > *most) {
             self.costliest = Some((cost, entry));
@@ -210,7 +214,7 @@ impl ApplyStage {
     pub fn tick(&mut self, now: u64) {
         if !self.applier.is_amid_entry() {
             self.cut_if_due(now);
-            self.snapshot_if_due();
+            self.snapshot_if_due(now);
         }
     }
 
@@ -246,6 +250,10 @@ impl ApplyStage {
     pub fn defragment(&mut self, id: RequestId) {
         self.defragmentations.waiting.push(id);
         self.start_defragmentation();
+    }
+
+    pub fn is_defragmenting(&self) -> bool {
+        !self.defragmentations.under_way.is_empty() || !self.defragmentations.waiting.is_empty()
     }
 
     fn start_defragmentation(&mut self) {
@@ -477,17 +485,19 @@ impl ApplyStage {
         }
     }
 
-    fn cut(&mut self) {
+    /// Starts a backend commit, even of an empty buffer. Not amid an entry.
+    pub fn cut(&mut self) {
         let frozen = self.applier.freeze();
         self.dirty_since = None;
         self.commits_under_way += 1;
         self.tasks.push(Task::Commit(frozen));
     }
 
-    fn snapshot_if_due(&mut self) {
+    fn snapshot_if_due(&mut self, now: u64) {
         let (index, term) = self.applier.applied();
         let has_reached_count = index.0 - self.last_snapshot.0 > self.settings.snapshot_count;
         let is_due = has_reached_count
+            || self.wal_budget.needs_snapshot(now)
             || self.is_snapshot_requested
             || self
                 .applier
@@ -501,6 +511,7 @@ impl ApplyStage {
         } else {
             self.cut();
         }
+        self.wal_budget.snapshot_begins();
         let (previous, is_forced) = (self.last_snapshot, !has_reached_count);
         self.events.push(Event::SnapshotTriggered { applied: index, previous, is_forced });
         self.snapshot = Some(PendingSnapshot { index, snapshot: self.make_snapshot(index, term) });

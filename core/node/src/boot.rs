@@ -3,6 +3,7 @@
 //! Order for a new member: directories, backend with its buckets, log with the bootstrap entry. The log comes last and
 //! whole, because its presence is what makes a directory an existing one.
 
+use crate::alarms::OrphanedAlarms;
 use crate::apply_stage::ApplyStage;
 use crate::carry_over::CarryOver;
 use crate::checksums;
@@ -16,6 +17,7 @@ use crate::membership_repair;
 use crate::paths::{Paths, make_dirs};
 use crate::restore::Scan;
 use crate::v2_recovery::Recovery;
+use crate::wal_budget::WalBudget;
 use apply::{Applier, Inspection, Options as ApplyOptions, Payload, Quota};
 use backend::{Bucket, Writer};
 use bytes::Bytes;
@@ -397,6 +399,8 @@ async fn restart(
     if config.forces_new_cluster {
         lost_wal::unfence(cx, &*disk, &paths.data).await?;
     }
+    // Also after a snapshot install. A failure leaves the WAL intact, and the next snapshot tries again.
+    let _ = wal.purge(cx, config.retention.wals).await;
     log.repaired =
         replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
     let mut booted = assemble(
@@ -745,6 +749,11 @@ fn assemble(
         Lessor::new(config.policy.checkpoints_leases),
     );
     stage.drops_v2_keys = drops_v2_keys;
+    stage.wal_budget = WalBudget::new(config.segment_size_bytes, config.retention.wals);
+    for entry in log.entries.iter().take_while(|entry| entry.index <= index.0) {
+        stage.wal_budget.applied(entry);
+    }
+    let orphaned_alarms = OrphanedAlarms::at_boot(&log, stage.applier().alarms());
     if let Some(compacted) = interrupted {
         // Interrupted: its index part is redone as well, which changes nothing that is done already.
         stage.start_compaction(compacted, None);
@@ -763,7 +772,7 @@ fn assemble(
     };
     let ids = RequestIds::new(own, config.now_ms);
     Ok(Booted {
-        member: Member::new(settings, ids, raft, log_stage, stage),
+        member: Member::new(settings, ids, raft, log_stage, stage, orphaned_alarms),
         writer: Writer::new(disk, db),
         info,
     })

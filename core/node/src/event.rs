@@ -32,6 +32,16 @@ pub enum Event {
     ApplyFailed { request: String, refusal: Refusal },
     /// A write exceeded the backend quota, and this member proposes a NOSPACE alarm.
     QuotaExceeded,
+    /// The backend has reached 80% of its quota. Sizes are in bytes.
+    QuotaNearlyFull { size: u64, in_use: u64 },
+    /// An automatic defragmentation begins.
+    AutoDefragStarted { size: u64, in_use: u64 },
+    /// One is postponed, because the disk has too few free bytes.
+    AutoDefragLacksRoom { needed: u64, free: u64, retry: Duration },
+    /// This member has space again, and proposes to disarm its NOSPACE alarm.
+    DisarmingOwnAlarm { size: u64 },
+    /// It proposes to disarm the NOSPACE alarm of a member that no longer exists.
+    DisarmingOrphanedAlarm(MemberId),
     /// A membership change was rejected before it was proposed.
     ConfChangeRejected { change: Change, failure: Failure, active_peers: usize },
     /// A promotion was rejected, because the learner's match index is too far behind the leader's.

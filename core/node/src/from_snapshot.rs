@@ -464,6 +464,6 @@ const DIGEST_ALIGNMENT_BYTES: u64 = 512;
 /// Copied at once.
 const COPY_BYTES: usize = 1 << 20;
 /// The term of the entries that a cluster begins with.
-const FIRST_TERM: u64 = 1;
+pub(crate) const FIRST_TERM: u64 = 1;
 /// The revision of a store without records.
 const FIRST_REVISION: i64 = 1;

@@ -1,6 +1,7 @@
 //! What a member proposes by itself: its own attributes and alarms, and as leader the cluster's version, compactions
 //! and the ends of leases, which carry the term they were decided in (contract C15).
 
+use crate::alarms::{self, OrphanedAlarms};
 use crate::auto_compaction::AutoCompaction;
 use crate::event::Event;
 use crate::io::{Failure, Note, Output, Policy, Reply};
@@ -9,7 +10,7 @@ use crate::replica::Replica;
 use apply::Refusal;
 use membership::V2Request;
 use prost::Message;
-use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, InternalRaftRequest, alarm_request};
+use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest};
 use proto::membershippb;
 use raft::{Role, Status};
 use std::time::Duration;
@@ -57,6 +58,7 @@ pub(crate) struct InternalProposals {
     ends_downgrade: bool,
     pub auto_compaction: Option<AutoCompaction>,
     own_compaction: Option<OwnCompaction>,
+    pub orphaned_alarms: OrphanedAlarms,
 }
 
 impl InternalProposals {
@@ -92,10 +94,14 @@ impl InternalProposals {
         if status.leader.is_some() && (status.role != Role::Leader || status.has_committed_in_term) {
             self.publish_behind.get_or_insert(status.commit);
         }
-        let applied = replica.applied();
+        let has_caught_up = self.publish_behind.is_some_and(|index| replica.applied() >= index);
+        // Before the attributes, so that a restored member accepts writes as soon as it is ready.
+        if has_caught_up {
+            self.orphaned_alarms.disarm_due(replica, now);
+        }
         if !self.is_published
             && is_due
-            && self.publish_behind.is_some_and(|index| applied >= index)
+            && has_caught_up
             && self.knows_dialect(replica)
             && self.propose_attributes(replica).is_ok()
         {
@@ -104,7 +110,7 @@ impl InternalProposals {
             }
             self.published_at = Some(now);
         }
-        propose_alarm(replica);
+        alarms::raise_if_over_quota(replica);
         self.forget_old_releases(replica, &status);
         if replica.is_established_leader(&status) {
             match replica.cluster().downgrade().target {
@@ -302,23 +308,6 @@ fn is_alone(replica: &Replica) -> bool {
 /// The version that the cluster has settled on.
 fn settled_version(replica: &Replica) -> Option<Version> {
     replica.cluster().version().filter(|version| *version > UNSETTLED)
-}
-
-/// Every member looks at its own file, as in etcd.
-fn propose_alarm(replica: &mut Replica) {
-    if !replica.apply.take_no_space_alarm() || replica.apply.applier().has_no_space_alarm() {
-        return;
-    }
-    replica.events.push(Event::QuotaExceeded);
-    // Nobody waits for it; the next write that finds no space asks again.
-    let _ = replica.propose_own(InternalRaftRequest {
-        alarm: Some(AlarmRequest {
-            action: alarm_request::AlarmAction::Activate as i32,
-            member_id: replica.settings.own.0,
-            alarm: AlarmType::Nospace as i32,
-        }),
-        ..InternalRaftRequest::default()
-    });
 }
 
 fn propose_v2(replica: &mut Replica, request: &V2Request) -> Result<(), Failure> {

@@ -12,8 +12,10 @@
 //! becomes one batch and one [`Output::PerformLog`]; its completion commits the batch; apply changes the state, then
 //! [`Output::Publish`] shows it and [`Output::Replies`] answers, in this order (contract C5).
 
+mod alarms;
 mod apply_stage;
 mod auto_compaction;
+mod auto_maintenance;
 mod backup;
 mod batching;
 pub mod boot;
@@ -57,6 +59,7 @@ mod transfer;
 mod v2_keys;
 mod v2_recovery;
 mod verify_database;
+mod wal_budget;
 mod wal_repair;
 mod write_batch;
 

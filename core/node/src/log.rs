@@ -83,7 +83,7 @@ type Done = (Box<Wal>, Result<LogEvent, String>);
 
 /// The stage. Invariant: `wal` is here exactly while no job runs.
 pub struct LogStage {
-    disk: Arc<dyn Disk>,
+    pub(crate) disk: Arc<dyn Disk>,
     pub(crate) files: Arc<LogFiles>,
     /// The newest corrupt segment that is still part of the WAL.
     corrupt: Option<SegmentName>,

@@ -1,6 +1,8 @@
 //! One member: routes inputs to its jobs, and runs them in order.
 
+use crate::alarms::OrphanedAlarms;
 use crate::apply_stage::ApplyStage;
+use crate::auto_maintenance::AutoMaintenance;
 use crate::carry_over::CarryOver;
 use crate::changes::ConfChanges;
 use crate::commit_updates::CommitPacer;
@@ -45,6 +47,7 @@ pub struct Member {
     proposals: Proposals,
     changes: ConfChanges,
     internal: InternalProposals,
+    maintenance: Option<AutoMaintenance>,
     reads: Reads,
     primary_lessor: PrimaryLessor,
     transfers: Transfers,
@@ -63,16 +66,20 @@ impl Member {
         mut raft: Raft,
         log: LogStage,
         apply: ApplyStage,
+        orphaned_alarms: OrphanedAlarms,
     ) -> Self {
         raft.enable_pipelining();
+        let mut internal = InternalProposals::new(&settings.policy);
+        internal.orphaned_alarms = orphaned_alarms;
         Self {
             ticker: Ticker::new(&settings.timing),
-            internal: InternalProposals::new(&settings.policy),
+            internal,
             replica: Replica::new(settings, ids, raft, apply),
             persistence: Persistence::new(log),
             write_batch: WriteBatch::new(),
             proposals: Proposals::default(),
             changes: ConfChanges::default(),
+            maintenance: None,
             reads: Reads::default(),
             primary_lessor: PrimaryLessor::default(),
             transfers: Transfers::default(),
@@ -94,6 +101,13 @@ impl Member {
     /// Makes a leader with a slow disk keep its leadership (`--slow-disk-transfer=false`). Call it after each boot.
     pub fn disable_slow_disk_transfer(&mut self) {
         self.slow_disk.is_disabled = true;
+    }
+
+    /// Makes the member defragment, warn of its quota and disarm its NOSPACE alarm (`--auto-maintenance`). Call it after
+    /// each boot.
+    pub fn enable_auto_maintenance(&mut self) {
+        let (disk, dir) = (self.persistence.disk(), self.persistence.files().snap_dir.clone());
+        self.maintenance = Some(AutoMaintenance::new(disk, dir, &self.replica));
     }
 
     /// Sets how long concurrent requests may wait to share a Raft round (`--batch-interval`), up to one tick. Call it
@@ -171,6 +185,9 @@ impl Member {
             Input::Backend(BackendEvent(event)) => {
                 if let backend::Event::Compacted { revision, hash, .. } = &event {
                     replica.outbox.push(Output::Note(Note::Compacted(*revision, *hash)));
+                }
+                if let Some(maintenance) = &mut self.maintenance {
+                    maintenance.backend_event(&event);
                 }
                 replica.outbox.reply(replica.apply.backend_event(event));
                 self.publisher.backend_changed();
@@ -362,6 +379,9 @@ impl Member {
         self.proposals.propose_parked(replica, now);
         self.changes.propose_changes(replica, now);
         self.internal.propose_due(replica, &mut self.primary_lessor, now);
+        if let Some(maintenance) = &mut self.maintenance {
+            maintenance.check_if_due(replica, now);
+        }
         self.reads.request_index(replica, now);
         self.slow_disk.transfer_if_slow(replica, self.persistence.waited_ns(now), now);
         self.commit_pacer.flush(&mut replica.raft, now, self.write_batch.batcher.interval_ns);
@@ -424,6 +444,7 @@ impl Member {
             let mut hard_state = replica.raft.hard_state_of_log();
             hard_state.commit = hard_state.commit.max(snapshot.metadata.index);
             let until = self.transfers.superfluous_until(replica, LogIndex(snapshot.metadata.index), now);
+            replica.apply.wal_budget.released(until, now);
             self.persistence.submit(LogTask::Snapshot { hard_state, snapshot: Box::new(snapshot), until });
         }
         Ok(())
@@ -452,6 +473,8 @@ impl Member {
             self.reads.wake_at(),
             self.write_batch.wake_at(),
             self.internal.wake_at(),
+            self.internal.orphaned_alarms.wake_at(),
+            self.maintenance.as_ref().map(AutoMaintenance::wake_at),
             self.primary_lessor.wake_at(replica, now),
             self.shutdown.wake_at(),
         ];

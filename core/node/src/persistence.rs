@@ -40,6 +40,10 @@ impl Persistence {
         self.stage.files.clone()
     }
 
+    pub fn disk(&self) -> Arc<dyn vfs::Disk> {
+        self.stage.disk.clone()
+    }
+
     pub fn is_idle(&self) -> bool {
         self.stage.is_idle() && self.waits.is_none()
     }

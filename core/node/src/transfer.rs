@@ -118,7 +118,8 @@ impl Transfers {
         if !waiting.is_empty() {
             return LogIndex(0);
         }
-        let caught_up = LogIndex(index.0.saturating_sub(replica.settings.catch_up_entries));
+        let caught_up = LogIndex(index.0.saturating_sub(replica.settings.catch_up_entries))
+            .max(replica.apply.wal_budget.floor());
         if replica.raft.status().role != Role::Leader {
             return caught_up;
         }

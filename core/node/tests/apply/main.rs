@@ -6,6 +6,7 @@
 mod common;
 mod events;
 mod long_entries;
+mod maintenance;
 mod old_releases;
 mod poison;
 mod requests;
