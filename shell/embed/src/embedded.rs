@@ -47,6 +47,8 @@ pub struct Extensions {
     pub(crate) disables_fast_failover: bool,
     /// `--scrub-interval` and `--scrub-bytes-per-second`.
     pub(crate) scrub: Option<node::ScrubPace>,
+    /// `--auto-maintenance`.
+    pub(crate) enables_auto_maintenance: bool,
     /// `--batch-interval`.
     pub(crate) batch_interval: Option<Duration>,
     /// `--slow-disk-transfer=false`.
@@ -69,6 +71,7 @@ impl Extensions {
             url_discovery: v2discovery::Discovery::of(config),
             disables_fast_failover: !config.settings.bool("fast-failover"),
             scrub: crate::scrub_thread::pace(config),
+            enables_auto_maintenance: config.settings.bool("auto-maintenance"),
             batch_interval: Some(config.settings.duration("batch-interval").as_duration()),
             disables_slow_disk_transfer: !config.settings.bool("slow-disk-transfer"),
             enables_v2: serves_v2 && prefix.is_empty(),

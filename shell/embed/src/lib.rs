@@ -29,6 +29,7 @@ mod from_config;
 mod heartbeats;
 mod joining;
 mod lifecycle;
+mod maintenance_log;
 mod measured_disk;
 mod node_log;
 mod options;

@@ -86,6 +86,9 @@ impl NodeFactory {
         if let Some(interval) = self.extensions.batch_interval {
             booted.member.set_batch_interval(interval);
         }
+        if self.extensions.enables_auto_maintenance {
+            booted.member.enable_auto_maintenance();
+        }
         if self.extensions.disables_fast_failover {
             booted.member.disable_fast_failover();
         }

@@ -1,6 +1,6 @@
 //! etcd's log lines and metrics for each [`node::Event`].
 
-use crate::auth_log;
+use crate::{auth_log, maintenance_log};
 use apply::Refusal;
 use log::Sampler;
 use membership::{Change, StrictRefusal};
@@ -15,6 +15,7 @@ static FAILED_REQUESTS: Sampler = Sampler::new();
 
 /// Logs or counts an event that came from a pass of the member which `took` so long.
 pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &BootConfig) {
+    let Some(event) = maintenance_log::write(event, member) else { return };
     let (own, stats) = (member.id, &member.stats.debugging);
     match event {
         Event::Raft(event) if event.is_warning() => warn!(target: "logger:raft", "{event}"),

@@ -6,6 +6,7 @@ mod backup;
 mod calls;
 mod debugging;
 mod disk;
+mod maintenance;
 mod network;
 mod process;
 mod runtime;
@@ -64,6 +65,7 @@ fn page(member: &Member, site: &Site) -> Page {
     let mut page = Page::default();
     server::write(&mut page, &sources);
     store::write(&mut page, &sources);
+    maintenance::write(&mut page, &sources);
     disk::write(&mut page, &sources);
     backup::write(&mut page, &sources);
     scrub::write(&mut page, &sources);

@@ -49,6 +49,8 @@ pub struct Stats {
     pub disk: Arc<InFlight>,
     /// Of the thread that speaks with other members.
     pub peers: Arc<PeerStats>,
+    /// Of automatic maintenance.
+    pub maintenance: MaintenanceStats,
     /// Of inner steps.
     pub debugging: DebuggingStats,
     /// Of corruption and repair.
@@ -63,6 +65,18 @@ pub struct RepairStats {
     pub detected: Counter,
     /// Times that it was replaced.
     pub repaired: Counter,
+}
+
+/// Counters of automatic maintenance.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct MaintenanceStats {
+    /// Defragmentations started.
+    pub defragmentations: Counter,
+    /// Defragmentations postponed for lack of disk space.
+    pub postponed: Counter,
+    /// Proposals to disarm a NOSPACE alarm.
+    pub disarms: Counter,
 }
 
 impl Stats {

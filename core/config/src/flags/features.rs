@@ -86,6 +86,13 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     Flag::new(
         Section::Own,
+        "auto-maintenance",
+        Kind::Bool,
+        "false",
+        "Defragment online when worthwhile, warn at 80% of the quota, and disarm NOSPACE once there is space. Never compacts.",
+    ),
+    Flag::new(
+        Section::Own,
         "auto-rejoin",
         Kind::Bool,
         "false",

@@ -1,6 +1,7 @@
 //! Our programs beside real etcd and real clients: `cargo xtask interop`.
 
 mod access;
+mod auto_maintenance;
 mod backend_file;
 mod certificate_chains;
 mod clusters;
