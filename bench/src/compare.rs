@@ -136,21 +136,23 @@ impl Compare {
     /// Runs pairs, the first of a pair alternating, until enough of them count.
     fn measure(&self, scenario: &Scenario, progress: Progress) -> anyhow::Result<Results> {
         let shared = Scratch::create(&self.extent.dir, "shared")?;
-        let run = |name: &str, program: &Program, half_load| {
+        let run = |name: &str, program: &Program, is_baseline, half_load| {
             progress.running(&format!("{}, {name}", scenario.name));
-            let figures = self.run_one(scenario, &shared, program, half_load)?;
+            let figures = self.run_one(scenario, &shared, program, is_baseline, half_load)?;
             progress.finished(&format!("{}, {name}: {}", scenario.name, figures.summary()));
             anyhow::Ok(figures)
         };
         let program =
             |path: &Path| Program { path: path.to_owned(), flags: Vec::new(), environment: Vec::new() };
-        let (ours, theirs) = (program(&self.ours), program(&self.theirs));
+        let baseline = if scenario.is_against_itself { &self.ours } else { &self.theirs };
+        let (ours, theirs) = (program(&self.ours), program(baseline));
         let mut results = provenance(&self.ours, &self.extent)?;
+        results.is_against_itself = scenario.is_against_itself;
         let mut half_load = None;
         if self.short {
             half_load = scenario.has_half_load.then_some(SHORT_LOAD);
         } else if scenario.has_half_load {
-            let saturated = run("theirs, to find its limit", &theirs, None)?;
+            let saturated = run("theirs, to find its limit", &theirs, true, None)?;
             half_load = saturated.get(OPERATIONS_PER_SECOND).map(|per_second| per_second / 2.0);
         }
         let is_thorough = self.is_full() && !self.short;
@@ -158,17 +160,22 @@ impl Compare {
         let wanted = self.pairs.min(scenario.pairs_max);
         for number in 0..2 * wanted {
             let mut syncs_ms = Vec::from_iter(probe_disk()?);
-            let mut run = |name, program| {
-                let figures = run(&format!("pair {} of {wanted}, {name}", number + 1), program, half_load)?;
+            let mut run = |name, program, is_baseline| {
+                let figures = run(
+                    &format!("pair {} of {wanted}, {name}", number + 1),
+                    program,
+                    is_baseline,
+                    half_load,
+                )?;
                 syncs_ms.extend(probe_disk()?);
                 anyhow::Ok(figures)
             };
             let (ours, theirs) = if number % 2 == 0 {
-                let ours = run("ours", &ours)?;
-                (ours, run("theirs", &theirs)?)
+                let ours = run("ours", &ours, false)?;
+                (ours, run("baseline", &theirs, true)?)
             } else {
-                let theirs = run("theirs", &theirs)?;
-                (run("ours", &ours)?, theirs)
+                let theirs = run("baseline", &theirs, true)?;
+                (run("ours", &ours, false)?, theirs)
             };
             results.pairs.push(Pair { ours, theirs, syncs_ms });
             write(&self.results, scenario.name, &results)?;
@@ -178,7 +185,7 @@ impl Compare {
         }
         if is_thorough && !self.untuned && scenario.is_tunable && !scenario.is_drawn {
             let tuned = Program { environment: vec![("GOGC", "400")], ..theirs };
-            results.tuned = Some(run("theirs, GOGC=400", &tuned, half_load)?);
+            results.tuned = Some(run("theirs, GOGC=400", &tuned, true, half_load)?);
             write(&self.results, scenario.name, &results)?;
         }
         Ok(results)
@@ -189,11 +196,13 @@ impl Compare {
         scenario: &Scenario,
         shared: &Scratch,
         program: &Program,
+        is_baseline: bool,
         half_load: Option<f64>,
     ) -> anyhow::Result<Figures> {
         let processors = processors()?;
         let mut run = Run {
             program,
+            is_baseline,
             extent: &self.extent,
             tools: &self.tools,
             shared,

@@ -52,6 +52,8 @@ pub(crate) struct Load {
     pub(crate) per_second: Option<f64>,
     /// Bytes of a value; the first 8 are overwritten with the moment of the call, see [`age_us`].
     pub(crate) value_size: usize,
+    /// Whether each [`Kind::Put`] has new random bytes, which no compression shrinks.
+    pub(crate) has_unique_values: bool,
     /// Different keys.
     pub(crate) key_space: u64,
     /// The key of a number.
@@ -70,6 +72,7 @@ impl Load {
             connections,
             per_second: None,
             value_size: 256,
+            has_unique_values: false,
             key_space: 10_000,
             make_key: short_key,
             token: None,
@@ -366,6 +369,12 @@ impl Connection {
             let at = self.message.len() - self.value.len();
             let put_us = begin.saturating_duration_since(*EPOCH).as_micros() as u64;
             self.message[at..at + 8].copy_from_slice(&put_us.to_le_bytes());
+            if load.has_unique_values {
+                let mut prng = Prng::new(put_us ^ key.rotate_left(40));
+                for chunk in self.message[at + 8..].chunks_mut(8) {
+                    chunk.copy_from_slice(&prng.next_u64().to_le_bytes()[..chunk.len()]);
+                }
+            }
         }
     }
 

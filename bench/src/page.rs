@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 
 use crate::data::{self, Row};
 use crate::keys::{FIRST_READ, KEYS};
+use crate::results::BASELINE;
 use crate::run::{ANONYMOUS_MIB, FULL_SECONDS, OPERATIONS_PER_SECOND, P99, TIME};
 use crate::scenarios::{CLIENTS, SCENARIOS};
 use crate::svg::{Curve, chart};
@@ -28,7 +29,11 @@ fn files(page: &Path, measured: Vec<Row>) -> anyhow::Result<Vec<(PathBuf, String
     let mut text = std::fs::read_to_string(page).with_context(|| format!("read {}", page.display()))?;
     for (name, block) in [
         ("summary", summary(&rows)?),
-        ("worse", data::table(rows.iter().filter(|row| row.is_worse() && !is_headline(row)))),
+        (
+            "worse",
+            data::table(rows.iter().filter(|row| row.go.is_some() && row.is_worse() && !is_headline(row))),
+        ),
+        ("backup", backup(&rows)?),
         ("scenarios", scenarios()?),
         ("runs", runs(&rows)?),
     ] {
@@ -70,6 +75,20 @@ fn summary(rows: &[Row]) -> anyhow::Result<String> {
         let cells = row.map_or_else(|| " |  | not measured".to_owned(), Row::cells);
         let mark = if row.is_some_and(Row::is_worse) { " **(worse)**" } else { "" };
         writeln!(text, "| {load} | {label}{mark} | {cells} | `{scenario}` |")?;
+    }
+    Ok(text)
+}
+
+fn backup(rows: &[Row]) -> anyhow::Result<String> {
+    let mut text = String::from(
+        "| Load | Figure | With backup | Without | Ratio (95% interval) |\n|---|---|--:|--:|---|\n",
+    );
+    for (load, label, figure) in BACKUP {
+        let find = |prefix| data::find(rows, "backup", &format!("{prefix}{figure}"));
+        let cells = find("").zip(find(BASELINE)).map(|(with, without)| {
+            [data::shown(with.oxetcd), data::shown(without.oxetcd), with.ratio_text()].join(" | ")
+        });
+        writeln!(text, "| {load} | {label} | {} |", cells.as_deref().unwrap_or(" |  | not measured"))?;
     }
     Ok(text)
 }
@@ -146,6 +165,14 @@ const SUMMARY: &[(&str, &str, &str, &str)] = &[
     ("A million keys", "restart, ms", "restart", FIRST_READ),
     ("", "anonymous memory after it, MiB", "restart", ANONYMOUS_MIB),
     ("Two million values of 2 KB", "restart, ms", "restart-large", FIRST_READ),
+];
+
+/// Load, label and figure.
+const BACKUP: [(&str, &str, &str); 4] = [
+    ("1,000 puts/s of 1 KB", "CPU per put, µs", "steady: server CPU, us per operation"),
+    ("", "put p99, ms", "steady: p99, ms"),
+    ("Saturated, 256 bytes", "CPU per put, µs", "saturated: server CPU, us per operation"),
+    ("", "puts/s", "saturated: operations/s"),
 ];
 
 /// File, title, x axis and figure.

@@ -106,7 +106,7 @@ pub(crate) struct Setting<'a> {
     pub(crate) fsync_delay: Option<Duration>,
     /// For a sole member, instead of an empty directory. It outlives the server.
     pub(crate) data_dir: Option<&'a Path>,
-    pub(crate) flags: &'static [&'static str],
+    pub(crate) flags: &'a [&'a str],
 }
 
 /// One member, anywhere.

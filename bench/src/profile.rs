@@ -57,6 +57,7 @@ pub(crate) fn run(profile: &Profile) -> anyhow::Result<()> {
         tools: &profile.tools,
         shared: &Scratch::create(&profile.extent.dir, "shared")?,
         half_load: None,
+        is_baseline: false,
         profiles: Some(profile.into.join(scenario.name)),
         figures: Figures::default(),
     };

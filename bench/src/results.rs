@@ -80,6 +80,9 @@ pub(crate) struct Results {
     /// The value of `--seconds`.
     pub(crate) seconds: Option<f64>,
     pub(crate) pairs: Vec<Pair>,
+    /// Whether `theirs` in each pair is oxetcd too.
+    #[serde(default)]
+    pub(crate) is_against_itself: bool,
     /// Figures of the machine itself, which are not measured in pairs.
     #[serde(default)]
     pub(crate) unpaired: Figures,
@@ -127,7 +130,15 @@ impl Results {
                 ..base.clone()
             })
         };
-        self.names().filter_map(row).chain(self.unpaired.rows(&base)).collect()
+        let mut rows = Vec::new();
+        for mut row in self.names().filter_map(row) {
+            if let Some(oxetcd) = row.go.take_if(|_| self.is_against_itself) {
+                rows.push(Row { figure: format!("{BASELINE}{}", row.figure), oxetcd, ..base.clone() });
+            }
+            rows.push(row);
+        }
+        rows.extend(self.unpaired.rows(&base));
+        rows
     }
 
     fn names(&self) -> impl Iterator<Item = &str> {
@@ -189,6 +200,8 @@ const UNFAIR_ABOVE: f64 = 1.3;
 const NOTICED_FROM: f64 = 0.1;
 /// A figure of the time in which half of the calls were answered.
 pub(crate) const P50: &str = "p50, ms";
+/// Prefix of the figures of oxetcd without the feature that a scenario measures.
+pub(crate) const BASELINE: &str = "baseline, ";
 const DRAWS: usize = 2000;
 
 #[cfg(test)]
@@ -214,6 +227,15 @@ mod tests {
         let rows = results.rows("put");
         assert_eq!((rows[0].pairs, rows[0].unsteady_pairs), (7, 1));
         assert_eq!(rows.iter().map(Row::cells).collect::<Vec<_>>(), ["4.00 | 10.0 | 0.40 (0.20 to 0.60)"]);
+    }
+
+    #[test]
+    fn oxetcd_as_the_baseline_is_not_reported_as_go() {
+        let results =
+            Results { pairs: vec![pair(3.0, 2.0, &[])], is_against_itself: true, ..Results::default() };
+        let rows = results.rows("backup");
+        let rows: Vec<_> = rows.iter().map(|row| (&*row.figure, row.oxetcd, row.go, row.ratio)).collect();
+        assert_eq!(rows, [("baseline, cpu", 2.0, None, None), ("cpu", 3.0, None, Some(1.5))]);
     }
 
     #[test]

@@ -37,6 +37,8 @@ pub(crate) struct Extent {
 /// What a scenario gets, and where it puts its figures.
 pub(crate) struct Run<'a> {
     pub(crate) program: &'a Program,
+    /// Whether this is the side of a pair that oxetcd is compared with.
+    pub(crate) is_baseline: bool,
     pub(crate) extent: &'a Extent,
     pub(crate) tools: &'a Tools,
     /// For set-up that all runs of the scenario share.
@@ -124,7 +126,7 @@ impl Run<'_> {
         self.add_costs("all members", usage, operations);
     }
 
-    fn add_costs(&mut self, part: &str, usage: &Usage, operations: usize) {
+    pub(crate) fn add_costs(&mut self, part: &str, usage: &Usage, operations: usize) {
         let operations = operations as f64;
         self.add(part, "server CPU, us per operation", usage.cpu_seconds * 1e6 / operations);
         self.add(part, "bytes written per operation", usage.written_bytes / operations);

@@ -12,8 +12,8 @@ use crate::run::Run;
 use crate::target::runtime;
 use crate::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
 use crate::{
-    cluster, distance, fan_out, keys, kubernetes, leases, ranges, restart, slow_disk, spread, upkeep, users,
-    watch,
+    backup, cluster, distance, fan_out, keys, kubernetes, leases, ranges, restart, slow_disk, spread, upkeep,
+    users, watch,
 };
 
 /// One way to measure a server.
@@ -31,6 +31,8 @@ pub(crate) struct Scenario {
     pub(crate) pairs_max: usize,
     /// Whether the servers get the environment of their `Program`, so that Go can be run with `GOGC=400`.
     pub(crate) is_tunable: bool,
+    /// Whether the baseline is oxetcd without a feature, which Go etcd lacks.
+    pub(crate) is_against_itself: bool,
     /// Names of the helper programs that it needs.
     pub(crate) tools: &'static [&'static str],
     pub(crate) run: fn(&mut Run<'_>) -> anyhow::Result<()>,
@@ -49,6 +51,7 @@ const fn scenario(
         only_reads: false,
         pairs_max: usize::MAX,
         is_tunable: true,
+        is_against_itself: false,
         tools: &[],
         run,
     }
@@ -195,6 +198,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         ),
     ),
     reading(scenario("fan-out", "One put for 500,000 watchers of its key, on one stream.", fan_out::run)),
+    Scenario {
+        is_against_itself: true,
+        is_tunable: false,
+        ..scenario("backup", "Puts to three members, with and without `--backup-url`.", backup::run)
+    },
     long(scenario("expiry", "100,000 leases expire within a second.", leases::expire)),
     reading(long(scenario(
         "ranges",
