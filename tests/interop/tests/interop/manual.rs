@@ -89,6 +89,11 @@ macro_rules! pages {
 pages!(auth, backup, clustering, configuration, maintenance, migration, monitoring, tls, troubleshooting, v2);
 
 #[test]
+fn continuous_backup() {
+    run_page("continuous-backup");
+}
+
+#[test]
 fn only_an_adjacent_text_block_is_output() {
     let page = "```sh\na\n```\n\n```text\nb\n```\n```sh\nc\n```\nProse.\n```text\nd\n```\n";
     let expected =
