@@ -48,6 +48,17 @@ pub fn leader_losses(losses: u32) -> anyhow::Result<()> {
     process::run(test.args(["--", "leader_losses::", "--nocapture"]))
 }
 
+/// Compares `count` point-in-time restores with the cluster that was archived.
+///
+/// # Errors
+/// As [`run`], and when the machine cannot run the test.
+pub fn restores(count: u64, seed: u64) -> anyhow::Result<()> {
+    let mut test = prepare()?;
+    test.env("OXETCD_RESTORES", count.to_string()).env("OXETCD_RESTORES_SEED", seed.to_string());
+    // With CI set, a skip is a failure.
+    process::run(test.env("CI", "true").args(["--", "backup::acceptance::", "--nocapture"]))
+}
+
 fn tests() -> Command {
     process::cargo(&["test", "--workspace", "--profile", process::PROFILE, "--test=interop"])
 }
@@ -56,7 +67,10 @@ fn tests() -> Command {
 fn prepare() -> anyhow::Result<Command> {
     tools::run()?;
     let mut test = tests();
-    if std::env::var_os("OXETCD_BIN").is_none() {
+    if let Some(bin) = std::env::var_os("OXETCD_BIN") {
+        // The tests run in other directories.
+        test.env("OXETCD_BIN", std::path::absolute(bin)?);
+    } else {
         // The examples of the client library are tried as well.
         test.env("OXETCD_BIN", process::build(&[&process::PROGRAMS[..], &["--examples"]].concat())?);
     }

@@ -73,6 +73,15 @@ enum Task {
         #[arg(long, default_value_t = 20)]
         losses: u32,
     },
+    /// Archives three members to S3 under load, leader kills and outages, then compares restores with the live cluster.
+    Restores {
+        /// Number of restores, each to a random revision; every 25 add three kills and two outages.
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+        count: u64,
+        /// Seed of the load, the faults and the revisions.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+    },
     /// Flips bits in stopped members, and kills members and alternates them with Go etcd; no wrong response or false alarm is allowed.
     BitFlips(bit_flips::Options),
     /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
@@ -161,6 +170,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Interop { filter } => interop::run(filter.as_deref()),
         Task::Soak { minutes } => interop::soak(minutes),
         Task::LeaderLosses { losses } => interop::leader_losses(losses),
+        Task::Restores { count, seed } => interop::restores(count, seed),
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Patroni => patroni::run(),
         Task::Kubernetes { from } => kubernetes::run(&from),

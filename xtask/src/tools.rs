@@ -42,6 +42,7 @@ const OWN_GO_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "recipes", module: "interop/go/v3.7", package: "./cmd/recipes" },
     GoProgram { name: "access", module: "interop/go/v3.7", package: "./cmd/access" },
     GoProgram { name: "witness", module: "interop/go/v3.7", package: "./cmd/witness" },
+    GoProgram { name: "churn", module: "interop/go/v3.7", package: "./cmd/churn" },
     GoProgram { name: "leases", module: "interop/go/v3.7", package: "./cmd/leases" },
     GoProgram { name: "stalls", module: "interop/go/v3.7", package: "./cmd/stalls" },
     GoProgram { name: "jury", module: "suites", package: "./cmd/jury" },

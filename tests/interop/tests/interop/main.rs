@@ -3,6 +3,7 @@
 mod access;
 mod auto_maintenance;
 mod backend_file;
+mod backup;
 mod certificate_chains;
 mod clusters;
 mod command_line;

@@ -1,0 +1,167 @@
+//! An archive as an operator sees it: through flags, metrics, `etcdutl backup` and its files.
+
+use crate::clusters::ask;
+use crate::monitoring::get;
+use interop::{Outcome, Place, Programs, S3Server, Scratch, Server, ours};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+pub const PROGRAMS: &[&str] = &["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7", "etcdutl-3.7", "probe"];
+pub const QUICK_ELECTIONS: &[&str] = &["--heartbeat-interval=30", "--election-timeout=300"];
+
+pub struct Archive<'a> {
+    programs: &'a Programs,
+    scratch: Scratch,
+    url: String,
+    credentials: Vec<(String, String)>,
+}
+
+impl<'a> Archive<'a> {
+    pub fn on_disk(programs: &'a Programs) -> Self {
+        let scratch = Scratch::new("archive");
+        let url = format!("file://{}/archive", scratch.path().display());
+        Self { programs, scratch, url, credentials: Vec::new() }
+    }
+
+    pub fn on_s3(programs: &'a Programs, s3: &S3Server) -> Self {
+        Self { programs, scratch: Scratch::new("archive"), url: s3.url("archive"), credentials: s3.env() }
+    }
+
+    /// The environment of a member that archives here, with a short lag.
+    pub fn variables(&self) -> Vec<(&str, &str)> {
+        let credentials = self.credentials.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        credentials
+            .chain([("ETCD_BACKUP_URL", self.url.as_str()), ("ETCD_BACKUP_MAX_LAG", "250ms")])
+            .collect()
+    }
+
+    /// Starts a sole member that archives here. `flags` override the defaults.
+    pub fn start(&self, place: &Place, flags: &[&str]) -> Server {
+        let url = format!("--backup-url={}", self.url);
+        let mut command = place.command(&ours("etcd"), &[&url, "--backup-max-lag=250ms"]);
+        command.args(flags).envs(self.credentials.clone());
+        Server::start(command, place.path())
+    }
+
+    /// Runs `etcdutl backup`, which must remove its temporary files.
+    pub fn run(&self, subcommand: &str, flags: &[&str]) -> Outcome {
+        let temporary = Scratch::new("backup-tmp");
+        let mut command = Command::new(ours("etcdutl"));
+        command.args(["backup", subcommand, &self.url]).args(flags).envs(self.credentials.clone());
+        command.env("TMPDIR", temporary.path()).current_dir(temporary.path());
+        let outcome = self.programs.run_command(&mut command);
+        assert_empty(temporary.path());
+        outcome
+    }
+
+    pub fn list(&self, flags: &[&str]) -> Vec<Value> {
+        let json = self.run("list", &[&["-w", "json"], flags].concat()).expect_success();
+        serde_json::from_str(&json).expect("the list is a JSON array")
+    }
+
+    /// The first and last revision of each restorable range.
+    pub fn ranges(&self) -> Vec<(u64, u64)> {
+        let bounds = |range: &Value| range["firstRevision"].as_u64().zip(range["lastRevision"].as_u64());
+        self.list(&[]).iter().map(|range| bounds(range).expect("revisions are numbers")).collect()
+    }
+
+    pub fn restore(&self, place: &Place, flags: &[&str]) -> Outcome {
+        let member = member_flags(place);
+        self.run("restore", &[&member.each_ref().map(String::as_str), flags].concat())
+    }
+
+    /// Restores a new member and starts it.
+    pub fn serve(&self, flags: &[&str]) -> (Server, Place) {
+        let place = Place::new("restored");
+        self.restore(&place, flags).expect_success();
+        (place.start(&ours("etcd"), &[]), place)
+    }
+
+    /// The [`content`] of a member restored with `flags`.
+    pub fn content(&self, flags: &[&str]) -> String {
+        let restored = self.serve(flags);
+        content(self.programs, &restored.1.endpoint())
+    }
+
+    /// The error of a restore that must fail and leave nothing behind.
+    pub fn restore_error(&self, flags: &[&str]) -> String {
+        let place = Place::new("not-restored");
+        let outcome = self.restore(&place, flags);
+        assert_eq!(outcome.code(), 1, "{outcome:?}");
+        assert_empty(place.path());
+        outcome.stderr
+    }
+
+    /// The directory of an archive on disk.
+    pub fn path(&self) -> PathBuf {
+        self.scratch.path().join("archive")
+    }
+
+    /// Its files with this extension, sorted. No member may be writing.
+    pub fn files(&self, extension: &str) -> Vec<PathBuf> {
+        let paths = interop::contents(&self.path()).into_keys();
+        paths.filter(|path| path.extension().is_some_and(|found| found == extension)).collect()
+    }
+}
+
+fn assert_empty(directory: &Path) {
+    assert_eq!(Vec::from_iter(interop::contents(directory).into_keys()), [directory], "files were left");
+}
+
+/// The restore flags for the sole member of `place`.
+pub fn member_flags(place: &Place) -> [String; 4] {
+    [
+        "--name=m1".to_owned(),
+        format!("--initial-cluster=m1=http://{}", place.peer()),
+        format!("--initial-advertise-peer-urls=http://{}", place.peer()),
+        format!("--data-dir={}", place.data().display()),
+    ]
+}
+
+pub fn to_revision(revision: u64) -> String {
+    format!("--to-revision={revision}")
+}
+
+/// A line with the revision, then one for each key-value with its metadata.
+pub fn content(programs: &Programs, endpoint: &str) -> String {
+    programs.probe(&["dump", "--endpoint", endpoint])
+}
+
+/// What [`content`] was at an earlier revision.
+pub fn content_at(programs: &Programs, endpoint: &str, revision: u64) -> String {
+    let dump = programs.probe(&["dump", "--endpoint", endpoint, "--revision", &revision.to_string()]);
+    format!("revision {revision}\n{}", dump.split_once('\n').expect("the revision comes first").1)
+}
+
+pub fn put(programs: &Programs, endpoint: &str, key: &str) {
+    ask(programs, endpoint, &["put", key, "value"]);
+}
+
+pub fn metric(endpoint: &str, name: &str) -> f64 {
+    let page = get(endpoint, "/metrics").body;
+    let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+    value.unwrap_or_else(|| panic!("{endpoint} has no metric {name}"))
+}
+
+pub fn revision(endpoint: &str) -> u64 {
+    metric(endpoint, "etcd_debugging_mvcc_current_revision") as u64
+}
+
+/// Waits until the member's current revision is archived, and returns it.
+#[track_caller]
+pub fn archived(endpoint: &str) -> u64 {
+    let revision = revision(endpoint);
+    wait_until("the archive catches up", || metric(endpoint, "oxetcd_backup_revision") as u64 >= revision);
+    revision
+}
+
+#[track_caller]
+pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(start.elapsed() < Duration::from_secs(45), "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_millis(25));
+    }
+}

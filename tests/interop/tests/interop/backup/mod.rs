@@ -1,0 +1,8 @@
+//! Continuous backup and point-in-time restore, with real processes.
+
+mod acceptance;
+mod corruption;
+mod fixture;
+mod outages;
+mod restore;
+mod timelines;

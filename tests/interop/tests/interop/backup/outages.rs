@@ -1,0 +1,86 @@
+//! Targets that reject, drop or stall uploads.
+
+use super::fixture::{Archive, PROGRAMS, archived, content, metric, put, wait_until};
+use interop::{Place, Programs, S3Server};
+use rustix::process::Signal;
+
+const LAG: &str = "oxetcd_backup_lag_seconds";
+
+#[test]
+fn an_s3_outage_is_reported_and_blocks_neither_writes_nor_shutdown() {
+    let Some(programs) = Programs::find(&[PROGRAMS, &["weed"]].concat()) else { return };
+    let s3 = S3Server::start();
+    let (archive, place) = (Archive::on_s3(&programs, &s3), Place::new("backup-outage"));
+    let (mut server, endpoint) = (archive.start(&place, &["--log-level=debug"]), place.endpoint());
+    archived(&endpoint);
+    let write_during_outage = || {
+        let before = archived(&endpoint);
+        put(&programs, &endpoint, "key");
+        wait_until("the lag grows", || metric(&endpoint, LAG) > 0.5);
+        programs.probe(&["fill", "--endpoint", &endpoint, "--ops", "50"]);
+        assert_eq!(metric(&endpoint, "oxetcd_backup_revision") as u64, before);
+    };
+
+    s3.set_reachable(false);
+    write_during_outage();
+    server.wait_for("failed to archive");
+    assert!(metric(&endpoint, "oxetcd_backup_failures_total") > 0.0);
+    let list = archive.run("list", &[]);
+    assert_eq!(list.code(), 1, "{list:?}");
+    s3.set_reachable(true);
+    server.wait_for("resumed archiving");
+    server.wait_for("backup has caught up");
+    wait_until("the lag is gone", || metric(&endpoint, LAG) == 0.0);
+
+    let logged = server.log().len();
+    s3.set_stalled(true);
+    write_during_outage();
+    wait_until("the stall is logged", || server.log()[logged..].contains("backup is behind"));
+    let (_, log) = server.end_with(Signal::TERM);
+    assert!(log.contains("closed etcd server"), "{log}");
+
+    let server = archive.start(&place, &[]);
+    put(&programs, &endpoint, "started during the stall");
+    s3.set_stalled(false);
+    let last = archived(&endpoint);
+    assert_eq!(archive.ranges(), [(1, last)]);
+    assert_eq!(archive.content(&[]), content(&programs, &endpoint));
+
+    let (_, secret) = s3.env().into_iter().find(|(name, _)| name == "AWS_SECRET_ACCESS_KEY").unwrap();
+    for output in [log, server.log(), list.stderr] {
+        assert!(!output.contains(&secret) && !output.contains("Signature="), "{output}");
+    }
+}
+
+#[test]
+fn a_password_in_the_url_is_not_printed() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let place = Place::new("backup-password");
+    let url = format!("s3://id:hunter2@bucket/prefix?endpoint=http://{}", place.peer());
+    let mut commands =
+        [&["--backup-url", &url][..], &[], &[]].map(|flags| place.command(&programs.path("etcd"), flags));
+    commands[1].env("ETCD_BACKUP_URL", &url);
+    commands[2] = std::process::Command::new(programs.path("etcdutl"));
+    commands[2].args(["backup", "list", &url]);
+    for command in &mut commands {
+        command.envs([("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "hunter2")]);
+        let outcome = programs.run_command(command);
+        assert_ne!(outcome.code(), 0);
+        let output = outcome.stdout + &outcome.stderr;
+        assert!(output.contains("AWS_") && !output.contains("hunter2"), "{output}");
+    }
+}
+
+#[test]
+fn archiving_starts_once_the_directory_can_be_created() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-blocked"));
+    std::fs::write(archive.path(), "not a directory").unwrap();
+    let (mut server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    server.wait_for("failed to archive");
+    put(&programs, &endpoint, "key");
+    wait_until("the lag grows", || metric(&endpoint, LAG) > 0.25);
+    std::fs::remove_file(archive.path()).unwrap();
+    archived(&endpoint);
+    assert_eq!(archive.content(&[]), content(&programs, &endpoint));
+}

@@ -1,0 +1,155 @@
+//! What a restore brings back, and who can read it.
+
+use super::fixture::{
+    Archive, PROGRAMS, QUICK_ELECTIONS, archived, content, member_flags, put, revision, to_revision,
+};
+use crate::clusters::{ask, check_hashes};
+use interop::{Cluster, Place, Programs, ours};
+use std::path::Path;
+use std::process::Command;
+
+/// The hash of the keys and their history, and the raw records of leases and auth.
+fn state(programs: &Programs, database: &Path) -> Vec<String> {
+    let database = database.to_str().expect("the path is UTF-8");
+    let mut state = vec![programs.run("etcdutl-3.7", &["hashkv", database]).expect_success()];
+    for bucket in ["lease", "auth", "authUsers", "authRoles"] {
+        let keys = programs.run("bbolt", &["keys", "--format=hex", database, bucket]).expect_success();
+        assert!(!keys.is_empty(), "{bucket} is empty");
+        for key in keys.lines() {
+            let value =
+                programs.run("bbolt", &["get", "--parse-format=hex", "--format=hex", database, bucket, key]);
+            state.push(format!("{bucket} {key} {}", value.expect_success()));
+        }
+    }
+    state
+}
+
+#[test]
+fn keys_leases_and_auth_come_back_exactly() {
+    let Some(programs) = Programs::find(&[PROGRAMS, &["bbolt"]].concat()) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-exact"));
+    let (server, endpoint) = (archive.start(&place, &["--bcrypt-cost=4"]), place.endpoint());
+    archived(&endpoint);
+    let run = |endpoint: &str, line: &str| {
+        programs
+            .run("etcdctl-3.7", &Vec::from_iter(["--endpoints", endpoint].into_iter().chain(line.split(' '))))
+    };
+    let ctl = |line: &str| run(&endpoint, line).expect_success();
+    programs.probe(&["fill", "--endpoint", &endpoint, "--ops", "150", "--compact"]);
+    let [kept, revoked] = [600, 700].map(|ttl| {
+        let id = ctl(&format!("lease grant {ttl}")).split(' ').nth(1).unwrap().to_owned();
+        ctl(&format!("put app/{ttl} leased --lease={id}"));
+        id
+    });
+    for line in [
+        "user add root:secret",
+        "user grant-role root root",
+        "user add alice:wonder",
+        "role add app",
+        "role grant-permission app readwrite app/ --prefix",
+        "user grant-role alice app",
+        "auth enable",
+        "--user=alice:wonder put app/a allowed",
+        "--user=root:secret lease grant 800",
+        "--user=root:secret role add after-the-put",
+    ] {
+        ctl(line);
+    }
+    assert!(run(&endpoint, "--user=alice:wonder put other denied").stderr.contains("permission denied"));
+    let (middle, snapshot) = (to_revision(revision(&endpoint)), place.path().join("middle.db"));
+    ask(&programs, &endpoint, &["--user=root:secret", "snapshot", "save", snapshot.to_str().unwrap()]);
+    for line in [&format!("lease revoke {revoked}"), "role delete after-the-put", "lease grant 900"] {
+        ctl(&format!("--user=root:secret {line}"));
+    }
+    server.stop();
+
+    let database = |place: &Place| place.data().join("member/snap/db");
+    for (flags, expected, etcd) in [(&[&*middle][..], snapshot, "etcd-3.7"), (&[], database(&place), "etcd")]
+    {
+        let restored = Place::new("restored");
+        archive.restore(&restored, flags).expect_success();
+        assert_eq!(state(&programs, &database(&restored)), state(&programs, &expected), "{flags:?}");
+        let _server = restored.start(&programs.path(etcd), QUICK_ELECTIONS);
+        let as_alice = |line: &str| run(&restored.endpoint(), &format!("--user=alice:wonder {line}"));
+        let lease = as_alice(&format!("lease timetolive {kept} --keys")).expect_success();
+        assert!(lease.contains("TTL(600s)") && lease.contains("[app/600]"), "{lease}");
+        as_alice("put app/b allowed").expect_success();
+        assert!(as_alice("get other").stderr.contains("permission denied"));
+    }
+    for (path, (mode, _)) in interop::contents(&archive.path()) {
+        assert_eq!(mode & 0o077, 0, "{} has mode {mode:o}", path.display());
+    }
+}
+
+#[test]
+fn a_restore_to_a_time_has_no_later_write() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-time"));
+    let (_server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    let points = ["UTC0", "EAST-5:30", "WEST8"].map(|zone| {
+        put(&programs, &endpoint, zone);
+        archived(&endpoint);
+        let now = programs.run_command(Command::new("date").arg("+--to-time=%FT%T.%N%:z").env("TZ", zone));
+        (now.expect_success(), content(&programs, &endpoint))
+    });
+    put(&programs, &endpoint, "last");
+    let last = archived(&endpoint);
+    for (flag, expected) in points {
+        assert_eq!(archive.content(&[flag.trim()]), expected, "{flag}");
+    }
+    assert!(archive.restore_error(&["--to-time=2001-01-01T00:00:00Z"]).contains("2001-01-01"));
+    assert!(archive.restore_error(&[&to_revision(last + 1)]).contains(&format!("revision {}", last + 1)));
+}
+
+#[test]
+fn three_members_are_restored_with_a_bumped_revision() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-bump"));
+    let (server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    archived(&endpoint);
+    put(&programs, &endpoint, "kept");
+    let expected = content(&programs, &endpoint).replace("revision 2", "revision 1002");
+    put(&programs, &endpoint, "undone");
+    server.stop();
+
+    let mut cluster = Cluster::with_places("backup-bump", 3, QUICK_ELECTIONS);
+    for index in 0..3 {
+        let member = [
+            format!("--name={}", cluster.name(index)),
+            format!("--data-dir={}", cluster.data(index).display()),
+            format!("--initial-cluster={}", cluster.initial_cluster()),
+            format!("--initial-advertise-peer-urls={}", cluster.peer_url(index)),
+        ];
+        let flags =
+            ["--to-revision=2", "--bump-revision=1000", "--mark-compacted", "--initial-cluster-token=new"];
+        archive.run("restore", &[member.each_ref().map(String::as_str), flags].concat()).expect_success();
+    }
+    cluster.begin(&["etcd", "etcd", "etcd-3.7"].map(|name| (programs.path(name), &[][..])));
+    for endpoint in cluster.endpoints().split(',') {
+        assert_eq!(content(&programs, endpoint), expected);
+        let old = programs.run("etcdctl-3.7", &["--endpoints", endpoint, "get", "kept", "--rev=2"]);
+        assert!(old.stderr.contains("has been compacted"), "{old:?}");
+    }
+    put(&programs, &cluster.endpoints(), "new");
+    check_hashes(&programs, &cluster);
+}
+
+#[test]
+fn go_restores_a_base_snapshot() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-base"));
+    let (server, endpoint) = (place.start(&ours("etcd"), &[]), place.endpoint());
+    programs.probe(&["fill", "--endpoint", &endpoint, "--ops", "100"]);
+    let expected = content(&programs, &endpoint);
+    server.stop();
+    let mut server = archive.start(&place, &[]);
+    server.wait_for("archived a base snapshot");
+
+    let base = archive.path().join(archive.list(&["--bases"])[0]["name"].as_str().unwrap());
+    let restored = Place::new("restored");
+    let mut command = Command::new(programs.path("etcdutl-3.7"));
+    command.args(["snapshot", "restore"]).arg(base).args(member_flags(&restored));
+    programs.run_command(&mut command).expect_success();
+    let _server = restored.start(&programs.path("etcd-3.7"), QUICK_ELECTIONS);
+    assert_eq!(content(&programs, &restored.endpoint()), expected);
+}

@@ -1,0 +1,123 @@
+//! The archive across restarts, leaders, restores and retention.
+
+use super::fixture::{Archive, PROGRAMS, archived, content, content_at, put, to_revision, wait_until};
+use crate::clusters::{ask, id_of};
+use interop::{Cluster, Place, Programs, ours};
+
+#[test]
+fn kills_and_restarts_leave_one_gapless_timeline() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-restarts"));
+    let (server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    archived(&endpoint);
+    server.kill();
+    for (revision, is_graceful) in (2..).zip([false, false, true, true, false]) {
+        // No upload is due before the member exits.
+        let server = archive.start(&place, &["--backup-max-lag=1h"]);
+        put(&programs, &endpoint, &revision.to_string());
+        if is_graceful {
+            server.stop();
+            assert_eq!(archive.ranges(), [(1, revision)]);
+        } else {
+            server.kill();
+        }
+    }
+    let _server = archive.start(&place, &[]);
+    assert_eq!(archived(&endpoint), 6);
+    assert_eq!(archive.ranges(), [(1, 6)]);
+    archive.run("verify", &[]).expect_success();
+    for revision in 1..=6 {
+        assert_eq!(archive.content(&[&to_revision(revision)]), content_at(&programs, &endpoint, revision));
+    }
+}
+
+#[test]
+fn followers_archive_under_a_go_leader() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let mut cluster = Cluster::with_places("backup-go-leader", 3, &[]);
+    cluster.begin(&["etcd-3.7", "etcd", "etcd"].map(|name| (programs.path(name), &[][..])));
+    let go = id_of(&programs, &cluster.endpoints(), "m1");
+    ask(&programs, &cluster.endpoints(), &["move-leader", &go]);
+    for index in [1, 2] {
+        cluster.stop(index);
+        cluster.spawn(index, &ours("etcd"), &archive.variables());
+        cluster.server(index).wait_for("ready to serve client requests");
+    }
+    let follower = cluster.endpoint(1);
+    archived(&follower);
+    programs.probe(&["fill", "--endpoint", &cluster.endpoint(0), "--ops", "100"]);
+    let expected = content(&programs, &follower);
+    let last = archived(&follower);
+    assert_eq!(cluster.leader(&programs), 0);
+    assert_eq!(archive.ranges(), [(1, last)]);
+    assert_eq!(archive.content(&[]), expected);
+}
+
+/// The histories share cluster ID and member ID, and reuse terms, indexes and revisions.
+#[test]
+fn a_restored_cluster_with_identical_flags_overwrites_nothing() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-fork"));
+    let endpoint = place.endpoint();
+    let write = |keys: &[&str]| {
+        let server = archive.start(&place, &[]);
+        archived(&endpoint);
+        keys.iter().for_each(|key| put(&programs, &endpoint, key));
+        let content = content(&programs, &endpoint);
+        server.stop();
+        content
+    };
+    let mut histories = vec![write(&["shared", "a1", "a2"])];
+    for keys in [&["b1", "b2"][..], &["c1"]] {
+        let before = interop::contents(&archive.path());
+        std::fs::remove_dir_all(place.data()).unwrap();
+        archive.restore(&place, &["--to-revision=2", "--timeline=1"]).expect_success();
+        histories.push(write(keys));
+        let after = interop::contents(&archive.path());
+        for (path, object) in &before {
+            assert!(after.get(path) == Some(object), "{} changed", path.display());
+        }
+    }
+    assert_eq!(archive.ranges(), [(1, 4), (2, 4), (2, 3)]);
+    archive.run("verify", &[]).expect_success();
+    for (range, expected) in archive.list(&[]).iter().zip(&histories) {
+        assert_eq!(archive.content(&["--timeline", range["timeline"].as_str().unwrap()]), *expected);
+    }
+    assert_eq!(archive.content(&[]), histories[2]);
+    assert_eq!(archive.content(&["--to-revision=3"]), histories[2]);
+    // Only the two abandoned timelines have it.
+    assert!(archive.restore_error(&["--to-revision=4"]).contains("--timeline"));
+}
+
+#[test]
+fn retention_deletes_old_history_but_not_that_of_another_cluster() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, other) = (Archive::on_disk(&programs), Place::new("backup-other"));
+    let server = archive.start(&other, &[]);
+    archived(&other.endpoint());
+    put(&programs, &other.endpoint(), "other");
+    server.stop();
+
+    let place = Place::new("backup-retention");
+    let server = archive.start(&place, &["--backup-base-interval=500ms", "--backup-retention=1s"]);
+    let endpoint = place.endpoint();
+    archived(&endpoint);
+    wait_until("old revisions expire", || {
+        put(&programs, &endpoint, "key");
+        archived(&endpoint);
+        archive.ranges().get(1).is_some_and(|(first, _)| *first > 2)
+    });
+    server.stop();
+
+    let _server = place.start(&ours("etcd"), &[]);
+    archive.run("verify", &[]).expect_success();
+    let [(1, 2), (first, last)] = archive.ranges()[..] else { panic!("{:?}", archive.list(&[])) };
+    assert!(first < last, "the window is kept");
+    assert_eq!(
+        archive.content(&["--timeline=2", &to_revision(first)]),
+        content_at(&programs, &endpoint, first)
+    );
+    assert_eq!(archive.content(&["--timeline=2"]), content(&programs, &endpoint));
+    archive.restore_error(&["--timeline=2", &to_revision(first - 1)]);
+}
