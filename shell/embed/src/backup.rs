@@ -228,6 +228,8 @@ async fn serve(
         let lag = Duration::from_nanos(status.lag_ns);
         if lag > max_lag && is_warning_due(&warned_at) {
             tracing::warn!(?lag, "archived-revision" = status.revision, "backup is behind");
+        } else if lag <= max_lag && warned_at.take().is_some() {
+            tracing::info!("archived-revision" = status.revision, "backup has caught up");
         }
     }
 }
