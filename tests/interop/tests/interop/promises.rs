@@ -21,8 +21,8 @@ fn unpack(programs: &Programs) -> Place {
 }
 
 /// A member on `directory` serves what the release served, also after a restart, and accepts writes.
-fn assert_serves(programs: &Programs, place: &Place, directory: &str, recorded: &str) {
-    let expected = std::fs::read_to_string(fixture(recorded)).expect("the fixture exists");
+fn assert_serves(programs: &Programs, place: &Place, directory: &str, recorded: &Path) {
+    let expected = std::fs::read_to_string(recorded).expect("the fixture exists");
     for is_restart in [false, true] {
         let server = place.start(&programs.path("etcd"), &["--data-dir", directory]);
         let mut dump = Command::new(root().join("tests/compat/dump.sh"));
@@ -46,7 +46,7 @@ fn promise_a_released_data_directory_opens_whole() {
         String::from_utf8_lossy(&backend).contains("only-in-the-wal")
     };
     assert!(!backend_has_tail());
-    assert_serves(&programs, &place, "data", "data.txt");
+    assert_serves(&programs, &place, "data", &fixture("data.txt"));
     assert!(backend_has_tail());
 }
 
@@ -57,7 +57,26 @@ fn promise_a_released_snapshot_restores_whole() {
     let mut restore = Command::new(programs.path("etcdutl"));
     restore.current_dir(place.path()).args(["snapshot", "restore", "snapshot.db", "--data-dir=restored"]);
     programs.run_command(&mut restore).expect_success();
-    assert_serves(&programs, &place, "restored", "snapshot.txt");
+    assert_serves(&programs, &place, "restored", &fixture("snapshot.txt"));
+}
+
+/// `tests/compat/record_archive.sh` made the fixture.
+#[test]
+fn promise_an_archive_of_format_1_restores_whole() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
+    let (place, recorded) = (Place::new("promise"), root().join("tests/compat/testdata/archive-1"));
+    let run =
+        |command: &mut Command| programs.run_command(command.current_dir(place.path())).expect_success();
+    run(Command::new("tar").arg("-xf").arg(recorded.join("files.tar.gz")));
+    let url = format!("file://{}/archive", place.path().display());
+    programs.run("etcdutl", &["backup", "verify", &url]).expect_success();
+    let time = std::fs::read_to_string(recorded.join("middle.time")).unwrap();
+    for (name, target) in [("middle", &["--to-time", time.trim()][..]), ("newest", &[])] {
+        run(Command::new(programs.path("etcdutl"))
+            .args(["backup", "restore", &url, "--data-dir", name])
+            .args(target));
+        assert_serves(&programs, &place, name, &recorded.join(name).with_extension("txt"));
+    }
 }
 
 /// `cargo xtask interop` compiles the examples. If one stops compiling, repair the API and leave the example alone.
