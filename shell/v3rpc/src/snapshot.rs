@@ -27,7 +27,8 @@ pub(crate) async fn snapshot(
     }
     let view = service::maintenance::snapshot(&caller).await.map_err(status)?;
     let version = view.state.storage_version.map(|version| version.to_string()).unwrap_or_default();
-    let image = view.state.store.data().file().root.image();
+    let root = view.state.store.data().file().root.clone();
+    let image = root.image();
     drop(view);
     let (size, mut sent) = (image.size_bytes(), 0);
     let budget = Budget::new(size);
@@ -47,7 +48,10 @@ pub(crate) async fn snapshot(
         Status::new(Code::Unavailable, format!("etcdserver: cannot start the snapshot thread: {error}"))
     })?;
     while let Some(blob) = read.recv().await {
-        let file_bytes = caller.view()?.state.store.data().file().size_bytes();
+        let view = caller.view();
+        // Corruption withdraws the view, and Go's client retries that error without end.
+        root.ensure_sound().map_err(|error| read_status(error.into()))?;
+        let file_bytes = view?.state.store.data().file().size_bytes();
         budget.wait(&replies, sent, file_bytes.saturating_sub(size)).await?;
         sent += blob.len() as u64;
         let version = version.clone();
