@@ -141,6 +141,7 @@ impl Archiver {
     /// Does what is due; to be called some fifty times per maximum lag. There is one chore at a time, until
     /// [`Archiver::chore_done`].
     pub fn step(&mut self, host: &dyn Host) -> Option<Chore> {
+        self.log.bookmark();
         let rank = host.view().map(|view| rank(&view, self.settings.member))?;
         let has_become_leader = std::mem::replace(&mut self.rank, rank) > 0 && rank == 0;
         if host.now() < self.paused_until && !has_become_leader {

@@ -5,12 +5,15 @@ use crate::name::Link;
 use crate::segment::ENTRIES_MAX;
 use crate::store::{StoreError, StoreResult};
 use proto::raftpb::Entry;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use vfs::Disk;
-use wal::{Committed, Tail};
+use wal::{Committed, Synced, Tail};
 
 /// A segment ends with the entry that reaches this size.
 const SEGMENT_BYTES: usize = 4 << 20;
+/// Five times the maximum lag, at one per step.
+const BOOKMARKS_MAX: usize = 256;
 
 /// The result of a seek.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +30,22 @@ pub(crate) struct LogReader {
     feed: Arc<Feed>,
     tail: Option<Tail>,
     at: Link,
+    /// Recent ends of the WAL, oldest first. With them a seek skips what another member has archived.
+    bookmarks: VecDeque<Synced>,
 }
 
 impl LogReader {
     pub fn new(disk: Arc<dyn Disk>, feed: Arc<Feed>) -> Self {
-        Self { disk, feed, tail: None, at: Link::default() }
+        Self { disk, feed, tail: None, at: Link::default(), bookmarks: VecDeque::new() }
+    }
+
+    /// Remembers where the WAL ends now.
+    pub fn bookmark(&mut self) {
+        let end = self.feed.wal().map(|wal| wal.synced());
+        self.bookmarks.extend(end.filter(|end| self.bookmarks.back() != Some(end)));
+        if self.bookmarks.len() > BOOKMARKS_MAX {
+            self.bookmarks.pop_front();
+        }
     }
 
     /// Whether the next entries may be purged soon.
@@ -44,6 +58,9 @@ impl LogReader {
 
     /// Moves to just after the entry `index`.
     pub fn seek(&mut self, index: u64) -> StoreResult<Seek> {
+        if let Some(found) = self.jump(index)? {
+            return Ok(found);
+        }
         if self.tail.is_some() && self.at.index <= index {
             let found = self.advance(index, &mut |_| true)?;
             if found != Seek::Gone {
@@ -67,6 +84,25 @@ impl LogReader {
             },
             found => Ok(found),
         }
+    }
+
+    /// Seeks from the last bookmark before `index`, if that is ahead. Moves only if it finds the hash.
+    fn jump(&mut self, index: u64) -> StoreResult<Option<Seek>> {
+        let nearest = self.bookmarks.iter().rfind(|bookmark| bookmark.last_index().0 < index);
+        let Some(&bookmark) = nearest.filter(|bookmark| bookmark.last_index().0 > self.at.index) else {
+            return Ok(None);
+        };
+        let mut ahead = Self::new(self.disk.clone(), self.feed.clone());
+        (ahead.tail, ahead.at.index) = (Some(Tail::after(bookmark)), bookmark.last_index().0);
+        Ok(match ahead.advance(index, &mut |_| true)? {
+            // The hash covers the last request, which may precede the bookmark.
+            Seek::Found(Link { hash: 0, .. }) | Seek::Gone => None,
+            Seek::Later => Some(Seek::Later),
+            found => {
+                (self.tail, self.at) = (ahead.tail, ahead.at);
+                Some(found)
+            }
+        })
     }
 
     /// A segment's worth of the entries after `from` up to `until`, with the link of the last; `None` if they are gone.

@@ -59,6 +59,11 @@ impl Batch {
         &self.bytes
     }
 
+    /// The running CRC after them.
+    pub(crate) fn crc(&self) -> u32 {
+        self.crc
+    }
+
     /// Forgets the frames, which have been written, and keeps the CRC.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();

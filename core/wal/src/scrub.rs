@@ -5,6 +5,7 @@ use crate::reader::{Next, Reader};
 use crate::segment::{self, Segment, SegmentName};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use types::LogIndex;
 use vfs::{Disk, ErrorKind};
 
 /// The end of what a WAL has fsynced. The bytes before it never change while the WAL is open.
@@ -12,6 +13,16 @@ use vfs::{Disk, ErrorKind};
 pub struct Synced {
     pub(crate) segment: SegmentName,
     pub(crate) offset: u64,
+    /// The running CRC there.
+    pub(crate) crc: u32,
+    pub(crate) last_index: LogIndex,
+}
+
+impl Synced {
+    /// Where the Raft log ended at this point. All later entries follow it in the WAL.
+    pub fn last_index(self) -> LogIndex {
+        self.last_index
+    }
 }
 
 /// One pass over the segments. It keeps no file open between steps.

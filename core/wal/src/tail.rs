@@ -43,6 +43,12 @@ impl Tail {
         Self { place: (segment, 0, 0), pending: VecDeque::new(), ready: VecDeque::new(), released }
     }
 
+    /// Starts after the last index of `synced`, without reading what precedes it.
+    pub fn after(synced: Synced) -> Self {
+        let place = (synced.segment, synced.offset, synced.crc);
+        Self { place, released: synced.last_index.0, ..Self::new(synced.segment) }
+    }
+
     /// Whether the segment being read is no longer written to, and so may be purged.
     pub fn is_in_closed_segment(&self, until: Synced) -> bool {
         self.place.0 < until.segment
@@ -159,7 +165,9 @@ mod tests {
         let (mut tail, mut expected, mut found) = (Tail::new(SegmentName::FIRST), Vec::new(), Vec::new());
         let (mut uncommitted, mut applied) = (Vec::<Entry>::new(), (0, 0));
         let mut state = HardState { term: 1, vote: 0, commit: 0 };
+        let mut starts = Vec::new();
         for _ in 0..60 {
+            starts.push(wal.synced());
             if random.chance(1, 4) {
                 state.term += 1;
                 uncommitted.truncate(random.below(3) as usize);
@@ -194,6 +202,16 @@ mod tests {
                 found.extend(std::iter::from_fn(|| tail.next(&*disk, dir, wal.synced(), applied).unwrap()));
                 assert_eq!(found, expected, "seed {seed}");
             }
+        }
+        let applied = (LogIndex(applied.0), Term(applied.1));
+        for start in starts {
+            let mut tail = Tail::after(start);
+            let found = std::iter::from_fn(|| tail.next(&*disk, dir, wal.synced(), applied).unwrap());
+            let later = expected.iter().filter(|item| {
+                let (Committed::Entry(Entry { index, .. }) | Committed::Gap(index)) = item;
+                *index > start.last_index().0
+            });
+            assert!(found.eq(later.cloned()), "seed {seed}, {start:?}");
         }
     }
 

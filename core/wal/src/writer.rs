@@ -50,7 +50,7 @@ pub struct Wal {
     cut_at: u64,
     batch: Batch,
     /// How much of the last segment is durable.
-    synced_offset: u64,
+    synced: Synced,
     is_in_doubt: bool,
     /// Where the last read has ended.
     read_to: Option<Place>,
@@ -114,8 +114,8 @@ impl Wal {
             last_index,
             offset,
             cut_at: options.segment_size_bytes,
+            synced: Synced { segment: SegmentName::FIRST, offset, crc: batch.crc(), last_index },
             batch,
-            synced_offset: offset,
             is_in_doubt: false,
             read_to: None,
         })
@@ -153,6 +153,8 @@ impl Wal {
         for unfinished in ["0.tmp", "1.tmp"] {
             remove_if_present(&**disk, &dir.join(unfinished))?;
         }
+        let synced =
+            Synced { segment: tail.name, offset: end.offset, crc: end.crc, last_index: replay.last_index };
         let wal = Self {
             disk: disk.clone(),
             dir: dir.to_owned(),
@@ -164,7 +166,7 @@ impl Wal {
             offset: end.offset,
             cut_at: options.segment_size_bytes,
             batch: Batch::new(end.crc),
-            synced_offset: end.offset,
+            synced,
             is_in_doubt: false,
             read_to: None,
         };
@@ -250,7 +252,7 @@ impl Wal {
     /// As [`Wal::save`].
     pub async fn sync(&mut self, cx: &Cx) -> Result<()> {
         self.enter_doubt()?;
-        if self.synced_offset < self.offset {
+        if self.synced.offset < self.offset {
             self.sync_tail(cx).await?;
         }
         self.is_in_doubt = false;
@@ -294,7 +296,7 @@ impl Wal {
 
     /// How far a [`crate::Scrub`] may read.
     pub fn synced(&self) -> Synced {
-        Synced { segment: self.tail().name, offset: self.synced_offset }
+        self.synced
     }
 
     /// Continues in a new segment if `corrupt` is the current one and the disk has room.
@@ -379,8 +381,13 @@ impl Wal {
 
     async fn sync_tail(&mut self, cx: &Cx) -> Result<()> {
         cx.sync_data(&self.tail().file).await?;
-        self.synced_offset = self.offset;
+        self.note_synced();
         Ok(())
+    }
+
+    fn note_synced(&mut self) {
+        let (segment, crc) = (self.tail().name, self.batch.crc());
+        self.synced = Synced { segment, offset: self.offset, crc, last_index: self.last_index };
     }
 
     /// Ends this segment and goes on in a new one, which becomes part of the log only when its head is durable.
@@ -418,7 +425,7 @@ impl Wal {
         // Opened anew, so that messages show its final name.
         self.segments.push(Segment::open_to_write(cx, &*self.disk, &self.dir, name).await?);
         self.offset = self.batch.bytes().len() as u64;
-        self.synced_offset = self.offset;
+        self.note_synced();
         self.cut_at = self.options.segment_size_bytes;
         self.batch.clear();
         Ok(())

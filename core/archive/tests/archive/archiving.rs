@@ -7,6 +7,7 @@ use proto::etcdserverpb::{
     LeaseRevokeRequest, PutRequest,
 };
 use stdx::prng::Prng;
+use vfs::mem::{Op, OpKind};
 
 fn random_request(random: &mut Prng, revision: i64) -> InternalRaftRequest {
     let (mut request, id) = (InternalRaftRequest::default(), 1 + random.below(3).cast_signed());
@@ -69,6 +70,50 @@ fn followers_upload_only_what_the_leader_does_not_and_the_lag_stays_in_bounds() 
     let names = world.store.names("");
     world.pass(600);
     assert_eq!(world.store.names(""), names, "an idle cluster writes nothing");
+}
+
+#[test]
+fn a_follower_does_not_read_the_entries_that_the_leader_has_archived() {
+    let mut world = World::new(|it| (it.config.segment_size_bytes, it.config.retention.wals) = (512, 0));
+    world.write_for(2);
+    world.pass(5);
+    world.archivers.truncate(2);
+    let mut wal_reads = [0; 2];
+    for (number, reads) in wal_reads.iter_mut().enumerate() {
+        world.archivers[1].is_paused = number == 0;
+        world.pass(5);
+        let disk = world.node.machine.borrow().disk.clone();
+        disk.record_trace();
+        for _ in 0..100 {
+            world.put(&"v".repeat(512));
+            world.step(1);
+        }
+        world.pass(5);
+        let is_wal_read = |op: &&Op| op.kind == OpKind::Read && op.path.extension() == Some("wal".as_ref());
+        *reads = disk.trace().iter().filter(is_wal_read).count();
+    }
+    let [leader, both] = wal_reads;
+    assert!(leader >= 100 && both < leader + leader / 4, "{wal_reads:?}");
+    assert_eq!((world.status(1).revision, world.status(1).uploaded_bytes), (world.revision(), 0));
+    world.archivers[0].is_paused = true;
+    world.write_for(2);
+    world.pass(5);
+    assert_eq!((world.store.timelines().len(), world.store.problems()), (1, vec![]));
+    world.assert_restores([world.revision()]);
+}
+
+#[test]
+fn followers_stay_on_a_timeline_that_ends_in_a_membership_change() {
+    let mut world = World::new(|_| {});
+    world.write_for(5);
+    world.pass(5);
+    world.node.events.take();
+    world.write_for(1);
+    world.add_learner();
+    world.pass(5);
+    world.write_for(1);
+    world.pass(5);
+    assert_eq!((world.node.events.take(), world.status(1).revision), (vec![], world.revision()));
 }
 
 #[test]

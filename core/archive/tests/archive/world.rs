@@ -251,6 +251,14 @@ impl World {
         self.applied();
     }
 
+    pub fn add_learner(&mut self) {
+        let peer_urls = vec!["http://learner:2380".into()];
+        let learner =
+            membership::Member { id: MemberId(u64::MAX), peer_urls, is_learner: true, ..Default::default() };
+        self.node.machine.get_mut().change(membership::Change::Add(learner)).unwrap();
+        self.applied();
+    }
+
     fn applied(&mut self) {
         *self.node.now.get_mut() += 1000;
         self.history.insert(self.revision(), self.content());
@@ -268,7 +276,12 @@ impl World {
     }
 
     pub fn pass(&mut self, seconds: u64) {
-        for _ in 0..seconds * 5 {
+        self.step(seconds * 5);
+    }
+
+    /// Each step takes a fifth of a second.
+    pub fn step(&mut self, count: u64) {
+        for _ in 0..count {
             *self.node.now.get_mut() += SECOND / 5;
             for driver in self.archivers.iter_mut().filter(|driver| !driver.is_paused) {
                 if let Some(chore) = driver.chore.take_if(|_| !self.stalls_chores) {
