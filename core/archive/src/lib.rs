@@ -9,6 +9,7 @@ mod base;
 mod catalog;
 mod feed;
 mod log_reader;
+mod lz4;
 mod name;
 mod recovery;
 mod retention;
