@@ -9,7 +9,6 @@ mod base;
 mod catalog;
 mod feed;
 mod log_reader;
-mod lz4;
 mod name;
 mod recovery;
 mod retention;

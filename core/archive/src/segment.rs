@@ -57,7 +57,7 @@ impl Segment {
         let mut object = MAGIC.to_vec();
         object.put_u32_le(VERSION);
         object.put_u32_le(u32::try_from(body.len()).unwrap_or(u32::MAX));
-        crate::lz4::append_block(&body, &mut object);
+        object.extend_from_slice(&lz4_flex::block::compress(&body));
         object.into()
     }
 
