@@ -43,9 +43,10 @@ fn followers_archive_under_a_go_leader() {
         cluster.stop(index);
         cluster.spawn(index, &ours("etcd"), &archive.variables());
         cluster.server(index).wait_for("ready to serve client requests");
+        // Members that find no timeline at the same moment each start one.
+        archived(&cluster.endpoint(index));
     }
     let follower = cluster.endpoint(1);
-    archived(&follower);
     programs.probe(&["fill", "--endpoint", &cluster.endpoint(0), "--ops", "100"]);
     let expected = content(&programs, &follower);
     let last = archived(&follower);
