@@ -16,6 +16,7 @@ const CORE: &[&str] = &[
     "backend",
     "mvcc",
     "watch",
+    "usage",
     "v2store",
     "membership",
     "auth",

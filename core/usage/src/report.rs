@@ -1,0 +1,182 @@
+//! What a member reports about its load: the JSON that `etcdctl top` and the dashboard show.
+//!
+//! A report never holds a value. Keys and client names are printable text: control characters, bidirectional
+//! overrides, backslashes and bytes that are not UTF-8 are escaped as `\xNN`. Fields may be added in later releases.
+
+use serde::{Deserialize, Serialize};
+
+/// The gRPC service on the client port. Its unary [`METHOD`] takes an empty message and responds with a message whose
+/// field 1 (bytes) is a [`Report`] in JSON. It needs the root role while auth is enabled.
+pub const SERVICE: &str = "oxetcd.Usage";
+/// See [`SERVICE`].
+pub const METHOD: &str = "Report";
+
+/// One member's load. Rates and totals cover the last `window_seconds`; lists are sorted, heaviest first.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The reporting member's ID, in hex.
+    pub member_id: String,
+    /// When it was made, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The period that the rates cover.
+    pub window_seconds: f64,
+    /// Every member of the cluster, this one included.
+    pub members: Vec<Member>,
+    /// Prefixes by the size of their live keys and values.
+    pub largest_prefixes: Vec<PrefixSize>,
+    /// The revision that `largest_prefixes` describes; 0 until the first scan has ended.
+    pub prefixes_revision: i64,
+    /// Prefixes by the requests that this member received.
+    pub busiest_prefixes: Vec<PrefixLoad>,
+    /// This member's clients.
+    pub clients: Vec<ClientLoad>,
+    /// Recent slow requests, slowest first.
+    pub slow_requests: Vec<SlowRequest>,
+    /// Watch streams that are behind, furthest first.
+    pub lagging_watchers: Vec<LaggingWatcher>,
+}
+
+/// A member of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Member {
+    /// In hex.
+    pub id: String,
+    /// Its `--name`.
+    pub name: String,
+    /// Its advertised client URLs.
+    pub client_urls: Vec<String>,
+    /// Whether it leads, as far as the reporting member knows.
+    pub is_leader: bool,
+    /// Whether it is a learner.
+    pub is_learner: bool,
+    /// Its active alarms, such as `NOSPACE`.
+    pub alarms: Vec<String>,
+    /// Committed entries that it has not applied, against the highest commit index in this report.
+    pub lag_entries: Option<u64>,
+    /// `None` if it is unreachable or runs Go etcd.
+    pub vitals: Option<Vitals>,
+}
+
+/// The figures of a member that name no key and no client. Peers exchange them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Vitals {
+    /// Raft term.
+    pub term: u64,
+    /// Raft commit index.
+    pub commit_index: u64,
+    /// The last entry applied.
+    pub applied_index: u64,
+    /// The store's revision.
+    pub revision: i64,
+    /// Median WAL fsync of the window; `None` if there was none.
+    pub fsync_p50_ms: Option<f64>,
+    /// Its 99th percentile.
+    pub fsync_p99_ms: Option<f64>,
+    /// Size of the backend file.
+    pub db_bytes: u64,
+    /// The part of it that is in use.
+    pub db_in_use_bytes: u64,
+    /// `--quota-backend-bytes`; 0 if there is no quota.
+    pub quota_bytes: u64,
+    /// What requests, responses and watchers hold of the memory budget.
+    pub memory_used_bytes: u64,
+    /// The memory budget; 0 if there is none.
+    pub memory_budget_bytes: u64,
+    /// RPCs received.
+    pub requests_per_second: f64,
+    /// RPCs rejected by the memory budget or a rate limit.
+    pub rejected_per_second: f64,
+    /// Watchers on this member.
+    pub watchers: u64,
+    /// Leases in the cluster.
+    pub leases: u64,
+}
+
+/// What is stored under a prefix.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PrefixSize {
+    /// The prefix.
+    pub prefix: String,
+    /// Live keys.
+    pub keys: u64,
+    /// Their stored size, values included.
+    pub bytes: u64,
+}
+
+/// The requests for keys under a prefix.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PrefixLoad {
+    /// The prefix.
+    pub prefix: String,
+    /// Ranges and read-only transactions.
+    pub reads_per_second: f64,
+    /// Puts, deletes and other transactions.
+    pub writes_per_second: f64,
+    /// Of requests and responses.
+    pub bytes_per_second: f64,
+}
+
+/// The requests of one client.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientLoad {
+    /// `user:NAME`, else `cn:NAME` of its certificate, else its IP address, else `unix`.
+    pub client: String,
+    /// IP address and port of its heaviest recent request.
+    pub address: String,
+    /// The RPC of that request, such as `Range`.
+    pub method: String,
+    /// RPCs, and messages on its streams.
+    pub requests_per_second: f64,
+    /// Those rejected by the memory budget or a rate limit.
+    pub rejected_per_second: f64,
+    /// Of requests.
+    pub received_bytes_per_second: f64,
+    /// Of responses.
+    pub sent_bytes_per_second: f64,
+    /// Keys that its requests scanned, deleted or revoked.
+    pub keys_per_second: f64,
+    /// What it holds of the memory budget now.
+    pub memory_bytes: u64,
+    /// Its watchers now.
+    pub watchers: u64,
+    /// Its part of the member's estimated load, from 0 to 1; the sort key.
+    pub share: f64,
+}
+
+/// A request that took long.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SlowRequest {
+    /// When it ended, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// As [`ClientLoad::client`].
+    pub client: String,
+    /// The RPC.
+    pub method: String,
+    /// Its first key, shortened; empty if it has none.
+    pub key: String,
+    /// How long it took.
+    pub took_ms: f64,
+    /// The size of its response.
+    pub response_bytes: u64,
+}
+
+/// A watch stream whose client has not received the newest events.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LaggingWatcher {
+    /// As [`ClientLoad::client`].
+    pub client: String,
+    /// The first key of the watcher that is furthest behind, shortened.
+    pub key: String,
+    /// How many of the stream's watchers are behind.
+    pub watchers: u64,
+    /// Revisions that the furthest is behind.
+    pub lag_revisions: u64,
+}
