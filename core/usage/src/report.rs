@@ -2,6 +2,8 @@
 //!
 //! A report never holds a value. Keys and client names are printable text: control characters, bidirectional
 //! overrides, backslashes and bytes that are not UTF-8 are escaped as `\xNN`. Fields may be added in later releases.
+//!
+//! The row of a prefix includes the longer prefixes under it, so rows may overlap.
 
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +33,7 @@ pub struct Report {
     pub busiest_prefixes: Vec<PrefixLoad>,
     /// This member's clients.
     pub clients: Vec<ClientLoad>,
-    /// Recent slow requests, slowest first.
+    /// Requests of the last minute that took longer than `--warning-apply-duration`, slowest first.
     pub slow_requests: Vec<SlowRequest>,
     /// Watch streams that are behind, furthest first.
     pub lagging_watchers: Vec<LaggingWatcher>,

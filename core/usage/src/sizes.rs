@@ -1,0 +1,120 @@
+//! The size of the live keys by prefix, in bounded memory.
+
+use crate::report::PrefixSize;
+use crate::{ROWS_MAX, prefix, text};
+use std::collections::BTreeMap;
+
+/// Sums up keys that come in ascending order. A prefix is complete when the keys have passed it, so small ones can be
+/// dropped without an error in the others.
+#[derive(Debug, Default)]
+pub struct Sizes {
+    /// The prefixes of the last key, shortest first.
+    open: Vec<(Vec<u8>, Size)>,
+    passed: BTreeMap<Vec<u8>, Size>,
+    /// Prefixes up to this size are dropped.
+    floor_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Size {
+    keys: u64,
+    bytes: u64,
+    /// It has no parent that would account for it, and is never dropped.
+    is_top: bool,
+}
+
+impl Sizes {
+    /// Adds a key whose record has `bytes`.
+    pub fn add(&mut self, key: &[u8], bytes: u64) {
+        let mut depth = 0;
+        for prefix in prefix::levels(key) {
+            if self.open.get(depth).is_none_or(|(open, _)| open != prefix) {
+                self.close(depth);
+                self.open.push((prefix.to_vec(), Size { is_top: depth == 0, ..Size::default() }));
+            }
+            let size = &mut self.open[depth].1;
+            (size.keys, size.bytes) = (size.keys + 1, size.bytes.saturating_add(bytes));
+            depth += 1;
+        }
+    }
+
+    /// The largest prefixes. Each row includes the longer prefixes under it.
+    pub fn finish(mut self) -> Vec<PrefixSize> {
+        self.close(0);
+        let weights: Vec<_> =
+            self.passed.iter().map(|(prefix, size)| (prefix.as_slice(), size.bytes)).collect();
+        let row = |position: usize| {
+            let (prefix, bytes) = weights[position];
+            PrefixSize { prefix: text::shorten(prefix), keys: self.passed[prefix].keys, bytes }
+        };
+        prefix::select(&weights, ROWS_MAX).into_iter().map(row).collect()
+    }
+
+    /// Closes the open prefixes from `depth` on.
+    fn close(&mut self, depth: usize) {
+        for (prefix, size) in self.open.drain(depth..) {
+            if size.is_top || size.bytes > self.floor_bytes {
+                // Paths can sort between the flat keys of one prefix, which then comes in parts.
+                let sum = self.passed.entry(prefix).or_default();
+                *sum =
+                    Size { keys: sum.keys + size.keys, bytes: sum.bytes.saturating_add(size.bytes), ..size };
+            }
+        }
+        if self.passed.len() >= PREFIXES_MAX {
+            let mut sizes: Vec<u64> = self.passed.values().map(|size| size.bytes).collect();
+            self.floor_bytes = self.floor_bytes.max(*sizes.select_nth_unstable(PREFIXES_MAX / 2).1);
+            self.passed.retain(|_, size| size.is_top || size.bytes > self.floor_bytes);
+        }
+    }
+}
+
+/// Half of them and the 512 top prefixes survive a pruning.
+const PREFIXES_MAX: usize = 2048;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stdx::prng::Prng;
+
+    #[test]
+    fn rows_are_exact_however_many_prefixes_there_are() {
+        for seed in 0..5 {
+            let mut random = Prng::new(seed);
+            let mut keys = BTreeMap::from([("/registry/a.io/certs/big/one".to_owned(), 3_000_000)]);
+            for number in 0..20_000 {
+                let key = match random.below(3) {
+                    0 => format!("/jobs/{:x}/state", random.next_u64()),
+                    1 => format!("/registry/pods/ns{}/pod{number}", random.below(5)),
+                    _ => format!("key{number}"),
+                };
+                keys.insert(key, 1 + random.below(1000));
+            }
+            let mut sizes = Sizes::default();
+            for (key, bytes) in &keys {
+                sizes.add(key.as_bytes(), *bytes);
+                assert!(sizes.passed.len() < PREFIXES_MAX);
+            }
+            assert!(sizes.floor_bytes > 0);
+            let rows = sizes.finish();
+            assert!(rows.is_sorted_by(|a, b| a.bytes >= b.bytes) && rows.len() <= ROWS_MAX);
+            for row in &rows {
+                let under = keys.iter().filter(|(key, _)| key.starts_with(&row.prefix));
+                let exact = under.fold((0, 0), |(keys, sum), (_, bytes)| (keys + 1, sum + bytes));
+                assert_eq!((row.keys, row.bytes), exact, "seed {seed}: {}", row.prefix);
+            }
+            for prefix in ["/jobs/", "key", "/registry/a.io/certs/big/", "/registry/pods/ns4/"] {
+                assert!(rows.iter().any(|row| row.prefix == prefix), "seed {seed}: {prefix} in {rows:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn random_binary_keys_are_grouped_by_their_first_byte() {
+        let mut random = Prng::new(3);
+        let mut keys: Vec<_> = (0..20_000).map(|_| (random.next_u64() >> 6).to_be_bytes()).collect();
+        keys.sort_unstable();
+        let mut sizes = Sizes::default();
+        keys.iter().for_each(|key| sizes.add(key, 100));
+        assert_eq!(sizes.finish().iter().take(4).map(|row| row.keys).sum::<u64>(), 20_000);
+    }
+}
