@@ -351,6 +351,11 @@ impl Lessor {
         self.state.lock().take_due(now)
     }
 
+    /// How many leases there are.
+    pub fn lease_count(&self) -> usize {
+        self.state.lock().timers.len()
+    }
+
     /// How often a lease was handed out to be revoked because it had run out.
     pub fn expired(&self) -> u64 {
         self.state.lock().expired

@@ -1,6 +1,9 @@
 //! The watchers of one thread's streams; see the crate.
 
 mod delivery;
+mod lag;
+
+pub use lag::StreamLag;
 
 use crate::Wants;
 use crate::event::Batch;

@@ -38,6 +38,7 @@ pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
             Some(refusal) => refusal,
             None => hash(request, local).await,
         },
+        v3rpc::usage::VITALS_PATH => not_get(&request).unwrap_or_else(|| vitals(member)),
         "/downgrade/enabled" => match not_get(&request) {
             Some(refusal) => refusal,
             None => downgrade_is_enabled(local).await,
@@ -58,6 +59,14 @@ fn signed(member: &Member, mut response: HttpResponse) -> HttpResponse {
     let id = HeaderValue::from_str(&member.cluster.to_string()).expect("hex digits are a header value");
     response.headers_mut().insert(CLUSTER_ID, id);
     response
+}
+
+/// For the usage reports of other members. It names no key and no client.
+fn vitals(member: &Member) -> HttpResponse {
+    match v3rpc::usage::vitals_json(member) {
+        Some(json) => signed(member, reply(200, JSON, json)),
+        None => text_error(503, "the member is starting or being repaired"),
+    }
 }
 
 /// What a prober reads: that all is well, and the clock, which it compares with its own.

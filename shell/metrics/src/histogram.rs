@@ -83,6 +83,30 @@ impl Distribution {
     pub fn count(&self) -> u64 {
         self.counts.iter().sum()
     }
+
+    /// What was counted after `earlier`, a copy of the same histograms.
+    #[must_use]
+    pub fn since(&self, earlier: &Self) -> Self {
+        let counts = self.counts.iter().zip(&earlier.counts).map(|(now, then)| now.saturating_sub(*then));
+        Self { bounds: self.bounds, counts: counts.collect(), sum: self.sum.saturating_sub(earlier.sum) }
+    }
+
+    /// An estimate of the value that `fraction` (between 0 and 1) of the values do not exceed, interpolated within its
+    /// bucket and at most the last bound. `None` if nothing was counted.
+    pub fn quantile(&self, fraction: f64) -> Option<f64> {
+        let count = Some(self.count() as f64).filter(|count| *count > 0.0)?;
+        let (mut rank, mut lower) = (fraction * count, 0.0);
+        for (bound, in_bucket) in self.bounds.iter().zip(&self.counts) {
+            let (upper, in_bucket) = (*bound as f64, *in_bucket as f64);
+            if rank <= in_bucket && in_bucket > 0.0 {
+                // Markov's inequality, which helps where the values are far below the first bound.
+                let limit = self.sum as f64 / count / (1.0 - fraction);
+                return Some((lower + (upper - lower) * rank / in_bucket).min(limit));
+            }
+            (rank, lower) = (rank - in_bucket, upper);
+        }
+        Some(lower)
+    }
 }
 
 impl From<&Histogram> for Distribution {
@@ -106,5 +130,19 @@ mod tests {
         second.observe_many(10, 4);
         let both = Distribution::of([&first, &second]).unwrap();
         assert_eq!((both.counts.as_slice(), both.sum, both.count()), (&[2, 5, 1, 1][..], 92, 9));
+    }
+
+    #[test]
+    fn quantiles_are_of_what_was_counted_since() {
+        static BOUNDS: [u64; 3] = doubling(1000);
+        let histogram = Histogram::new(&BOUNDS);
+        histogram.observe_many(10, 1000);
+        let earlier = Distribution::from(&histogram);
+        assert_eq!(earlier.quantile(0.5), Some(20.0));
+        assert_eq!(earlier.since(&earlier).quantile(0.5), None);
+        histogram.observe_many(1500, 80);
+        histogram.observe_many(9000, 20);
+        let recent = Distribution::from(&histogram).since(&earlier);
+        assert_eq!([0.5, 0.99].map(|fraction| recent.quantile(fraction)), [Some(1625.0), Some(4000.0)]);
     }
 }

@@ -39,6 +39,7 @@ pub struct Local {
     watches: Rc<Watches>,
     stats: Arc<ThreadStats>,
     pub(crate) watch_stats: Arc<WatchStats>,
+    pub(crate) meter: crate::usage::SharedMeter,
     client: Rc<Client>,
     pub(crate) forward_limit: ForwardLimit,
     pub(crate) jwt_cache: RefCell<JwtCache>,
@@ -52,6 +53,7 @@ impl Local {
         let watch_stats = member.stats.add_watches();
         let client = Client::new(member.limits.dialing.clone());
         Self {
+            meter: member.usage.add_meter(member.limits.slow_read),
             settings: settings_of(&member),
             member,
             thread,

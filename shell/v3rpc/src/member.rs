@@ -240,6 +240,7 @@ pub struct Member {
     /// With `--backup-url`.
     pub backup: Option<Arc<archive::Feed>>,
     pub(crate) v2_capabilities: service::v2::Capabilities,
+    pub(crate) usage: crate::usage::Usage,
     /// When the member started, and when its leader last changed, on `clock`.
     started_at: u64,
     leader_changed_at: AtomicU64,
@@ -271,6 +272,7 @@ impl Member {
             v2: memory.0.v2.clone(),
             backup: None,
             v2_capabilities: service::v2::Capabilities::default(),
+            usage: crate::usage::Usage::default(),
             started_at: memory.1(),
             leader_changed_at: AtomicU64::new(memory.1()),
             view: ArcSwapOption::empty(),

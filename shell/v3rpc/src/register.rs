@@ -113,6 +113,7 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     unary!("grpc.health.v1.Health", "Check", health::check);
     unary!("grpc.health.v1.Health", "List", health::list);
     stream!(stream, "grpc.health.v1.Health", "Watch", health::watch);
+    crate::usage::register(services, local);
 }
 
 #[cfg(test)]

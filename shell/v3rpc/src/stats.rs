@@ -92,7 +92,9 @@ impl Stats {
 
     /// Takes up the counters of methods that are served from now on.
     pub fn add_methods<'a>(&self, methods: impl Iterator<Item = &'a Arc<MethodStats>>) {
-        self.methods.lock().extend(methods.cloned());
+        self.methods
+            .lock()
+            .extend(methods.filter(|method| !crate::usage::is_report_rpc(method.path())).cloned());
     }
 
     /// Those of the connections of clients, for each server by itself.

@@ -1,5 +1,7 @@
 //! The watchers of one net thread: its hub, who drives it, and where its messages go.
 
+mod lag;
+
 use crate::fail_points;
 use crate::local::Local;
 use crate::long_watch::LongAnswer;
@@ -16,6 +18,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tokio::sync::Notify;
 use tokio::task::yield_now;
@@ -46,6 +49,8 @@ struct Outlet {
     waker: Cell<Option<Waker>>,
     /// The user for whom it is, as far as that is known.
     user: RefCell<String>,
+    /// Its name in the usage report.
+    client: RefCell<Arc<str>>,
     /// Messages that a failpoint holds back, each with its delay.
     delayed: RefCell<VecDeque<(Duration, Message)>>,
 }
@@ -286,6 +291,7 @@ impl Stream {
             none => {
                 unwind::spawn_local(watches.clone().fail_during_repairs(local.clone()));
                 unwind::spawn_local(watches.clone().drive(local.clone()));
+                crate::usage::serve_lags(local);
                 let hub = none.insert(Hub::new(view.state.store.clone()));
                 // Nobody watches yet, and maybe nobody will.
                 hub.rest();
@@ -300,6 +306,7 @@ impl Stream {
             failure: RefCell::default(),
             waker: Cell::new(None),
             user: RefCell::default(),
+            client: RefCell::default(),
             delayed: RefCell::default(),
         });
         watches.streams.borrow_mut().insert(id, outlet.clone());

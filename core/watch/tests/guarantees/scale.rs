@@ -188,3 +188,31 @@ fn progress_is_told_although_every_piece_takes_several_steps() {
     assert!(messages[..at].iter().all(|message| message.revision <= messages[at].revision));
     assert!(messages[at + 1..].iter().all(|message| message.revision > messages[at].revision));
 }
+
+#[test]
+fn streams_lag_until_their_clients_have_read_everything() {
+    let lags = |hub: &Hub| {
+        let (mut lags, mut after) = (Vec::new(), None);
+        loop {
+            after = hub.lagging(after, |lag| lags.push((lag.key.to_vec(), lag.watchers, lag.revisions)));
+            if after.is_none() {
+                return lags;
+            }
+        }
+    };
+    for (count, streams) in [(1, 1), (100, 1), (3000, 1), (3000, 3000)] {
+        let mut crowd = Crowd::new(count, streams, Shape::OneKey);
+        crowd.watch(|_| 0);
+        crowd.put(usize::MAX, 1);
+        assert_eq!(lags(&crowd.hub), [], "events that the next step sends are no lag");
+        while crowd.hub.step(&mut |_, _| Room::Full).unwrap() {}
+        assert_eq!(lags(&crowd.hub).len(), streams);
+        for _ in 0..5 {
+            crowd.put(usize::MAX, 1);
+            while crowd.hub.step(&mut |_, _| Room::Full).unwrap() {}
+        }
+        assert_eq!(lags(&crowd.hub), vec![(key(0).to_vec(), count / streams, 5); streams]);
+        while !crowd.round().is_empty() {}
+        assert_eq!(lags(&crowd.hub), []);
+    }
+}

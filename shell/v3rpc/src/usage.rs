@@ -1,0 +1,84 @@
+//! Accounting of the requests that a member receives, and the report for `etcdctl top` and the dashboard.
+
+mod largest;
+mod report;
+#[cfg(test)]
+mod report_test;
+mod vitals;
+
+pub use ::usage::{Holding, Kind, Lag, Levels, Sample};
+pub use report::usage_report;
+pub(crate) use report::{is_report_rpc, register};
+pub use vitals::{VITALS_PATH, sample_fsyncs, vitals_json};
+
+use crate::local::Local;
+use crate::member::Member;
+use ::usage::Meter;
+use parking_lot::Mutex;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+impl Local {
+    /// Counts a unary RPC at its end, or messages on a stream.
+    #[inline]
+    pub fn account(&self, sample: &Sample<'_>) {
+        self.meter.lock().account(sample);
+    }
+}
+
+/// The state of the memory budget.
+fn levels(_member: &Member) -> Levels {
+    Levels::default()
+}
+
+/// One thread's meter. Other threads lock it only to copy it for a report, or to read its totals.
+pub(crate) type SharedMeter = Arc<Mutex<Meter>>;
+
+/// Asks a thread for its lagging watch streams, which it sends to the enclosed channel.
+type LagRequests = mpsc::Sender<mpsc::UnboundedSender<Vec<Lag>>>;
+
+/// What the threads of a member share for reports.
+#[derive(Default)]
+pub(crate) struct Usage {
+    meters: Mutex<Vec<SharedMeter>>,
+    /// Of the threads that have had a watch stream.
+    lag_requests: Mutex<Vec<LagRequests>>,
+    fsyncs: vitals::Fsyncs,
+    largest: Mutex<largest::Largest>,
+    /// Held while a report is made.
+    reports: tokio::sync::Mutex<report::Reports>,
+}
+
+impl Usage {
+    /// The meter of another thread, which lists requests that take longer than `slow_from`.
+    pub fn add_meter(&self, slow_from: Duration) -> SharedMeter {
+        let meter = Arc::new(Mutex::new(Meter::new(RandomState::new().hash_one(0), slow_from)));
+        self.meters.lock().push(meter.clone());
+        meter
+    }
+
+    fn meters(&self) -> Vec<SharedMeter> {
+        self.meters.lock().clone()
+    }
+}
+
+/// Makes this thread tell reports about its lagging watch streams, for as long as it lives.
+pub(crate) fn serve_lags(local: &std::rc::Rc<Local>) {
+    let (sender, mut requests) = mpsc::channel(1);
+    local.member().usage.lag_requests.lock().push(sender);
+    let watches = local.watches().clone();
+    unwind::spawn_local(async move {
+        while let Some(response) = requests.recv().await {
+            let _timed_out = response.send(watches.lagging().await);
+        }
+    });
+}
+
+/// When the member started and the time now, on its clock.
+fn lifetime_ns(member: &Member) -> (u64, u64) {
+    let uptime_ns = crate::stats::nanoseconds(member.uptime());
+    let now_ns = member.now();
+    (now_ns.saturating_sub(uptime_ns), now_ns)
+}

@@ -1,0 +1,98 @@
+//! Reports of a member on a disk in memory.
+
+use super::{Kind, Sample, usage_report};
+use crate::advisories_test::{DENIED, guarded};
+use crate::harness::Harness;
+use crate::kv;
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op::Request};
+use service::Credentials;
+use std::time::Duration;
+use tokio::task::LocalSet;
+use tokio::time::sleep;
+use usage::report::Report;
+
+async fn report(harness: &Harness) -> Report {
+    usage_report(&harness.caller.host, Credentials::None).await.unwrap()
+}
+
+fn sizes(report: &Report) -> Vec<(&str, u64)> {
+    report.largest_prefixes.iter().map(|row| (row.prefix.as_str(), row.keys)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_root_gets_a_report_while_auth_is_enabled() {
+    let local = guarded().await.caller.host;
+    let outcome = async |credentials| {
+        let report = usage_report(&local, credentials).await;
+        report
+            .map(|report| report.members[0].vitals.as_ref().unwrap().leases)
+            .map_err(|status| status.message)
+    };
+    let checks = async {
+        assert_eq!(outcome(Credentials::Certificate("root".into())).await, Ok(1));
+        assert_eq!(outcome(Credentials::None).await.unwrap_err(), "etcdserver: user name is empty");
+        assert_eq!(
+            outcome(Credentials::Token("made.1".into())).await.unwrap_err(),
+            "etcdserver: invalid auth token"
+        );
+        assert_eq!(outcome(Credentials::Certificate("alice".into())).await.unwrap_err(), DENIED);
+    };
+    LocalSet::new().run_until(checks).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_report_follows_the_store_and_holds_no_value() {
+    let mut harness = Harness::new(0);
+    let caller = harness.caller.clone();
+    let checks = async {
+        // The record of the first is too large for the index to know its length.
+        for (key, len) in [("/huge/a", (1 << 20) - 60), ("/small/a", 600), ("/small/b", 600)] {
+            let key = format!("{key}{}", "k".repeat(20)).into();
+            let value = b"secret".iter().copied().cycle().take(len).collect();
+            harness
+                .run(kv::put(PutRequest { key, value, ..PutRequest::default() }, caller.clone()))
+                .await
+                .unwrap();
+        }
+        caller.account(&Sample {
+            client: "user:a",
+            key: b"/small/a",
+            kind: Kind::Write,
+            ..Sample::default()
+        });
+        let first = report(&harness).await;
+        assert_eq!((sizes(&first), first.prefixes_revision), (vec![("/huge/", 1), ("/small/", 2)], 4));
+        assert!(first.largest_prefixes[0].bytes > 1_000_000);
+        assert_eq!([&first.clients[0].client, &first.busiest_prefixes[0].prefix], ["user:a", "/small/"]);
+        assert!(first.members[0].is_leader && first.members[0].lag_entries == Some(0));
+        assert!(!serde_json::to_string(&first).unwrap().contains("secret"));
+
+        let delete = DeleteRangeRequest { key: "/h".into(), range_end: "/i".into(), prev_kv: false };
+        harness.run(kv::delete_range(delete, caller.clone())).await.unwrap();
+        let second = report(&harness).await;
+        assert_eq!(sizes(&second), [("/small/", 2)]);
+        assert_eq!(second.clients.len(), 1, "reports are not load");
+    };
+    LocalSet::new().run_until(checks).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_store_is_scanned_in_the_background() {
+    let mut harness = Harness::new(0);
+    let caller = harness.caller.clone();
+    let checks = async {
+        for batch in 0..480 {
+            let put =
+                |number| PutRequest { key: format!("/k/{batch}-{number}").into(), ..PutRequest::default() };
+            let success =
+                (0..125).map(|number| RequestOp { request: Some(Request::RequestPut(put(number))) });
+            let txn = TxnRequest { success: success.collect(), ..TxnRequest::default() };
+            harness.run(kv::txn(txn.into(), caller.clone())).await.unwrap();
+        }
+        assert_eq!(report(&harness).await.prefixes_revision, 0);
+        sleep(Duration::from_secs(1)).await;
+        let report = report(&harness).await;
+        assert_eq!((sizes(&report), report.prefixes_revision), (vec![("/k/", 60_000)], 481));
+    };
+    LocalSet::new().run_until(checks).await;
+}
