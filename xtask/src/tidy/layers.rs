@@ -7,6 +7,7 @@ const CORE: &[&str] = &[
     "stdx",
     "gostd",
     "types",
+    "admission",
     "proto",
     "vfs",
     "raft",

@@ -1,0 +1,153 @@
+//! One connection's access to its client's share.
+
+use crate::Rejection;
+use crate::clients::Client;
+use crate::pool::{MemoryBudget, Tier};
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// What one client does on one connection.
+///
+/// Charges reach the shared counters in whole granules, so a connection with a few small requests touches none of them.
+/// Such a connection is served whatever else its client holds.
+#[derive(Debug)]
+pub struct Account {
+    client: Arc<Client>,
+    /// The connection's certificate, if it has a rate limit and does not name the client.
+    certificate: Option<Arc<Client>>,
+    is_translated: bool,
+    charged: Cell<u64>,
+    keys: Cell<u64>,
+    /// Whether the last read returned much, so that the next one waits for a turn before its first step.
+    pub reads_much: Cell<bool>,
+}
+
+impl Account {
+    pub(crate) fn new(
+        client: Arc<Client>,
+        certificate: Option<Arc<Client>>,
+        is_translated: bool,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            client,
+            certificate,
+            is_translated,
+            charged: Cell::new(0),
+            keys: Cell::new(0),
+            reads_much: Cell::new(false),
+        })
+    }
+
+    /// An account without limits, which belongs to no member's clients.
+    pub fn detached() -> Rc<Self> {
+        Self::new(Arc::new(Client::new(0, "", Arc::new(MemoryBudget::new(None)), None)), None, false)
+    }
+
+    /// Whether it is [`Account::detached`].
+    pub fn is_detached(&self) -> bool {
+        self.client.id == 0
+    }
+
+    /// The client.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Tells the clients of a member apart.
+    pub fn client_id(&self) -> u64 {
+        self.client.id
+    }
+
+    /// The memory that a response of `bytes` takes on its way to the socket.
+    pub fn in_transit(&self, bytes: usize) -> u64 {
+        bytes as u64 * if self.is_translated { TRANSLATED_COPIES } else { 1 }
+    }
+
+    /// Counts one request against the rate limits.
+    ///
+    /// # Errors
+    /// [`Rejection::Rate`].
+    pub fn admit_rate(&self, now_ns: impl Fn() -> u64) -> Result<(), Rejection> {
+        let mut limiters =
+            [Some(&self.client), self.certificate.as_ref()].into_iter().flatten().flat_map(|it| &it.rate);
+        if limiters.all(|limiter| limiter.admit(now_ns())) { Ok(()) } else { Err(Rejection::Rate) }
+    }
+
+    /// Whether the connection is charged more than a few small requests, and its client has no room for another.
+    pub fn is_exhausted(&self) -> bool {
+        self.charged.get() >= GRANULE_BYTES && !self.client.has_room(Tier::Small)
+    }
+
+    /// Whether the connection is charged more than a few small requests, and its client can reserve nothing large.
+    pub fn is_under_pressure(&self) -> bool {
+        self.charged.get() >= GRANULE_BYTES && !self.client.has_room(Tier::Large)
+    }
+
+    /// Counts keys that a request has scanned or deleted.
+    pub fn count_keys(&self, keys: usize) {
+        self.keys.update(|counted| counted + keys as u64);
+    }
+
+    /// The keys counted since the last call.
+    pub fn take_keys(&self) -> u64 {
+        self.keys.take()
+    }
+
+    #[inline]
+    fn recharge(&self, from: u64, to: u64) {
+        let before = self.charged.get();
+        let after = before - from + to;
+        self.charged.set(after);
+        let (before, after) = (before / GRANULE_BYTES, after / GRANULE_BYTES);
+        if after > before {
+            self.client.take((after - before) * GRANULE_BYTES);
+        } else if after < before {
+            self.client.give_back((before - after) * GRANULE_BYTES);
+        }
+    }
+}
+
+/// Memory that exists already, counted until this is dropped.
+#[derive(Debug)]
+pub struct Charge {
+    account: Rc<Account>,
+    bytes: u64,
+}
+
+impl Charge {
+    /// Charges `bytes` to `account`.
+    #[inline]
+    pub fn new(account: Rc<Account>, bytes: u64) -> Self {
+        account.recharge(0, bytes);
+        Self { account, bytes }
+    }
+
+    /// Changes the amount.
+    #[inline]
+    pub fn set(&mut self, bytes: u64) {
+        self.account.recharge(std::mem::replace(&mut self.bytes, bytes), bytes);
+    }
+
+    /// The amount.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// The account that is charged.
+    pub fn account(&self) -> &Rc<Account> {
+        &self.account
+    }
+}
+
+impl Drop for Charge {
+    #[inline]
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+/// About what a connection's buffers take anyway.
+const GRANULE_BYTES: u64 = 32 << 10;
+/// The message, its bytes in the translator, and the JSON.
+const TRANSLATED_COPIES: u64 = 3;

@@ -1,0 +1,262 @@
+//! Who the clients of a member are, and what each holds on all threads.
+
+use crate::pool::{MemoryBudget, Tier};
+use crate::rate::{RateLimiter, RateLimits};
+use crate::{Account, Rejection};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// What is known about the sender of a request. The first field that is present names the client.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Origin<'a> {
+    /// The user of a valid token.
+    pub user: Option<&'a str>,
+    /// The CN of a verified certificate.
+    pub common_name: Option<&'a str>,
+    /// Absent on a unix socket.
+    pub address: Option<IpAddr>,
+    /// Whether the JSON gateway translates its responses, which multiplies their size.
+    pub is_translated: bool,
+}
+
+/// All clients of a member, with the limits that they share.
+#[derive(Debug)]
+pub struct Clients {
+    budget: Arc<MemoryBudget>,
+    rates: RateLimits,
+    leases_max: Option<u64>,
+    table: Mutex<Table>,
+    rejections: [AtomicU64; Rejection::REASONS.len()],
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    clients: BTreeMap<Arc<str>, Arc<Client>>,
+    last_id: u64,
+    /// Entries that the last sweep left.
+    swept_len: usize,
+}
+
+/// One user, certificate CN or IP address.
+#[derive(Debug)]
+pub struct Client {
+    pub(crate) id: u64,
+    name: Arc<str>,
+    pub(crate) budget: Arc<MemoryBudget>,
+    held: AtomicU64,
+    pub(crate) incoming: AtomicU64,
+    watchers: AtomicU64,
+    /// Leases granted to it since they became scarce.
+    scarce_leases: AtomicU64,
+    pub(crate) rate: Option<RateLimiter>,
+}
+
+impl Default for Clients {
+    /// Without limits.
+    fn default() -> Self {
+        Self::new(None, RateLimits::default(), None)
+    }
+}
+
+impl Clients {
+    /// `None` is no limit.
+    pub fn new(budget_bytes: Option<u64>, rates: RateLimits, leases_max: Option<u64>) -> Self {
+        let budget = Arc::new(MemoryBudget::new(budget_bytes));
+        Self { budget, rates, leases_max, table: Mutex::default(), rejections: Default::default() }
+    }
+
+    /// The default of `--max-leases` for a budget: leases then take about a quarter as much again.
+    pub fn default_leases_max(budget_bytes: u64) -> u64 {
+        (budget_bytes >> 10).max(LEASES_MAX_MIN)
+    }
+
+    /// The memory budget.
+    pub fn budget(&self) -> &MemoryBudget {
+        &self.budget
+    }
+
+    /// An account for one connection of the client that `origin` names.
+    pub fn open(&self, origin: Origin<'_>, now_ns: u64) -> Rc<Account> {
+        let certificate = origin.common_name.map(|name| format!("cn:{name}"));
+        let (name, certificate) = match (origin.user, certificate, origin.address) {
+            (Some(user), certificate, _) => (format!("user:{user}"), certificate),
+            (None, Some(certificate), _) => (certificate, None),
+            (None, None, Some(address)) => (address.to_canonical().to_string(), None),
+            (None, None, None) => ("unix".to_owned(), None),
+        };
+        // Logging in does not lift a limit on the certificate.
+        let certificate =
+            certificate.filter(|name| self.rates.names(name)).map(|name| self.client(&name, now_ns));
+        Account::new(self.client(&name, now_ns), certificate, origin.is_translated)
+    }
+
+    fn client(&self, name: &str, now_ns: u64) -> Arc<Client> {
+        let table = &mut *self.table.lock();
+        if let Some(client) = table.clients.get(name) {
+            return client.clone();
+        }
+        if table.clients.len() >= IDLE_CLIENTS_MAX.max(2 * table.swept_len) {
+            // Forgetting a client must not refill its rate limit.
+            let is_limited = |client: &Client| client.rate.as_ref().is_some_and(|rate| !rate.is_full(now_ns));
+            table.clients.retain(|_, client| Arc::strong_count(client) > 1 || is_limited(client));
+            table.swept_len = table.clients.len();
+        }
+        table.last_id += 1;
+        let rate = self.rates.per_second(name).map(RateLimiter::new);
+        let client = Arc::new(Client::new(table.last_id, name, self.budget.clone(), rate));
+        table.clients.insert(client.name.clone(), client.clone());
+        client
+    }
+
+    /// The clients that hold memory or watchers.
+    pub fn holders(&self) -> Vec<Arc<Client>> {
+        let table = self.table.lock();
+        table.clients.values().filter(|client| client.held_bytes() + client.watchers() > 0).cloned().collect()
+    }
+
+    /// Admits a lease grant while the cluster has `leases`. A lease has no owner, so the last quarter of the limit is
+    /// shared by grants: a client gets no more of it than it leaves.
+    ///
+    /// # Errors
+    /// [`Rejection::Leases`].
+    pub fn admit_lease(&self, client: &Client, leases: u64) -> Result<(), Rejection> {
+        let Some(limit) = self.leases_max else { return Ok(()) };
+        let Some(scarce) = leases.checked_sub(limit - limit / 4) else {
+            client.scarce_leases.store(0, Relaxed);
+            return Ok(());
+        };
+        // No more of its grants can be alive than there are leases above the threshold.
+        let grant =
+            |granted: u64| Some(granted.min(scarce) + 1).filter(|own| *own <= limit.saturating_sub(leases));
+        let granted = client.scarce_leases.fetch_update(Relaxed, Relaxed, grant);
+        granted.map(drop).map_err(|_| Rejection::Leases { leases, limit })
+    }
+
+    /// Counts a rejection that a client was told.
+    pub fn count(&self, rejection: Rejection) {
+        self.rejections[rejection.position()].fetch_add(1, Relaxed);
+    }
+
+    /// How many were counted, by [`Rejection::reason`].
+    pub fn rejections(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        Rejection::REASONS.into_iter().zip(self.rejections.iter().map(|count| count.load(Relaxed)))
+    }
+}
+
+impl Client {
+    pub(crate) fn new(id: u64, name: &str, budget: Arc<MemoryBudget>, rate: Option<RateLimiter>) -> Self {
+        let [held, incoming, watchers, scarce_leases] = Default::default();
+        Self { id, name: name.into(), budget, held, incoming, watchers, scarce_leases, rate }
+    }
+
+    /// `user:NAME`, `cn:NAME`, an IP address or `unix`; not escaped.
+    pub fn name(&self) -> &Arc<str> {
+        &self.name
+    }
+
+    /// What it holds of the memory budget.
+    pub fn held_bytes(&self) -> u64 {
+        self.held.load(Relaxed)
+    }
+
+    /// Its watchers.
+    pub fn watchers(&self) -> u64 {
+        self.watchers.load(Relaxed)
+    }
+
+    /// Counts watchers that were created, or that ended.
+    pub fn count_watchers(&self, change: i64) {
+        self.watchers.fetch_add(change.cast_unsigned(), Relaxed);
+    }
+
+    pub(crate) fn has_room(&self, tier: Tier) -> bool {
+        self.budget.allows(self.held_bytes(), self.budget.used_bytes(), tier)
+    }
+
+    pub(crate) fn try_take(&self, bytes: u64, tier: Tier) -> bool {
+        // Counted first, so that two threads of one client see each other.
+        let held = self.held.fetch_add(bytes, Relaxed) + bytes;
+        let is_taken = self.budget.try_add(bytes, held, tier);
+        if !is_taken {
+            self.held.fetch_sub(bytes, Relaxed);
+        }
+        is_taken
+    }
+
+    pub(crate) fn take(&self, bytes: u64) {
+        self.held.fetch_add(bytes, Relaxed);
+        self.budget.add(bytes);
+    }
+
+    pub(crate) fn give_back(&self, bytes: u64) {
+        self.held.fetch_sub(bytes, Relaxed);
+        self.budget.subtract(bytes);
+    }
+}
+
+/// Clients without a connection are forgotten once the table has this many entries.
+const IDLE_CLIENTS_MAX: usize = 1024;
+/// The default of `--max-leases` for small budgets.
+const LEASES_MAX_MIN: u64 = 250_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn user(name: &str) -> Origin<'_> {
+        Origin { user: Some(name), ..Origin::default() }
+    }
+
+    #[test]
+    fn a_client_is_its_user_else_its_certificate_else_its_address() {
+        let clients = Clients::default();
+        let name = |origin| clients.open(origin, 0).client().name().to_string();
+        let address = Some("::ffff:192.0.2.1".parse().unwrap());
+        let all = Origin { common_name: Some("api"), address, ..user("bob") };
+        assert_eq!(name(all), "user:bob");
+        assert_eq!(name(Origin { user: None, ..all }), "cn:api");
+        assert_eq!(name(Origin { address, ..Origin::default() }), "192.0.2.1");
+        assert_eq!(name(Origin::default()), "unix");
+    }
+
+    #[test]
+    fn a_flood_of_names_is_forgotten_but_not_a_connected_or_limited_client() {
+        let clients = Clients::new(None, "user:limited=1".parse().unwrap(), None);
+        let connected = clients.open(user("connected"), 0);
+        clients.open(user("limited"), 0).admit_rate(|| 0).unwrap();
+        (0..10_000).for_each(|number| drop(clients.open(user(&number.to_string()), 0)));
+        assert!(clients.table.lock().clients.len() <= IDLE_CLIENTS_MAX);
+        assert_eq!(clients.open(user("connected"), 0).client_id(), connected.client_id());
+        assert_eq!(clients.open(user("limited"), 0).admit_rate(|| 0), Err(Rejection::Rate));
+    }
+
+    #[test]
+    fn logging_in_keeps_the_limit_of_a_named_certificate() {
+        let clients = Clients::new(None, "cn:batch=1".parse().unwrap(), None);
+        let admit =
+            |name| clients.open(Origin { common_name: Some("batch"), ..user(name) }, 0).admit_rate(|| 0);
+        assert_eq!((admit("a"), admit("b")), (Ok(()), Err(Rejection::Rate)));
+    }
+
+    #[test]
+    fn a_flood_of_leases_leaves_some_for_other_clients() {
+        let clients = Clients::new(None, RateLimits::default(), Some(1000));
+        let mut leases = 0;
+        let mut flood = |name: &str| {
+            let (account, before) = (clients.open(user(name), 0), leases);
+            while clients.admit_lease(account.client(), leases).is_ok() {
+                leases += 1;
+            }
+            leases - before
+        };
+        assert_eq!([flood("first"), flood("second"), flood("first")], [875, 63, 0]);
+        (0..20).for_each(|number| _ = flood(&number.to_string()));
+        assert_eq!(leases, 1000);
+        // Its leases have expired.
+        assert_eq!(clients.admit_lease(clients.open(user("first"), 0).client(), 760), Ok(()));
+    }
+}

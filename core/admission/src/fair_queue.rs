@@ -1,0 +1,117 @@
+//! Which step of an expensive request runs next on a thread.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// Start-time fair queueing: the client that has used the least time goes next, however many requests it has waiting.
+/// One client's requests take turns.
+#[derive(Debug)]
+pub struct FairQueue<T> {
+    flows: BTreeMap<u64, Flow<T>>,
+    /// Used time and ID of the clients that wait.
+    order: BTreeSet<(u64, u64)>,
+    /// The used time of the client that went last. One that was idle starts here, so it saves up nothing.
+    virtual_ns: u64,
+    /// Flows that the last sweep left.
+    swept_len: usize,
+}
+
+#[derive(Debug)]
+struct Flow<T> {
+    used_ns: u64,
+    waiting: VecDeque<T>,
+}
+
+impl<T> Default for FairQueue<T> {
+    fn default() -> Self {
+        Self { flows: BTreeMap::new(), order: BTreeSet::new(), virtual_ns: 0, swept_len: 0 }
+    }
+}
+
+impl<T> FairQueue<T> {
+    /// Queues a step of `client`.
+    pub fn push(&mut self, client: u64, step: T) {
+        if self.flows.len() >= IDLE_FLOWS_MAX.max(2 * self.swept_len) {
+            self.flows.retain(|_, flow| !flow.waiting.is_empty());
+            self.swept_len = self.flows.len();
+        }
+        let flow = self.flows.entry(client).or_insert_with(|| Flow { used_ns: 0, waiting: VecDeque::new() });
+        if flow.waiting.is_empty() {
+            flow.used_ns = flow.used_ns.max(self.virtual_ns);
+            self.order.insert((flow.used_ns, client));
+        }
+        flow.waiting.push_back(step);
+    }
+
+    /// The next step, with its client.
+    pub fn pop(&mut self) -> Option<(u64, T)> {
+        let &(used_ns, client) = self.order.first()?;
+        let flow = self.flows.get_mut(&client)?;
+        self.virtual_ns = used_ns;
+        if flow.waiting.len() == 1 {
+            self.order.pop_first();
+        }
+        Some((client, flow.waiting.pop_front()?))
+    }
+
+    /// Notes how long a step of `client` took.
+    pub fn charge(&mut self, client: u64, took_ns: u64) {
+        let Some(flow) = self.flows.get_mut(&client) else { return };
+        let is_waiting = self.order.remove(&(flow.used_ns, client));
+        flow.used_ns += took_ns.clamp(1, STEP_NS_MAX);
+        if is_waiting {
+            self.order.insert((flow.used_ns, client));
+        }
+    }
+}
+
+const IDLE_FLOWS_MAX: usize = 256;
+/// A longer step was preempted, which is not its client's doing.
+const STEP_NS_MAX: u64 = 20_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs `steps` steps of endless requests, each with the time that its steps take; returns the time by client.
+    fn run(queue: &mut FairQueue<u64>, steps: usize) -> BTreeMap<u64, u64> {
+        let mut used = BTreeMap::new();
+        for _ in 0..steps {
+            let (client, took) = queue.pop().unwrap();
+            queue.push(client, took);
+            queue.charge(client, took);
+            *used.entry(client).or_default() += took;
+        }
+        used
+    }
+
+    #[test]
+    fn clients_get_equal_time_whatever_their_requests_are() {
+        let mut queue = FairQueue::default();
+        (0..100).for_each(|_| queue.push(1, 1000));
+        queue.push(2, 10);
+        queue.push(3, 300);
+        let used = run(&mut queue, 10_000);
+        assert!(used.values().max().unwrap() - used.values().min().unwrap() <= 1000, "{used:?}");
+        assert_eq!(used.len(), 3);
+    }
+
+    #[test]
+    fn an_idle_client_saves_up_no_time() {
+        let mut queue = FairQueue::default();
+        queue.push(1, 100);
+        run(&mut queue, 1000);
+        queue.push(2, 100);
+        let used = run(&mut queue, 100);
+        assert!(used[&1].abs_diff(used[&2]) <= 200, "{used:?}");
+    }
+
+    #[test]
+    fn one_clients_requests_take_turns_and_idle_clients_are_forgotten() {
+        let mut queue = FairQueue::default();
+        for client in 0..10_000 {
+            (1..=3).for_each(|request| queue.push(client, request));
+            assert!(std::iter::from_fn(|| queue.pop()).eq([(client, 1), (client, 2), (client, 3)]));
+        }
+        assert!(queue.flows.len() <= IDLE_FLOWS_MAX);
+    }
+}

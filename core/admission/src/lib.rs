@@ -1,0 +1,71 @@
+//! How clients share a member: one memory budget, rate limits, and turns on the CPU (contract C29).
+//!
+//! Layer: core, below the transport and the request path, which both charge the same [`Account`].
+//!
+//! Memory is either *reserved* before it is allocated, which can fail ([`Reservation`]), or *charged* because it exists
+//! already ([`Charge`]). Both count against the client's share, so a client that is charged much can reserve nothing.
+
+mod account;
+mod clients;
+mod fair_queue;
+mod pool;
+mod rate;
+mod reservation;
+
+pub use account::{Account, Charge};
+pub use clients::{Client, Clients, Origin};
+pub use fair_queue::FairQueue;
+pub use pool::{BUDGET_BYTES_MIN, MemoryBudget};
+pub use rate::{RateLimits, RateLimitsError};
+pub use reservation::{Incoming, Reservation, WAIT_MAX};
+
+/// Why a request is not admitted. Nothing of it has been proposed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// The client has used up its share of the memory budget.
+    #[error("etcdserver: too many requests")]
+    Memory,
+    /// The client exceeds its rate limit.
+    #[error("etcdserver: too many requests")]
+    Rate,
+    /// No client's share is large enough for the request.
+    #[error(
+        "etcdserver: the request needs more than the {share} bytes of memory that one request may use of \
+         --memory-budget-bytes={budget}; request less at a time, or raise the budget"
+    )]
+    TooLarge {
+        /// The most that a request can get.
+        share: u64,
+        /// The whole budget.
+        budget: u64,
+    },
+    /// The cluster has too many leases for this client to add one.
+    #[error(
+        "etcdserver: too many leases: {leases} of --max-leases={limit} exist; reuse or revoke leases, or raise the limit"
+    )]
+    Leases {
+        /// How many exist.
+        leases: u64,
+        /// The limit.
+        limit: u64,
+    },
+}
+
+impl Rejection {
+    /// The values of [`Rejection::reason`].
+    pub const REASONS: [&str; 4] = ["memory", "rate", "too_large", "leases"];
+
+    /// A label for metrics and the server log.
+    pub fn reason(self) -> &'static str {
+        Self::REASONS[self.position()]
+    }
+
+    pub(crate) fn position(self) -> usize {
+        match self {
+            Self::Memory => 0,
+            Self::Rate => 1,
+            Self::TooLarge { .. } => 2,
+            Self::Leases { .. } => 3,
+        }
+    }
+}
