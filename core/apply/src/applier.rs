@@ -6,6 +6,7 @@ use crate::answer::{Answer, Refusal, Reply};
 use crate::auth::TokensOf;
 use crate::auth_event::AuthEvent;
 use crate::counts::{Counts, RequestKind};
+use crate::deferred::Deferral;
 use crate::entry::{Payload, decode_for_apply};
 use crate::flat_txn::FlatTxn;
 use crate::lease::Leases;
@@ -155,6 +156,7 @@ pub struct Applier {
     pub(crate) cluster_changed: bool,
     /// Whether somebody may wait for the answer to the present entry.
     pub(crate) is_asked: bool,
+    pub(crate) deferral: Deferral,
     pub(crate) v2: crate::v2::State,
     pub(crate) last_v2: Option<LogIndex>,
     /// The last entry at or before which the log may hold a cluster version above the present one.
@@ -195,6 +197,7 @@ impl Applier {
             published_alarms: None,
             cluster_changed: false,
             is_asked: false,
+            deferral: Deferral::default(),
             v2: crate::v2::State::new(v2store::Store::new(), applied.0, 0),
             last_v2,
             last_above,

@@ -1,12 +1,14 @@
 //! Deleting the keys of a range or of a lease, in steps.
 
 use crate::answer::{put_bytes, put_inner_header, put_int};
-use crate::response::Gap;
+use crate::response::{Gap, Shape};
 use crate::steps::Step;
 use bytes::Bytes;
 use mvcc::{KeyRange, Scan};
-use proto::etcdserverpb::DeleteRangeRequest;
-use std::collections::btree_set;
+use proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
+use std::collections::BTreeSet;
+use std::ops::Bound;
+use std::sync::Arc;
 use types::LeaseId;
 
 /// A DeleteRange in progress.
@@ -28,13 +30,27 @@ impl RangeDeletion {
         Self { is_in_txn: true, ..Self::new(request) }
     }
 
+    pub fn range(&self) -> KeyRange {
+        KeyRange::new(&self.request.key, &self.request.range_end)
+    }
+
+    fn begin(&mut self, step: &mut Step<'_>) -> (Scan, Gap) {
+        let gap = step.response.gap();
+        if self.request.prev_kv && step.defers(&self.request.range_end) {
+            self.request.prev_kv = false;
+            let DeleteRangeRequest { key, range_end, .. } = self.request.clone();
+            let read =
+                step.deferred_read(RangeRequest { key, range_end, ..Default::default() }, Shape::Deleted);
+            step.response.defer(read);
+        }
+        (step.txn.begin_delete(self.range(), self.request.prev_kv && step.wants_kvs()), gap)
+    }
+
     /// Returns whether it is done.
     pub fn advance(&mut self, step: &mut Step<'_>) -> mvcc::Result<bool> {
+        let progress = self.progress.take().unwrap_or_else(|| self.begin(step));
+        let (scan, gap) = self.progress.insert(progress);
         let wants_previous = self.request.prev_kv && step.wants_kvs();
-        let (scan, gap) = self.progress.get_or_insert_with(|| {
-            let range = KeyRange::new(&self.request.key, &self.request.range_end);
-            (step.txn.begin_delete(range, wants_previous), step.response.gap())
-        });
         while !scan.is_done() {
             if step.budget.is_spent() {
                 return Ok(false);
@@ -58,23 +74,31 @@ impl RangeDeletion {
     }
 }
 
-/// The keys of a revoked lease that are left to delete.
+/// The keys of a revoked lease.
 pub(crate) struct LeaseDeletion {
     pub lease: LeaseId,
     /// In ascending order, which is visible in the hash.
-    pub keys: btree_set::IntoIter<Bytes>,
+    pub keys: Arc<BTreeSet<Bytes>>,
+    /// The last one that is deleted.
+    pub last: Option<Bytes>,
 }
 
 impl LeaseDeletion {
     /// Returns whether it is done.
     pub fn advance(&mut self, step: &mut Step<'_>) -> mvcc::Result<bool> {
-        while !step.budget.is_spent()
-            && let Some(key) = self.keys.next()
-        {
-            step.budget.spend(1, key.len());
-            step.leases.forget(&key);
-            step.txn.delete_range(&KeyRange::Single(key), false)?;
+        let after = self.last.take().map_or(Bound::Unbounded, Bound::Excluded);
+        for key in self.keys.range((after, Bound::Unbounded)) {
+            step.budget.spend(LEASED_KEY_COST, key.len());
+            step.leases.forget(key);
+            step.txn.delete_range(&KeyRange::Single(key.clone()), false)?;
+            if step.budget.is_spent() {
+                self.last = Some(key.clone());
+                return Ok(false);
+            }
         }
-        Ok(self.keys.len() == 0)
+        Ok(true)
     }
 }
+
+/// Deleting a leased key takes as long as looking at this many.
+const LEASED_KEY_COST: usize = 4;

@@ -114,7 +114,7 @@ impl Applier {
         }
         let (_, keys) = self.leases.leases.remove(&lease.0).ok_or(Refusal::LeaseNotFound)?;
         self.buffer.delete(Bucket::Lease, be64(lease.0));
-        let deletion = LeaseDeletion { lease, keys: keys.into_iter() };
+        let deletion = LeaseDeletion { lease, keys: keys.into(), last: None };
         self.begin(id, RequestKind::LeaseRevoke, 0, Work::RevokeLease(deletion));
         Ok(())
     }

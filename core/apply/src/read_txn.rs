@@ -1,13 +1,15 @@
 //! Transactions of ranges only: they need no log entry and are read in bounded steps (contract C9).
 
-use crate::answer::{Answer, Refusal, put_bytes, put_inner_header};
+use crate::answer::{Answer, Refusal};
 use crate::compare::CompareRead;
 use crate::kv::Outcome;
-use crate::response::RESPONSE_BYTES_MAX;
+use crate::pending_response::PendingResponse;
+use crate::response::{DeferredRead, Response, Shape};
+use crate::response_body::ResponseBody;
 use crate::txn::{check_range_revision, put_succeeded};
-use mvcc::{Budget, RangeRead, View};
+use mvcc::{Budget, View};
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 
 /// A transaction of ranges under way, all of it on one view.
 pub struct ReadTxn {
@@ -15,14 +17,14 @@ pub struct ReadTxn {
     success: Vec<RequestOp>,
     failure: Vec<RequestOp>,
     phase: Phase,
-    body: Vec<u8>,
+    copied_max: usize,
     reads: usize,
 }
 
 #[expect(clippy::large_enum_variant, reason = "there is one for each transaction, and it is not moved")]
 enum Phase {
     Compare { left: std::vec::IntoIter<Compare>, read: Option<CompareRead> },
-    Read { left: std::vec::IntoIter<RangeRequest>, read: Option<RangeRead> },
+    Read(PendingResponse),
 }
 
 /// What of a phase comes next.
@@ -37,7 +39,13 @@ impl ReadTxn {
     pub fn new(view: View, request: TxnRequest) -> Self {
         let TxnRequest { compare, success, failure } = request;
         let phase = Phase::Compare { left: compare.into_iter(), read: None };
-        Self { view, success, failure, phase, body: Vec::new(), reads: 0 }
+        Self { view, success, failure, phase, copied_max: usize::MAX, reads: 0 }
+    }
+
+    /// As [`mvcc::RangeRead::deferring`], for [`ReadTxn::advance`].
+    #[must_use]
+    pub fn deferring(self, copied_max: usize) -> Self {
+        Self { copied_max, ..self }
     }
 
     /// Does a bounded part of the work, of about `keys` keys; returns the outcome at the end, behind which it must not
@@ -47,78 +55,57 @@ impl ReadTxn {
     /// [`crate::Error::Mvcc`] with [`mvcc::Error::Overtaken`] if a compaction passed by: start again on a fresh view.
     /// Otherwise the file's.
     pub fn step(&mut self, keys: usize) -> crate::Result<Option<Result<Answer, Refusal>>> {
-        let mut budget = Budget::new(keys);
-        if let Phase::Compare { left, read } = &mut self.phase {
-            let before = left.len();
-            let turn = compare_on(&self.view, left, read, &mut budget)?;
-            self.reads += before - left.len();
-            let Turn::Done(succeeded) = turn else {
-                return Ok(None);
+        let Some(outcome) = self.advance(&mut Budget::new(keys))? else { return Ok(None) };
+        Ok(Some(match outcome {
+            Ok(body) => Ok(Answer { revision: self.view.revision(), body: body.into_bytes(&self.view)? }),
+            Err(refusal) => Err(refusal),
+        }))
+    }
+
+    /// As [`ReadTxn::step`], until `budget` is spent, and without joining the response.
+    ///
+    /// # Errors
+    /// As [`ReadTxn::step`].
+    pub fn advance(&mut self, budget: &mut Budget) -> mvcc::Result<Option<Result<ResponseBody, Refusal>>> {
+        loop {
+            let (left, read) = match &mut self.phase {
+                Phase::Read(response) => return response.advance(budget),
+                Phase::Compare { left, read } => (left, read),
             };
+            let before = left.len();
+            let turn = compare_on(&self.view, left, read, budget)?;
+            self.reads += before - left.len();
+            let Turn::Done(succeeded) = turn else { return Ok(None) };
             if let Err(refusal) = self.take_branch(succeeded) {
                 return Ok(Some(Err(refusal)));
             }
         }
-        match self.read_on(&mut budget)? {
-            Turn::Later => Ok(None),
-            Turn::Done(Err(refusal)) => Ok(Some(Err(refusal))),
-            Turn::Done(Ok(())) => {
-                let body = std::mem::take(&mut self.body).into();
-                Ok(Some(Ok(Answer { revision: self.view.revision(), body })))
-            }
-        }
+    }
+
+    /// About the most memory that it has taken so far.
+    pub fn held_bytes(&self) -> usize {
+        if let Phase::Read(response) = &self.phase { response.held_bytes() } else { 0 }
     }
 
     /// Ranges read so far, those of compares included.
     pub fn reads(&self) -> usize {
-        self.reads
+        self.reads + if let Phase::Read(response) = &self.phase { response.reads() } else { 0 }
     }
 
     /// Checks all ranges of the branch before the first one is read.
     fn take_branch(&mut self, succeeded: bool) -> Result<(), Refusal> {
         let operations = std::mem::take(if succeeded { &mut self.success } else { &mut self.failure });
-        let mut ranges = Vec::with_capacity(operations.len());
+        let mut response = Response::default();
+        put_succeeded(succeeded, response.tail());
         for operation in operations {
-            let Some(Request::RequestRange(range)) = operation.request else { continue };
-            check_range_revision(&self.view, range.revision)?;
-            ranges.push(range);
+            let Some(Request::RequestRange(request)) = operation.request else { continue };
+            check_range_revision(&self.view, request.revision)?;
+            let read = DeferredRead { request, changes: None, shape: Shape::Range };
+            response.defer_operation(1, self.view.revision(), read);
         }
-        put_succeeded(succeeded, &mut self.body);
-        self.phase = Phase::Read { left: ranges.into_iter(), read: None };
+        self.phase =
+            Phase::Read(PendingResponse::new(self.view.clone(), response).deferring(self.copied_max));
         Ok(())
-    }
-
-    fn read_on(&mut self, budget: &mut Budget) -> crate::Result<Turn<Result<(), Refusal>>> {
-        let Phase::Read { left, read } = &mut self.phase else { return Ok(Turn::Later) };
-        loop {
-            let advanced = match read {
-                Some(begun) => begun.advance(budget),
-                None => {
-                    let Some(range) = left.next() else { return Ok(Turn::Done(Ok(()))) };
-                    self.reads += 1;
-                    let begun = RangeRead::new(self.view.clone(), range);
-                    begun.and_then(|begun| read.insert(begun).advance(budget))
-                }
-            };
-            let answer = match advanced {
-                Ok(Some(answer)) => answer,
-                Ok(None) => return Ok(Turn::Later),
-                Err(mvcc::Error::Compacted) => return Ok(Turn::Done(Err(Refusal::Compacted))),
-                Err(error) => return Err(error.into()),
-            };
-            *read = None;
-            // Ranges that find nothing are work as well.
-            budget.spend(1, 0);
-            let mut message = Vec::with_capacity(answer.encoded_len() + 12);
-            put_inner_header(self.view.revision(), &mut message);
-            answer.encode_body(&mut message);
-            let mut response = Vec::with_capacity(message.len() + 8);
-            put_bytes(1, &message, &mut response);
-            put_bytes(3, &response, &mut self.body);
-            if self.body.len() > RESPONSE_BYTES_MAX {
-                return Ok(Turn::Done(Err(Refusal::AnswerTooLong)));
-            }
-        }
     }
 }
 

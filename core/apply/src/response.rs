@@ -1,9 +1,10 @@
 //! Builds an encoded response of any size and depth without copying much at a time.
 
-use crate::answer::put_key_len;
+use crate::answer::{put_inner_header, put_key_len};
 use bytes::Bytes;
 use mvcc::{Budget, PIECE_BYTES, RangeAnswer};
 use prost::encoding::encoded_len_varint;
+use proto::etcdserverpb::RangeRequest;
 use std::collections::VecDeque;
 
 /// The most that a gRPC message holds.
@@ -12,11 +13,40 @@ pub(crate) const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 /// The fields of a response after its header, in pieces.
 #[derive(Default)]
 pub(crate) struct Response {
-    pieces: VecDeque<Bytes>,
+    pieces: VecDeque<Piece>,
+    /// Without deferred reads.
     pieces_len: usize,
+    deferred_reads: usize,
     /// Follows `pieces`.
     tail: Vec<u8>,
     joined: Vec<u8>,
+}
+
+pub(crate) enum Piece {
+    Bytes(Bytes),
+    Read(Box<DeferredRead>),
+    /// Begins an operation's response that contains a deferred read, so that its length is not known yet; with the field
+    /// of `ResponseOp` and the first bytes.
+    Open(u32, Vec<u8>),
+    Close,
+}
+
+/// Key-values of a response that are read later, from the state that their operation saw.
+pub(crate) struct DeferredRead {
+    pub request: RangeRequest,
+    /// It sees only this many changes of its revision.
+    pub changes: Option<i64>,
+    pub shape: Shape,
+}
+
+/// What a read is in its response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shape {
+    Range,
+    /// `PutResponse.prev_kv`
+    Replaced,
+    /// `DeleteRangeResponse.prev_kvs`
+    Deleted,
 }
 
 /// Room for bytes that depend on what follows them, such as a length prefix.
@@ -24,6 +54,7 @@ pub(crate) struct Response {
 pub(crate) struct Gap {
     piece: usize,
     len_before: usize,
+    reads_before: usize,
 }
 
 impl Response {
@@ -50,29 +81,58 @@ impl Response {
         }
         self.seal();
         self.pieces_len += range.encoded_len();
-        self.pieces.extend(std::iter::from_fn(|| range.next_copied()));
+        self.pieces.extend(std::iter::from_fn(|| range.next_copied()).map(Piece::Bytes));
+    }
+
+    /// Appends key-values that are read later.
+    pub fn defer(&mut self, read: DeferredRead) {
+        self.seal();
+        self.deferred_reads += 1;
+        self.pieces.push_back(Piece::Read(Box::new(read)));
+    }
+
+    /// Appends a `TxnResponse.responses` item whose `field` holds a header at `revision`, then a deferred `read`.
+    pub fn defer_operation(&mut self, field: u32, revision: i64, read: DeferredRead) {
+        let (gap, mut header) = (self.gap(), Vec::new());
+        put_inner_header(revision, &mut header);
+        self.defer(read);
+        self.close_operation(gap, field, &header);
+    }
+
+    pub fn has_deferred_reads(&self) -> bool {
+        self.deferred_reads > 0
+    }
+
+    pub fn into_pieces(mut self) -> VecDeque<Piece> {
+        self.seal();
+        self.pieces
     }
 
     /// Leaves a gap. Gaps must be filled last to first.
     pub fn gap(&mut self) -> Gap {
         self.seal();
-        self.pieces.push_back(Bytes::new());
-        Gap { piece: self.pieces.len() - 1, len_before: self.pieces_len }
+        self.pieces.push_back(Piece::Bytes(Bytes::new()));
+        Gap { piece: self.pieces.len() - 1, len_before: self.pieces_len, reads_before: self.deferred_reads }
     }
 
     pub fn fill(&mut self, gap: Gap, bytes: Vec<u8>) {
         self.pieces_len += bytes.len();
-        self.pieces[gap.piece] = bytes.into();
+        self.pieces[gap.piece] = Piece::Bytes(bytes.into());
     }
 
     /// Makes `head` and everything after `gap` the message in `field` of a `ResponseOp`.
     pub fn close_operation(&mut self, gap: Gap, field: u32, head: &[u8]) {
+        if self.deferred_reads > gap.reads_before {
+            self.seal();
+            self.pieces[gap.piece] = Piece::Open(field, head.to_vec());
+            return self.pieces.push_back(Piece::Close);
+        }
         let mut bytes = Vec::new();
         put_operation(field, head, self.len() - gap.len_before, &mut bytes);
         self.fill(gap, bytes);
     }
 
-    /// Joins pieces until `budget` is spent; returns the whole at the end.
+    /// Joins pieces until `budget` is spent; returns the whole at the end. Not for a response with deferred reads.
     pub fn join(&mut self, budget: &mut Budget) -> Option<Vec<u8>> {
         if self.pieces_len == 0 {
             return Some(std::mem::take(&mut self.tail));
@@ -80,6 +140,7 @@ impl Response {
         self.seal();
         self.joined.reserve_exact(self.pieces_len - self.joined.len());
         while let Some(piece) = self.pieces.pop_front_if(|_| !budget.is_spent()) {
+            let Piece::Bytes(piece) = piece else { unreachable!("nothing is deferred") };
             self.joined.extend_from_slice(&piece);
             budget.spend(0, piece.len());
         }
@@ -89,7 +150,7 @@ impl Response {
     fn seal(&mut self) {
         if !self.tail.is_empty() {
             self.pieces_len += self.tail.len();
-            self.pieces.push_back(std::mem::take(&mut self.tail).into());
+            self.pieces.push_back(Piece::Bytes(std::mem::take(&mut self.tail).into()));
         }
     }
 }

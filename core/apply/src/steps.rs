@@ -5,12 +5,14 @@ use crate::Result;
 use crate::answer::{Refusal, Reply};
 use crate::applier::{Applier, Effect};
 use crate::counts::RequestKind;
+use crate::deferred::Recipient;
 use crate::deletion::{LeaseDeletion, RangeDeletion};
 use crate::lease::Leases;
-use crate::response::Response;
+use crate::response::{DeferredRead, Response, Shape};
 use crate::txn::Txn;
 use auth::Auth;
-use mvcc::{Budget, PausedTxn, WriteTxn};
+use mvcc::{Budget, PIECE_BYTES, PausedTxn, WriteTxn};
+use proto::etcdserverpb::RangeRequest;
 use types::RequestId;
 
 /// Keys that one step looks at.
@@ -24,8 +26,11 @@ pub(crate) struct InProgress {
     kind: RequestKind,
     /// Whether the quota had room for it.
     fits: bool,
-    txn: PausedTxn,
-    work: Work,
+    pub txn: PausedTxn,
+    pub work: Work,
+    recipient: Recipient,
+    /// The work that its steps have done, as in [`Applier::take_effort`].
+    effort: usize,
     /// Set once `work` is done; only the response is left to join then.
     outcome: Option<Outcome>,
     response: Response,
@@ -48,6 +53,8 @@ pub(crate) struct Step<'a> {
     pub budget: Budget,
     /// Whether a client of this member may be waiting for the response.
     pub is_asked: bool,
+    /// Whether that client's thread takes deferred reads.
+    pub may_defer: bool,
 }
 
 impl Step<'_> {
@@ -56,13 +63,31 @@ impl Step<'_> {
     pub fn wants_kvs(&self) -> bool {
         self.is_asked && !self.response.is_too_long()
     }
+
+    /// Whether the key-values of an operation with this `range_end` are left to the client's thread: apply copies only a few
+    /// single keys.
+    pub fn defers(&self, range_end: &[u8]) -> bool {
+        self.wants_kvs() && self.may_defer && (!range_end.is_empty() || self.response.len() >= PIECE_BYTES)
+    }
+
+    /// A read of what the transaction sees now.
+    pub fn deferred_read(&mut self, mut request: RangeRequest, shape: Shape) -> DeferredRead {
+        self.txn.count_deferred_read();
+        let changes = Some(self.txn.changes()).filter(|changes| *changes > 0 && request.revision <= 0);
+        if request.revision <= 0 {
+            request.revision = self.txn.revision();
+        }
+        DeferredRead { request, changes, shape }
+    }
 }
 
 impl Applier {
     /// Begins `work`, which counts as `cost` bytes for the quota; [`Applier::go_on`] does it.
     pub(crate) fn begin(&mut self, id: RequestId, kind: RequestKind, cost: u64, work: Work) {
         let (fits, txn, response) = (self.fits(cost), PausedTxn::default(), Response::default());
-        self.in_progress = Some(Box::new(InProgress { id, kind, fits, txn, work, outcome: None, response }));
+        let recipient = self.recipient_of(id);
+        let entry = InProgress { id, kind, fits, txn, work, recipient, effort: 0, outcome: None, response };
+        self.in_progress = Some(Box::new(entry));
     }
 
     /// Whether the last entry is not done yet: [`Applier::go_on`] is to be called until it is, and the buffer must not be
@@ -83,7 +108,8 @@ impl Applier {
             auth: &self.auth,
             response: &mut entry.response,
             budget: Budget::new(STEP_KEYS).with_bytes(STEP_KEYS * BYTES_PER_KEY),
-            is_asked: self.is_asked,
+            is_asked: entry.recipient.is_waiting(),
+            may_defer: matches!(entry.recipient, Recipient::Deferring(_)),
         };
         if entry.outcome.is_none() {
             entry.outcome = match &mut entry.work {
@@ -97,9 +123,12 @@ impl Applier {
             None => None,
             Some(Err(refusal)) => Some(Err(refusal)),
             Some(Ok(())) if response.is_too_long() => Some(Err(Refusal::AnswerTooLong)),
+            Some(Ok(())) if response.has_deferred_reads() => Some(Ok(Vec::new())),
             Some(Ok(())) => response.join(&mut budget).map(Ok),
         };
-        self.effort += STEP_KEYS - budget.keys().min(budget.bytes() / BYTES_PER_KEY);
+        let effort = STEP_KEYS - budget.keys().min(budget.bytes() / BYTES_PER_KEY);
+        self.effort += effort;
+        entry.effort += effort;
         let Some(body) = body else {
             entry.txn = txn.pause();
             self.in_progress = Some(entry);
@@ -111,6 +140,11 @@ impl Applier {
             self.effects.push(Effect::LeaseRevoked(deletion.lease));
         }
         let result = body.and_then(|body| self.answer_if_fits(entry.fits, body));
+        if let Recipient::Deferring(slot) = &entry.recipient {
+            let response =
+                Some(entry.response).filter(|response| result.is_ok() && response.has_deferred_reads());
+            self.deliver(slot, entry.effort, response);
+        }
         self.counts.count(entry.kind, result.as_ref().err().copied());
         Ok(Some(Reply { id: entry.id, result }))
     }

@@ -10,12 +10,12 @@ use crate::deletion::RangeDeletion;
 use crate::flat_txn::{FlatTxn, Op};
 use crate::kv::{put_body, to_put};
 use crate::read_txn::{Turn, compare_on};
-use crate::response::{Gap, put_operation};
+use crate::response::{Gap, Shape, put_operation};
 use crate::steps::{Outcome, Step, Work};
 use auth::{Identity, Kind};
-use mvcc::{RangeRead, View};
+use mvcc::{KeyRange, RangeRead, View};
 use prost::encoding::{WireType, encode_key, encode_varint};
-use proto::etcdserverpb::PutRequest;
+use proto::etcdserverpb::{PutRequest, RangeRequest};
 use types::RequestId;
 
 /// A transaction in progress.
@@ -81,6 +81,12 @@ impl Applier {
 }
 
 impl Txn {
+    /// All that it has written or may still write; `None` before its path is chosen.
+    pub fn written(&self) -> Option<impl Iterator<Item = KeyRange>> {
+        let Pass::Execute(execution) = &self.pass else { return None };
+        Some(execution.written.iter().cloned().chain(self.ops[self.at..].iter().filter_map(written_by)))
+    }
+
     /// Continues until the step's budget is spent; returns the outcome at the end.
     pub fn advance(&mut self, step: &mut Step<'_>) -> mvcc::Result<Option<Outcome>> {
         let Self { ops, at, pass, verdict } = self;
@@ -133,6 +139,14 @@ impl Txn {
             execution.begin_operation(std::mem::replace(op, Op::Empty), is_outermost, step)?;
         }
         Ok(None)
+    }
+}
+
+fn written_by(op: &Op) -> Option<KeyRange> {
+    match op {
+        Op::Put(put) => Some(KeyRange::Single(put.key.clone())),
+        Op::Delete(delete) => Some(KeyRange::new(&delete.key, &delete.range_end)),
+        _ => None,
     }
 }
 
@@ -197,6 +211,7 @@ struct Execution {
     running: Option<Running>,
     /// Where the responses of the open nested transactions start.
     nested: Vec<Gap>,
+    written: Vec<KeyRange>,
 }
 
 /// An operation that may take several steps.
@@ -208,6 +223,7 @@ enum Running {
 impl Execution {
     fn begin_operation(&mut self, op: Op, is_outermost: bool, step: &mut Step<'_>) -> mvcc::Result<()> {
         step.budget.spend(1, 0);
+        self.written.extend(written_by(&op));
         match op {
             Op::If { succeeded, .. } => {
                 if !is_outermost {
@@ -220,6 +236,10 @@ impl Execution {
             Op::Else { .. } => {}
             Op::End => {
                 self.nested.pop().into_iter().for_each(|gap| step.response.close_operation(gap, 4, &[]))
+            }
+            Op::Range { request, .. } if step.defers(&request.range_end) => {
+                let read = step.deferred_read(request, Shape::Range);
+                step.response.defer_operation(1, step.txn.revision(), read);
             }
             Op::Range { request, .. } if step.wants_kvs() => {
                 self.running = Some(Running::Range(Box::new(step.txn.begin_range(request)?)));
@@ -260,7 +280,10 @@ impl Execution {
 fn put(request: PutRequest, step: &mut Step<'_>) -> mvcc::Result<()> {
     let key = request.key.clone();
     let mut put = to_put(request);
-    put.wants_previous &= step.wants_kvs();
+    let previous = (put.wants_previous && step.defers(&[])).then(|| {
+        step.deferred_read(RangeRequest { key: key.clone(), ..Default::default() }, Shape::Replaced)
+    });
+    put.wants_previous &= step.wants_kvs() && previous.is_none();
     if (put.keeps_value || put.keeps_lease) && step.txn.find(&key).is_none() {
         // Deleted earlier in this transaction: there is nothing left to keep.
         put.keeps_value = false;
@@ -268,6 +291,10 @@ fn put(request: PutRequest, step: &mut Step<'_>) -> mvcc::Result<()> {
     }
     let done = step.txn.put_within(put, &mut step.budget)?;
     step.leases.attach(&key, done.lease);
+    if let Some(previous) = previous {
+        step.response.defer_operation(2, step.txn.revision(), previous);
+        return Ok(());
+    }
     let mut message = Vec::new();
     put_inner_header(step.txn.revision(), &mut message);
     put_body(done.previous.as_ref(), &mut message);

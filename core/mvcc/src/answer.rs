@@ -99,6 +99,16 @@ impl RangeAnswer {
         self.unread.len
     }
 
+    /// The memory that it takes before its first piece is taken.
+    pub fn held_bytes(&self) -> usize {
+        self.pairs.len + self.packed.held_bytes() + self.unread.places.capacity() * size_of::<Place>()
+    }
+
+    /// An upper bound of the pieces that are yet to be read.
+    pub fn piece_bytes_max(&self) -> usize {
+        self.encoded_len().min(PIECE_BYTES + self.unread.largest)
+    }
+
     fn tail_len(&self) -> usize {
         let count = if self.count == 0 { 0 } else { 1 + encoded_len_varint(self.count.cast_unsigned()) };
         if self.more { 2 + count } else { count }
@@ -123,6 +133,8 @@ pub(crate) struct Pairs {
     open: BytesMut,
     /// Bytes in all pieces.
     len: usize,
+    /// Stored pairs get field 3 instead, as in a `DeleteRangeResponse`.
+    pub are_deleted: bool,
 }
 
 impl Pairs {
@@ -142,7 +154,8 @@ impl Pairs {
     /// Appends a pair as it is stored.
     pub fn push_stored(&mut self, value: &[u8]) {
         let len = field_len(value.len());
-        put_stored(self.room(len), value);
+        let field = if self.are_deleted { 3 } else { 2 };
+        put_stored(field, self.room(len), value);
     }
 
     /// Appends a pair that consists of a head with tag and length, a key, and the fields behind that.
@@ -172,6 +185,8 @@ pub(crate) struct Unread {
     places: VecDeque<Place>,
     /// Bytes that they will take, each with tag and length of field 2.
     len: usize,
+    /// The longest record.
+    largest: usize,
 }
 
 /// Where a record is.
@@ -233,9 +248,11 @@ impl Unread {
     }
 
     /// The records at `places`, which are measured.
-    pub fn new(places: Vec<Place>) -> Self {
-        let len = places.iter().map(|place| field_len(place.len as usize)).sum();
-        Self { places: places.into(), len }
+    pub fn new(mut places: Vec<Place>) -> Self {
+        places.shrink_to_fit();
+        let lengths = places.iter().map(|place| field_len(place.len as usize));
+        let (len, largest) = lengths.fold((0, 0), |(sum, largest), len| (sum + len, len.max(largest)));
+        Self { places: places.into(), len, largest }
     }
 
     /// Reads the next pairs, about [`PIECE_BYTES`].
@@ -268,8 +285,8 @@ pub(crate) fn field_len(len: usize) -> usize {
     1 + encoded_len_varint(len as u64) + len
 }
 
-fn put_stored(out: &mut BytesMut, value: &[u8]) {
-    encode_key(2, WireType::LengthDelimited, out);
+fn put_stored(field: u32, out: &mut BytesMut, value: &[u8]) {
+    encode_key(field, WireType::LengthDelimited, out);
     encode_varint(value.len() as u64, out);
     out.put_slice(value);
 }

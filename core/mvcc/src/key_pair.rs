@@ -57,6 +57,8 @@ pub(crate) struct PackedKeys {
     taken: Vec<u8>,
     /// Bytes that the pairs take when they are sent.
     encoded_len: usize,
+    /// Of the blocks, until the first is read.
+    held_bytes: usize,
 }
 
 /// In the place of a pair's number of bytes: a shared beginning follows.
@@ -72,11 +74,18 @@ impl PackedKeys {
         self.encoded_len
     }
 
+    /// The memory that they take.
+    pub fn held_bytes(&self) -> usize {
+        self.held_bytes
+    }
+
     pub fn push(&mut self, pair: &KeyPair<'_>) {
         if self.blocks.back().is_none_or(|block| block.len() >= BLOCK_BYTES) {
             self.blocks.push_back(BytesMut::with_capacity(BLOCK_BYTES + BLOCK_BYTES / 8));
+            self.held_bytes += BLOCK_BYTES + BLOCK_BYTES / 8;
         }
         let Some(block) = self.blocks.back_mut() else { return };
+        let capacity = block.capacity();
         let SplitKey { shared, rest } = pair.key;
         if self.pushed != shared {
             self.pushed.clear();
@@ -94,6 +103,7 @@ impl PackedKeys {
         head.append_to(block);
         pair.numbers.append_to(block);
         block.extend_from_slice(rest);
+        self.held_bytes += block.capacity() - capacity;
         self.encoded_len += field_len(pair.message_len());
     }
 

@@ -33,7 +33,7 @@ pub use index::{Record, Records, Restorer, Scan, SplitKey};
 pub use range::{Budget, RangeRead, STEP_BYTES_MAX};
 pub use record::RecordHead;
 pub use txn::{Counts, Deleted, PausedTxn, Put, PutDone, Store, WriteTxn};
-pub use view::{CompactRevision, View, ViewBudget};
+pub use view::{CompactRevision, CompactionHold, View, ViewBudget};
 
 /// What reading and writing can fail with.
 #[derive(Clone, Debug, thiserror::Error)]

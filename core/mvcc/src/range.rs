@@ -3,7 +3,7 @@
 use crate::answer::{Pairs, Place, RangeAnswer, Unread, next_batch};
 use crate::index::{Found, KeyRange, Scan, SplitKey};
 use crate::key_pair::{KeyPair, PackedKeys};
-use crate::sort::{Direction, Rank, Sort};
+use crate::sort::{Direction, RANKED_BYTES, Rank, Sort};
 use crate::view::View;
 use crate::{Error, Result};
 use bytes::Bytes;
@@ -87,6 +87,8 @@ pub struct RangeRead {
     count: usize,
     /// Pairs that the answer is cut from.
     matched: usize,
+    /// Bytes of keys and values that were copied to be sorted.
+    sorted_bytes: usize,
     phase: Phase,
 }
 
@@ -140,6 +142,7 @@ impl RangeRead {
             copied_max: usize::MAX,
             count: 0,
             matched: 0,
+            sorted_bytes: 0,
             phase: Phase::Index,
         })
     }
@@ -149,6 +152,32 @@ impl RangeRead {
     #[must_use]
     pub fn deferring(self, copied_max: usize) -> Self {
         Self { copied_max, ..self }
+    }
+
+    /// The same read amid the transaction of its revision, after `changes` of its changes.
+    #[must_use]
+    pub fn amid_txn(mut self, changes: i64) -> Self {
+        self.scan.stop_after(changes);
+        self
+    }
+
+    /// The same read, with its pairs as the `prev_kvs` of a `DeleteRangeResponse`.
+    #[must_use]
+    pub fn as_deleted(mut self) -> Self {
+        self.pairs.are_deleted = true;
+        self
+    }
+
+    /// About the most memory that it has taken so far.
+    pub fn held_bytes(&self) -> usize {
+        let is_sorted = self.request.sort_target() != SortTarget::Key;
+        let per_pair = match (is_sorted, self.request.keys_only) {
+            (true, _) => size_of::<(Bytes, Found)>() + RANKED_BYTES + size_of::<Place>(),
+            (false, true) if self.plan == Plan::Natural => 0,
+            (false, true) => size_of::<(Bytes, Found)>(),
+            (false, false) => size_of::<Place>(),
+        };
+        self.matched * per_pair + self.sorted_bytes + self.pairs.len() + self.packed.held_bytes()
     }
 
     /// Does a bounded part of the work, of about `keys` keys; as [`RangeRead::advance`] with a budget of its own.
@@ -266,6 +295,9 @@ impl RangeRead {
             }
             if copied < STEP_BYTES_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
+        if is_sorted || self.plan != Plan::Natural {
+            self.sorted_bytes += copied;
+        }
         (seen, copied)
     }
 
@@ -282,7 +314,7 @@ impl RangeRead {
     }
 
     fn rank(
-        &self,
+        &mut self,
         mut sort: Sort,
         mut left: std::vec::IntoIter<(Bytes, Found)>,
         budget: &mut Budget,
@@ -303,6 +335,7 @@ impl RangeRead {
                 }
             };
             budget.spend(1, bytes);
+            self.sorted_bytes += bytes;
             ranked.push((rank, (key, found)));
         }
         sort.take(ranked);

@@ -36,6 +36,9 @@ struct Ranked {
     pair: (Bytes, Found),
 }
 
+/// The memory that a pair takes in a sort, without its key and value.
+pub(crate) const RANKED_BYTES: usize = size_of::<Ranked>();
+
 struct Head {
     direction: Direction,
     run: usize,

@@ -163,6 +163,13 @@ pub struct PausedTxn {
     operations: u64,
 }
 
+impl PausedTxn {
+    /// Whether the transaction will raise the revision.
+    pub fn has_changes(&self) -> bool {
+        self.changes > 0
+    }
+}
+
 /// A transaction of apply. All its changes have one main revision; it cannot fail half-way by a *result*, so validate
 /// before the first change. What it wrote becomes visible to readers only when apply publishes the new revision.
 pub struct WriteTxn<'a> {
@@ -176,6 +183,16 @@ impl WriteTxn<'_> {
     /// The revision that reads inside the transaction see.
     pub fn revision(&self) -> i64 {
         self.store.revision + i64::from(self.done.changes > 0)
+    }
+
+    /// Records written so far.
+    pub fn changes(&self) -> i64 {
+        self.done.changes
+    }
+
+    /// Counts a read that is left to another thread.
+    pub fn count_deferred_read(&mut self) {
+        self.count_read(true);
     }
 
     fn next_revision(&mut self) -> Revision {

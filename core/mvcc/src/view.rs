@@ -5,8 +5,8 @@ use crate::range::decode;
 use crate::{Error, Result};
 use backend::Data;
 use proto::mvccpb::KeyValue;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Weak};
 
 /// The revision compacted at, -1 before the first compaction. Raised by apply, read by everyone (contract C4).
 #[derive(Debug)]
@@ -27,6 +27,33 @@ impl CompactRevision {
     pub(crate) fn raise(&self, revision: i64) {
         assert!(revision > self.get(), "a compaction only goes forward");
         self.0.store(revision, Ordering::Release);
+    }
+}
+
+/// Asks that the index is not compacted above a revision while a [`View::held`] lives.
+#[derive(Debug)]
+pub struct CompactionHold {
+    revision: i64,
+    compacted: Weak<CompactRevision>,
+}
+
+impl CompactionHold {
+    /// Whether its view is gone.
+    pub fn is_released(&self) -> bool {
+        self.compacted.strong_count() == 0
+    }
+
+    /// Whether a compaction at `revision` has to wait.
+    pub fn delays(&self, revision: i64) -> bool {
+        self.revision < revision
+            && self.compacted.upgrade().is_some_and(|compacted| compacted.get() < revision)
+    }
+
+    /// Lets a compaction at `revision` go on: the reads that it overtakes fail.
+    pub fn overrule(&self, revision: i64) {
+        if let Some(compacted) = self.compacted.upgrade().filter(|compacted| compacted.get() < revision) {
+            compacted.raise(revision);
+        }
     }
 }
 
@@ -83,6 +110,14 @@ impl View {
     /// The view's records are whole from this revision on, whatever is compacted later: what was below it may be deleted.
     pub fn history_from(&self) -> i64 {
         self.history_from
+    }
+
+    /// A copy that can be read from `revision` on even after a later compaction is accepted. The caller must heed the
+    /// hold before it compacts the index.
+    pub fn held(&self, revision: i64) -> (Self, CompactionHold) {
+        let compacted = Arc::new(CompactRevision::new(self.compact_revision()));
+        let hold = CompactionHold { revision, compacted: Arc::downgrade(&compacted) };
+        (Self { compacted, ..self.clone() }, hold)
     }
 
     /// The records.

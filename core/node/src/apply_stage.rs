@@ -11,7 +11,7 @@ use mvcc::IndexCompaction;
 use prost::Message;
 use proto::etcdserverpb::LeaseTimeToLiveResponse;
 use proto::raftpb::{self, ConfChange, ConfState, Entry, EntryType, SnapshotMetadata};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use types::{LeaseId, LogIndex, RequestId, Term};
 
@@ -21,6 +21,8 @@ struct PendingCompaction {
     /// The one before, unless it is not known what that has deleted.
     previous: Option<i64>,
     index_part: IndexCompaction,
+    /// Since when it waits for deferred responses of earlier entries, and when that was last checked.
+    held: Option<(u64, u64)>,
 }
 
 /// A snapshot that waits for the backend to hold its state durably.
@@ -82,6 +84,8 @@ pub struct ApplyStage {
     unfinished: Option<Entry>,
     /// See [`crate::Member::take_costliest_entry`]; with its operations and its size.
     costliest: Option<((usize, usize), Entry)>,
+    /// What [`ApplyStage::lease_keys`] has encoded since the last run: many requests for a large lease cost as much as one.
+    lease_keys: BTreeMap<LeaseId, Answer>,
 }
 
 impl ApplyStage {
@@ -118,12 +122,22 @@ impl ApplyStage {
             events: Events::default(),
             unfinished: None,
             costliest: None,
+            lease_keys: BTreeMap::new(),
         }
     }
 
     /// Takes committed entries.
     pub fn take(&mut self, entries: Vec<Entry>) {
         self.waiting.extend(entries);
+    }
+
+    /// The committed entries that apply has not begun, in order.
+    pub fn waiting(&self) -> impl Iterator<Item = &Entry> {
+        self.waiting.iter()
+    }
+
+    pub fn defer_responses(&mut self, responses: Arc<apply::DeferredResponses>) {
+        self.applier.defer_responses(responses);
     }
 
     /// Whether entries wait, or one is not done yet.
@@ -139,6 +153,7 @@ impl ApplyStage {
     pub fn run(&mut self, now: u64) -> apply::Result<Vec<Reply>> {
         let mut replies = Vec::with_capacity(self.waiting.len());
         let mut operations = 0;
+        self.lease_keys.clear();
         while !self.is_held_up() && operations < STEP_OPERATIONS {
             let before = self.applier.buffered_operations();
             let is_resumed = self.applier.is_amid_entry();
@@ -221,13 +236,20 @@ impl ApplyStage {
     /// When [`ApplyStage::tick`] is due, in nanoseconds.
     pub fn wake_at(&self) -> Option<u64> {
         // While a commit is under way its end wakes the stage.
-        let since = self.dirty_since.filter(|_| self.commits_under_way == 0)?;
-        Some(since + self.settings.limits.interval_ns)
+        let cut_at = self.dirty_since.filter(|_| self.commits_under_way == 0);
+        let cut_at = cut_at.map(|since| since + self.settings.limits.interval_ns);
+        let held = self.compactions.front().and_then(|pending| pending.held);
+        cut_at.into_iter().chain(held.map(|(_, checked)| checked + HOLD_CHECK_NS)).min()
     }
 
     /// Does a bounded part of a compaction's index work; true while more is left (contract C9).
-    pub fn step_compaction(&mut self) -> bool {
+    pub fn step_compaction(&mut self, now: u64) -> bool {
         let Some(pending) = self.compactions.front_mut() else { return false };
+        let since = pending.held.take().map_or(now, |(since, _)| since);
+        if self.applier.delays_compaction(pending.revision, now - since >= HOLD_NS_MAX) {
+            pending.held = Some((since, now));
+            return false;
+        }
         self.events.push(Event::IndexCompactionStep);
         let Some(keep) = pending.index_part.step(self.applier.index(), INDEX_STEP_KEYS) else { return true };
         let (revision, hashes_from) = (pending.revision, pending.previous);
@@ -243,7 +265,7 @@ impl ApplyStage {
     pub fn start_compaction(&mut self, revision: i64, previous: Option<i64>) {
         self.events.push(Event::CompactionStarted { revision, is_resumed: previous.is_none() });
         let index_part = IndexCompaction::new(revision);
-        self.compactions.push_back(PendingCompaction { revision, previous, index_part });
+        self.compactions.push_back(PendingCompaction { revision, previous, index_part, held: None });
     }
 
     /// Has the file made anew without what is free in it, behind the compactions accepted so far.
@@ -435,11 +457,15 @@ impl ApplyStage {
     }
 
     /// The keys attached to a lease, as the fields of an answer.
-    pub fn lease_keys(&self, lease: LeaseId) -> Result<Answer, Refusal> {
+    pub fn lease_keys(&mut self, lease: LeaseId) -> Result<Answer, Refusal> {
+        if let Some(answer) = self.lease_keys.get(&lease) {
+            return Ok(answer.clone());
+        }
         let keys = self.applier.leases().keys(lease.0).ok_or(Refusal::LeaseNotFound)?;
         let keys = keys.iter().cloned().collect();
         let body = LeaseTimeToLiveResponse { keys, ..LeaseTimeToLiveResponse::default() }.encode_to_vec();
-        Ok(Answer { revision: self.applier.revision(), body: body.into() })
+        let answer = Answer { revision: self.applier.revision(), body: body.into() };
+        Ok(self.lease_keys.entry(lease).or_insert(answer).clone())
     }
 
     /// What readers may see now.
@@ -529,6 +555,10 @@ impl ApplyStage {
 
 /// Hashes of compactions that are kept, as in etcd.
 const HASHES_KEPT: usize = 10;
+
+/// How long a compaction waits for deferred responses, which then fail.
+const HOLD_NS_MAX: u64 = 30_000_000_000;
+const HOLD_CHECK_NS: u64 = 10_000_000;
 
 /// Keys of the index looked at between two batches of entries.
 const INDEX_STEP_KEYS: usize = 2000;

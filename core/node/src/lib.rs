@@ -24,6 +24,7 @@ mod changes;
 mod checksums;
 mod commit_updates;
 mod corruption;
+mod early_reads;
 mod event;
 mod failover;
 mod force_new_cluster;
@@ -69,6 +70,7 @@ pub use boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
 pub use carry_over::{CarryOver, CarryOver as Heritage};
 pub use checksums::checksums_path;
 pub use corruption::{Contradiction, PeerHash, minority};
+pub use early_reads::EarlyReads;
 pub use event::{Event, SnapshotInstall};
 pub use from_snapshot::{Copied, RestoreConfig, RestoreError, Restored, restore_database, restore_snapshot};
 pub use io::{

@@ -6,6 +6,7 @@ use crate::auto_maintenance::AutoMaintenance;
 use crate::carry_over::CarryOver;
 use crate::changes::ConfChanges;
 use crate::commit_updates::CommitPacer;
+use crate::early_reads::{EarlyReads, Lookahead};
 use crate::event::Event;
 use crate::failover::FastFailover;
 use crate::internal_proposals::InternalProposals;
@@ -49,6 +50,7 @@ pub struct Member {
     internal: InternalProposals,
     maintenance: Option<AutoMaintenance>,
     reads: Reads,
+    lookahead: Option<Lookahead>,
     primary_lessor: PrimaryLessor,
     transfers: Transfers,
     publisher: Publisher,
@@ -81,6 +83,7 @@ impl Member {
             changes: ConfChanges::default(),
             maintenance: None,
             reads: Reads::default(),
+            lookahead: None,
             primary_lessor: PrimaryLessor::default(),
             transfers: Transfers::default(),
             publisher: Publisher::default(),
@@ -117,6 +120,18 @@ impl Member {
             u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).min(self.replica.settings.timing.tick_ns);
         self.write_batch.batcher.interval_ns = interval_ns;
         self.reads.batcher.interval_ns = interval_ns;
+    }
+
+    /// Keeps at most so many bytes of applied entries in memory (contract C16). Call it after each boot.
+    pub fn limit_raft_cache(&mut self, bytes_max: u64) {
+        self.replica.raft.limit_cache(bytes_max);
+    }
+
+    /// Lets the request path take work off apply: large responses of writes, and reads during a long entry. Call it after
+    /// each boot.
+    pub fn share(&mut self, responses: Arc<apply::DeferredResponses>, reads: Arc<EarlyReads>) {
+        self.replica.apply.defer_responses(responses);
+        self.lookahead = Some(Lookahead::new(reads));
     }
 
     /// Takes an input. Several inputs may be handed over before the outputs are polled: they become one batch.
@@ -431,7 +446,7 @@ impl Member {
         self.transfers.send_snapshots(replica, now);
         // One step between two inputs: they must not wait for a whole compaction, nor for a very large entry.
         let has_more = replica.apply.has_entries() && !replica.apply.is_held_up();
-        if !replica.outbox.has_yielded() && (replica.apply.step_compaction() || has_more) {
+        if !replica.outbox.has_yielded() && (replica.apply.step_compaction(now) || has_more) {
             replica.outbox.yield_to_inputs();
         }
         if matches!(replica.phase(), Phase::Stopping | Phase::Draining) {
@@ -461,6 +476,9 @@ impl Member {
         let ready = self.reads.take_ready(replica.applied());
         if !ready.is_empty() {
             replica.outbox.push(Output::ReadsReady(ready));
+        }
+        if let Some(lookahead) = &mut self.lookahead {
+            lookahead.update(&replica.apply, &self.reads);
         }
         if replica.phase() == Phase::Starting && self.internal.is_published(replica) {
             replica.enter(Phase::Running);

@@ -151,6 +151,11 @@ impl Reads {
             .collect()
     }
 
+    /// The reads that wait only for apply, with the index that each round waits for.
+    pub fn confirmed(&self) -> impl Iterator<Item = (LogIndex, &[RequestId])> {
+        self.confirmed.iter().map(|(index, round)| (*index, &round.reads[..]))
+    }
+
     /// Takes the reads of the round under way, which a change of the leader has made void.
     fn take_round(&mut self) -> Vec<RequestId> {
         self.round.take().map_or_else(Vec::new, |round| round.reads)

@@ -114,7 +114,7 @@ impl Replay {
     }
 
     fn write(&mut self) -> Result<(), ReplayError> {
-        while self.stage.step_compaction() {}
+        while self.stage.step_compaction(0) {}
         self.stage.events = Events::default();
         self.stage.take_tasks(LogIndex(u64::MAX)).into_iter().for_each(|task| self.writer.submit(task));
         let mut result = Ok(());

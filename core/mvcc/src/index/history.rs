@@ -191,12 +191,18 @@ impl History {
 
     /// The key's state at main revision `at`; `None` if it was not alive then.
     pub(super) fn get(&self, at: i64) -> Option<Found> {
+        self.get_until(Revision::new(at, i64::MAX))
+    }
+
+    /// The same after the change `until`, which may be amid a transaction.
+    #[inline]
+    pub(super) fn get_until(&self, until: Revision) -> Option<Found> {
         match self {
-            Self::Single(single) => (single.modified_main <= at).then(|| single.found()),
+            Self::Single(single) => Some(single.found()).filter(|found| found.modified <= until),
             Self::Many(lives) => {
                 let mut newest_first = lives.iter().rev();
                 let (life, position) =
-                    newest_first.find_map(|life| Some((life, life.revisions.find(at)?)))?;
+                    newest_first.find_map(|life| Some((life, life.revisions.find_until(until)?)))?;
                 (!life.is_tombstone(position)).then(|| life.state(position))
             }
         }

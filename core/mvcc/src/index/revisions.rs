@@ -42,18 +42,24 @@ impl Revisions {
 
     /// The newest one with a main number at or below `at`.
     pub fn find(&self, at: i64) -> Option<Position> {
+        self.find_until(Revision::new(at, i64::MAX))
+    }
+
+    /// The newest one at or below `until`.
+    #[inline]
+    pub fn find_until(&self, until: Revision) -> Option<Position> {
         // Reads are nearly always of the newest state.
-        if self.newest.main <= at {
+        if self.newest <= until {
             return Some(Position { revision: self.newest, newer: 0 });
         }
         let (full, last) = self.pages.as_chunks::<PAGE_LEN>();
-        let begins_until = |page: &[u8]| Page::new(page).first.main <= at;
+        let begins_until = |page: &[u8]| Page::new(page).first <= until;
         let page = if !last.is_empty() && begins_until(last) {
             Page::new(last)
         } else {
             Page::new(&full[full.partition_point(|page| begins_until(page)).checked_sub(1)?])
         };
-        let (before, older) = (page.before, page.revisions().take_while(|revision| revision.main <= at));
+        let (before, older) = (page.before, page.revisions().take_while(|revision| *revision <= until));
         let (number, revision) = older.enumerate().last()?;
         Some(Position { revision, newer: self.len - 1 - before - number })
     }

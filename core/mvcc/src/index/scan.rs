@@ -2,6 +2,7 @@
 
 use super::{Found, Index, KeyRange, SplitKey};
 use std::ops::ControlFlow;
+use types::Revision;
 
 /// A walk, in key order, over the keys of a range that were alive at one revision.
 ///
@@ -10,7 +11,8 @@ use std::ops::ControlFlow;
 #[derive(Clone, Debug)]
 pub struct Scan {
     range: KeyRange,
-    at: i64,
+    /// The last change that it sees.
+    until: Revision,
     /// The last key looked at.
     last: Option<Vec<u8>>,
     is_done: bool,
@@ -19,7 +21,12 @@ pub struct Scan {
 impl Scan {
     /// A walk over `range` at main revision `at`.
     pub fn new(range: KeyRange, at: i64) -> Self {
-        Self { is_done: range.is_empty(), range, at, last: None }
+        Self { is_done: range.is_empty(), range, until: Revision::new(at, i64::MAX), last: None }
+    }
+
+    /// Makes it see only the first `changes` changes of its revision.
+    pub(crate) fn stop_after(&mut self, changes: i64) {
+        self.until.sub = changes - 1;
     }
 
     /// Tells whether every key was looked at.
@@ -42,7 +49,9 @@ impl Scan {
             return 0;
         };
         let (seen, last) = index.tree.step(bounds, keys_max, |leaf, at| {
-            let Some(found) = leaf.history(at).get(self.at) else { return ControlFlow::Continue(()) };
+            let Some(found) = leaf.history(at).get_until(self.until) else {
+                return ControlFlow::Continue(());
+            };
             visit(leaf.keys().split(at), found)
         });
         self.is_done = last.is_none();
@@ -53,11 +62,20 @@ impl Scan {
     /// Counts live keys, of which it looks at some `keys_max` in a step: those of a leaf that has not changed since the
     /// revision count as one. Returns the number looked at, and the count.
     pub fn count(&mut self, index: &Index, keys_max: usize) -> (usize, usize) {
+        if self.until.sub < i64::MAX {
+            // Leaves count by whole revisions.
+            let mut count = 0;
+            let seen = self.step(index, keys_max, |_, _| {
+                count += 1;
+                ControlFlow::Continue(())
+            });
+            return (seen, count);
+        }
         let Some(bounds) = self.range.bounds(self.last.as_deref()).filter(|_| !self.is_done) else {
             self.is_done = true;
             return (0, 0);
         };
-        let (seen, count, last) = index.tree.count(bounds, self.at, keys_max);
+        let (seen, count, last) = index.tree.count(bounds, self.until.main, keys_max);
         self.is_done = last.is_none();
         self.last = last;
         (seen, count)

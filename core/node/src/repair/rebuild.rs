@@ -64,7 +64,7 @@ pub(super) async fn run(
     stage.take(entries);
     while stage.has_entries() {
         stage.run(0).map_err(|error| failed(error.to_string()))?;
-        while stage.step_compaction() {}
+        while stage.step_compaction(0) {}
         stage.cut_rest();
         stage.take_tasks(end.0).into_iter().for_each(|task| writer.submit(task));
         drain(cx, &mut writer, &mut stage).await.map_err(|error| failed(error.to_string()))?;
