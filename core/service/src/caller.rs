@@ -3,8 +3,9 @@
 //! A write carries the caller's identity and is authorized by apply; a read is authorized inside the view that it reads.
 
 use crate::{Credentials, Host, Result, lease, propose};
+use admission::Account;
 use api::{Command, Identity, error};
-use apply::{Access, Answer, authorise};
+use apply::{Access, Answer, DeferredResponse, authorise};
 use auth::{Auth, Kind};
 use bytes::Bytes;
 use node::View;
@@ -23,11 +24,18 @@ pub struct Caller<H> {
     pub credentials: Credentials,
     /// Where it comes from; `None` over a unix socket.
     pub address: Option<IpAddr>,
+    /// What its memory and CPU time count against.
+    pub account: Rc<Account>,
 }
 
 impl<H> Clone for Caller<H> {
     fn clone(&self) -> Self {
-        Self { host: self.host.clone(), credentials: self.credentials.clone(), address: self.address }
+        Self {
+            host: self.host.clone(),
+            credentials: self.credentials.clone(),
+            address: self.address,
+            account: self.account.clone(),
+        }
     }
 }
 
@@ -40,9 +48,9 @@ impl<H> Deref for Caller<H> {
 }
 
 impl<H: Host> Caller<H> {
-    /// A caller without an address.
+    /// A caller without an address, and without limits.
     pub fn new(host: &Rc<H>, credentials: Credentials) -> Self {
-        Self { host: host.clone(), credentials, address: None }
+        Self { host: host.clone(), credentials, address: None, account: Account::detached() }
     }
 
     /// The receiving thread.
@@ -115,7 +123,7 @@ impl<H: Host> Caller<H> {
         if self.permit_administration().await.is_ok() {
             return Ok(());
         }
-        let keys = lease::attached_keys(self.host(), id).await?.unwrap_or_default();
+        let keys = lease::attached_keys(self.host(), Some(&self.account), id).await?.unwrap_or_default();
         self.check(|auth, who| keys.iter().try_for_each(|key| auth.permit(who, kind, key, &[]))).await
     }
 
@@ -136,6 +144,20 @@ impl<H: Host> Caller<H> {
         is_in_progress: impl FnOnce(&View) -> bool,
     ) -> Result<Answer> {
         let identity = self.identity(&*self.view()?).await?;
-        propose::propose(self.host(), identity, command, request, is_in_progress).await
+        propose::propose(self.host(), self.next_id(), identity, command, request, is_in_progress).await
+    }
+
+    /// As [`Caller::propose`], for a request that may touch many keys. Its response may be left to this thread.
+    pub(crate) async fn propose_deferring(
+        &self,
+        command: Command,
+        request: &impl Message,
+    ) -> Result<(Answer, Option<Box<DeferredResponse>>)> {
+        let (identity, id) = (self.identity(&*self.view()?).await?, self.next_id());
+        let claim = self.overload().responses.claim(id);
+        let answer = propose::propose(self.host(), id, identity, command, request, |_| false).await;
+        let (keys, response) = claim.take();
+        self.account.count_keys(keys);
+        Ok((answer?, response))
     }
 }

@@ -22,6 +22,17 @@ pub enum Credentials {
 }
 
 impl Credentials {
+    /// The user of a token that is known to be valid, without waiting: for accounting, not for authorization.
+    pub fn known_user(&self, host: &impl Host) -> Option<String> {
+        let Self::Token(token) = self else { return None };
+        host.published().filter(|view| view.state.auth.is_enabled())?;
+        match host.settings().tokens {
+            TokenKind::None => None,
+            TokenKind::Simple => host.token_user(token.split_once('.')?.0),
+            TokenKind::Jwt => host.verify_jwt(token).map(|identity| identity.user),
+        }
+    }
+
     /// The caller's user as of `view`; empty without credentials, or while auth is disabled.
     pub(crate) async fn identity(&self, host: &impl Host, view: &View) -> Result<Identity> {
         let auth = &view.state.auth;

@@ -42,6 +42,12 @@ impl From<ApiError> for Error {
     }
 }
 
+impl From<admission::Rejection> for Error {
+    fn from(rejection: admission::Rejection) -> Self {
+        Self::new(Code::ResourceExhausted, rejection.to_string())
+    }
+}
+
 impl From<apply::Refusal> for Error {
     fn from(refusal: apply::Refusal) -> Self {
         ApiError::from(refusal).into()

@@ -51,6 +51,8 @@ pub enum Event<'a> {
     },
     /// So many ranges were read together, untimed.
     TxnReads(usize),
+    /// A request of the client with this name was not admitted.
+    Rejected(&'a str, admission::Rejection),
     /// A read index failed.
     ReadIndexFailed,
     /// A read index timed out.

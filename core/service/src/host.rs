@@ -1,7 +1,9 @@
 //! What the request path needs from the world: implemented by a network thread, and by the simulator.
 
+use crate::overload::Overload;
 use crate::peer::{PeerError, PeerRequest, PeerResponse};
 use crate::{Event, Result};
+use admission::Account;
 use api::{Header, Identity, error};
 use apply::Answer;
 use bytes::Bytes;
@@ -115,6 +117,9 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
     /// Identity and limits.
     fn settings(&self) -> &Settings;
 
+    /// What the member's threads share to protect it from its clients.
+    fn overload(&self) -> &Overload;
+
     /// The newest published view; `None` before the first.
     fn published(&self) -> Option<Arc<View>>;
 
@@ -157,6 +162,11 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
 
     /// Lets the thread's other requests run.
     fn yield_now(&self) -> impl Future<Output = ()>;
+
+    /// As [`Host::yield_now`], and waits until the next step of an expensive request is this client's.
+    fn turn(&self, _account: &Account) -> impl Future<Output = ()> {
+        self.yield_now()
+    }
 
     /// Runs `task` on this thread, beyond the end of the request.
     fn spawn(&self, task: impl Future<Output = ()> + 'static);

@@ -209,7 +209,7 @@ pub(crate) async fn serve_if_leader(host: &impl Host, body: Bytes) -> PeerRespon
         let auth = host.view()?.state.auth.clone();
         if auth.is_enabled() && auth.permit_administration(&identity).is_err() {
             auth.permit_any_user(&identity)?;
-            for key in crate::lease::attached_keys(host, id).await?.unwrap_or_default() {
+            for key in crate::lease::attached_keys(host, None, id).await?.unwrap_or_default() {
                 auth.permit(&identity, Kind::Write, &key, &[])?;
             }
         }

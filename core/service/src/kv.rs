@@ -1,25 +1,75 @@
 //! KV: Range, Put, DeleteRange, Txn, Compact.
 
+use crate::forecast::Forecast;
 use crate::interceptor::reject_learner;
+use crate::metered::{self, Stop};
 use crate::propose::check_quota;
 use crate::read::{Restarts, STEP_KEYS, confirmed_view, in_steps, linearizable_view};
-use crate::{Caller, Error, Event, Host, Result};
-use api::{Command, TxnMessage, check};
-use apply::{Access, Answer, Leases, ReadTxn, put_cost, txn_cost};
+use crate::{Caller, Error, Event, Host, Result, early_read};
+use admission::Reservation;
+use api::{Code, Command, TxnMessage, check, error};
+use apply::{Access, Answer, DeferredResponse, Leases, ReadTxn, Refusal, ResponseBody, put_cost, txn_cost};
 use bytes::Bytes;
 use mvcc::{RangeAnswer, RangeRead};
 use node::View;
+use prost::Message;
 use proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, request_op,
 };
 use std::sync::Arc;
+
+/// The result of a range.
+pub struct FoundRange {
+    /// Has the records that are not copied.
+    pub view: Arc<View>,
+    /// For the header. It is ahead of the view's if the read did not wait for a long entry.
+    pub revision: i64,
+    /// The fields after the header.
+    pub answer: RangeAnswer,
+    /// Covers the response until it is sent.
+    pub memory: Reservation,
+}
+
+/// The response to a transaction or a deletion.
+pub enum Response {
+    /// Apply has built it.
+    Whole(Answer),
+    /// Its records are copied as the client reads.
+    Streamed(Box<Streamed>),
+}
+
+/// See [`Response::Streamed`].
+pub struct Streamed {
+    /// Has the records, and the revision for the header.
+    pub view: mvcc::View,
+    /// The fields after the header.
+    pub body: ResponseBody,
+    /// Covers the response until it is sent.
+    pub memory: Reservation,
+}
+
+impl Response {
+    /// The response in one piece.
+    ///
+    /// # Errors
+    /// The backend is corrupt.
+    pub fn into_answer(self) -> Result<Answer> {
+        match self {
+            Self::Whole(answer) => Ok(answer),
+            Self::Streamed(streamed) => Ok(Answer {
+                revision: streamed.view.revision(),
+                body: streamed.body.into_bytes(&streamed.view)?,
+            }),
+        }
+    }
+}
 
 /// Reads a range and copies about `copied_max` bytes of it; the rest stays in the returned view (contract C21).
 pub async fn range(
     caller: &Caller<impl Host>,
     request: &RangeRequest,
     copied_max: usize,
-) -> Result<(Arc<View>, RangeAnswer)> {
+) -> Result<FoundRange> {
     if !request.serializable {
         reject_learner(caller.host())?;
     }
@@ -35,10 +85,7 @@ pub async fn range(
 }
 
 /// Reads the range of a checked request and copies all of it.
-pub(crate) async fn find_whole(
-    caller: &Caller<impl Host>,
-    request: &RangeRequest,
-) -> Result<(Arc<View>, RangeAnswer)> {
+pub(crate) async fn find_whole(caller: &Caller<impl Host>, request: &RangeRequest) -> Result<FoundRange> {
     let mut began = caller.now();
     let found = find(caller, request, usize::MAX, &mut began).await;
     caller.record(Event::Read { is_ok: found.is_ok(), took: caller.since(began) });
@@ -51,20 +98,30 @@ async fn find(
     request: &RangeRequest,
     copied_max: usize,
     began: &mut u64,
-) -> Result<(Arc<View>, RangeAnswer)> {
+) -> Result<FoundRange> {
     let (host, mut restarts) = (caller.host(), Restarts::default());
+    let mut memory = Reservation::new(&caller.account);
     loop {
         let mut view = host.view()?;
+        let mut revision = view.state.store.revision();
         if !request.serializable && !view.serves_linearizable {
             drop(view);
-            view = confirmed_view(host).await?;
+            (view, revision) = early_read::view_for(host, request).await?;
             *began = host.now();
         }
         caller.permit(&view, Access::Range(request)).await?;
-        match run_range(host, &view, request, copied_max).await {
-            Ok(answer) => return Ok((view, answer)),
-            Err(error) => restarts.after(host, error).await?,
-        }
+        let stop = match RangeRead::new(view.state.store.clone(), request.clone()) {
+            Err(error) => Stop::Failed(error),
+            Ok(read) => {
+                let read = &mut read.deferring(copied_max);
+                match metered::run(caller, &view.state.store, read, copied_max, &mut memory).await {
+                    Ok(answer) => return Ok(FoundRange { view, revision, answer, memory }),
+                    Err(stop) => stop,
+                }
+            }
+        };
+        drop(view);
+        Box::pin(stop.prepare_restart(caller, &mut restarts, &mut memory)).await?;
     }
 }
 
@@ -90,7 +147,7 @@ pub async fn try_read(host: &impl Host, kind: ReadKind) -> Result<()> {
             ReadKind::Serializable => host.view()?,
         };
         let began = host.now();
-        let answer = run_range(host, &view, &request, usize::MAX).await;
+        let answer = run_range(host, &view, &request).await;
         host.record(Event::Read { is_ok: answer.is_ok(), took: host.since(began) });
         match answer {
             Ok(_) => return Ok(()),
@@ -99,13 +156,8 @@ pub async fn try_read(host: &impl Host, kind: ReadKind) -> Result<()> {
     }
 }
 
-async fn run_range(
-    host: &impl Host,
-    view: &View,
-    request: &RangeRequest,
-    copied_max: usize,
-) -> mvcc::Result<RangeAnswer> {
-    let mut read = RangeRead::new(view.state.store.clone(), request.clone())?.deferring(copied_max);
+async fn run_range(host: &impl Host, view: &View, request: &RangeRequest) -> mvcc::Result<RangeAnswer> {
+    let mut read = RangeRead::new(view.state.store.clone(), request.clone())?;
     in_steps(host, view, || read.step(STEP_KEYS)).await
 }
 
@@ -113,46 +165,110 @@ async fn run_range(
 pub async fn put(caller: &Caller<impl Host>, request: &PutRequest) -> Result<Answer> {
     check_quota(caller.host(), put_cost(request)).await?;
     check::put(request)?;
+    let _memory = if request.prev_kv || request.ignore_value {
+        let leases = Leases::default();
+        Some(
+            Box::pin(Forecast::of_put(request).reserve(caller, Access::Put(request, &leases), usize::MAX))
+                .await?,
+        )
+    } else {
+        None
+    };
     caller.propose(Command::Put, request).await
 }
 
 /// Deletes keys; the quota does not apply.
 pub async fn delete_range(caller: &Caller<impl Host>, request: &DeleteRangeRequest) -> Result<Answer> {
+    stream_delete_range(caller, request, usize::MAX).await?.into_answer()
+}
+
+/// As [`delete_range`], but copies only about `copied_max` bytes of the previous key-values.
+pub async fn stream_delete_range(
+    caller: &Caller<impl Host>,
+    request: &DeleteRangeRequest,
+    copied_max: usize,
+) -> Result<Response> {
     check::delete_range(request)?;
-    caller.propose(Command::DeleteRange, request).await
+    let memory = Forecast::of_delete(request).reserve(caller, Access::Delete(request), copied_max).await?;
+    write(caller, Command::DeleteRange, request, copied_max, memory).await
 }
 
 /// Runs a transaction: on one view if it only reads, else through the Raft log.
 pub async fn txn(caller: &Caller<impl Host>, message: &TxnMessage) -> Result<Answer> {
+    stream_txn(caller, message, usize::MAX).await?.into_answer()
+}
+
+/// As [`txn`], but copies only about `copied_max` bytes of the key-values.
+pub async fn stream_txn(
+    caller: &Caller<impl Host>,
+    message: &TxnMessage,
+    copied_max: usize,
+) -> Result<Response> {
     let request = message.request()?;
     check_quota(caller.host(), txn_cost(request)).await?;
     check::txn(request, caller.settings().txn_ops_max)?;
     if check::is_read_only(request) {
         let began = caller.now();
-        let answer = read_txn(caller, request).await;
-        caller.record(Event::ReadTxn { request, is_ok: answer.is_ok(), took: caller.since(began) });
-        return answer;
+        let response = Box::pin(read_txn(caller, request, copied_max)).await;
+        caller.record(Event::ReadTxn { request, is_ok: response.is_ok(), took: caller.since(began) });
+        return response;
     }
-    caller.propose(Command::Txn, message).await
+    let leases = Leases::default();
+    let memory = Forecast::of_txn(request).reserve(caller, Access::Txn(request, &leases), copied_max).await?;
+    write(caller, Command::Txn, message, copied_max, memory).await
 }
 
-async fn read_txn(caller: &Caller<impl Host>, request: &TxnRequest) -> Result<Answer> {
+/// Proposes a request whose response `memory` was reserved for, and reads what apply has left out of it.
+async fn write(
+    caller: &Caller<impl Host>,
+    command: Command,
+    request: &impl Message,
+    copied_max: usize,
+    mut memory: Reservation,
+) -> Result<Response> {
+    let (answer, deferred) = caller.propose_deferring(command, request).await?;
+    let Some(deferred) = deferred else { return Ok(Response::Whole(answer)) };
+    let DeferredResponse { pending, view } = *deferred;
+    let read = &mut Box::new(pending.deferring(copied_max));
+    // The write is applied, so no error may invite a retry (contract C26).
+    match Box::pin(metered::run_once(caller, &view, &mut **read, copied_max, &mut memory)).await {
+        Ok(Ok(body)) => Ok(Response::Streamed(Box::new(Streamed { view, body, memory }))),
+        Ok(Err(Refusal::Compacted)) => Err(error::TIMEOUT.into()),
+        Ok(Err(refusal)) => Err(refusal.into()),
+        Err(Stop::Failed(error)) => Err(error.into()),
+        Err(Stop::Short(_)) => Err(Error::new(
+            Code::ResourceExhausted,
+            "etcdserver: the request was applied, but its response does not fit into --memory-budget-bytes",
+        )),
+    }
+}
+
+async fn read_txn(caller: &Caller<impl Host>, request: &TxnRequest, copied_max: usize) -> Result<Response> {
     let is_serializable = request.success.iter().chain(&request.failure).all(|operation| {
         matches!(&operation.request, Some(request_op::Request::RequestRange(range)) if range.serializable)
     });
     let (host, mut restarts) = (caller.host(), Restarts::default());
+    let mut memory = Reservation::new(&caller.account);
     loop {
         let view = if is_serializable { host.view()? } else { linearizable_view(host).await? };
         // Leases matter only to puts.
         caller.permit(&view, Access::Txn(request, &Leases::default())).await?;
-        let mut read = ReadTxn::new(view.state.store.clone(), request.clone());
-        let outcome = in_steps(host, &view, || read.step(STEP_KEYS)).await;
+        let store = &view.state.store;
+        let mut read = ReadTxn::new(store.clone(), request.clone()).deferring(copied_max);
+        let outcome = metered::run(caller, store, &mut read, copied_max, &mut memory).await;
         host.record(Event::TxnReads(read.reads()));
-        match outcome {
-            Ok(result) => return Ok(result?),
-            Err(apply::Error::Mvcc(error)) => restarts.after(host, error).await?,
-            Err(error) => return Err(Error::internal(error)),
-        }
+        let stop = match outcome {
+            Ok(body) => {
+                return Ok(Response::Streamed(Box::new(Streamed {
+                    view: store.clone(),
+                    body: body?,
+                    memory,
+                })));
+            }
+            Err(stop) => stop,
+        };
+        drop((read, view));
+        stop.prepare_restart(caller, &mut restarts, &mut memory).await?;
     }
 }
 

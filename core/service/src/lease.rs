@@ -3,6 +3,7 @@
 use crate::forward::{Leader, to_leader};
 use crate::peer::{PeerRequest, PeerResponse, Route};
 use crate::{Caller, Error, Event, Host, Result, propose, read};
+use admission::{Account, Reservation};
 use api::{Command, error};
 use apply::{Access, Answer, LEASE_GRANT_COST};
 use auth::Kind;
@@ -17,11 +18,18 @@ use types::LeaseId;
 
 /// Leases listed before yielding to other requests.
 const STEP_LEASES: usize = 1000;
+/// A lease in a list, its `LeaseStatus` and their encoding.
+const LISTED_LEASE_BYTES: usize = 40;
+/// A typical key, to estimate how many a lease has.
+const LEASED_KEY_BYTES: usize = 32;
 
 /// Grants a lease, with a fresh positive ID if the request has none.
 pub async fn grant(caller: &Caller<impl Host>, mut request: LeaseGrantRequest) -> Result<Answer> {
     propose::check_quota(caller.host(), LEASE_GRANT_COST).await?;
     caller.permit_any_user().await?;
+    let leases = caller.with_lessor(lease::Lessor::lease_count) as u64;
+    let admitted = caller.overload().clients.admit_lease(caller.account.client(), leases);
+    admitted.map_err(|rejection| caller.reject(rejection))?;
     while request.id == 0 {
         request.id = (caller.next_id().0 & i64::MAX.cast_unsigned()).cast_signed();
     }
@@ -34,7 +42,7 @@ pub async fn grant(caller: &Caller<impl Host>, mut request: LeaseGrantRequest) -
 /// Revokes a lease; apply checks the permissions for its keys.
 pub async fn revoke(caller: &Caller<impl Host>, request: LeaseRevokeRequest) -> Result<Answer> {
     caller.permit_any_user().await?;
-    caller.propose(Command::LeaseRevoke, &request).await
+    Ok(caller.propose_deferring(Command::LeaseRevoke, &request).await?.0)
 }
 
 /// The remaining TTL of a lease, from the leader; -1 if there is no such lease.
@@ -48,7 +56,13 @@ pub async fn time_to_live(
     }
     let host = caller.host();
     let response = to_leader(host, async |leader| match leader {
-        Leader::Local => match confirmed_time_to_live(host, request, "beforeLookupWhenLeaseTimeToLive").await
+        Leader::Local => match confirmed_time_to_live(
+            host,
+            Some(&caller.account),
+            request,
+            "beforeLookupWhenLeaseTimeToLive",
+        )
+        .await
         {
             Err(error) if error == error::LEADER_CHANGED => None,
             result => Some(result),
@@ -63,6 +77,10 @@ pub async fn time_to_live(
         }
     })
     .await?;
+    // The keys exist already, so waiting would only keep them longer.
+    let encoded =
+        Reservation::new(&caller.account).try_cover(caller.account.in_transit(response.encoded_len()));
+    encoded.map_err(|rejection| caller.reject(rejection))?;
     let view = caller.view()?;
     if view.state.auth.is_enabled() {
         // The leader may know of more keys than this member did.
@@ -77,6 +95,7 @@ pub async fn time_to_live(
 /// A deposed leader knows neither the newest leases nor their renewals, hence the read index.
 async fn confirmed_time_to_live(
     host: &impl Host,
+    account: Option<&Account>,
     request: LeaseTimeToLiveRequest,
     fail_point: &'static str,
 ) -> Result<LeaseTimeToLiveResponse> {
@@ -85,7 +104,7 @@ async fn confirmed_time_to_live(
     }
     read::linearizable_view(host).await?;
     host.fail_point(fail_point).await;
-    local_time_to_live(host, request).await
+    time_to_live_here(host, account, request).await
 }
 
 /// What this member's lessor says about a lease, without a header.
@@ -96,10 +115,18 @@ pub async fn local_time_to_live(
     host: &impl Host,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse> {
+    time_to_live_here(host, None, request).await
+}
+
+async fn time_to_live_here(
+    host: &impl Host,
+    account: Option<&Account>,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse> {
     let id = LeaseId(request.id);
     let lifetime = host.with_lessor(|lessor| lessor.lifetime(id, host.now()));
     let Some(lifetime) = lifetime.map_err(|_| error::LEADER_CHANGED)? else { return Ok(not_found(request)) };
-    let keys = if request.keys { attached_keys(host, id).await? } else { Some(Vec::new()) };
+    let keys = if request.keys { attached_keys(host, account, id).await? } else { Some(Vec::new()) };
     let Some(keys) = keys else { return Ok(not_found(request)) };
     Ok(LeaseTimeToLiveResponse {
         header: None,
@@ -115,8 +142,16 @@ fn not_found(request: LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse {
 }
 
 /// The keys of a lease as applied here; `None` if there is no such lease.
-pub(crate) async fn attached_keys(host: &impl Host, id: LeaseId) -> Result<Option<Vec<Bytes>>> {
+pub(crate) async fn attached_keys(
+    host: &impl Host,
+    account: Option<&Account>,
+    id: LeaseId,
+) -> Result<Option<Vec<Bytes>>> {
     let Some(answer) = read::lease_keys(host, id).await? else { return Ok(None) };
+    if let Some(account) = account.filter(|_| answer.body.len() > mvcc::PIECE_BYTES) {
+        account.count_keys(answer.body.len() / LEASED_KEY_BYTES);
+        host.turn(account).await;
+    }
     Ok(Some(LeaseTimeToLiveResponse::decode(answer.body).map_err(Error::internal)?.keys))
 }
 
@@ -125,7 +160,7 @@ pub(crate) async fn serve_time_to_live(host: &impl Host, body: Bytes) -> PeerRes
     let Ok(LeaseInternalRequest { lease_time_to_live_request: Some(request) }) = Message::decode(body) else {
         return PeerResponse::malformed();
     };
-    match confirmed_time_to_live(host, request, "beforeLookupWhenForwardLeaseTimeToLive").await {
+    match confirmed_time_to_live(host, None, request, "beforeLookupWhenForwardLeaseTimeToLive").await {
         Ok(found) if found.ttl < 0 => PeerResponse::lease_not_found(),
         Ok(found) => {
             let found = LeaseTimeToLiveResponse { header: Some(ResponseHeader::default()), ..found };
@@ -137,6 +172,9 @@ pub(crate) async fn serve_time_to_live(host: &impl Host, body: Bytes) -> PeerRes
 
 /// All leases, those that expire first in front.
 pub async fn leases(caller: &Caller<impl Host>, _: LeaseLeasesRequest) -> Result<LeaseLeasesResponse> {
+    let leases = caller.with_lessor(lease::Lessor::lease_count);
+    let _memory = caller.reserve(caller.account.in_transit(leases * LISTED_LEASE_BYTES)).await?;
+    caller.account.count_keys(leases);
     let mut listed: Vec<(u64, LeaseId)> = Vec::new();
     loop {
         let last = listed.last().map(|(_, id)| *id);
@@ -146,7 +184,7 @@ pub async fn leases(caller: &Caller<impl Host>, _: LeaseLeasesRequest) -> Result
         if is_last {
             break;
         }
-        caller.yield_now().await;
+        caller.turn(&caller.account).await;
     }
     // As in etcd: all or none.
     if caller.permit_administration().await.is_err() {

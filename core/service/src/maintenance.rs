@@ -1,7 +1,8 @@
 //! Maintenance: Status, Hash, HashKV, Alarm, Defragment, Snapshot, MoveLeader.
 
-use crate::read::{self, Restarts, in_steps};
+use crate::read::{self, Restarts, in_turns};
 use crate::{Caller, Event, Host, Result, Submission};
+use admission::Account;
 use api::{Command, error};
 use apply::{Alarm, Answer};
 use backend::CompactionHash;
@@ -72,7 +73,7 @@ pub async fn hash(caller: &Caller<impl Host>, _: HashRequest) -> Result<HashResp
     loop {
         let view = caller.view()?;
         let mut read = FileHashRead::new(view.state.store.data().file().root.clone());
-        match in_steps(caller.host(), &view, || read.step(STEP_RECORDS)).await {
+        match in_turns(caller.host(), Some(&caller.account), &view, || read.step(STEP_RECORDS)).await {
             Ok(hash) => {
                 caller.record(Event::FileHashed(caller.since(began)));
                 let revision = caller.view()?.state.store.revision();
@@ -93,7 +94,7 @@ pub async fn defragment(caller: &Caller<impl Host>, _: DefragmentRequest) -> Res
 /// The hash of the history up to a revision.
 pub async fn hash_kv(caller: &Caller<impl Host>, request: HashKvRequest) -> Result<HashKvResponse> {
     caller.permit_administration().await?;
-    let answer = hash_at(caller.host(), request.revision).await?;
+    let answer = hash_for(caller.host(), Some(&caller.account), request.revision).await?;
     Ok(HashKvResponse {
         header: Some(caller.header().at(caller.view()?.state.store.revision())),
         hash: answer.hash,
@@ -108,6 +109,10 @@ pub async fn hash_kv(caller: &Caller<impl Host>, request: HashKvRequest) -> Resu
 /// # Errors
 /// The revision is compacted or in the future, or the backend is corrupt.
 pub async fn hash_at(host: &impl Host, revision: i64) -> Result<HashAnswer> {
+    hash_for(host, None, revision).await
+}
+
+async fn hash_for(host: &impl Host, account: Option<&Account>, revision: i64) -> Result<HashAnswer> {
     let mut restarts = Restarts::default();
     loop {
         let view = host.view()?;
@@ -116,7 +121,7 @@ pub async fn hash_at(host: &impl Host, revision: i64) -> Result<HashAnswer> {
             return Ok(HashAnswer { hash, compact_revision, hash_revision: revision });
         }
         let began = host.now();
-        match run_hash(host, &view, revision).await {
+        match run_hash(host, account, &view, revision).await {
             Ok(answer) => {
                 host.record(Event::HistoryHashed(host.since(began)));
                 return Ok(answer);
@@ -126,9 +131,14 @@ pub async fn hash_at(host: &impl Host, revision: i64) -> Result<HashAnswer> {
     }
 }
 
-async fn run_hash(host: &impl Host, view: &View, revision: i64) -> mvcc::Result<HashAnswer> {
+async fn run_hash(
+    host: &impl Host,
+    account: Option<&Account>,
+    view: &View,
+    revision: i64,
+) -> mvcc::Result<HashAnswer> {
     let mut read = HashRead::new(view.state.store.clone(), revision)?;
-    in_steps(host, view, || read.step(STEP_RECORDS)).await
+    in_turns(host, account, view, || read.step(STEP_RECORDS)).await
 }
 
 /// Defragments the backend, without a timeout.

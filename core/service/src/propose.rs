@@ -10,25 +10,26 @@ use prost::Message;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmRequest, AlarmType};
 use std::pin::pin;
-use types::MemberId;
+use types::{MemberId, RequestId};
 
 /// Proposes a request of the member's own, without a user, and waits for its result.
 ///
 /// # Errors
 /// It was rejected, or timed out.
 pub async fn internal(host: &impl Host, command: Command, request: &impl Message) -> Result<Answer> {
-    propose(host, Identity::default(), command, request, |_| false).await
+    propose(host, host.next_id(), Identity::default(), command, request, |_| false).await
 }
 
 /// Proposes a checked request, once. If at the timeout `is_in_progress` holds for the newest view, it waits without limit.
 pub(crate) async fn propose(
     host: &impl Host,
+    id: RequestId,
     identity: Identity,
     command: Command,
     request: &impl Message,
     is_in_progress: impl FnOnce(&View) -> bool,
 ) -> Result<Answer> {
-    let (id, settings) = (host.next_id(), host.settings());
+    let settings = host.settings();
     let data = api::proposal(id, identity, command, request, settings.request_bytes_max)?;
     let (mut pending, began) = (Pending::new(host), host.now());
     let mut reply = pin!(host.submit(id, Submission::Propose(data)));

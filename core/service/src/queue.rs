@@ -155,10 +155,10 @@ pub(crate) fn op(request: Request) -> RequestOp {
 
 /// A linearizable range, decoded.
 pub async fn range(caller: &Caller<impl Host>, request: RangeRequest) -> Result<RangeResponse> {
-    let (view, answer) = kv::find_whole(caller, &request).await?;
+    let kv::FoundRange { revision, answer, .. } = kv::find_whole(caller, &request).await?;
     let mut body = Vec::with_capacity(answer.encoded_len());
     answer.encode_body(&mut body);
-    Ok(RangeResponse { header: Some(caller.header().at(view.state.store.revision())), ..decode(&body)? })
+    Ok(RangeResponse { header: Some(caller.header().at(revision)), ..decode(&body)? })
 }
 
 pub(crate) async fn txn(caller: &Caller<impl Host>, request: TxnRequest) -> Result<TxnResponse> {

@@ -23,8 +23,8 @@ pub async fn range_stream<E>(
     check::range_stream(request)?;
     if request.sort_target() != SortTarget::Key {
         // Go sorts each chunk by itself and skips or repeats keys (docs/compat.md).
-        let (view, answer) = kv::find_whole(caller, request).await?;
-        return Ok(send(answer, Some(view.state.store.revision())));
+        let found = kv::find_whole(caller, request).await?;
+        return Ok(send(found.answer, Some(found.revision)));
     }
     let message_bytes = caller.settings().request_bytes_max;
     let mut limits = ChunkLimits { keys: FIRST_CHUNK_KEYS, bytes: 2 * message_bytes };
@@ -33,6 +33,8 @@ pub async fn range_stream<E>(
     loop {
         ready().await;
         caller.fail_point("beforeRangeStreamChunk").await;
+        // The chunk may be cut at any pair, and is copied once into its message.
+        let _memory = caller.reserve(limits.bytes as u64 + caller.account.in_transit(limits.bytes)).await?;
         let began = caller.now();
         let chunk = next_chunk(caller, request, &mut read, limits).await?;
         caller.record(Event::Read { is_ok: chunk.is_ok(), took: caller.since(began) });
@@ -81,7 +83,11 @@ async fn next_chunk(
         let view = caller.view()?;
         caller.permit(&view, Access::Range(request)).await?;
         match read.advance(&view.state.store, limits, &mut Budget::new(STEP_KEYS)).transpose() {
-            None => caller.yield_now().await,
+            None => {
+                caller.account.count_keys(STEP_KEYS);
+                drop(view);
+                caller.turn(&caller.account).await;
+            }
             Some(chunk) => return Ok(chunk),
         }
     }

@@ -2,13 +2,15 @@
 
 use crate::wait::timeout;
 use crate::{Event, Host, Result, Submission};
+use admission::Account;
 use api::error;
 use apply::{Answer, Refusal};
 use node::{Failure, View};
+use std::cell::Cell;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use types::LeaseId;
+use types::{LeaseId, RequestId};
 
 /// Keys that a read handles before it yields to other requests.
 pub(crate) const STEP_KEYS: usize = 500;
@@ -45,8 +47,18 @@ pub(crate) async fn submit_idempotent(
     host: &impl Host,
     submission: &Submission,
 ) -> std::result::Result<Answer, Failure> {
+    submit_tracked(host, submission, &Cell::default()).await
+}
+
+/// The same; `id` is that of the latest attempt.
+pub(crate) async fn submit_tracked(
+    host: &impl Host,
+    submission: &Submission,
+    id: &Cell<RequestId>,
+) -> std::result::Result<Answer, Failure> {
     loop {
-        let result = host.submit(host.next_id(), submission.clone()).await;
+        id.set(host.next_id());
+        let result = host.submit(id.get(), submission.clone()).await;
         if result.is_err() && matches!(submission, Submission::ReadIndex) {
             host.record(Event::ReadIndexFailed);
         }
@@ -101,6 +113,16 @@ pub async fn catch_up(host: &impl Host) -> Result<()> {
 pub async fn in_steps<T, E: From<mvcc::Error>>(
     host: &impl Host,
     view: &View,
+    step: impl FnMut() -> std::result::Result<Option<T>, E>,
+) -> std::result::Result<T, E> {
+    in_turns(host, None, view, step).await
+}
+
+/// The same in the turns of a client.
+pub(crate) async fn in_turns<T, E: From<mvcc::Error>>(
+    host: &impl Host,
+    account: Option<&Account>,
+    view: &View,
     mut step: impl FnMut() -> std::result::Result<Option<T>, E>,
 ) -> std::result::Result<T, E> {
     // Most reads end with their first step and need no clock.
@@ -109,13 +131,24 @@ pub async fn in_steps<T, E: From<mvcc::Error>>(
         if let Some(answer) = step()? {
             return Ok(answer);
         }
-        let began = *began.get_or_insert_with(|| host.now());
-        host.yield_now().await;
-        if let Some(newest) = host.published() {
-            let age_ns = host.now().saturating_sub(began);
-            host.settings().view.check(age_ns, &view.state.store, &newest.state.store)?;
-        }
+        between_steps(host, account, &view.state.store, &mut began).await?;
     }
+}
+
+/// Lets other requests run, then checks that `view`, which has been read since `began`, may be read further.
+pub(crate) async fn between_steps(
+    host: &impl Host,
+    account: Option<&Account>,
+    view: &mvcc::View,
+    began: &mut Option<u64>,
+) -> mvcc::Result<()> {
+    let began = *began.get_or_insert_with(|| host.now());
+    match account {
+        Some(account) => host.turn(account).await,
+        None => host.yield_now().await,
+    }
+    let Some(newest) = host.published() else { return Ok(()) };
+    host.settings().view.check(host.now().saturating_sub(began), view, &newest.state.store)
 }
 
 /// How often a read was restarted.

@@ -49,6 +49,8 @@ pub struct Extensions {
     pub(crate) scrub: Option<node::ScrubPace>,
     /// `--auto-maintenance`.
     pub(crate) enables_auto_maintenance: bool,
+    /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
+    pub(crate) client_limits: crate::overload::ClientLimits,
     /// `--batch-interval`.
     pub(crate) batch_interval: Option<Duration>,
     /// `--slow-disk-transfer=false`.
@@ -72,6 +74,7 @@ impl Extensions {
             disables_fast_failover: !config.settings.bool("fast-failover"),
             scrub: crate::scrub_thread::pace(config),
             enables_auto_maintenance: config.settings.bool("auto-maintenance"),
+            client_limits: crate::overload::ClientLimits::of(config)?,
             batch_interval: Some(config.settings.duration("batch-interval").as_duration()),
             disables_slow_disk_transfer: !config.settings.bool("slow-disk-transfer"),
             enables_v2: serves_v2 && prefix.is_empty(),

@@ -307,7 +307,7 @@ fn boot_config(config: &Config) -> Result<BootConfig, String> {
         limits: backend::Limits {
             interval_ns: u64::try_from(config.backend_batch_interval.as_nanos()).unwrap_or(u64::MAX),
             operations: count(config.backend_batch_limit),
-            ..backend::Limits::default()
+            ..crate::overload::ClientLimits::of(config)?.buffer_limits()
         },
         compaction_batch_limit: count(config.compaction_batch_limit),
         defragmentation: backend::Defragmentation::default(),

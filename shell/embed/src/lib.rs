@@ -33,6 +33,7 @@ mod maintenance_log;
 mod measured_disk;
 mod node_log;
 mod options;
+mod overload;
 mod peers;
 mod program;
 mod raft_loop;

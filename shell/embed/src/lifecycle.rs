@@ -92,6 +92,8 @@ impl NodeFactory {
         if self.extensions.disables_fast_failover {
             booted.member.disable_fast_failover();
         }
+        member.overload.attach(&mut booted.member);
+        self.extensions.client_limits.limit_raft_cache(&mut booted.member);
         member.backup.iter().for_each(|feed| feed.booted(&booted.member));
         os::purge_heap();
         tracing::info!("current-rev" = booted.info.revision, "kvstore restored");

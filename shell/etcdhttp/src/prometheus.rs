@@ -8,6 +8,7 @@ mod debugging;
 mod disk;
 mod maintenance;
 mod network;
+mod overload;
 mod process;
 mod runtime;
 mod scrub;
@@ -66,6 +67,7 @@ fn page(member: &Member, site: &Site) -> Page {
     server::write(&mut page, &sources);
     store::write(&mut page, &sources);
     maintenance::write(&mut page, &sources);
+    overload::write(&mut page, &sources);
     disk::write(&mut page, &sources);
     backup::write(&mut page, &sources);
     scrub::write(&mut page, &sources);

@@ -5,6 +5,7 @@ use std::future::{Future, pending};
 use std::pin::Pin;
 use std::rc::Rc;
 
+use admission::{Account, Charge, Reservation};
 use bytes::Bytes;
 use grpc::{Body, BodyWriter, CallAnswers, CallRequests, Code, HttpConnection, HttpResponse, Status};
 use http::{HeaderMap, Method, header, request};
@@ -30,16 +31,17 @@ pub(crate) async fn answer(
     if !is_post(head) {
         return error(&Status::new(Code::Unimplemented, "Method Not Allowed"));
     }
+    let charge = Charge::new(connection.account(&head.headers), REQUEST_BYTES);
     let requests = Requests::new(body, connection.clone());
     let answered = match route.flow {
-        Flow::Unary => unary(route, &head.headers, requests, &connection).await,
+        Flow::Unary => unary(route, &head.headers, requests, &connection, charge).await,
         Flow::UnaryWaits => {
             connection.end_with_client();
-            unary(route, &head.headers, requests, &connection).await
+            unary(route, &head.headers, requests, &connection, charge).await
         }
         Flow::Answers | Flow::Both => {
             connection.end_with_client();
-            stream(route, &head.headers, requests, &connection).await
+            stream(route, &head.headers, requests, &connection, charge).await
         }
     };
     answered.unwrap_or_else(|status| error(&status))
@@ -76,12 +78,16 @@ async fn unary(
     headers: &HeaderMap,
     requests: Requests,
     connection: &HttpConnection,
+    mut charge: Charge,
 ) -> Result<HttpResponse, Status> {
     let mut answers = send_one(route, headers, requests, connection).await?;
     let metadata = answers.head().await?;
     let Some(length) = answers.message().await? else {
         return Err(Status::new(Code::Internal, "the RPC ended without a response"));
     };
+    // A write is applied by now, so this cannot be rejected. Its handler has reserved as much.
+    let piece_bytes = length.min(BUFFERED_BYTES + connection.message_received_max());
+    charge.set(REQUEST_BYTES + charge.account().in_transit(piece_bytes));
     let mut json = JsonWriter::new(route.method().response, length);
     while json.written_bytes() < PIECE_BYTES {
         let bytes = answers.bytes().await?;
@@ -94,7 +100,8 @@ async fn unary(
     let rest = move |writer: BodyWriter| async move {
         let last = write_message(&mut answers, json, &writer).await?;
         answers.message().await?;
-        writer.write(last).await;
+        writer.write_all(last).await;
+        drop(charge);
         Ok(())
     };
     Ok(success(&metadata, Body::written(rest)))
@@ -108,7 +115,7 @@ async fn write_message(
 ) -> Result<Bytes, Status> {
     loop {
         if json.written_bytes() >= PIECE_BYTES {
-            writer.write(json.take()).await;
+            writer.write_all(json.take()).await;
         }
         let bytes = answers.bytes().await?;
         if bytes.is_empty() {
@@ -125,7 +132,8 @@ async fn stream(
     route: &Route,
     headers: &HeaderMap,
     requests: Requests,
-    connection: &HttpConnection,
+    connection: &Rc<HttpConnection>,
+    charge: Charge,
 ) -> Result<HttpResponse, Status> {
     let (mut sending, mut answers): (Sending, _) = match route.flow {
         Flow::Both => {
@@ -142,9 +150,9 @@ async fn stream(
     if answers.has_ended() {
         return Ok(HttpResponse::default());
     }
-    let response = route.method().response;
+    let (response, connection) = (route.method().response, connection.clone());
     let body = move |writer: BodyWriter| async move {
-        beside(&mut sending, write_lines(answers, response, writer)).await
+        beside(&mut sending, write_lines(answers, response, writer, &connection, charge.account())).await
     };
     Ok(success(&metadata, Body::written(body)))
 }
@@ -178,11 +186,18 @@ async fn write_lines(
     mut answers: CallAnswers,
     message: &'static Message,
     writer: BodyWriter,
+    connection: &HttpConnection,
+    account: &Rc<Account>,
 ) -> Result<(), Status> {
     loop {
-        match next_line(&mut answers, message).await {
+        let mut memory = Reservation::new(account);
+        let reserve = async |length| {
+            let reserved = memory.cover(account.in_transit(length), tokio::time::sleep).await;
+            reserved.map_err(|rejection| connection.reject(account, rejection))
+        };
+        match next_line(&mut answers, message, reserve).await {
             Ok(None) => return Ok(()),
-            Ok(Some(line)) => writer.write(line).await,
+            Ok(Some(line)) => writer.write_all(line).await,
             Err(status) => {
                 writer.write(last_line(&status).into()).await;
                 return Ok(());
@@ -193,8 +208,13 @@ async fn write_lines(
 
 /// The next message as one line. It is built whole because it must be one HTTP chunk: clients such as etcd3gw parse each
 /// chunk as JSON.
-async fn next_line(answers: &mut CallAnswers, message: &'static Message) -> Result<Option<Bytes>, Status> {
+async fn next_line(
+    answers: &mut CallAnswers,
+    message: &'static Message,
+    reserve: impl AsyncFnOnce(usize) -> Result<(), Status>,
+) -> Result<Option<Bytes>, Status> {
     let Some(length) = answers.message().await? else { return Ok(None) };
+    reserve(length).await?;
     let mut json = JsonWriter::with_prefix(b"{\"result\":", message, length);
     loop {
         let bytes = answers.bytes().await?;
@@ -211,5 +231,9 @@ fn broken(malformed: Malformed) -> Status {
     Status::new(Code::Internal, malformed.to_string())
 }
 
+/// The state of a request and of its pipe to the gRPC server.
+const REQUEST_BYTES: u64 = 24 << 10;
+/// What the pipe and the HTTP connection buffer of a long response.
+const BUFFERED_BYTES: usize = 512 << 10;
 /// JSON that is collected before it is written; a shorter answer has a `Content-Length`.
 const PIECE_BYTES: usize = 64 << 10;

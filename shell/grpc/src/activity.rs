@@ -7,9 +7,11 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
+use admission::{Account, Charge, Incoming};
 use bytes::{Buf, Bytes};
 use net::{Code, Counters, Status};
 
+use crate::accounts::Accounts;
 use crate::backpressure::{Pace, wait_among};
 use crate::connection::Limits;
 use crate::frame::Frame;
@@ -32,12 +34,26 @@ pub(crate) struct Activity {
     unsent_bytes: Cell<usize>,
     /// Calls that wait for [`Activity::poll_room`].
     waiting_for_room: RefCell<Vec<Waker>>,
+    pub(crate) accounts: Rc<Accounts>,
+    /// For the unsent bytes, to the latest user of the connection.
+    charge: RefCell<Charge>,
 }
 
 impl Activity {
-    /// A connection without calls, of a server that counts the bytes of its incomplete requests in `counters`.
+    #[cfg(test)]
     pub(crate) fn new(limits: &Limits, counters: Arc<Counters>) -> Rc<Activity> {
+        Self::with_accounts(limits, counters, Accounts::new(None, Rc::default(), false))
+    }
+
+    /// A connection without calls, of a server that counts the bytes of its incomplete requests in `counters`.
+    pub(crate) fn with_accounts(
+        limits: &Limits,
+        counters: Arc<Counters>,
+        accounts: Rc<Accounts>,
+    ) -> Rc<Activity> {
         Rc::new(Activity {
+            charge: RefCell::new(Charge::new(accounts.anonymous().clone(), 0)),
+            accounts,
             calls: Cell::new(0),
             sent: Cell::new(false),
             pace: Pace::default(),
@@ -47,6 +63,31 @@ impl Activity {
             unsent_bytes: Cell::new(0),
             waiting_for_room: RefCell::default(),
         })
+    }
+
+    pub(crate) fn counters(&self) -> &Arc<Counters> {
+        &self.of_server.counters
+    }
+
+    /// The account of an RPC with these headers.
+    pub(crate) fn account_for(&self, headers: &http::HeaderMap) -> Rc<Account> {
+        let Some(account) = self.accounts.of_user(headers) else { return self.accounts.anonymous().clone() };
+        let charge = &mut *self.charge.borrow_mut();
+        if !Rc::ptr_eq(charge.account(), &account) {
+            *charge = Charge::new(account.clone(), charge.bytes());
+        }
+        account
+    }
+
+    /// Whether the client has not read much of its responses, and has no memory for more.
+    pub(crate) fn is_overrun(&self) -> bool {
+        self.unsent_bytes.get() > BACKLOG_BYTES_MAX && self.charge.borrow().account().is_exhausted()
+    }
+
+    fn set_unsent(&self, bytes: usize) {
+        self.unsent_bytes.set(bytes);
+        let charge = &mut *self.charge.borrow_mut();
+        charge.set(charge.account().in_transit(bytes + self.calls.get() * QUEUED_FRAME_BYTES));
     }
 
     /// Ready while few enough bytes of answers wait for the client: then a handler may make another one.
@@ -62,13 +103,13 @@ impl Activity {
 
     /// Whether so little waits for the client that the answers of streams may run ahead of it.
     fn is_relaxed(&self) -> bool {
-        self.unsent_bytes.get() <= UNSENT_BYTES_RESUME
+        self.unsent_bytes.get() <= UNSENT_BYTES_RESUME && !self.charge.borrow().account().is_under_pressure()
     }
 
     fn left(&self, bytes: usize) {
         let before = self.unsent_bytes.get();
         let now = before - bytes;
-        self.unsent_bytes.set(now);
+        self.set_unsent(now);
         if before > UNSENT_BYTES_RESUME && now <= UNSENT_BYTES_RESUME {
             self.waiting_for_room.take().into_iter().for_each(Waker::wake);
         }
@@ -89,6 +130,7 @@ impl OpenCall {
 impl Drop for OpenCall {
     fn drop(&mut self) {
         self.0.calls.set(self.0.calls.get() - 1);
+        self.0.set_unsent(self.0.unsent_bytes.get());
     }
 }
 
@@ -105,6 +147,19 @@ impl Backlog {
     /// Nothing waits.
     pub(crate) fn new(activity: Rc<Activity>) -> Rc<Backlog> {
         Rc::new(Backlog { activity, bytes: Cell::new(0), waiting: RefCell::default() })
+    }
+
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.activity
+    }
+
+    /// Ready when little of this call waits for the client, however much of others does.
+    pub(crate) fn poll_own_room(&self, cx: &Context<'_>) -> Poll<()> {
+        if self.bytes.get() == 0 || self.bytes.get() < BACKLOG_BYTES_MAX && !self.activity.is_overrun() {
+            return Poll::Ready(());
+        }
+        wait_among(&self.waiting, cx);
+        Poll::Pending
     }
 
     /// Whether [`Backlog::poll_ready`] is ready.
@@ -161,7 +216,7 @@ pub(crate) struct Unsent {
 
 impl Unsent {
     pub(crate) fn new(activity: Rc<Activity>, bytes: usize) -> Unsent {
-        activity.unsent_bytes.set(activity.unsent_bytes.get() + bytes);
+        activity.set_unsent(activity.unsent_bytes.get() + bytes);
         Unsent { activity, backlog: None, bytes }
     }
 
@@ -241,18 +296,29 @@ impl Buf for Outgoing {
 pub struct Partial {
     activity: Rc<Activity>,
     bytes: usize,
+    incoming: Incoming,
 }
 
 impl Partial {
     /// Holds nothing yet.
     pub(crate) fn new(activity: Rc<Activity>) -> Partial {
-        Partial { activity, bytes: 0 }
+        let account = activity.charge.borrow().account().clone();
+        Partial::of(activity, account)
+    }
+
+    /// The same for the client of `account`.
+    pub(crate) fn of(activity: Rc<Activity>, account: Rc<Account>) -> Partial {
+        Partial { activity, bytes: 0, incoming: Incoming::new(account) }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Says that it holds `bytes` now, which is never less than before.
     ///
     /// # Errors
-    /// RESOURCE_EXHAUSTED if that is too much for the connection or for the server.
+    /// RESOURCE_EXHAUSTED if that is too much for the connection, the client or the server.
     pub fn grow_to(&mut self, bytes: usize) -> Result<(), Status> {
         let more = bytes - self.bytes;
         let of_connection = self.activity.partial_bytes.get() + more;
@@ -262,6 +328,12 @@ impl Partial {
         };
         if of_connection > PARTIAL_BYTES_MAX {
             return refused("connection");
+        }
+        // A small request needs no room: the client may have none, and its RPC is charged.
+        if bytes > SMALL_REQUEST_BYTES {
+            let received = self.incoming.try_set(bytes as u64);
+            received
+                .map_err(|rejection| self.activity.accounts.reject(self.incoming.account(), rejection))?;
         }
         if self.activity.of_server.take(more).is_err() {
             return refused("server");
@@ -311,6 +383,9 @@ struct Full;
 
 /// Bytes of incomplete requests that one connection may hold: far above honest use, as whole requests do not count.
 const PARTIAL_BYTES_MAX: usize = 256 << 20;
+const SMALL_REQUEST_BYTES: usize = 4 << 10;
+/// What the HTTP/2 machine keeps for a frame that waits.
+const QUEUED_FRAME_BYTES: usize = 384;
 /// Bytes of answers of one connection that may wait for the client before its next calls wait for it too.
 const UNSENT_BYTES_MAX: usize = 64 << 20;
 /// They go on once this much is left.

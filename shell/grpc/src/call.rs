@@ -5,6 +5,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Poll, ready};
 
+use admission::{Account, Charge};
+use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -118,6 +120,8 @@ pub(crate) struct Incoming {
     pub(crate) context: Context,
     pub(crate) message: MessageLimits,
     pub(crate) activity: Rc<Activity>,
+    /// For the RPC itself, to its client.
+    pub(crate) charge: Charge,
 }
 
 /// What the request of a call may be.
@@ -141,12 +145,15 @@ pub(crate) struct UnaryCall {
     activity: Rc<Activity>,
     /// When the handler began. Before that the call is not counted, as in etcd.
     began: Option<Began>,
+    charge: Charge,
 }
 
 enum Stage {
     Receiving {
         assembler: Assembler,
         partial: Partial,
+        /// Complete, and waiting for room on the connection.
+        message: Option<Bytes>,
         context: Option<Context>,
     },
     Running(LocalFuture<Result<Reply, Status>>),
@@ -159,7 +166,7 @@ struct Cancelled;
 
 impl UnaryCall {
     pub(crate) fn new(method: Rc<Method>, incoming: Incoming) -> UnaryCall {
-        let Incoming { body, responder, context, message, activity } = incoming;
+        let Incoming { body, responder, context, message, activity, charge } = incoming;
         UnaryCall {
             began: None,
             method,
@@ -168,11 +175,13 @@ impl UnaryCall {
             responder: Some(responder),
             stage: Stage::Receiving {
                 assembler: Assembler::new(message.bytes_max, message.encoding),
-                partial: Partial::new(activity.clone()),
+                partial: Partial::of(activity.clone(), charge.account().clone()),
+                message: None,
                 context: Some(context),
             },
             timer: None,
             activity,
+            charge,
         }
     }
 
@@ -207,10 +216,14 @@ impl UnaryCall {
                 responder.message(frame);
             }
             Ok(Reply::Long(message)) => {
-                self.method.stats.sent().count_bytes(message.left());
+                if responder.encoding == Encoding::Identity {
+                    self.method.stats.sent().count_bytes(message.left());
+                }
+                let charge = Charge::new(self.charge.account().clone(), self.charge.bytes());
                 let began = self.began.take().expect("a handler has answered");
                 let (call, activity) = ((self.method.clone(), began), self.activity.clone());
-                let rest = StreamCall::of_long_answer(call, message, responder, self.deadline, activity);
+                let rest =
+                    StreamCall::of_long_answer(call, message, responder, self.deadline, activity, charge);
                 unwind::spawn_local(rest);
             }
             Err(status) => {
@@ -224,58 +237,53 @@ impl UnaryCall {
         &mut self,
         cx: &mut std::task::Context<'_>,
     ) -> Poll<Result<Result<Reply, Status>, Cancelled>> {
-        let needs_room = match self.stage {
-            Stage::Receiving { .. } => true,
-            Stage::Running(_) => self.method.may_pause.get(),
-            Stage::Compressing(_) => false,
-        };
-        if needs_room {
+        if matches!(self.stage, Stage::Running(_)) && self.method.may_pause.get() {
             ready!(self.activity.poll_room(cx));
         }
         loop {
-            let (assembler, partial, context) = match &mut self.stage {
+            let (assembler, partial, message, context) = match &mut self.stage {
                 Stage::Running(handler) => match (ready!(handler.as_mut().poll(cx)), &self.responder) {
                     (Ok(reply), Some(Responder { encoding: Encoding::Gzip, .. })) => {
-                        let compression = compressed(reply, self.method.clone(), self.activity.clone());
+                        let account = self.charge.account().clone();
+                        let compression =
+                            compressed(reply, self.method.clone(), self.activity.clone(), account);
                         self.stage = Stage::Compressing(Box::pin(compression));
                         continue;
                     }
                     (outcome, _) => return Poll::Ready(Ok(outcome)),
                 },
                 Stage::Compressing(compression) => return compression.as_mut().poll(cx).map(Ok),
-                Stage::Receiving { assembler, partial, context } => (assembler, partial, context),
-            };
-            let message = match ready!(self.body.poll_data(cx)) {
-                None => return Poll::Ready(Ok(Err(assembler.ended()))),
-                Some(Err(_)) => return Poll::Ready(Err(Cancelled)),
-                Some(Ok(piece)) => {
-                    let piece_bytes = piece.len();
-                    assembler.push(piece);
-                    match assembler.next() {
-                        Err(status) => return Poll::Ready(Ok(Err(status))),
-                        // The window of a stream that has served its purpose needs no refill.
-                        Ok(Some(message)) => message,
-                        Ok(None) => {
-                            if let Err(status) = partial.grow_to(assembler.held_bytes()) {
-                                return Poll::Ready(Ok(Err(status)));
-                            }
-                            // Fails only for more than was received.
-                            let _released = self.body.flow_control().release_capacity(piece_bytes);
-                            continue;
-                        }
-                    }
+                Stage::Receiving { assembler, partial, message, context } => {
+                    (assembler, partial, message, context)
                 }
             };
+            // Also without room: the HTTP/2 machine would hold the bytes anyway, and uncounted.
+            let received = match message.take() {
+                Some(received) => received,
+                None => match ready!(poll_message(&mut self.body, assembler, partial, cx)) {
+                    Ok(Ok(received)) => received,
+                    Ok(Err(status)) => return Poll::Ready(Ok(Err(status))),
+                    Err(Cancelled) => return Poll::Ready(Err(Cancelled)),
+                },
+            };
+            let message_bytes = received.len();
+            if !self.method.is_exempt.get() && self.activity.poll_room(cx).is_pending() {
+                *message = Some(received);
+                return match partial.grow_to(message_bytes.max(partial.bytes())) {
+                    Ok(()) => Poll::Pending,
+                    Err(status) => Poll::Ready(Ok(Err(status))),
+                };
+            }
             let context = context.take().expect("a call receives one message");
             let Kind::Unary(handler) = &self.method.kind else {
                 unreachable!("a unary call has a unary method");
             };
-            let message_bytes = message.len();
             let span = self.method.span(&context.headers);
-            let answer = match handler(message, context) {
+            let answer = match handler(received, context, self.charge.account().clone()) {
                 Ok(answer) => answer,
                 Err(status) => return Poll::Ready(Ok(Err(status))),
             };
+            self.charge.set(self.charge.bytes() + message_bytes.min(CHARGED_REQUEST_BYTES_MAX) as u64);
             self.method.stats.received().count_bytes(message_bytes);
             self.began = Some(self.method.stats.begin(span));
             self.stage = Stage::Running(answer);
@@ -283,20 +291,56 @@ impl UnaryCall {
     }
 }
 
-/// `reply`, compressed. It counts as unsent from the start, which bounds how many are built at once.
-async fn compressed(reply: Reply, method: Rc<Method>, activity: Rc<Activity>) -> Result<Reply, Status> {
-    let message_bytes = match &reply {
-        Reply::Whole(frame) => frame.message_len(),
-        Reply::Long(message) => message.left(),
-    };
-    let _unsent = Unsent::new(activity, message_bytes);
-    let frame = match reply {
-        Reply::Whole(frame) => frame,
+/// Receives the one message of a unary call.
+fn poll_message(
+    body: &mut RecvStream,
+    assembler: &mut Assembler,
+    partial: &mut Partial,
+    cx: &mut std::task::Context<'_>,
+) -> Poll<Result<Result<Bytes, Status>, Cancelled>> {
+    loop {
+        let piece = match ready!(body.poll_data(cx)) {
+            None => return Poll::Ready(Ok(Err(assembler.ended()))),
+            Some(Err(_)) => return Poll::Ready(Err(Cancelled)),
+            Some(Ok(piece)) => piece,
+        };
+        let piece_bytes = piece.len();
+        assembler.push(piece);
+        // The window of a stream that has served its purpose needs no refill.
+        if let Some(message) = assembler.next().transpose() {
+            return Poll::Ready(Ok(message));
+        }
+        if let Err(status) = partial.grow_to(assembler.held_bytes()) {
+            return Poll::Ready(Ok(Err(status)));
+        }
+        // Fails only for more than was received.
+        let _released = body.flow_control().release_capacity(piece_bytes);
+    }
+}
+
+/// `reply`, compressed if there is memory for that. It counts as unsent from the start, which bounds how many are built at once.
+async fn compressed(
+    reply: Reply,
+    method: Rc<Method>,
+    activity: Rc<Activity>,
+    account: Rc<Account>,
+) -> Result<Reply, Status> {
+    method.stats.sent().count_bytes(reply.message_len());
+    let (frame, _memory, _unsent) = match reply {
+        Reply::Whole(frame) => {
+            let unsent = Unsent::new(activity, frame.message_len());
+            (frame, None, unsent)
+        }
         // Its length has to be known before the first byte leaves.
-        Reply::Long(message) => message.collect().await?,
+        Reply::Long(message) => {
+            let Some(memory) = gzip::reserve(&account, message.left()) else {
+                return Ok(Reply::Long(message));
+            };
+            let unsent = Unsent::new(activity, message.left());
+            (message.collect(&account).await?, Some(memory), unsent)
+        }
     };
-    method.stats.sent().count_bytes(message_bytes);
-    gzip::compress(frame).await.map(Reply::Whole)
+    gzip::compress(frame, &account).await.map(Reply::Whole)
 }
 
 impl Future for UnaryCall {
@@ -325,6 +369,8 @@ impl Future for UnaryCall {
     }
 }
 
+/// A handler reserves memory for a larger request.
+const CHARGED_REQUEST_BYTES_MAX: usize = 4 << 10;
 /// The header that says how the messages of a call are encoded.
 pub(crate) const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC_ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");

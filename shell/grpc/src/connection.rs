@@ -1,5 +1,6 @@
 //! Whether a connection is served as gRPC or as plain HTTP (contract C25), and within which limits.
 
+use std::cell::LazyCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +8,8 @@ use std::time::Duration;
 use net::{Connection, Drain, Peer, Version};
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::accounts::Accounts;
+use crate::activity::Activity;
 use crate::http_connection::HttpConnection;
 use crate::http_streams::HttpStreams;
 use crate::http2;
@@ -90,16 +93,30 @@ pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits
     let connect = {
         let (services, limits, peer) = (services.clone(), limits.clone(), peer.clone());
         let (drain, counters) = (follower.drain(), counters.clone());
-        move || HttpConnection::new(services.clone(), &limits, peer.clone(), drain.clone(), counters.clone())
+        let (admission, client) = (services.admission.clone(), peer.clone());
+        let accounts = LazyCell::new(move || Accounts::new(admission, client, true));
+        move || {
+            HttpConnection::new(
+                services.clone(),
+                &limits,
+                peer.clone(),
+                drain.clone(),
+                counters.clone(),
+                accounts.clone(),
+            )
+        }
     };
+    let admission = services.admission.clone();
+    let activity =
+        || Activity::with_accounts(limits, counters, Accounts::new(admission, peer.clone(), false));
     // Boxed, so that a connection takes only the memory of its own protocol.
     match (version, limits.protocols) {
         (Version::Http2, protocols) if negotiated_h2 => {
             let http = Some(HttpStreams::new(protocols, connect));
-            Box::pin(http2::serve(io, services, limits, peer, follower, counters, http)).await;
+            Box::pin(http2::serve(io, services, limits, peer.clone(), follower, activity(), http)).await;
         }
         (Version::Http2, Protocols::Both | Protocols::GrpcOnly) => {
-            Box::pin(http2::serve(io, services, limits, peer, follower, counters, None)).await;
+            Box::pin(http2::serve(io, services, limits, peer.clone(), follower, activity(), None)).await;
         }
         (Version::Http1(first), Protocols::Both | Protocols::HttpOnly) => {
             let http = connect();

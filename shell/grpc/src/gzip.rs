@@ -5,8 +5,10 @@
 //! beyond [`INLINE_BYTES_MAX`] it is done beside the net thread (contract C9).
 
 use std::io::{self, Read, Write};
+use std::rc::Rc;
 use std::sync::Arc;
 
+use admission::{Account, Reservation};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
@@ -82,15 +84,25 @@ fn reason(error: &io::Error) -> &'static str {
     }
 }
 
+/// Memory to compress a long message of `bytes`, which has to be built whole. Without it the message is streamed
+/// uncompressed: gRPC decides that per message.
+pub(crate) fn reserve(account: &Rc<Account>, bytes: usize) -> Option<Reservation> {
+    let mut memory = Reservation::new(account);
+    memory.try_cover(2 * bytes as u64).ok().map(|()| memory)
+}
+
 /// `frame` with its message compressed; an empty message stays as it is, as in grpc-go.
 ///
 /// # Errors
 /// As [`Frame::encode`]; UNAVAILABLE when the runtime ends meanwhile.
-pub(crate) async fn compress(frame: Frame) -> Result<Frame, Status> {
+pub(crate) async fn compress(frame: Frame, account: &Account) -> Result<Frame, Status> {
     if frame.message_len() == 0 {
         return Ok(frame);
     }
     if frame.message_len() <= INLINE_BYTES_MAX {
+        if frame.message_len() > FREE_BYTES_MAX {
+            crate::turn(account).await;
+        }
         return compress_now(&frame);
     }
     let turn = TURN.with(Clone::clone).acquire_owned().await.expect("it is never closed");
@@ -118,5 +130,7 @@ fn compress_now(frame: &Frame) -> Result<Frame, Status> {
 
 /// Answers up to this size are compressed on the net thread: it takes a millisecond or two.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
+/// Up to this size that needs no turn.
+const FREE_BYTES_MAX: usize = 4096;
 /// A header without optional parts. Source: RFC 1952, section 2.3.
 const GZIP_HEADER_BYTES_MIN: usize = 10;

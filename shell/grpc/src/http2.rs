@@ -4,7 +4,6 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
@@ -36,10 +35,9 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     limits: &Limits,
     peer: Rc<Peer>,
     follower: Follower,
-    counters: Arc<Counters>,
+    activity: Rc<Activity>,
     http: Option<Rc<HttpStreams>>,
 ) {
-    let activity = Activity::new(limits, counters.clone());
     // As in Go, whose port for TLS is served by another library, which counts no pings.
     let interval_min = Some(limits.ping_interval_min).filter(|_| !peer.is_encrypted);
     let meter = Meter::new(PingPolicy { interval_min }, Instant::now());
@@ -69,7 +67,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     driver.keepalive = driver.connection.ping_pong().map(|ping_pong| Keepalive::new(policy, ping_pong));
     poll_fn(|cx| driver.follower_registered(cx)).await;
     let ended = poll_fn(|cx| driver.poll(cx)).await;
-    if let Some(counter) = fault(wire.violation(), ended.as_ref().err(), &counters) {
+    if let Some(counter) = fault(wire.violation(), ended.as_ref().err(), driver.activity.counters()) {
         counter.fetch_add(1, Ordering::Relaxed);
     }
     if let Err(error) = ended {
@@ -272,6 +270,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             Ok(encoding) => encoding,
             Err(status) => return responder.unknown_encoding(&status),
         };
+        let charge = match self.activity.accounts.admit(&self.activity, &head) {
+            Ok(charge) => charge,
+            Err(status) => return responder.status(&status),
+        };
         let context = services::Context {
             headers: head.headers,
             deadline: deadline.map(|deadline| deadline.at),
@@ -283,6 +285,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             context,
             message: MessageLimits { encoding, bytes_max: self.message_max },
             activity: self.activity.clone(),
+            charge,
         };
         self.run(method, incoming);
     }

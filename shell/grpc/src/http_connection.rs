@@ -6,9 +6,11 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::Account;
 use http::HeaderMap;
 use net::{Counters, Drain, Peer, Status, Upgraded};
 
+use crate::accounts::Accounts;
 use crate::activity::{Activity, Partial};
 use crate::connection::Limits;
 use crate::loopback::{CallAnswers, CallRequests, Loopback};
@@ -31,10 +33,11 @@ impl HttpConnection {
         peer: Rc<Peer>,
         drain: Drain,
         counters: Arc<Counters>,
+        accounts: Rc<Accounts>,
     ) -> Rc<Self> {
         Rc::new_cyclic(|this| Self {
-            activity: Activity::new(limits, counters.clone()),
-            loopback: Loopback::new(services, limits.clone(), &peer, drain, counters),
+            activity: Activity::with_accounts(limits, counters.clone(), accounts.clone()),
+            loopback: Loopback::new(services, limits.clone(), &peer, drain, counters, accounts),
             http: net::HttpConnection::new(peer.clone()),
             peer,
             this: this.clone(),
@@ -53,6 +56,16 @@ impl HttpConnection {
         metadata: HeaderMap,
     ) -> Result<(CallRequests, CallAnswers), Status> {
         self.loopback.call(path, metadata).await
+    }
+
+    /// The account of a request with these headers, which its RPCs use too.
+    pub fn account(&self, headers: &HeaderMap) -> Rc<Account> {
+        self.activity.account_for(headers)
+    }
+
+    /// Counts a rejection of the client of `account`; returns its error.
+    pub fn reject(&self, account: &Account, rejection: admission::Rejection) -> Status {
+        self.activity.accounts.reject(account, rejection)
     }
 
     /// The largest message that a method takes, in bytes.

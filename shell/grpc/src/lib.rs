@@ -11,6 +11,8 @@
 //!   [`Replies`] tells it when the client has taken enough for the next message.
 //! * An HTTP handler may call the methods of its own server, by a pipe in memory ([`HttpConnection::call`]), write its
 //!   answer while the client takes it ([`Body`]), and take the connection over ([`HttpConnection::upgrade`]).
+//! * With an [`Admission`], what a connection holds is charged to its client, and the parts of long responses are made in
+//!   the client's [`turn`]s (contract C29).
 //! * Floods are bounded by rate (contract C11): `meter` reads the frame headers that pass by.
 //!
 //! The framing is gRPC over HTTP/2; codes, texts and header rules are those that grpc-go 1.83 sends, because clients
@@ -18,6 +20,7 @@
 //!
 //! It must never block a net thread, and never allocate what a peer merely announces.
 
+mod accounts;
 mod activity;
 mod authority;
 mod backpressure;
@@ -43,8 +46,10 @@ mod stats;
 mod status;
 mod stream;
 mod timeout;
+mod turns;
 mod wire;
 
+pub use accounts::Admission;
 pub use activity::Partial;
 pub use connection::{Limits, Protocols, serve_connection};
 pub use frame::{Frame, Response};
@@ -60,5 +65,6 @@ pub use pool::NetPool;
 pub use replies::Replies;
 pub use reply::{Answer, LongMessage, Reply};
 pub use requests::Requests;
-pub use services::{BeginSpan, Context, EndSpan, Services};
+pub use services::{Admitted, BeginSpan, Context, EndSpan, Services};
 pub use stats::{MethodStats, Traffic};
+pub use turns::turn;

@@ -16,6 +16,8 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header, uri};
 use net::{Code, Counters, Drain, PREFACE, Peer, Status};
 use tokio::io::{AsyncReadExt, DuplexStream, duplex};
 
+use crate::accounts::Accounts;
+use crate::activity::Activity;
 use crate::connection::Limits;
 use crate::frame::{PREFIX_BYTES, prefix};
 use crate::http2;
@@ -29,6 +31,7 @@ pub(crate) struct Loopback {
     peer: Rc<Peer>,
     drain: Drain,
     counters: Arc<Counters>,
+    accounts: Rc<Accounts>,
     /// Exists from the first call on.
     client: RefCell<Option<SendRequest<Bytes>>>,
 }
@@ -41,10 +44,11 @@ impl Loopback {
         peer: &Peer,
         drain: Drain,
         counters: Arc<Counters>,
+        accounts: Rc<Accounts>,
     ) -> Loopback {
         // Nothing but the address: as in etcd, who has proved more about himself does not call with it this way.
         let peer = Rc::new(Peer { address: peer.address, ..Peer::default() });
-        Loopback { services, limits, peer, drain, counters, client: RefCell::new(None) }
+        Loopback { services, limits, peer, drain, counters, accounts, client: RefCell::new(None) }
     }
 
     /// Begins a call of the method `path`, with `metadata` that HTTP/2 can carry.
@@ -101,10 +105,11 @@ impl Loopback {
 
     fn serve(&self, mut io: DuplexStream) -> impl Future<Output = ()> + 'static {
         let (services, limits, peer) = (self.services.clone(), self.limits.clone(), self.peer.clone());
-        let (follower, counters) = (self.drain.follow(), self.counters.clone());
+        let follower = self.drain.follow();
+        let activity = Activity::with_accounts(&limits, self.counters.clone(), self.accounts.clone());
         async move {
             if io.read_exact(&mut [0; PREFACE.len()]).await.is_ok() {
-                http2::serve(io, services, &limits, peer, follower, counters, None).await;
+                http2::serve(io, services, &limits, peer, follower, activity, None).await;
             }
         }
     }

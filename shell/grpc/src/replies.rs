@@ -7,11 +7,11 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use admission::Account;
 use bytes::Bytes;
 use h2::{Reason, SendStream};
 use http::HeaderMap;
 use net::{Code, LocalFuture, Status};
-use tokio::task::yield_now;
 
 use crate::activity::{Activity, Backlog, Outgoing, Unsent};
 use crate::call::{Responder, note_departure};
@@ -69,10 +69,12 @@ impl Replies {
     /// # Errors
     /// Those of its pieces; UNAVAILABLE once the call has ended.
     pub async fn send_long(&self, message: LongMessage) -> Result<(), Status> {
-        if self.outlet.compression.is_some() {
+        if self.outlet.compression.is_some()
+            && let Some(_memory) = gzip::reserve(self.account(), message.left())
+        {
             // Retryable, like the reset that cuts an uncompressed message short.
             let retryable = |status| Status { code: Code::Unavailable, ..status };
-            return self.send(message.collect().await.map_err(retryable)?);
+            return self.send(message.collect(self.account()).await.map_err(retryable)?);
         }
         let sent = self.outlet.method.stats.sent();
         sent.count_message();
@@ -100,9 +102,25 @@ impl Replies {
     /// Waits until the next part of a long answer should be made. That is later than [`Replies::ready`]: events and short
     /// answers of the same connection would stand behind it.
     pub async fn turn(&self) {
-        // Also lets the thread look at its sockets, which it does seldom while tasks wake each other.
-        yield_now().await;
-        poll_fn(|cx| self.outlet.backlog.poll_turn(cx)).await;
+        let room = || poll_fn(|cx| self.outlet.backlog.poll_turn(cx));
+        room().await;
+        crate::turn(self.account()).await;
+        room().await;
+    }
+
+    /// As [`Replies::ready`], whatever waits on the connection's other streams: for small messages that must not wait.
+    pub async fn ready_regardless(&self) {
+        poll_fn(|cx| self.outlet.backlog.poll_own_room(cx)).await;
+    }
+
+    /// The account of the RPC's client.
+    pub fn account(&self) -> &Rc<Account> {
+        &self.outlet.account
+    }
+
+    /// Whether the client has left much unread and used up its memory: a producer that cannot wait should end the call.
+    pub fn is_overrun(&self) -> bool {
+        self.outlet.backlog.activity().is_overrun()
     }
 
     /// Whether [`Replies::ready`] would not wait.
@@ -134,6 +152,7 @@ pub(crate) struct Outlet {
     compression: Option<RefCell<Compression>>,
     /// For its counters.
     method: Rc<Method>,
+    account: Rc<Account>,
 }
 
 enum Half {
@@ -158,19 +177,20 @@ impl Outlet {
         encoding: Encoding,
         method: Rc<Method>,
         activity: Rc<Activity>,
+        account: Rc<Account>,
     ) -> Rc<Outlet> {
         let compression = (encoding == Encoding::Gzip).then(RefCell::default);
         let half = RefCell::new(Half::Unopened(responder));
         let (left, behind) = (Cell::new(0), RefCell::default());
-        Rc::new(Outlet { half, backlog: Backlog::new(activity), left, behind, compression, method })
+        Rc::new(Outlet { half, backlog: Backlog::new(activity), left, behind, compression, method, account })
     }
 
     fn send(&self, frame: Frame) -> Result<(), Status> {
+        if self.left.get() > 0 {
+            self.behind.borrow_mut().push(frame);
+            return Ok(());
+        }
         let Some(compression) = &self.compression else {
-            if self.left.get() > 0 {
-                self.behind.borrow_mut().push(frame);
-                return Ok(());
-            }
             let (piece, next) = frame.into_pieces();
             return self.send_now(piece, next);
         };
@@ -223,9 +243,10 @@ impl Outlet {
                 compression.waker = Some(cx.waker().clone());
                 return Poll::Ready(Ok(()));
             };
+            let account = self.account.clone();
             compression.running = Some(Box::pin(async move {
                 let _unsent = unsent;
-                gzip::compress(frame).await
+                gzip::compress(frame, &account).await
             }));
         }
     }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use admission::Account;
 use bytes::{BufMut, Bytes, BytesMut};
 use net::{Code, Status};
 
@@ -15,6 +16,16 @@ pub enum Reply {
     Whole(Frame),
     /// A message too large to be kept in memory for one client.
     Long(LongMessage),
+}
+
+impl Reply {
+    /// The length of its message.
+    pub fn message_len(&self) -> usize {
+        match self {
+            Self::Whole(frame) => frame.message_len(),
+            Self::Long(message) => message.left(),
+        }
+    }
 }
 
 /// What a unary method may answer with: a [`Response`], or a [`Reply`] of either kind.
@@ -91,7 +102,6 @@ impl LongMessage {
             replies.turn().await;
             let Some(piece) = self.next_piece()? else { return Ok(()) };
             if piece.is_empty() {
-                tokio::task::yield_now().await;
                 continue;
             }
             match prefix.take() {
@@ -102,12 +112,12 @@ impl LongMessage {
     }
 
     /// The whole message, for those who need it in one piece.
-    pub(crate) async fn collect(mut self) -> Result<Frame, Status> {
+    pub(crate) async fn collect(mut self, account: &Account) -> Result<Frame, Status> {
         let length = self.left;
         let mut message = BytesMut::with_capacity(length);
         while let Some(piece) = self.next_piece()? {
             message.put_slice(&piece);
-            tokio::task::yield_now().await;
+            crate::turn(account).await;
         }
         Frame::of_parts(b"", vec![message.freeze()])
     }

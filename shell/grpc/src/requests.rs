@@ -1,11 +1,14 @@
 //! What the client of a streaming call sends.
 
+use std::cell::RefCell;
 use std::fmt;
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
+use admission::Account;
+use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
 use net::{Code, Status};
 
@@ -77,13 +80,12 @@ impl<Q> fmt::Debug for Requests<Q> {
 
 /// The receiving half of a streaming call.
 pub(crate) struct Inbox {
-    body: RecvStream,
+    unread: Rc<RefCell<Unread>>,
     assembler: Assembler,
     /// Exists while a message is not complete.
     partial: Option<Partial>,
     /// For its counters.
     method: Rc<Method>,
-    activity: Rc<Activity>,
 }
 
 impl Inbox {
@@ -92,17 +94,23 @@ impl Inbox {
         message: MessageLimits,
         method: Rc<Method>,
         activity: Rc<Activity>,
+        account: Rc<Account>,
     ) -> Inbox {
+        let unread = Unread { body, absorbed: BytesMut::new(), partial: None, end: None, activity, account };
         Inbox {
-            body,
+            unread: Rc::new(RefCell::new(unread)),
             assembler: Assembler::new(message.bytes_max, message.encoding),
             partial: None,
             method,
-            activity,
         }
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<bytes::Bytes>, Status>> {
+    pub(crate) fn unread(&self) -> Rc<RefCell<Unread>> {
+        self.unread.clone()
+    }
+
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
+        let unread = &mut *self.unread.borrow_mut();
         loop {
             if let Some(message) = self.assembler.next()? {
                 self.partial = None;
@@ -110,22 +118,81 @@ impl Inbox {
             }
             let held_bytes = self.assembler.held_bytes();
             if held_bytes > 0 {
-                let activity = &self.activity;
-                self.partial.get_or_insert_with(|| Partial::new(activity.clone())).grow_to(held_bytes)?;
+                self.partial.get_or_insert_with(|| unread.new_partial()).grow_to(held_bytes)?;
             }
-            match ready!(self.body.poll_data(cx)) {
+            match ready!(unread.poll_piece(cx)) {
                 None if held_bytes == 0 => return Poll::Ready(Ok(None)),
                 None => return Poll::Ready(Err(self.assembler.ended())),
-                Some(Err(_)) => return Poll::Ready(Err(Status::cancelled())),
-                Some(Ok(piece)) => {
-                    // Fails only for more than was received.
-                    let _released = self.body.flow_control().release_capacity(piece.len());
-                    self.assembler.push(piece);
-                }
+                Some(Err(Reset)) => return Poll::Ready(Err(Status::cancelled())),
+                Some(Ok(piece)) => self.assembler.push(piece),
             }
         }
     }
 }
+
+/// What the client has sent and the handler has not asked for.
+pub(crate) struct Unread {
+    body: RecvStream,
+    absorbed: BytesMut,
+    /// Counts the buffer of `absorbed`.
+    partial: Option<Partial>,
+    /// How the body has ended, after `absorbed`.
+    end: Option<Result<(), Reset>>,
+    activity: Rc<Activity>,
+    account: Rc<Account>,
+}
+
+#[derive(Clone, Copy)]
+struct Reset;
+
+impl Unread {
+    fn new_partial(&self) -> Partial {
+        Partial::of(self.activity.clone(), self.account.clone())
+    }
+
+    /// Takes over what waits in the HTTP/2 machine, where it is not counted. The stream's window stays as it is.
+    ///
+    /// # Errors
+    /// The client has no memory for it.
+    pub(crate) fn absorb(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
+        while self.end.is_none()
+            && let Poll::Ready(next) = self.body.poll_data(cx)
+        {
+            match next {
+                None => self.end = Some(Ok(())),
+                Some(Err(_)) => self.end = Some(Err(Reset)),
+                Some(Ok(piece)) => {
+                    self.absorbed.extend_from_slice(&piece);
+                    let partial = self.partial.take().unwrap_or_else(|| self.new_partial());
+                    let partial = self.partial.insert(partial);
+                    partial.grow_to(self.absorbed.len().max(partial.bytes()))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
+        let piece = if self.absorbed.is_empty() {
+            (self.absorbed, self.partial) = (BytesMut::new(), None);
+            match self.end.map_or_else(
+                || self.body.poll_data(cx).map_err(|_| Reset),
+                |end| Poll::Ready(end.err().map(Err)),
+            ) {
+                Poll::Ready(Some(Ok(piece))) => piece,
+                other => return other,
+            }
+        } else {
+            self.absorbed.split_to(self.absorbed.len().min(PIECE_BYTES)).freeze()
+        };
+        // Fails only for more than was received.
+        let _released = self.body.flow_control().release_capacity(piece.len());
+        Poll::Ready(Some(Ok(piece)))
+    }
+}
+
+/// As much as a DATA frame.
+const PIECE_BYTES: usize = 16 << 10;
 
 /// grpc-go appends what its decoder says, which for broken bytes is always this.
 fn unmarshalling_failed() -> Status {

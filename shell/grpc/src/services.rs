@@ -7,11 +7,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
+use admission::Account;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::HeaderMap;
 use net::{Code, HttpRequest, HttpResponse, LocalFuture, Peer, Status, text_error};
 
+use crate::accounts::Admission;
 use crate::http_connection::HttpConnection;
 use crate::replies::Replies;
 use crate::reply::{Answer, Reply};
@@ -29,6 +31,7 @@ pub struct Services {
     /// Whom to tell of calls, if somebody wants to know.
     begin_span: Option<BeginSpan>,
     http: HttpHandler,
+    pub(crate) admission: Option<Rc<dyn Admission>>,
 }
 
 impl Services {
@@ -42,6 +45,7 @@ impl Services {
             duration_bounds: None,
             begin_span: None,
             http,
+            admission: None,
         }
     }
 
@@ -56,6 +60,11 @@ impl Services {
         self.begin_span = Some(begin);
     }
 
+    /// Subjects every RPC to `admission`.
+    pub fn admit_with(&mut self, admission: Rc<dyn Admission>) {
+        self.admission = Some(admission);
+    }
+
     /// Adds a unary method: `/service/method` decodes a `Q`, calls `handler`, and sends what it answers.
     ///
     /// The handler's future is dropped when the caller cancels or the deadline passes.
@@ -65,10 +74,25 @@ impl Services {
         A: Answer,
         F: Future<Output = Result<A, Status>> + 'static,
     {
-        let unary: UnaryHandler = Box::new(move |message, context| match Q::decode(message) {
+        self.unary_admitted(service, method, move |request, context, _| handler(request, context));
+    }
+
+    /// As [`Services::unary`], for a handler that uses its client's account.
+    pub fn unary_admitted<Q, A, F>(
+        &mut self,
+        service: &str,
+        method: &str,
+        handler: impl Fn(Q, Context, Admitted) -> F + 'static,
+    ) where
+        Q: prost::Message + Default,
+        A: Answer,
+        F: Future<Output = Result<A, Status>> + 'static,
+    {
+        let unary: UnaryHandler = Box::new(move |message, context, account| {
+            let admitted = Admitted { account, request_bytes: message.len() };
+            let request = Q::decode(message).map_err(|_| unmarshalling_failed())?;
             // An async block would hold the handler's future twice.
-            Ok(request) => Ok(Box::pin(handler(request, context).map(|answer| answer?.into_reply()))),
-            Err(_) => Err(unmarshalling_failed()),
+            Ok(Box::pin(handler(request, context, admitted).map(|answer| answer?.into_reply())))
         });
         self.insert(service, method, Kind::Unary(unary));
     }
@@ -129,6 +153,15 @@ impl Services {
         methods.for_each(|(_, method)| method.may_pause.set(false));
     }
 
+    /// Exempts the unary methods whose path `is_exempt` from backpressure altogether: they are served on a connection
+    /// whose other responses are not read. The [`Admission`] must bound their number.
+    pub fn exempt(&mut self, is_exempt: impl Fn(&str) -> bool) {
+        for (_, method) in self.methods.iter().filter(|(path, _)| is_exempt(path)) {
+            method.may_pause.set(false);
+            method.is_exempt.set(true);
+        }
+    }
+
     /// Sets what answers plain HTTP requests on the same port.
     pub fn http<F>(&mut self, handler: impl Fn(HttpRequest, Rc<HttpConnection>) -> F + 'static)
     where
@@ -164,7 +197,13 @@ impl Services {
         let stats = Arc::new(MethodStats::new(path.clone(), self.duration_bounds));
         let previous = self.methods.insert(
             path,
-            Rc::new(Method { kind, stats, may_pause: Cell::new(true), begin_span: self.begin_span.clone() }),
+            Rc::new(Method {
+                kind,
+                stats,
+                may_pause: Cell::new(true),
+                is_exempt: Cell::new(false),
+                begin_span: self.begin_span.clone(),
+            }),
         );
         assert!(previous.is_none(), "a method is registered once");
     }
@@ -215,12 +254,24 @@ impl Context {
     }
 }
 
+/// What a unary handler needs to share the member fairly.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Admitted {
+    /// Of the RPC's client.
+    pub account: Rc<Account>,
+    /// The length of the request message.
+    pub request_bytes: usize,
+}
+
 /// One method.
 pub(crate) struct Method {
     pub(crate) kind: Kind,
     pub(crate) stats: Arc<MethodStats>,
     /// See [`Services::never_pause`].
     pub(crate) may_pause: Cell<bool>,
+    /// See [`Services::exempt`].
+    pub(crate) is_exempt: Cell<bool>,
     begin_span: Option<BeginSpan>,
 }
 
@@ -252,7 +303,8 @@ pub(crate) enum Life {
 
 pub(crate) type StreamHandler = Box<dyn Fn(Inbox, Replies, Context) -> LocalFuture<Result<(), Status>>>;
 /// Begins a call; an error means that the message is none of the method.
-type UnaryHandler = Box<dyn Fn(Bytes, Context) -> Result<LocalFuture<Result<Reply, Status>>, Status>>;
+type UnaryHandler =
+    Box<dyn Fn(Bytes, Context, Rc<Account>) -> Result<LocalFuture<Result<Reply, Status>>, Status>>;
 type HttpHandler = Box<dyn Fn(HttpRequest, Rc<HttpConnection>) -> LocalFuture<HttpResponse>>;
 
 /// grpc-go appends what its decoder says, which for broken bytes is always this.

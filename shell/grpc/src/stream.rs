@@ -1,10 +1,12 @@
 //! One streaming call, which is one task.
 
+use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use admission::Charge;
 use net::{Code, Follower, LocalFuture, Phase, Status};
 use tokio::time::Sleep;
 
@@ -13,7 +15,7 @@ use crate::call::{Incoming, Responder};
 use crate::gzip::Encoding;
 use crate::replies::{Outlet, Replies};
 use crate::reply::LongMessage;
-use crate::requests::Inbox;
+use crate::requests::{Inbox, Unread};
 use crate::services::{Method, StreamHandler};
 use crate::stats::Began;
 
@@ -31,7 +33,10 @@ pub(crate) struct StreamCall {
     /// Tells when the server stops, for a call that ends then.
     follower: Option<Follower>,
     is_following: bool,
+    /// Absent in a unary call.
+    unread: Option<Rc<RefCell<Unread>>>,
     _call: OpenCall,
+    _charge: Charge,
 }
 
 impl StreamCall {
@@ -43,13 +48,20 @@ impl StreamCall {
         incoming: Incoming,
         follower: Option<Follower>,
     ) -> StreamCall {
-        let Incoming { body, responder, context, message, activity } = incoming;
+        let Incoming { body, responder, context, message, activity, charge } = incoming;
+        let account = charge.account();
         let began = method.stats.begin(method.span(&context.headers));
         let deadline = context.deadline.map(tokio::time::Instant::from_std);
-        let outlet = Outlet::new(responder, message.encoding, method.clone(), activity.clone());
-        let inbox = Inbox::new(body, message, method.clone(), activity.clone());
+        let outlet =
+            Outlet::new(responder, message.encoding, method.clone(), activity.clone(), account.clone());
+        let inbox = Inbox::new(body, message, method.clone(), activity.clone(), account.clone());
+        let unread = Some(inbox.unread()).filter(|_| !account.is_detached());
         let handler = handler(inbox, Replies::new(outlet.clone()), context);
-        StreamCall { follower, ..StreamCall::of((method, began), handler, outlet, deadline, activity) }
+        StreamCall {
+            follower,
+            unread,
+            ..StreamCall::of((method, began), handler, outlet, deadline, activity, charge)
+        }
     }
 
     /// The rest of a unary call, of that method and begun then, that is answered with `message`.
@@ -59,10 +71,17 @@ impl StreamCall {
         responder: Responder,
         deadline: Option<tokio::time::Instant>,
         activity: Rc<Activity>,
+        charge: Charge,
     ) -> StreamCall {
-        let outlet = Outlet::new(responder, Encoding::Identity, call.0.clone(), activity.clone());
+        let outlet = Outlet::new(
+            responder,
+            Encoding::Identity,
+            call.0.clone(),
+            activity.clone(),
+            charge.account().clone(),
+        );
         let handler = Box::pin(message.send_to(Replies::new(outlet.clone())));
-        StreamCall::of(call, handler, outlet, deadline, activity)
+        StreamCall::of(call, handler, outlet, deadline, activity, charge)
     }
 
     fn of(
@@ -71,6 +90,7 @@ impl StreamCall {
         outlet: Rc<Outlet>,
         deadline: Option<tokio::time::Instant>,
         activity: Rc<Activity>,
+        charge: Charge,
     ) -> StreamCall {
         StreamCall {
             method,
@@ -81,7 +101,9 @@ impl StreamCall {
             deadline: deadline.map(|deadline| Box::pin(tokio::time::sleep_until(deadline))),
             follower: None,
             is_following: false,
+            unread: None,
             _call: OpenCall::new(activity),
+            _charge: charge,
         }
     }
 
@@ -102,6 +124,11 @@ impl StreamCall {
             && let Poll::Ready(result) = self.handler.as_mut().poll(cx)
         {
             self.result = Some(result.err().unwrap_or(Status::new(Code::Ok, "")));
+        }
+        if let Some(unread) = self.unread.as_ref().filter(|_| self.result.is_none())
+            && let Err(status) = unread.borrow_mut().absorb(cx)
+        {
+            return Poll::Ready(status);
         }
         match self.outlet.poll_compressed(cx) {
             Poll::Ready(Ok(())) => {

@@ -130,6 +130,21 @@ impl fmt::Debug for BodyWriter {
     }
 }
 
+/// Closes a channel when it is dropped.
+struct Watched {
+    piece: Bytes,
+    _sender: tokio::sync::oneshot::Sender<()>,
+}
+
+impl AsRef<[u8]> for Watched {
+    fn as_ref(&self) -> &[u8] {
+        &self.piece
+    }
+}
+
+/// A connection may keep a piece of this size without its writer knowing.
+const BUFFERED_BYTES_MAX: usize = 128 << 10;
+
 impl BodyWriter {
     /// Writes `piece` when the connection has taken the one before.
     pub async fn write(&self, piece: Bytes) {
@@ -145,6 +160,16 @@ impl BodyWriter {
         })
         .await;
         self.slot.set(Some(piece));
+    }
+
+    /// As [`BodyWriter::write`]; for a large piece it also waits until the connection has sent and dropped it.
+    pub async fn write_all(&self, piece: Bytes) {
+        if piece.len() <= BUFFERED_BYTES_MAX {
+            return self.write(piece).await;
+        }
+        let (sender, dropped) = tokio::sync::oneshot::channel();
+        self.write(Bytes::from_owner(Watched { piece, _sender: sender })).await;
+        let _never_sent = dropped.await;
     }
 }
 

@@ -14,6 +14,7 @@ mod errno;
 pub mod heap;
 mod lock;
 mod map;
+pub mod memory;
 mod names;
 pub mod notify;
 mod path_check;

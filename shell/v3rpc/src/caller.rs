@@ -1,6 +1,7 @@
 //! The credentials of an RPC.
 
 use crate::local::Local;
+use admission::Account;
 use api::Identity;
 use grpc::Context;
 use service::Credentials;
@@ -12,13 +13,10 @@ use std::time::{Duration, SystemTime};
 pub(crate) type Caller = service::Caller<Local>;
 
 /// The sender of the RPC with this `context`.
-pub(crate) fn caller_of(local: &Rc<Local>, context: &Context) -> Caller {
+pub(crate) fn caller_of(local: &Rc<Local>, context: &Context, account: Rc<Account>) -> Caller {
     let token = context.header("token").or_else(|| context.header("authorization"));
     let credentials = match (token, &context.peer.common_name) {
-        (Some(value), _) => {
-            let text = String::from_utf8_lossy(value.as_bytes());
-            Credentials::Token(text.strip_prefix("Bearer ").unwrap_or(&text).into())
-        }
+        (Some(value), _) => token_of(value.as_bytes()),
         // A gateway that speaks for others has a certificate too; this header marks it (CVE-2018-16886).
         (None, Some(name))
             if local.member().logins.settings.by_certificate
@@ -28,7 +26,18 @@ pub(crate) fn caller_of(local: &Rc<Local>, context: &Context) -> Caller {
         }
         (None, _) => Credentials::None,
     };
-    Caller { host: local.clone(), credentials, address: context.peer.address.map(|address| address.ip()) }
+    Caller {
+        host: local.clone(),
+        credentials,
+        address: context.peer.address.map(|address| address.ip()),
+        account,
+    }
+}
+
+/// The credentials in a `token` or `authorization` header.
+pub(crate) fn token_of(value: &[u8]) -> Credentials {
+    let text = String::from_utf8_lossy(value);
+    Credentials::Token(text.strip_prefix("Bearer ").unwrap_or(&text).into())
 }
 
 /// The JWTs that this thread has verified in the present second. Their times count in whole seconds, so a signature is

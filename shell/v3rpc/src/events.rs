@@ -13,6 +13,7 @@ const USER_CHARS_MAX: usize = 256;
 
 static REJECTED_LOGINS: Sampler = Sampler::new();
 static INVALID_TOKENS: Sampler = Sampler::new();
+static REJECTIONS: Sampler = Sampler::new();
 static SLOW_READS: Sampler = Sampler::new();
 
 #[inline]
@@ -41,6 +42,11 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
             stats.txn_reads.add(reads as u64);
             stats.read_txns.add(u64::from(reads > 1));
         }
+        Event::Rejected(client, rejection) if REJECTIONS.admits() => {
+            let client: String = client.chars().take(USER_CHARS_MAX).collect();
+            tracing::warn!(client, reason = rejection.reason(), error = %rejection, "rejected a request");
+        }
+        Event::Rejected(..) => {}
         Event::ReadIndexFailed => stats.failed_read_indexes.add(1),
         Event::ReadIndexTimedOut => stats.slow_read_indexes.add(1),
         Event::LeaseGranted(ttl) => stats.lease_ttls.observe(u64::try_from(ttl).unwrap_or(0)),

@@ -51,6 +51,11 @@ pub(crate) struct Harness {
 impl Harness {
     /// A new member with `--quota-backend-bytes`.
     pub fn new(quota_bytes: i64) -> Self {
+        Self::with_clients(quota_bytes, admission::Clients::default())
+    }
+
+    /// The same with limits for its clients.
+    pub fn with_clients(quota_bytes: i64, clients: admission::Clients) -> Self {
         let disk = MemDisk::new();
         let config = BootConfig {
             data_dir: PathBuf::from("/data"),
@@ -78,7 +83,7 @@ impl Harness {
         };
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let job = Job::new(move |cx| async move { boot(&cx, shared, config).await });
-        let Booted { member: node, writer, info } = drive(&disk, job).unwrap();
+        let Booted { member: mut node, writer, info } = drive(&disk, job).unwrap();
         let limits = Limits {
             request_bytes_max: 1 << 20,
             txn_ops_max: 128,
@@ -92,14 +97,17 @@ impl Harness {
             progress_interval: Duration::from_secs(600),
         };
         let ids = RequestIds::for_clients(info.member, 1_700_000_000_000);
-        let member = Arc::new(Member::new(
+        let mut member = Member::new(
             info.member,
             info.cluster,
             limits,
             ids,
             Logins::new(LoginSettings { cost: auth::COST_MIN, ..LoginSettings::default() }, [7; 32]),
             (Memory::of(&node), virtual_ns),
-        ));
+        );
+        member.overload = service::overload::Overload::new(clients);
+        member.overload.attach(&mut node);
+        let member = Arc::new(member);
         let mut harness = Self {
             caller: Caller::new(&Rc::new(Local::new(member, 0)), Credentials::None),
             holds_compactions: false,

@@ -43,6 +43,10 @@ impl Host for Local {
         &self.settings
     }
 
+    fn overload(&self) -> &service::overload::Overload {
+        &self.member().overload
+    }
+
     fn published(&self) -> Option<Arc<View>> {
         let view = self.member().view()?;
         if view.state.store.data().file().root.corruption().is_some() {
@@ -118,6 +122,10 @@ impl Host for Local {
 
     fn yield_now(&self) -> impl Future<Output = ()> {
         tokio::task::yield_now()
+    }
+
+    fn turn(&self, account: &admission::Account) -> impl Future<Output = ()> {
+        grpc::turn(account)
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {

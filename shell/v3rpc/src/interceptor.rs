@@ -1,11 +1,9 @@
-//! What every unary call passes beside its handler: checks of the metadata before, a look at the clock behind.
+//! The checks of the metadata that every RPC passes before its handler.
 
 use crate::local::{Local, status};
 use crate::stats::CallKind;
 use api::error;
-use grpc::{Context, Peer, Status};
-use std::rc::Rc;
-use std::time::{Duration, Instant};
+use grpc::{Context, Status};
 
 /// Checks whether this member answers `method`, and the metadata of the call.
 ///
@@ -41,33 +39,5 @@ pub(crate) async fn while_led(
     tokio::select! {
         ended = answering => ended,
         error = service::interceptor::leader_lost(local) => Err(status(error)),
-    }
-}
-
-/// A unary RPC in flight. If it takes longer than `--warning-unary-request-duration` it logs a warning on drop, so also
-/// when its client gives up.
-pub(crate) struct Call {
-    method: &'static str,
-    peer: Rc<Peer>,
-    began: Instant,
-    expected: Duration,
-}
-
-impl Call {
-    /// `method` is the path of the RPC.
-    pub fn begin(method: &'static str, context: &Context, local: &Local) -> Self {
-        let expected = local.member().limits.slow_call;
-        Self { method, peer: context.peer.clone(), began: Instant::now(), expected }
-    }
-}
-
-impl Drop for Call {
-    fn drop(&mut self) {
-        static SLOW_CALLS: log::Sampler = log::Sampler::new();
-        let took = self.began.elapsed();
-        if took > self.expected && SLOW_CALLS.admits() {
-            let remote = self.peer.address.map(|address| address.to_string()).unwrap_or_default();
-            tracing::warn!("time spent" = ?took, remote, "response type" = self.method, "request stats");
-        }
     }
 }

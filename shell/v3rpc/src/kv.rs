@@ -4,33 +4,49 @@ use crate::caller::Caller;
 use crate::local::status;
 use crate::long_range;
 use api::TxnMessage;
+use apply::ResponseBody;
 use bytes::BytesMut;
 use grpc::{Frame, Reply, Status};
 use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
-use service::kv;
+use service::kv::{self, FoundRange, Response, Streamed};
 
 /// Responses up to this size are built whole; larger ones as the client takes them.
 const WHOLE_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) async fn range(request: RangeRequest, caller: Caller) -> Result<Reply, Status> {
-    let (view, answer) = kv::range(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?;
+    let FoundRange { view, revision, answer, memory } =
+        kv::range(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?;
     if answer.encoded_len() > WHOLE_BYTES_MAX {
-        return long_range::respond(&caller, view, request.revision, answer).map(Reply::Long);
+        let view = view.state.store.clone();
+        let body = ResponseBody::of_range(
+            answer,
+            if request.revision > 0 { request.revision } else { view.revision() },
+        );
+        return long_range::respond(&caller, revision, Streamed { view, body, memory }).map(Reply::Long);
     }
     let body = |out: &mut BytesMut| answer.encode_body(out);
-    caller.respond_with(view.state.store.revision(), answer.encoded_len(), body).map(Reply::Whole)
+    caller.respond_with(revision, answer.encoded_len(), body).map(Reply::Whole)
 }
 
 pub(crate) async fn put(request: PutRequest, caller: Caller) -> Result<Frame, Status> {
     caller.respond(&kv::put(&caller, &request).await.map_err(status)?)
 }
 
-pub(crate) async fn delete_range(request: DeleteRangeRequest, caller: Caller) -> Result<Frame, Status> {
-    caller.respond(&kv::delete_range(&caller, &request).await.map_err(status)?)
+pub(crate) async fn delete_range(request: DeleteRangeRequest, caller: Caller) -> Result<Reply, Status> {
+    reply(&caller, kv::stream_delete_range(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?)
 }
 
-pub(crate) async fn txn(request: TxnMessage, caller: Caller) -> Result<Frame, Status> {
-    caller.respond(&kv::txn(&caller, &request).await.map_err(status)?)
+pub(crate) async fn txn(request: TxnMessage, caller: Caller) -> Result<Reply, Status> {
+    reply(&caller, kv::stream_txn(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?)
+}
+
+fn reply(caller: &Caller, response: Response) -> Result<Reply, Status> {
+    match response {
+        Response::Streamed(streamed) if streamed.body.encoded_len() > WHOLE_BYTES_MAX => {
+            long_range::respond(caller, streamed.view.revision(), *streamed).map(Reply::Long)
+        }
+        response => caller.respond(&response.into_answer().map_err(status)?).map(Reply::Whole),
+    }
 }
 
 pub(crate) async fn compact(request: CompactionRequest, caller: Caller) -> Result<Frame, Status> {

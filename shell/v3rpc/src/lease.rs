@@ -1,5 +1,6 @@
 //! Lease: LeaseGrant, LeaseRevoke, LeaseKeepAlive, LeaseTimeToLive, LeaseLeases.
 
+use crate::accounting::Messages;
 use crate::caller::Caller;
 use crate::handlers::{encoded, messages};
 use crate::local::{Local, status};
@@ -27,11 +28,12 @@ pub(crate) async fn keep_alive(
     replies: Replies,
     caller: Caller,
 ) -> Result<(), Status> {
-    let mut stream = KeepAlive::default();
+    let (mut stream, mut messages) = (KeepAlive::default(), Messages::of("LeaseKeepAlive"));
     while let Some(LeaseKeepAliveRequest { id }) = requests.next().await? {
         replies.send(stream.renew(&caller, LeaseId(id)).await.map_err(status)?)?;
-        // A client that takes no responses is read no further.
-        replies.ready().await;
+        messages.received(&caller, &[]).await;
+        // A client that takes no responses is read no further, but its other streams do not hold this one up.
+        replies.ready_regardless().await;
     }
     Ok(())
 }

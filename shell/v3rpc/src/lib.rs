@@ -4,6 +4,8 @@
 //!
 //! [`Member`] is what all threads share; [`Local`] is one net thread's access to it.
 
+mod accounting;
+mod admission;
 #[cfg(test)]
 mod advisories_test;
 mod auth;
@@ -29,6 +31,8 @@ mod long_range;
 mod long_watch;
 mod maintenance;
 mod member;
+#[cfg(test)]
+mod overload_test;
 mod range_stream;
 #[cfg(test)]
 mod reading_test;

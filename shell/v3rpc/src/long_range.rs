@@ -1,35 +1,27 @@
-//! Ranges that are too large to be kept for one client (contract C21).
+//! Responses that are too large to be kept for one client: of ranges, transactions and deletions (contract C21).
 
 use crate::local::{Local, read_status};
+use admission::Reservation;
+use apply::ResponseBody;
 use bytes::{Bytes, BytesMut};
 use grpc::{LongMessage, Status};
-use mvcc::{Error, RangeAnswer};
-use node::View;
+use mvcc::{Error, View};
+use service::kv::Streamed;
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
-use std::sync::Arc;
 use std::time::Duration;
 
-/// The response to a range whose `answer` is read as the client takes it. `view` is where it was found, `requested` the
-/// revision that the request named, if any.
+/// A response with a header at `revision`, whose records are read as the client takes them.
 ///
 /// # Errors
 /// RESOURCE_EXHAUSTED if it is too large for a message.
-pub(crate) fn respond(
-    local: &Rc<Local>,
-    view: Arc<View>,
-    requested: i64,
-    answer: RangeAnswer,
-) -> Result<LongMessage, Status> {
-    let header = local.header();
-    let store_revision = view.state.store.revision();
-    let revision = if requested > 0 { requested } else { store_revision };
-    let mut first = BytesMut::with_capacity(header.encoded_len(store_revision));
-    header.encode(store_revision, &mut first);
-    let length = first.len() + answer.encoded_len();
-    let records = if answer.needs_records() { Records::In(view) } else { Records::Copied };
-    let source = Source { local: local.clone(), records, revision, answer };
-    let source = Rc::new(RefCell::new(source));
+pub(crate) fn respond(local: &Rc<Local>, revision: i64, streamed: Streamed) -> Result<LongMessage, Status> {
+    let (Streamed { view, body, memory }, header) = (streamed, local.header());
+    let mut first = BytesMut::with_capacity(header.encoded_len(revision));
+    header.encode(revision, &mut first);
+    let length = first.len() + body.encoded_len();
+    let records = if body.unread_bytes() > 0 { Records::In(view) } else { Records::Copied };
+    let source = Rc::new(RefCell::new(Source { local: local.clone(), records, body, memory }));
     unwind::spawn_local(keep_renewing(Rc::downgrade(&source)));
     let mut first = Some(first.freeze());
     LongMessage::new(length, move || match first.take() {
@@ -51,13 +43,13 @@ async fn keep_renewing(source: Weak<RefCell<Source>>) {
 struct Source {
     local: Rc<Local>,
     records: Records,
-    revision: i64,
-    answer: RangeAnswer,
+    body: ResponseBody,
+    memory: Reservation,
 }
 
 /// Where the records are that the client has not taken.
 enum Records {
-    In(Arc<View>),
+    In(View),
     /// Copied into the answer, or not needed for it.
     Copied,
     /// Given up: the client was too slow.
@@ -68,8 +60,8 @@ impl Source {
     fn next(&mut self) -> mvcc::Result<Bytes> {
         self.renew();
         let piece = match &self.records {
-            Records::In(view) => self.answer.next_piece(&view.state.store)?,
-            Records::Copied => self.answer.next_copied(),
+            Records::In(view) => self.body.next_piece(Some(view))?,
+            Records::Copied => self.body.next_piece(None)?,
             Records::Lost => return Err(Error::Outlived),
         };
         piece.ok_or_else(|| Error::BadRecord("the response is shorter than its length prefix".to_owned()))
@@ -80,16 +72,18 @@ impl Source {
     /// file does not grow too much, then what is left is copied if it is little.
     fn renew(&mut self) {
         let (Records::In(view), Ok(newest)) = (&self.records, self.local.view()) else { return };
-        if newest.state.store.compact_revision() <= self.revision {
-            self.records = Records::In(newest);
+        let newest = &newest.state.store;
+        if newest.compact_revision() <= self.body.oldest_revision() {
+            self.records = Records::In(newest.clone());
             return;
         }
         let budget = &self.local.member().limits.view;
-        if budget.check(0, &view.state.store, &newest.state.store).is_ok() {
+        if budget.check(0, view, newest).is_ok() {
             return;
         }
-        let is_little = self.answer.unread_bytes() <= COPIED_BYTES_MAX;
-        let is_copied = is_little && self.answer.copy_unread(&view.state.store).is_ok();
+        let unread = self.body.unread_bytes();
+        let is_little = unread <= COPIED_BYTES_MAX && self.memory.try_add(unread as u64).is_ok();
+        let is_copied = is_little && self.body.copy_unread(view).is_ok();
         self.records = if is_copied { Records::Copied } else { Records::Lost };
     }
 }
@@ -121,11 +115,13 @@ mod tests {
             for number in 0..40 {
                 harness.run(kv::put(put(format!("k{number}")), caller.clone())).await.unwrap();
             }
-            let view = Arc::downgrade(&caller.view().unwrap());
+            let view = Arc::downgrade(caller.view().unwrap().state.store.data());
             let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
             let answer = harness.run(kv::range(all, caller.clone())).await.unwrap();
             assert!(matches!(answer, Reply::Long(_)));
             harness.run(kv::put(put("other".to_owned()), caller.clone())).await.unwrap();
+            harness.run(caller.flush()).await.unwrap();
+            assert!(view.upgrade().is_some());
             tokio::time::sleep(Duration::from_secs(2)).await;
             assert!(view.upgrade().is_none(), "the view of the answer is still held");
             drop(answer);

@@ -239,6 +239,8 @@ pub struct Member {
     pub v2: Arc<apply::v2::Shared>,
     /// With `--backup-url`.
     pub backup: Option<Arc<archive::Feed>>,
+    /// The limits of its clients, and what they hold.
+    pub overload: service::overload::Overload,
     pub(crate) v2_capabilities: service::v2::Capabilities,
     pub(crate) usage: crate::usage::Usage,
     /// When the member started, and when its leader last changed, on `clock`.
@@ -271,6 +273,7 @@ impl Member {
             stats: Stats::default(),
             v2: memory.0.v2.clone(),
             backup: None,
+            overload: service::overload::Overload::default(),
             v2_capabilities: service::v2::Capabilities::default(),
             usage: crate::usage::Usage::default(),
             started_at: memory.1(),

@@ -1,5 +1,6 @@
 //! `RangeStream`: a range in chunks, each made when the client has taken the one before it.
 
+use crate::accounting::count_sent;
 use crate::caller::Caller;
 use crate::local::status;
 use grpc::{Frame, Replies, Requests, Status};
@@ -13,7 +14,10 @@ pub(crate) async fn range_stream(
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.only().await?;
-    let send = |answer, revision| replies.send(frame(&answer, revision, &caller)?);
+    let send = |answer: RangeAnswer, revision| {
+        count_sent(&caller, &caller.account, "RangeStream", &request.key, answer.encoded_len());
+        replies.send(frame(&answer, revision, &caller)?)
+    };
     service::range_stream::range_stream(&caller, &request, async || replies.turn().await, send)
         .await
         .map_err(status)?

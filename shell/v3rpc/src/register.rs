@@ -1,14 +1,19 @@
 //! Which method is served by which function.
 
+use crate::accounting::{Call, Described};
+use crate::admission::Policy;
 use crate::caller::caller_of;
-use crate::local::Local;
+use crate::local::{Local, status};
 use crate::range_stream::range_stream;
 use crate::stats::CallKind;
 use crate::{
     auth, cluster, downgrade, election, health, interceptor, kv, lease, lock, maintenance, snapshot, watch,
 };
-use grpc::Services;
+use grpc::{Answer, Services};
 use std::rc::Rc;
+
+/// The transport has charged a request up to this size.
+const UNRESERVED_REQUEST_BYTES: usize = 4 << 10;
 
 /// How the calls of a method go that is served as a stream here: some of them are unary, and wait.
 fn kind_of(method: &str) -> CallKind {
@@ -20,20 +25,26 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     macro_rules! unary {
         ($service:literal, $method:literal, $handler:path) => {{
             let local = local.clone();
-            services.unary($service, $method, move |request, context| {
-                let (passed, local) =
-                    (interceptor::pass(&context, &local, CallKind::Unary, $method), local.clone());
-                let call = interceptor::Call::begin(concat!("/", $service, "/", $method), &context, &local);
-                let (caller, needs_leader) =
-                    (caller_of(&local, &context), interceptor::needs_leader(&context));
+            services.unary_admitted($service, $method, move |request, context, admitted| {
+                let passed = interceptor::pass(&context, &local, CallKind::Unary, $method);
+                let (path, subject) = (concat!("/", $service, "/", $method), Described::subject(&request));
+                let mut call = Call::begin(path, $method, subject, &context, &admitted, &local);
+                let (request_bytes, needs_leader) =
+                    (admitted.request_bytes, interceptor::needs_leader(&context));
+                let caller = caller_of(&local, &context, admitted.account);
                 async move {
                     passed?;
+                    let _memory = match request_bytes {
+                        ..=UNRESERVED_REQUEST_BYTES => None,
+                        _ => {
+                            let reserved = Box::pin(caller.reserve_request(request_bytes)).await;
+                            Some(reserved.map_err(|error| call.failed(status(error)))?)
+                        }
+                    };
                     if needs_leader {
-                        Box::pin(interceptor::see_leader(&local)).await?;
+                        Box::pin(interceptor::see_leader(&caller)).await?;
                     }
-                    let answer = $handler(request, caller).await;
-                    drop(call);
-                    answer
+                    call.end($handler(request, caller).await.and_then(Answer::into_reply))
                 }
             });
         }};
@@ -44,7 +55,9 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
             services.$kind($service, $method, move |requests, replies, context| {
                 let passed = interceptor::pass(&context, &local, kind_of($method), $method);
                 // Boxed, because the block below would hold it three times.
-                let answering = Box::pin($handler(requests, replies, caller_of(&local, &context)));
+                let caller = caller_of(&local, &context, replies.account().clone());
+                crate::accounting::count_stream(&caller, $method, context.peer.address);
+                let answering = Box::pin($handler(requests, replies, caller));
                 let (local, needs_leader) = (local.clone(), interceptor::needs_leader(&context));
                 async move {
                     passed?;
@@ -113,6 +126,8 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     unary!("grpc.health.v1.Health", "Check", health::check);
     unary!("grpc.health.v1.Health", "List", health::list);
     stream!(stream, "grpc.health.v1.Health", "Watch", health::watch);
+    services.exempt(service::overload::is_essential);
+    services.admit_with(Rc::new(Policy(local.clone())));
     crate::usage::register(services, local);
 }
 

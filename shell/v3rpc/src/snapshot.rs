@@ -3,6 +3,7 @@
 //! What is sent is one committed state, whose pages stay as they are while it is read (contract C8). So a client that
 //! takes its time makes the file grow: it may do so up to a budget.
 
+use crate::accounting::count_sent;
 use crate::caller::Caller;
 use crate::local::{read_status, status};
 use crate::stats::nanoseconds;
@@ -25,6 +26,7 @@ pub(crate) async fn snapshot(
     if requests.next().await?.is_none() {
         return Err(Status::new(Code::Internal, "a snapshot without a request"));
     }
+    let _memory = caller.reserve(SNAPSHOT_BYTES).await.map_err(status)?;
     let view = service::maintenance::snapshot(&caller).await.map_err(status)?;
     let version = view.state.storage_version.map(|version| version.to_string()).unwrap_or_default();
     let root = view.state.store.data().file().root.clone();
@@ -54,6 +56,7 @@ pub(crate) async fn snapshot(
         let file_bytes = view?.state.store.data().file().size_bytes();
         budget.wait(&replies, sent, file_bytes.saturating_sub(size)).await?;
         sent += blob.len() as u64;
+        count_sent(&caller, &caller.account, "Snapshot", &[], blob.len());
         let version = version.clone();
         replies.send(SnapshotResponse { remaining_bytes: size - sent, blob, version, header: None })?;
     }
@@ -116,6 +119,8 @@ impl Budget {
 const BLOB_BYTES: usize = 32_768;
 /// How many of them are read before the client takes the first.
 const BLOBS_AHEAD: usize = 8;
+/// Those pieces, and the thread that reads them.
+const SNAPSHOT_BYTES: u64 = 2 << 20;
 /// A small file may at least grow by so much.
 const GROWTH_BYTES_MIN: u64 = 256 << 20;
 /// How far a client may be behind the slowest pace allowed.

@@ -29,8 +29,18 @@ impl Local {
 }
 
 /// The state of the memory budget.
-fn levels(_member: &Member) -> Levels {
-    Levels::default()
+fn levels(member: &Member) -> Levels {
+    let (clients, budget) = (&member.overload.clients, member.overload.clients.budget());
+    let holdings = clients.holders().into_iter().map(|client| Holding {
+        client: client.name().to_string(),
+        memory_bytes: client.held_bytes(),
+        watchers: client.watchers(),
+    });
+    Levels {
+        memory_used_bytes: budget.used_bytes(),
+        memory_budget_bytes: budget.bytes().unwrap_or(0),
+        holdings: holdings.collect(),
+    }
 }
 
 /// One thread's meter. Other threads lock it only to copy it for a report, or to read its totals.

@@ -1,12 +1,15 @@
 //! Watch: one stream carries many watchers. What they are told is decided in the crate `watch`.
 
+use crate::accounting::Messages;
 use crate::caller::Caller;
 use crate::local::status;
 use crate::stats::nanoseconds;
 use crate::watches::Stream;
+use bytes::Bytes;
 use grpc::{Replies, Requests, Status};
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use service::overload::WatcherMemory;
 use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
@@ -21,6 +24,8 @@ pub(crate) async fn watch(
     let period = spread(limits.progress_interval, caller.member().next_id().0);
     let mut ticks = interval_at(Instant::now() + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    stream.set_client(caller.account.client().name().clone());
+    let (mut memory, mut messages) = (WatcherMemory::new(&caller.account), Messages::of("Watch"));
     let mut listens = true;
     loop {
         // Each request is answered, so whoever takes no answers is not read.
@@ -32,8 +37,13 @@ pub(crate) async fn watch(
             request = request, if listens => match request? {
                 // Boxed, like the next: a stream mostly waits, and keeps no room for what it seldom does.
                 Some(request) => {
+                    let key = match &request.request_union {
+                        Some(RequestUnion::CreateRequest(create)) => &create.key[..],
+                        _ => &[],
+                    };
+                    messages.received(&caller, key).await;
                     let began = Instant::now();
-                    Box::pin(take(&stream, request, &replies, &caller)).await?;
+                    Box::pin(take(&stream, request, &replies, &caller, &mut memory)).await?;
                     caller.watch_stats.requests.observe(nanoseconds(began.elapsed()));
                 }
                 // As in etcd the watchers go on.
@@ -57,11 +67,12 @@ async fn take(
     request: WatchRequest,
     replies: &Replies,
     caller: &Caller,
+    memory: &mut WatcherMemory,
 ) -> Result<(), Status> {
     match request.request_union {
         Some(RequestUnion::CreateRequest(request)) => {
             let created = WatchResponse { created: true, ..WatchResponse::default() };
-            replies.send(match create(stream, &request, caller).await {
+            replies.send(match create(stream, request, caller, memory).await {
                 Ok((watch_id, revision)) => {
                     WatchResponse { header: Some(caller.header().at(revision)), watch_id, ..created }
                 }
@@ -75,6 +86,7 @@ async fn take(
             if !stream.cancel(request.watch_id) {
                 return Ok(());
             }
+            memory.cancelled(request.watch_id);
             let header = Some(caller.header().at(stream.revision()));
             let watch_id = request.watch_id;
             replies.send(WatchResponse { header, watch_id, canceled: true, ..WatchResponse::default() })
@@ -90,13 +102,22 @@ async fn take(
 /// Adds a watcher, as [`Stream::create`]; the error is the reason that its client is told.
 async fn create(
     stream: &Stream,
-    request: &WatchCreateRequest,
+    request: WatchCreateRequest,
     caller: &Caller,
+    memory: &mut WatcherMemory,
 ) -> Result<(i64, i64), String> {
+    // A slice would keep the connection's whole read buffer.
+    let (key, range_end) = (Bytes::copy_from_slice(&request.key), Bytes::copy_from_slice(&request.range_end));
+    let request = &WatchCreateRequest { key, range_end, ..request };
     let range = api::watch::range(request)?;
     let denied = |status: Status| api::watch::denied(status.code, &status.message);
+    // Before the permission check: a revocation during the wait would be missed.
+    let reserved = memory.reserve(caller, request.key.len() + request.range_end.len()).await;
+    let reserved = reserved.map_err(status).map_err(denied)?;
     stream.is_for(&caller.permit_watch(request).await.map_err(status).map_err(denied)?);
-    stream.create(api::watch::spec(request, range)?).map_err(api::watch::refused)
+    let created = stream.create(api::watch::spec(request, range)?).map_err(api::watch::refused)?;
+    memory.created(created.0, reserved);
+    Ok(created)
 }
 
 /// `period` and up to a tenth more, so that streams which began together do not stay so; as in etcd.

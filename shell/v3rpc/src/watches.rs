@@ -51,6 +51,8 @@ struct Outlet {
     user: RefCell<String>,
     /// Its name in the usage report.
     client: RefCell<Arc<str>>,
+    /// Bytes of events that the usage report does not know of yet.
+    uncounted: Cell<usize>,
     /// Messages that a failpoint holds back, each with its delay.
     delayed: RefCell<VecDeque<(Duration, Message)>>,
 }
@@ -183,14 +185,16 @@ impl Watches {
         let mut events = 0;
         let mut coalescer = Coalescer::default();
         let has_more = hub.step(&mut |stream, message| {
+            let Some(outlet) = streams.get(&stream) else { return Room::Full };
             if let Content::Events { batch, .. } = &message.content {
                 events += batch.len();
+                outlet.count_sent(local, batch.encoded_len());
             }
             *messages = messages.saturating_add(1);
             let mut send = |replies: &Replies, message, bytes_max| {
                 coalescer.send(stream, replies, message, header, bytes_max)
             };
-            streams.get(&stream).map_or(Room::Full, |outlet| outlet.take(message, header, &mut send))
+            outlet.take(message, header, &mut send)
         });
         coalescer.flush();
         local.stats().watch_events.add(events as u64);
@@ -211,10 +215,25 @@ fn repairing() -> Status {
     Status::new(Code::Unavailable, "etcdserver: the backend is being repaired")
 }
 
+fn overrun() -> Status {
+    let text = "etcdserver: too many unread responses for --memory-budget-bytes; read them, then watch again";
+    Status::new(Code::Unavailable, text)
+}
+
 /// Sends a message to a client, in fragments of the given size if need be.
 type SendMessage<'a> = &'a mut dyn FnMut(&Replies, Message, usize) -> Result<(), Status>;
 
 impl Outlet {
+    /// Accounts for events, many at a time.
+    fn count_sent(&self, local: &Local, bytes: usize) {
+        self.uncounted.update(|uncounted| uncounted + bytes);
+        if let Target::Client { replies, .. } = &self.target
+            && self.uncounted.get() >= UNCOUNTED_BYTES_MAX
+        {
+            crate::accounting::count_sent(local, replies.account(), "Watch", &[], self.uncounted.take());
+        }
+    }
+
     fn take(&self, message: Message, header: Header, send: SendMessage<'_>) -> Room {
         let delay = match self.target {
             Target::Client { .. } => fail_points::delay_at("beforeSendWatchResponse"),
@@ -231,6 +250,11 @@ impl Outlet {
 
     fn deliver(&self, message: Message, header: Header, send: SendMessage<'_>) -> Room {
         let is_full = match &self.target {
+            // The client resumes after the last event that it got, so nothing may follow a dropped message.
+            Target::Client { replies, .. } if self.failure.borrow().is_some() || replies.is_overrun() => {
+                self.failure.borrow_mut().get_or_insert_with(overrun);
+                true
+            }
             Target::Client { replies, message_bytes_max, long } => {
                 if let Content::LongEvents { events, takes_fragments } = message.content {
                     let head = head(message.watch_id, header.at(message.revision));
@@ -307,6 +331,7 @@ impl Stream {
             waker: Cell::new(None),
             user: RefCell::default(),
             client: RefCell::default(),
+            uncounted: Cell::new(0),
             delayed: RefCell::default(),
         });
         watches.streams.borrow_mut().insert(id, outlet.clone());
@@ -473,6 +498,7 @@ const REST: u32 = 4;
 const LONGEST_REST: Duration = Duration::from_millis(100);
 /// A clock of milliseconds keeps no shorter one.
 const SHORTEST_REST: Duration = Duration::from_millis(1);
+const UNCOUNTED_BYTES_MAX: usize = 16 << 10;
 /// Messages that a handler may leave lying.
 const HANDLER_MESSAGES_MAX: usize = 16;
 

@@ -185,6 +185,27 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     Flag::new(
         Section::Own,
+        "memory-budget-bytes",
+        Kind::Int,
+        "0",
+        "Memory for requests, responses and watchers; 0 means half of the cgroup limit or RAM, a negative value no limit.",
+    ),
+    Flag::new(
+        Section::Own,
+        "max-leases",
+        Kind::Int,
+        "0",
+        "Leases in the cluster at which this member rejects grants; 0 means one per KiB of the memory budget, a negative value no limit.",
+    ),
+    Flag::new(
+        Section::Own,
+        "client-rate-limits",
+        Kind::Text,
+        "",
+        "Requests per second that each client may send to this member, such as 'user:*=500,cn:kube-apiserver=0'; 0 is no limit.",
+    ),
+    Flag::new(
+        Section::Own,
         "network-threads",
         Kind::Uint,
         "0",

@@ -27,7 +27,9 @@ pub async fn usage_report(local: &Rc<Local>, credentials: Credentials) -> Result
 /// Adds the RPC. It passes no interceptor: learners serve it, it needs no leader, and it is not counted as load.
 pub(crate) fn register(services: &mut Services, local: &Rc<Local>) {
     let local = local.clone();
-    services.unary(SERVICE, METHOD, move |(): (), context| respond(caller_of(&local, &context)));
+    services.unary_admitted(SERVICE, METHOD, move |(): (), context, admitted| {
+        respond(caller_of(&local, &context, admitted.account))
+    });
 }
 
 /// Whether `path` is that of the RPC, for which etcd has no `grpc_server_*` series.

@@ -39,7 +39,6 @@ impl Watches {
 
 impl Stream {
     /// Names the stream's client, as [`usage::Sample::client`].
-    #[expect(dead_code, reason = "the request path does not name clients yet")]
     pub fn set_client(&self, client: Arc<str>) {
         self.outlet.client.replace(client);
     }

@@ -30,6 +30,7 @@ type Reply = std::result::Result<Answer, Failure>;
 pub struct SimHost {
     pub world: Rc<World>,
     settings: Settings,
+    pub overload: service::overload::Overload,
     view: RefCell<Option<Arc<View>>>,
     memory: RefCell<(Arc<Lessor>, Arc<Tokens>)>,
     pub v2: RefCell<Arc<apply::v2::Shared>>,
@@ -67,6 +68,7 @@ impl SimHost {
         Self {
             world: world.clone(),
             settings,
+            overload: service::overload::Overload::default(),
             view: RefCell::default(),
             memory: RefCell::new((member.lessor().clone(), member.tokens().clone())),
             v2: RefCell::new(member.applier().v2_shared().clone()),
@@ -159,6 +161,10 @@ impl Clock for SimHost {
 impl Host for SimHost {
     fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    fn overload(&self) -> &service::overload::Overload {
+        &self.overload
     }
 
     fn published(&self) -> Option<Arc<View>> {

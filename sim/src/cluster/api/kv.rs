@@ -30,7 +30,7 @@ pub async fn run(world: Rc<World>, number: usize) {
                 .call("Range", async |caller| kv::range(caller, &get(key), usize::MAX).await)
                 .await
             {
-                Ok((view, _)) => world.history.borrow_mut().read(0, id, Some(&view), world.now()),
+                Ok(found) => world.history.borrow_mut().read(0, id, Some(&found.view), world.now()),
                 Err(_) => Ok(()),
             },
         };

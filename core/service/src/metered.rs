@@ -1,0 +1,189 @@
+//! Runs a client's read in its turns, and reserves memory as the read grows (contract C29).
+
+use crate::read::{Restarts, STEP_KEYS, between_steps};
+use crate::{Caller, Host, Result};
+use admission::{Account, Reservation};
+use apply::{PendingResponse, ReadTxn, Refusal, ResponseBody};
+use mvcc::{Budget, RangeAnswer, RangeRead, View};
+
+/// A read in bounded steps.
+pub(crate) trait Stepped {
+    type Output: Measured;
+
+    fn advance(&mut self, budget: &mut Budget) -> mvcc::Result<Option<Self::Output>>;
+
+    fn held_bytes(&self) -> usize;
+}
+
+/// What a read returns.
+pub(crate) trait Measured {
+    fn size(&self) -> Size;
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Size {
+    encoded: usize,
+    held: usize,
+    piece_max: usize,
+}
+
+impl Size {
+    /// The memory that the response takes until it is sent.
+    fn cost(self, account: &Account, copied_max: usize) -> u64 {
+        // One piece is being sent while the next is read.
+        let in_transit = if self.encoded <= copied_max { self.encoded } else { 2 * self.piece_max };
+        self.held as u64 + account.in_transit(in_transit)
+    }
+}
+
+/// Why a read has no result.
+pub(crate) enum Stop {
+    /// It could not reserve this many bytes.
+    Short(u64),
+    Failed(mvcc::Error),
+}
+
+impl Stop {
+    /// Waits until the read, which has been dropped, may start again. Holding memory while waiting for more would let
+    /// concurrent reads block each other.
+    pub async fn prepare_restart(
+        self,
+        caller: &Caller<impl Host>,
+        restarts: &mut Restarts,
+        memory: &mut Reservation,
+    ) -> Result<()> {
+        match self {
+            Self::Failed(error) => restarts.after(caller.host(), error).await,
+            Self::Short(bytes) => memory
+                .start_over(bytes, |pause| caller.sleep(pause))
+                .await
+                .map_err(|rejection| caller.reject(rejection)),
+        }
+    }
+}
+
+/// Runs a read that can be restarted. In the end `memory` covers its response.
+pub(crate) async fn run<R: Stepped>(
+    caller: &Caller<impl Host>,
+    view: &View,
+    read: &mut R,
+    copied_max: usize,
+    memory: &mut Reservation,
+) -> std::result::Result<R::Output, Stop> {
+    let output = run_steps(caller, view, read, async |bytes| memory.try_cover(bytes).is_ok()).await?;
+    let cost = output.size().cost(&caller.account, copied_max);
+    memory.try_cover(cost).map_err(|_| Stop::Short(cost))?;
+    memory.shrink_to(cost);
+    Ok(output)
+}
+
+/// As [`run`], but `memory` keeps covering the read itself, which is to be repeated.
+pub(crate) async fn run_trial(
+    caller: &Caller<impl Host>,
+    view: &View,
+    read: &mut PendingResponse,
+    copied_max: usize,
+    memory: &mut Reservation,
+) -> std::result::Result<u64, Stop> {
+    let output = run_steps(caller, view, read, async |bytes| memory.try_cover(bytes).is_ok()).await?;
+    Ok(output.size().cost(&caller.account, copied_max).max(read.held_bytes() as u64))
+}
+
+/// As [`run`], for a read that cannot be restarted: it waits for memory where it is.
+pub(crate) async fn run_once<R: Stepped>(
+    caller: &Caller<impl Host>,
+    view: &View,
+    read: &mut R,
+    copied_max: usize,
+    memory: &mut Reservation,
+) -> std::result::Result<R::Output, Stop> {
+    let cover = async |bytes| memory.cover(bytes, |pause| caller.sleep(pause)).await.is_ok();
+    let output = run_steps(caller, view, read, cover).await?;
+    let cost = output.size().cost(&caller.account, copied_max);
+    // Failing now would free little, and the transport charges what it sends.
+    let _uncovered = memory.try_cover(cost);
+    memory.shrink_to(cost);
+    Ok(output)
+}
+
+async fn run_steps<R: Stepped>(
+    caller: &Caller<impl Host>,
+    view: &View,
+    read: &mut R,
+    mut cover: impl AsyncFnMut(u64) -> bool,
+) -> std::result::Result<R::Output, Stop> {
+    let (account, mut began) = (&*caller.account, None);
+    let mut budget = Budget::new(STEP_KEYS).with_bytes(FREE_BYTES);
+    let mut needs_turn = account.reads_much.get();
+    loop {
+        if needs_turn {
+            // Boxed, so that a point read has no room for it.
+            Box::pin(between_steps(caller.host(), Some(account), view, &mut began))
+                .await
+                .map_err(Stop::Failed)?;
+        }
+        let output = read.advance(&mut budget).map_err(Stop::Failed)?;
+        account.count_keys(STEP_KEYS - budget.keys());
+        if let Some(output) = output {
+            account.reads_much.set(output.size().encoded > FREE_BYTES);
+            return Ok(output);
+        }
+        let held = read.held_bytes() as u64;
+        if !cover(held).await {
+            return Err(Stop::Short(held));
+        }
+        (budget, needs_turn) = (Budget::new(STEP_KEYS), true);
+    }
+}
+
+impl Stepped for RangeRead {
+    type Output = RangeAnswer;
+
+    fn advance(&mut self, budget: &mut Budget) -> mvcc::Result<Option<RangeAnswer>> {
+        self.advance(budget)
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.held_bytes()
+    }
+}
+
+impl Stepped for ReadTxn {
+    type Output = std::result::Result<ResponseBody, Refusal>;
+
+    fn advance(&mut self, budget: &mut Budget) -> mvcc::Result<Option<Self::Output>> {
+        self.advance(budget)
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.held_bytes()
+    }
+}
+
+impl Stepped for PendingResponse {
+    type Output = std::result::Result<ResponseBody, Refusal>;
+
+    fn advance(&mut self, budget: &mut Budget) -> mvcc::Result<Option<Self::Output>> {
+        self.advance(budget)
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.held_bytes()
+    }
+}
+
+impl Measured for RangeAnswer {
+    fn size(&self) -> Size {
+        Size { encoded: self.encoded_len(), held: self.held_bytes(), piece_max: self.piece_bytes_max() }
+    }
+}
+
+impl Measured for std::result::Result<ResponseBody, Refusal> {
+    fn size(&self) -> Size {
+        let Ok(body) = self else { return Size::default() };
+        Size { encoded: body.encoded_len(), held: body.held_bytes(), piece_max: body.piece_bytes_max() }
+    }
+}
+
+/// What a read may copy before it waits for a turn.
+const FREE_BYTES: usize = 32 << 10;

@@ -1,0 +1,15 @@
+//! The memory budget, and the requests that were not admitted.
+
+use super::Sources;
+use metrics::Page;
+
+pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
+    let clients = &sources.member.overload.clients;
+    page.gauge("oxetcd_memory_budget_bytes", "The memory budget; 0 if there is none.")
+        .value(clients.budget().bytes().unwrap_or(0));
+    page.gauge("oxetcd_memory_budget_used_bytes", "What requests, responses and watchers hold of it.")
+        .value(clients.budget().used_bytes());
+    let rejected =
+        page.counter("oxetcd_requests_rejected_total", "Requests that were not admitted, by reason.");
+    clients.rejections().for_each(|(reason, count)| rejected.labelled(&[("reason", reason)], count));
+}

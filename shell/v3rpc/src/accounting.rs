@@ -1,0 +1,198 @@
+//! Tells the usage report what each RPC did, and logs slow ones.
+
+use crate::caller::Caller;
+use crate::local::Local;
+use admission::Account;
+use api::{TxnMessage, check, error};
+use bytes::Bytes;
+use grpc::{Admitted, Code, Context, Peer, Reply, Status};
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::*;
+use proto::{v3electionpb, v3lockpb};
+use service::Host;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+use usage::{Kind, Sample};
+
+/// A unary RPC in flight. It is counted on drop, so also when its client gives up, and then logs a warning if it took longer
+/// than `--warning-unary-request-duration`.
+pub(crate) struct Call {
+    local: Rc<Local>,
+    account: Rc<Account>,
+    peer: Rc<Peer>,
+    path: &'static str,
+    method: &'static str,
+    subject: Subject,
+    began_ns: u64,
+    received_bytes: usize,
+    sent_bytes: usize,
+    is_rejected: bool,
+}
+
+impl Call {
+    pub fn begin(
+        path: &'static str,
+        method: &'static str,
+        subject: Subject,
+        context: &Context,
+        admitted: &Admitted,
+        local: &Rc<Local>,
+    ) -> Self {
+        Self {
+            local: local.clone(),
+            account: admitted.account.clone(),
+            peer: context.peer.clone(),
+            path,
+            method,
+            subject,
+            began_ns: local.member().now(),
+            received_bytes: admitted.request_bytes,
+            sent_bytes: 0,
+            is_rejected: false,
+        }
+    }
+
+    pub fn failed(&mut self, status: Status) -> Status {
+        self.is_rejected = status.code == Code::ResourceExhausted && status.message != error::NO_SPACE.text;
+        status
+    }
+
+    pub fn end(&mut self, result: Result<Reply, Status>) -> Result<Reply, Status> {
+        self.sent_bytes = result.as_ref().map_or(0, Reply::message_len);
+        result.map_err(|status| self.failed(status))
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        static SLOW_CALLS: log::Sampler = log::Sampler::new();
+        let now_ns = self.local.member().now();
+        let took = Duration::from_nanos(now_ns.saturating_sub(self.began_ns));
+        self.local.account(&Sample {
+            client: self.account.client().name(),
+            address: self.peer.address,
+            method: self.method,
+            key: &self.subject.key,
+            kind: self.subject.kind,
+            received_bytes: self.received_bytes as u64,
+            sent_bytes: self.sent_bytes as u64,
+            keys: self.account.take_keys(),
+            took,
+            is_rejected: self.is_rejected,
+            now_ns,
+        });
+        if took > self.local.member().limits.slow_call && SLOW_CALLS.admits() {
+            let remote = self.peer.address.map(|address| address.to_string()).unwrap_or_default();
+            tracing::warn!("time spent" = ?took, remote, "response type" = self.path, "request stats");
+        }
+    }
+}
+
+fn sample<'a>(local: &Local, account: &'a Account, method: &'static str) -> Sample<'a> {
+    Sample { client: account.client().name(), method, now_ns: local.member().now(), ..Sample::default() }
+}
+
+/// Counts the start of a streaming RPC.
+pub(crate) fn count_stream(caller: &Caller, method: &'static str, address: Option<SocketAddr>) {
+    caller.host.account(&Sample { address, ..sample(caller, &caller.account, method) });
+}
+
+/// Counts bytes that were sent on a stream.
+pub(crate) fn count_sent(local: &Local, account: &Account, method: &'static str, key: &[u8], bytes: usize) {
+    let (sent_bytes, keys) = (bytes as u64, account.take_keys());
+    local.account(&Sample { key, kind: Kind::Read, sent_bytes, keys, ..sample(local, account, method) });
+}
+
+/// Counts an RPC that was rejected before its handler. `path` is empty if it is not known.
+#[cold]
+pub(crate) fn count_rejected(local: &Local, account: &Account, peer: &Peer, path: &str) {
+    const METHODS: [&str; 7] = ["Range", "Put", "DeleteRange", "Txn", "RangeStream", "Watch", "LeaseGrant"];
+    let method =
+        METHODS.into_iter().find(|method| path.rsplit('/').next() == Some(method)).unwrap_or("other");
+    local.account(&Sample { address: peer.address, is_rejected: true, ..sample(local, account, method) });
+}
+
+/// The requests on one stream.
+pub(crate) struct Messages {
+    method: &'static str,
+    count: u32,
+}
+
+impl Messages {
+    pub fn of(method: &'static str) -> Self {
+        Self { method, count: 0 }
+    }
+
+    /// Counts one. Thousands may be buffered, so every so often it lets other clients go first.
+    pub async fn received(&mut self, caller: &Caller, key: &[u8]) {
+        caller.host.account(&Sample { key, ..sample(caller, &caller.account, self.method) });
+        self.count = self.count.wrapping_add(1);
+        if self.count.is_multiple_of(MESSAGES_PER_TURN) {
+            Box::pin(caller.turn(&caller.account)).await;
+        }
+    }
+}
+
+const MESSAGES_PER_TURN: u32 = 128;
+
+/// What a request is about.
+#[derive(Default)]
+pub(crate) struct Subject {
+    kind: Kind,
+    key: Bytes,
+}
+
+/// A request of a unary RPC.
+pub(crate) trait Described {
+    fn subject(&self) -> Subject {
+        Subject::default()
+    }
+}
+
+impl Described for TxnMessage {
+    fn subject(&self) -> Subject {
+        let Ok(txn) = self.request() else { return Subject::default() };
+        let operations = txn.success.iter().chain(&txn.failure).flat_map(|operation| &operation.request);
+        let mut keys = operations.filter_map(|request| match request {
+            Request::RequestRange(range) => Some(&range.key),
+            Request::RequestPut(put) => Some(&put.key),
+            Request::RequestDeleteRange(delete) => Some(&delete.key),
+            Request::RequestTxn(_) => None,
+        });
+        let key = keys.next().or(txn.compare.first().map(|compare| &compare.key));
+        Subject {
+            kind: if check::is_read_only(txn) { Kind::Read } else { Kind::Write },
+            key: key.cloned().unwrap_or_default(),
+        }
+    }
+}
+
+macro_rules! with_key {
+    ($($request:ty: $kind:ident),*) => {
+        $(impl Described for $request {
+            fn subject(&self) -> Subject {
+                Subject { kind: Kind::$kind, key: self.key.clone() }
+            }
+        })*
+    };
+}
+
+macro_rules! without_key {
+    ($($request:ty),*) => {
+        $(impl Described for $request {})*
+    };
+}
+
+with_key!(RangeRequest: Read, PutRequest: Write, DeleteRangeRequest: Write, v3lockpb::UnlockRequest: Write);
+without_key! {
+    CompactionRequest, LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseLeasesRequest,
+    StatusRequest, HashRequest, HashKvRequest, DefragmentRequest, AlarmRequest, MoveLeaderRequest, DowngradeRequest,
+    MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest, MemberListRequest, MemberPromoteRequest,
+    v3electionpb::ProclaimRequest, v3electionpb::LeaderRequest, v3electionpb::ResignRequest,
+    AuthEnableRequest, AuthDisableRequest, AuthStatusRequest, AuthenticateRequest, AuthUserAddRequest,
+    AuthUserGetRequest, AuthUserListRequest, AuthUserDeleteRequest, AuthUserChangePasswordRequest,
+    AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, AuthRoleAddRequest, AuthRoleGetRequest, AuthRoleListRequest,
+    AuthRoleDeleteRequest, AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest,
+    proto::healthpb::HealthCheckRequest, proto::healthpb::HealthListRequest
+}
