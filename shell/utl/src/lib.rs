@@ -4,6 +4,7 @@
 //! Commands that look at a database file open it for reading only, where the original writes to what it hashes. Those that
 //! make or change files do it by jobs of core, and report success only when everything is durable.
 
+mod analyze;
 mod backup;
 mod check;
 mod database;

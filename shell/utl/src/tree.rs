@@ -1,7 +1,7 @@
 //! Every command of the original, and the global flags.
 
 use crate::cli::{COMPLETION, Command, Flag, Program};
-use crate::{backup, check, defrag, hashkv, migrate, preflight, restore, status, verify, version};
+use crate::{analyze, backup, check, defrag, hashkv, migrate, preflight, restore, status, verify, version};
 
 /// `etcdutl`.
 pub(crate) static PROGRAM: Program =
@@ -18,6 +18,7 @@ static ROOT: Command = Command {
             .short('w'),
     ],
     commands: &[
+        analyze::COMMAND,
         backup::COMMAND,
         check::COMMAND,
         COMPLETION,

@@ -1,6 +1,7 @@
 //! Our programs beside real etcd and real clients: `cargo xtask interop`.
 
 mod access;
+mod analyze;
 mod auto_maintenance;
 mod backend_file;
 mod backup;
@@ -51,6 +52,7 @@ mod soak;
 mod tokens;
 mod upkeep;
 mod url_discovery;
+mod usage_report;
 mod v2_api;
 mod v2_cluster;
 mod v2_proxy;
