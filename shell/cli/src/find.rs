@@ -66,7 +66,7 @@ fn first_word(args: &[Vec<u8>], flags: &Flags) -> Option<usize> {
 }
 
 /// Commands that Go lacks, and that would make its prefixes ambiguous: `member re` is `member remove`.
-const NEVER_ABBREVIATED: [&str; 2] = ["replace", "verify"];
+const NEVER_ABBREVIATED: [&str; 3] = ["replace", "top", "verify"];
 
 /// The command of that name, or the only one of which the word is a prefix; listed commands come first.
 fn select(parent: &'static Command, word: &str) -> Option<&'static Command> {

@@ -31,6 +31,7 @@ mod session;
 mod snapshot;
 mod stream;
 mod survey;
+mod usage_report;
 mod watch;
 
 pub use client::{Client, Config};

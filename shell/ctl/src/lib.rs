@@ -29,6 +29,7 @@ mod role;
 mod security;
 mod session;
 mod snapshot;
+mod top;
 mod tree;
 mod txn;
 mod upkeep;

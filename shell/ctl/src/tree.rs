@@ -2,7 +2,7 @@
 
 use crate::{
     alarm, auth, check, compaction, del, downgrade, elect, endpoint, get, lease, lock, make_mirror, member,
-    put, role, snapshot, txn, upkeep, user, version, watch,
+    put, role, snapshot, top, txn, upkeep, user, version, watch,
 };
 use cli::{COMPLETION, Command, Failure, Flag, Invocation, Kind, Program, options, print, warn};
 
@@ -67,6 +67,7 @@ static ROOT: Command = Command {
         Command { group: KEYS, ..put::COMMAND },
         ROLE,
         SNAPSHOT,
+        Command { group: CLUSTER, ..top::COMMAND },
         Command { group: KEYS, ..txn::COMMAND },
         USER,
         Command { group: UTILITY, ..version::COMMAND },
@@ -249,6 +250,8 @@ mod tests {
             ("member re 1", "etcdctl member remove"),
             ("member r 1", "etcdctl member remove"),
             ("ver", "etcdctl version"),
+            ("t", "etcdctl txn"),
+            ("top", "etcdctl top"),
             ("snap stat f", "etcdctl snapshot status"),
             ("snap s f", "etcdctl snapshot save"),
             ("compact 3", "etcdctl compaction"),

@@ -84,7 +84,9 @@ fn without_descriptions(text: &str) -> String {
     let mut kept = String::new();
     let mut describes = false;
     for line in text.lines().filter(|line| {
-        !["analyze ", "backup ", "preflight ", "verify "].iter().any(|own| line.trim_start().starts_with(own))
+        !["analyze ", "backup ", "preflight ", "top ", "verify "]
+            .iter()
+            .any(|own| line.trim_start().starts_with(own))
     }) {
         // A section of prose ends at the next heading.
         let is_heading = !line.is_empty() && !line.starts_with([' ', '\t']);

@@ -1,0 +1,18 @@
+//! The report of a member's load, which Go etcd lacks.
+
+use crate::client::{Client, Method, repeatable};
+use crate::error::Result;
+use bytes::Bytes;
+
+const REPORT: Method = repeatable("/oxetcd.Usage/Report");
+
+impl Client {
+    /// Asks a member who and what loads it. The response is a `usage::report::Report` in JSON.
+    ///
+    /// # Errors
+    /// [`crate::Code::Unimplemented`] from Go etcd. While auth is enabled, the caller needs the root role.
+    pub async fn usage_report(&self) -> Result<Bytes> {
+        // prost's `()` is an empty message, and its `Bytes` a message with bytes in field 1.
+        self.call(REPORT, ()).await
+    }
+}

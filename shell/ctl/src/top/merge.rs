@@ -1,0 +1,429 @@
+//! One overview from the readings of several members. Serialized, it is the output of `-w json`.
+
+use super::reading::{ReadError, Reading};
+use serde::Serialize;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use usage::report::{ClientLoad, LaggingWatcher, Member, PrefixLoad, PrefixSize, Report, SlowRequest};
+
+/// The state of one endpoint.
+#[derive(Clone, Debug)]
+pub(super) struct Sample {
+    /// As given, or all that a discovered member advertises.
+    pub urls: Vec<String>,
+    /// Who responded there last, or is expected to.
+    pub member_id: Option<String>,
+    pub outcome: Outcome,
+    /// The response of this round is outstanding; `outcome` is older.
+    pub is_late: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Outcome {
+    Pending,
+    Read(Reading),
+    Failed(ReadError),
+}
+
+/// The lists of [`Report`], merged, and where they come from.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct Overview {
+    pub time_ms: u64,
+    pub window_seconds: f64,
+    pub endpoints: Vec<EndpointRow>,
+    /// By name.
+    pub members: Vec<MemberRow>,
+    pub largest_prefixes: Vec<PrefixSize>,
+    pub prefixes_revision: i64,
+    pub busiest_prefixes: Vec<PrefixLoad>,
+    pub clients: Vec<ClientRow>,
+    pub slow_requests: Vec<OnMember<SlowRequest>>,
+    pub lagging_watchers: Vec<OnMember<LaggingWatcher>>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct EndpointRow {
+    pub endpoint: String,
+    pub member_id: Option<String>,
+    pub error: Option<String>,
+    #[serde(skip)]
+    pub is_denied: bool,
+    #[serde(skip)]
+    pub is_late: bool,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct MemberRow {
+    #[serde(flatten)]
+    pub member: Member,
+    pub source: Source,
+}
+
+/// Where the figures of a member come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Source {
+    /// Its own report: its clients are in the overview.
+    Report,
+    /// The report of another member.
+    Peer,
+    /// The Status RPC, which has only Raft indexes and sizes.
+    Status,
+    /// There are none, and its endpoint has failed.
+    Unreachable,
+    /// There are none, and it has not been asked or has yet to respond: it is down or runs Go etcd.
+    Unknown,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct ClientRow {
+    #[serde(flatten)]
+    pub load: ClientLoad,
+    /// The names of the members that it uses.
+    pub members: Vec<String>,
+}
+
+/// An item of one member's report.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct OnMember<T> {
+    #[serde(flatten)]
+    pub item: T,
+    /// Its name.
+    pub member: String,
+}
+
+impl Sample {
+    /// Whether this is an endpoint of `member`. One that has never responded is recognized by its address.
+    pub(super) fn is_of(&self, member: &Member) -> bool {
+        fn address(url: &str) -> &str {
+            url.split_once("://").map_or(url, |(_, address)| address)
+        }
+        match &self.member_id {
+            Some(id) => *id == member.id,
+            None => {
+                self.urls.iter().any(|own| member.client_urls.iter().any(|url| address(url) == address(own)))
+            }
+        }
+    }
+
+    fn reading(&self) -> Option<&Reading> {
+        if let Outcome::Read(reading) = &self.outcome { Some(reading) } else { None }
+    }
+
+    fn error(&self) -> Option<&ReadError> {
+        if let Outcome::Failed(error) = &self.outcome { Some(error) } else { None }
+    }
+}
+
+/// The name of `member`, or its ID if it has not started.
+pub(super) fn name_of(member: &Member) -> &str {
+    if member.name.is_empty() { &member.id } else { &member.name }
+}
+
+pub(super) fn merge(samples: &[&Sample]) -> Overview {
+    let readings = best_first(samples);
+    let reports: Vec<&Report> =
+        readings.iter().filter(|reading| !reading.is_status_only).map(|reading| &reading.report).collect();
+    let scanned = reports.iter().max_by_key(|report| report.prefixes_revision);
+    let mut slow_requests = on_members(&reports, |report| &report.slow_requests);
+    slow_requests.sort_by(|a, b| b.item.took_ms.total_cmp(&a.item.took_ms));
+    let mut lagging_watchers = on_members(&reports, |report| &report.lagging_watchers);
+    lagging_watchers.sort_by_key(|row| Reverse(row.item.lag_revisions));
+    let endpoint = |sample: &&Sample| EndpointRow {
+        endpoint: sample.urls.join(","),
+        member_id: sample.member_id.clone(),
+        error: sample.error().map(|error| error.message.clone()),
+        is_denied: sample.error().is_some_and(|error| error.is_denied),
+        is_late: sample.is_late,
+    };
+    Overview {
+        time_ms: reports.iter().map(|report| report.time_ms).max().unwrap_or(0),
+        window_seconds: reports.iter().map(|report| report.window_seconds).fold(0.0, f64::max),
+        endpoints: samples.iter().map(endpoint).collect(),
+        members: members(&readings, samples),
+        largest_prefixes: scanned.map(|report| report.largest_prefixes.clone()).unwrap_or_default(),
+        prefixes_revision: scanned.map_or(0, |report| report.prefixes_revision),
+        busiest_prefixes: busiest_prefixes(&reports),
+        clients: clients(&reports),
+        slow_requests,
+        lagging_watchers,
+    }
+}
+
+/// One reading for each member. The first knows the cluster best: it is current, of the highest term, and the leader's.
+fn best_first<'a>(samples: &[&'a Sample]) -> Vec<&'a Reading> {
+    let mut readings: Vec<_> =
+        samples.iter().filter_map(|sample| Some((sample.is_late, sample.reading()?))).collect();
+    readings.sort_by_key(|(is_late, reading)| {
+        let own = own(&reading.report);
+        let term = own.and_then(|own| own.vitals.as_ref()).map(|vitals| vitals.term);
+        (*is_late, Reverse((term, own.map(|own| own.is_leader), reading.report.members.len())))
+    });
+    let mut seen = BTreeSet::new();
+    readings
+        .into_iter()
+        .map(|(_, reading)| reading)
+        .filter(|reading| seen.insert(&reading.report.member_id))
+        .collect()
+}
+
+fn own(report: &Report) -> Option<&Member> {
+    report.members.iter().find(|member| member.id == report.member_id)
+}
+
+fn reporter(report: &Report) -> String {
+    own(report).map_or(&*report.member_id, name_of).to_owned()
+}
+
+fn members(readings: &[&Reading], samples: &[&Sample]) -> Vec<MemberRow> {
+    let Some(best) = readings.first() else { return Vec::new() };
+    let mut listed = best.report.members.clone();
+    for own in readings.iter().filter_map(|reading| own(&reading.report)) {
+        if listed.iter().all(|member| member.id != own.id) {
+            listed.push(Member { is_leader: false, ..own.clone() });
+        }
+    }
+    let commit_index =
+        best.report.members.iter().filter_map(|member| Some(member.vitals.as_ref()?.commit_index)).max();
+    let row = |mut member: Member| {
+        let measured = |reading: &&Reading| {
+            reading
+                .report
+                .members
+                .iter()
+                .find(|other| other.id == member.id && other.vitals.is_some())
+                .cloned()
+        };
+        let measured = readings.iter().find_map(measured).unwrap_or_default();
+        // A report measures the lag of all its members at one moment. Only the others are compared across readings.
+        member.lag_entries = member.lag_entries.or_else(|| {
+            let vitals = measured.vitals.as_ref()?;
+            let lag = commit_index.unwrap_or(0).max(vitals.commit_index).saturating_sub(vitals.applied_index);
+            Some(lag.max(measured.lag_entries.unwrap_or(0)))
+        });
+        member.vitals = measured.vitals;
+        let has_failed =
+            |sample: &&Sample| sample.is_of(&member) && sample.error().is_some_and(|error| !error.is_denied);
+        let source = match readings.iter().find(|reading| reading.report.member_id == member.id) {
+            Some(reading) if reading.is_status_only => Source::Status,
+            Some(_) => Source::Report,
+            None if member.vitals.is_some() => Source::Peer,
+            None if samples.iter().any(has_failed) => Source::Unreachable,
+            None => Source::Unknown,
+        };
+        MemberRow { member, source }
+    };
+    let mut rows: Vec<_> = listed.into_iter().map(row).collect();
+    rows.sort_by(|a, b| (&a.member.name, &a.member.id).cmp(&(&b.member.name, &b.member.id)));
+    rows
+}
+
+fn on_members<T: Clone>(reports: &[&Report], list: impl Fn(&Report) -> &Vec<T>) -> Vec<OnMember<T>> {
+    let mut rows = Vec::new();
+    for report in reports {
+        rows.extend(
+            list(report).iter().map(|item| OnMember { item: item.clone(), member: reporter(report) }),
+        );
+    }
+    rows
+}
+
+fn busiest_prefixes(reports: &[&Report]) -> Vec<PrefixLoad> {
+    // The member's own order also counts the keys scanned, which the rows lack.
+    if let [report] = reports {
+        return report.busiest_prefixes.clone();
+    }
+    let mut sums = BTreeMap::<&str, PrefixLoad>::new();
+    for load in reports.iter().flat_map(|report| &report.busiest_prefixes) {
+        let sum = sums.entry(&load.prefix).or_default();
+        sum.prefix.clone_from(&load.prefix);
+        sum.reads_per_second += load.reads_per_second;
+        sum.writes_per_second += load.writes_per_second;
+        sum.bytes_per_second += load.bytes_per_second;
+    }
+    let mut rows: Vec<_> = sums.into_values().collect();
+    rows.sort_by(|a, b| prefix_cost(b).total_cmp(&prefix_cost(a)));
+    rows
+}
+
+/// Sums each client over the members. A share is relative to its member, so it is weighted by that member's load: the only
+/// client of an idle member must not outrank the heaviest of a busy one.
+fn clients(reports: &[&Report]) -> Vec<ClientRow> {
+    let weight = |report: &Report| report.clients.iter().map(client_cost).sum::<f64>().max(f64::MIN_POSITIVE);
+    let total: f64 = reports.iter().map(|report| weight(report)).sum();
+    let mut parts = Vec::new();
+    for report in reports {
+        let (part, member) = (weight(report) / total, reporter(report));
+        parts.extend(report.clients.iter().map(|load| (load.share * part, load, member.clone())));
+    }
+    // A client's heaviest part comes first and gives the address and the RPC.
+    parts.sort_by(|a, b| b.0.total_cmp(&a.0));
+    let mut rows = Vec::<ClientRow>::new();
+    let mut positions = BTreeMap::new();
+    for (share, load, member) in parts {
+        let position = *positions.entry(&load.client).or_insert(rows.len());
+        match rows.get_mut(position) {
+            Some(row) => row.add(load, share, member),
+            None => {
+                rows.push(ClientRow { load: ClientLoad { share, ..load.clone() }, members: vec![member] })
+            }
+        }
+    }
+    rows.sort_by(|a, b| b.load.share.total_cmp(&a.load.share));
+    rows
+}
+
+impl ClientRow {
+    fn add(&mut self, load: &ClientLoad, share: f64, member: String) {
+        let sum = &mut self.load;
+        sum.share += share;
+        sum.requests_per_second += load.requests_per_second;
+        sum.rejected_per_second += load.rejected_per_second;
+        sum.received_bytes_per_second += load.received_bytes_per_second;
+        sum.sent_bytes_per_second += load.sent_bytes_per_second;
+        sum.keys_per_second += load.keys_per_second;
+        sum.memory_bytes = sum.memory_bytes.saturating_add(load.memory_bytes);
+        sum.watchers = sum.watchers.saturating_add(load.watchers);
+        self.members.push(member);
+        self.members.sort();
+    }
+}
+
+// Reports have shares but no absolute load. These estimate it from the rates, on the scale of `core/usage/src/cost.rs`.
+
+fn client_cost(load: &ClientLoad) -> f64 {
+    let writes = ["Put", "DeleteRange", "LeaseRevoke"].contains(&&*load.method);
+    let (request, key) = if writes { (WRITE_COST, CHANGED_KEY_COST) } else { (READ_COST, SCANNED_KEY_COST) };
+    load.requests_per_second * request
+        + load.keys_per_second * key
+        + load.rejected_per_second * REJECTION_COST
+        + load.received_bytes_per_second
+        + load.sent_bytes_per_second
+        + load.memory_bytes as f64 * HELD_BYTE_COST
+        + load.watchers as f64 * WATCHER_COST
+}
+
+fn prefix_cost(load: &PrefixLoad) -> f64 {
+    load.reads_per_second * READ_COST + load.writes_per_second * WRITE_COST + load.bytes_per_second
+}
+
+const READ_COST: f64 = 7e3;
+const WRITE_COST: f64 = 20e3;
+const SCANNED_KEY_COST: f64 = 250.0;
+const CHANGED_KEY_COST: f64 = 5e3;
+const REJECTION_COST: f64 = 1e6;
+const HELD_BYTE_COST: f64 = 2.0;
+const WATCHER_COST: f64 = 2e3;
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{client, failed, overview, read, report};
+    use super::*;
+
+    fn sources(overview: &Overview) -> Vec<Source> {
+        overview.members.iter().map(|row| row.source).collect()
+    }
+
+    #[test]
+    fn the_only_client_of_an_idle_member_does_not_outrank_a_heavy_one() {
+        let idle = Report { clients: vec![client("probe", 1.0, 1.0)], ..report(1) };
+        let busy =
+            Report { clients: vec![client("batch", 600.0, 0.6), client("web", 400.0, 0.4)], ..report(2) };
+        let merged = overview(&[read(idle), read(busy)]);
+        let names: Vec<_> = merged.clients.iter().map(|row| &row.load.client).collect();
+        assert_eq!(names, ["batch", "web", "probe"]);
+        assert!((merged.clients.iter().map(|row| row.load.share).sum::<f64>() - 1.0).abs() < 1e-9);
+    }
+
+    #[test]
+    fn a_client_is_summed_over_members_and_a_member_counts_once() {
+        let first =
+            Report { clients: vec![client("batch", 60.0, 0.6), client("web", 40.0, 0.4)], ..report(1) };
+        let txns = ClientLoad { method: "Txn".to_owned(), watchers: u64::MAX, ..client("web", 50.0, 1.0) };
+        let second = Report { clients: vec![txns], ..report(2) };
+        let merged = overview(&[read(first.clone()), read(second), read(first)]);
+        let web = &merged.clients[0];
+        assert_eq!(
+            (&*web.load.client, web.load.requests_per_second, &*web.load.method),
+            ("web", 90.0, "Txn")
+        );
+        assert_eq!(web.members, ["m1", "m2"]);
+        assert_eq!(sources(&merged), [Source::Report, Source::Report, Source::Peer]);
+    }
+
+    #[test]
+    fn lists_are_merged_and_sorted() {
+        let with_lists = |number: u32| {
+            let mut report = report(number);
+            let busy = |prefix: &str, reads| PrefixLoad {
+                prefix: prefix.to_owned(),
+                reads_per_second: reads,
+                ..Default::default()
+            };
+            report.busiest_prefixes =
+                vec![busy(&format!("/{number}/"), 10.0 + f64::from(number)), busy("/both/", 7.0)];
+            report.largest_prefixes = vec![PrefixSize { keys: number.into(), ..Default::default() }];
+            report.prefixes_revision = number.into();
+            report.slow_requests = vec![SlowRequest { took_ms: number.into(), ..Default::default() }];
+            report.lagging_watchers =
+                vec![LaggingWatcher { lag_revisions: number.into(), ..Default::default() }];
+            read(report)
+        };
+        let merged = overview(&[with_lists(1), with_lists(3), with_lists(2)]);
+        let busiest: Vec<_> =
+            merged.busiest_prefixes.iter().map(|load| (&*load.prefix, load.reads_per_second)).collect();
+        assert_eq!(busiest, [("/both/", 21.0), ("/3/", 13.0), ("/2/", 12.0), ("/1/", 11.0)]);
+        assert_eq!((merged.prefixes_revision, merged.largest_prefixes[0].keys), (3, 3));
+        assert!(merged.slow_requests.iter().map(|row| &row.member).eq(["m3", "m2", "m1"]));
+        assert!(merged.lagging_watchers.iter().map(|row| &row.member).eq(["m3", "m2", "m1"]));
+    }
+
+    #[test]
+    fn a_deposed_or_late_leader_is_not_believed() {
+        let elected = |term| {
+            let mut report = report(2);
+            report.members.iter_mut().for_each(|member| member.is_leader = member.name == "m2");
+            report.members[1].vitals.as_mut().unwrap().term = term;
+            read(report)
+        };
+        for samples in
+            [[read(report(1)), elected(3)], [Sample { is_late: true, ..read(report(1)) }, elected(2)]]
+        {
+            assert!(
+                overview(&samples).members.iter().map(|row| row.member.is_leader).eq([false, true, false])
+            );
+        }
+    }
+
+    #[test]
+    fn members_without_vitals_are_filled_in_or_marked() {
+        let (mut leader, mut go) = (report(1), report(2));
+        for member in &mut leader.members[1..] {
+            (member.vitals, member.lag_entries) = (None, None);
+        }
+        assert_eq!(
+            sources(&overview(&[read(leader.clone())])),
+            [Source::Report, Source::Unknown, Source::Unknown]
+        );
+        go.members.truncate(2);
+        let vitals = go.members[1].vitals.as_mut().unwrap();
+        (vitals.commit_index, vitals.applied_index) = (95, 93);
+        let go = Sample {
+            outcome: Outcome::Read(Reading { report: go, is_status_only: true }),
+            ..read(report(2))
+        };
+        let merged = overview(&[go, failed("m3:2379", "connection refused"), read(leader)]);
+        assert_eq!(sources(&merged), [Source::Report, Source::Status, Source::Unreachable]);
+        assert!(merged.members.iter().map(|row| row.member.lag_entries).eq([Some(0), Some(7), None]));
+    }
+
+    #[test]
+    fn the_json_reads_as_a_report() {
+        let one = Report { clients: vec![client("batch", 6.0, 0.75), client("web", 2.0, 0.25)], ..report(1) };
+        let json = serde_json::to_vec(&overview(&[read(one.clone())])).unwrap();
+        assert_eq!(
+            serde_json::from_slice::<Report>(&json).unwrap(),
+            Report { member_id: String::new(), ..one }
+        );
+    }
+}

@@ -1,0 +1,312 @@
+//! An overview as tables of text, for the live view and for `--once`.
+
+use super::merge::{MemberRow, Overview, Source, name_of};
+use super::text::{milliseconds, number, percent};
+use cli::format::size_text;
+
+/// One table.
+pub(super) struct Panel {
+    pub title: &'static str,
+    /// Shown in place of the rows if there are none.
+    pub if_empty: &'static str,
+    pub columns: &'static [Column],
+    pub rows: Vec<Vec<Cell>>,
+}
+
+pub(super) struct Column {
+    pub header: &'static str,
+    /// Aligned right and never shortened.
+    pub is_number: bool,
+    /// A narrow panel drops the columns of the highest rank first, and never those of rank 0.
+    pub rank: u8,
+}
+
+pub(super) struct Cell {
+    pub text: String,
+    pub tone: Tone,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Tone {
+    Plain,
+    Good,
+    Warning,
+    Bad,
+}
+
+pub(super) const PANEL_COUNT: usize = 6;
+
+pub(super) fn panels(overview: &Overview) -> [Panel; PANEL_COUNT] {
+    let has_reports = overview.members.iter().any(|row| row.source == Source::Report);
+    let panel = |title, if_empty, columns, rows| Panel {
+        title,
+        if_empty: if has_reports { if_empty } else { "no data" },
+        columns,
+        rows,
+    };
+    let no_prefixes =
+        if overview.prefixes_revision == 0 { "the first scan is in progress" } else { "no keys" };
+    [
+        panel("Members", "no data", MEMBERS, overview.members.iter().map(member).collect()),
+        panel("Heaviest clients", "no recent requests", CLIENTS, clients(overview)),
+        panel("Largest prefixes", no_prefixes, LARGEST, largest(overview)),
+        panel("Busiest prefixes", "no recent requests for keys", BUSIEST, busiest(overview)),
+        panel("Slow requests", "none", SLOW, slow(overview)),
+        panel("Lagging watchers", "none", LAGGING, lagging(overview)),
+    ]
+}
+
+/// Whose clients the overview shows; `remedy` tells how to see the others.
+pub(super) fn scope(overview: &Overview, remedy: &str) -> String {
+    let reporting = overview.members.iter().filter(|row| row.source == Source::Report);
+    let names: Vec<_> = reporting.map(|row| name_of(&row.member)).collect();
+    let (count, total) = (names.len(), overview.members.len());
+    let is_unasked = |row: &MemberRow| {
+        matches!(row.source, Source::Peer | Source::Unknown)
+            && overview.endpoints.iter().all(|endpoint| endpoint.member_id.as_ref() != Some(&row.member.id))
+    };
+    let scope = match count {
+        0 if total == 0 => "No member has responded".to_owned(),
+        0 => "No clients shown: Go etcd does not report them".to_owned(),
+        1 if total == 1 => format!("Clients of {}", names[0]),
+        _ if count == total => format!("Clients of all {total} members"),
+        _ => format!("Clients of {} only ({count} of {total} members)", names.join(", ")),
+    };
+    if overview.members.iter().any(is_unasked) { format!("{scope}; {remedy}") } else { scope }
+}
+
+const fn text(header: &'static str, rank: u8) -> Column {
+    Column { header, is_number: false, rank }
+}
+
+const fn figure(header: &'static str, rank: u8) -> Column {
+    Column { header, is_number: true, rank }
+}
+
+const MEMBERS: &[Column] = &[
+    text("NAME", 0),
+    text("ID", 9),
+    text("ROLE", 1),
+    figure("LAG", 2),
+    figure("FSYNC P50", 8),
+    figure("FSYNC P99", 3),
+    figure("DB", 6),
+    figure("QUOTA", 3),
+    figure("MEMORY", 6),
+    figure("BUDGET", 3),
+    figure("REQ/S", 4),
+    figure("REJ/S", 5),
+    figure("WATCHERS", 7),
+    text("STATE", 0),
+];
+
+fn member(row: &MemberRow) -> Vec<Cell> {
+    let member = &row.member;
+    let role = match (member.is_leader, member.is_learner) {
+        (true, _) => toned("leader".to_owned(), Tone::Good),
+        (_, true) => plain("learner"),
+        _ => plain("follower"),
+    };
+    let vitals = member.vitals.as_ref();
+    let reported = vitals.filter(|_| row.source != Source::Status);
+    let latency = |ms: f64| graded(milliseconds(ms), ms, FSYNC_LIMITS_MS);
+    let figures = [
+        member.lag_entries.map(|lag| graded(number(lag as f64), lag as f64, LAG_LIMITS)),
+        reported.and_then(|vitals| vitals.fsync_p50_ms).map(latency),
+        reported.and_then(|vitals| vitals.fsync_p99_ms).map(latency),
+        vitals.map(|vitals| size(vitals.db_bytes)),
+        vitals.and_then(|vitals| used(vitals.db_bytes, vitals.quota_bytes)),
+        reported.map(|vitals| size(vitals.memory_used_bytes)),
+        reported.and_then(|vitals| used(vitals.memory_used_bytes, vitals.memory_budget_bytes)),
+        reported.map(|vitals| rate(vitals.requests_per_second)),
+        reported.map(|vitals| rejections(vitals.rejected_per_second)),
+        reported.map(|vitals| count(vitals.watchers)),
+    ];
+    let mut cells = vec![plain(name_of(member)), plain(&member.id), role];
+    cells.extend(figures.map(|cell| cell.unwrap_or_else(|| plain("-"))));
+    cells.push(state(row));
+    cells
+}
+
+fn state(row: &MemberRow) -> Cell {
+    let (word, tone) = match row.source {
+        Source::Report | Source::Peer => ("ok", Tone::Good),
+        Source::Status => ("status only", Tone::Plain),
+        Source::Unreachable => ("unreachable", Tone::Bad),
+        Source::Unknown => ("no data", Tone::Warning),
+    };
+    let alarms = row.member.alarms.join(",");
+    match row.source {
+        _ if alarms.is_empty() => toned(word.to_owned(), tone),
+        Source::Unreachable => toned(format!("{word},{alarms}"), Tone::Bad),
+        _ => toned(alarms, Tone::Bad),
+    }
+}
+
+const CLIENTS: &[Column] = &[
+    text("CLIENT", 0),
+    figure("SHARE", 0),
+    figure("REQ/S", 1),
+    figure("REJ/S", 3),
+    figure("KEYS/S", 4),
+    figure("IN/S", 5),
+    figure("OUT/S", 2),
+    figure("MEMORY", 3),
+    figure("WATCHERS", 7),
+    text("RPC", 6),
+    text("ADDRESS", 8),
+    text("MEMBERS", 9),
+];
+
+fn clients(overview: &Overview) -> Vec<Vec<Cell>> {
+    rows(&overview.clients, |row| {
+        let load = &row.load;
+        vec![
+            plain(&load.client),
+            plain(&percent(load.share)),
+            rate(load.requests_per_second),
+            rejections(load.rejected_per_second),
+            rate(load.keys_per_second),
+            size(load.received_bytes_per_second as u64),
+            size(load.sent_bytes_per_second as u64),
+            size(load.memory_bytes),
+            count(load.watchers),
+            plain(&load.method),
+            plain(&load.address),
+            plain(&row.members.join(",")),
+        ]
+    })
+}
+
+const LARGEST: &[Column] = &[text("PREFIX", 0), figure("KEYS", 1), figure("SIZE", 0)];
+
+fn largest(overview: &Overview) -> Vec<Vec<Cell>> {
+    rows(&overview.largest_prefixes, |row| vec![plain(&row.prefix), count(row.keys), size(row.bytes)])
+}
+
+const BUSIEST: &[Column] =
+    &[text("PREFIX", 0), figure("READ/S", 0), figure("WRITE/S", 1), figure("BYTES/S", 2)];
+
+fn busiest(overview: &Overview) -> Vec<Vec<Cell>> {
+    rows(&overview.busiest_prefixes, |row| {
+        let bytes = size(row.bytes_per_second as u64);
+        vec![plain(&row.prefix), rate(row.reads_per_second), rate(row.writes_per_second), bytes]
+    })
+}
+
+const SLOW: &[Column] = &[
+    text("CLIENT", 0),
+    text("RPC", 1),
+    text("KEY", 2),
+    figure("TOOK", 0),
+    figure("RESPONSE", 4),
+    figure("AGE", 3),
+    text("MEMBER", 5),
+];
+
+fn slow(overview: &Overview) -> Vec<Vec<Cell>> {
+    rows(&overview.slow_requests, |row| {
+        let request = &row.item;
+        let age_seconds = overview.time_ms.saturating_sub(request.time_ms) / 1000;
+        vec![
+            plain(&request.client),
+            plain(&request.method),
+            plain(&request.key),
+            plain(&milliseconds(request.took_ms)),
+            size(request.response_bytes),
+            plain(&format!("{}s", number(age_seconds as f64))),
+            plain(&row.member),
+        ]
+    })
+}
+
+const LAGGING: &[Column] =
+    &[text("CLIENT", 0), text("KEY", 1), figure("WATCHERS", 2), figure("REVISIONS", 0), text("MEMBER", 3)];
+
+fn lagging(overview: &Overview) -> Vec<Vec<Cell>> {
+    rows(&overview.lagging_watchers, |row| {
+        let stream = &row.item;
+        vec![
+            plain(&stream.client),
+            plain(&stream.key),
+            count(stream.watchers),
+            count(stream.lag_revisions),
+            plain(&row.member),
+        ]
+    })
+}
+
+fn rows<T>(items: &[T], cells: impl Fn(&T) -> Vec<Cell>) -> Vec<Vec<Cell>> {
+    items.iter().map(cells).collect()
+}
+
+fn toned(text: String, tone: Tone) -> Cell {
+    Cell { text, tone }
+}
+
+fn plain(text: &str) -> Cell {
+    toned(text.to_owned(), Tone::Plain)
+}
+
+fn size(bytes: u64) -> Cell {
+    toned(size_text(bytes), Tone::Plain)
+}
+
+fn count(value: u64) -> Cell {
+    rate(value as f64)
+}
+
+fn rate(value: f64) -> Cell {
+    toned(number(value), Tone::Plain)
+}
+
+fn rejections(per_second: f64) -> Cell {
+    toned(number(per_second), if per_second > 0.0 { Tone::Warning } else { Tone::Plain })
+}
+
+/// `None` without a limit.
+fn used(bytes: u64, limit_bytes: u64) -> Option<Cell> {
+    let part = (limit_bytes > 0).then(|| bytes as f64 / limit_bytes as f64)?;
+    Some(graded(percent(part), part, USE_LIMITS))
+}
+
+fn graded(text: String, value: f64, [warning, bad]: [f64; 2]) -> Cell {
+    let tone = match value {
+        _ if value >= bad => Tone::Bad,
+        _ if value >= warning => Tone::Warning,
+        _ => Tone::Plain,
+    };
+    toned(text, tone)
+}
+
+// From where a figure is a warning, and from where it is bad. The dashboard has the same limits.
+const FSYNC_LIMITS_MS: [f64; 2] = [10.0, 100.0];
+const LAG_LIMITS: [f64; 2] = [1000.0, 5000.0];
+const USE_LIMITS: [f64; 2] = [0.8, 0.95];
+
+#[cfg(test)]
+mod tests {
+    use super::super::fixtures::{loaded, overview, read, report};
+    use super::*;
+
+    #[test]
+    fn every_row_has_a_cell_for_each_column() {
+        for panel in panels(&overview(&[read(loaded("a"))])) {
+            assert!(
+                !panel.rows.is_empty() && panel.rows.iter().all(|row| row.len() == panel.columns.len()),
+                "{}",
+                panel.title
+            );
+        }
+    }
+
+    #[test]
+    fn the_scope_names_the_members_whose_clients_are_shown() {
+        let scope_of = |count| {
+            scope(&overview(&(1..=count).map(|number| read(report(number))).collect::<Vec<_>>()), "remedy")
+        };
+        assert_eq!(scope_of(0), "No member has responded");
+        assert_eq!(scope_of(2), "Clients of m1, m2 only (2 of 3 members); remedy");
+        assert_eq!(scope_of(3), "Clients of all 3 members");
+    }
+}

@@ -1,0 +1,163 @@
+//! What one endpoint says about its load. All strings are made printable here, as they arrive.
+
+use super::text::printable;
+use client::{Client, Code};
+use proto::etcdserverpb as pb;
+use serde_json::Value;
+use usage::report::{Member, Report, Vitals};
+
+/// One response of an endpoint.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Reading {
+    pub report: Report,
+    /// The member lacks the report RPC, as Go etcd does: `report` has only what the Status RPC tells.
+    pub is_status_only: bool,
+}
+
+/// Why an endpoint gave no [`Reading`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct ReadError {
+    pub message: String,
+    pub is_denied: bool,
+}
+
+impl ReadError {
+    pub(super) fn new(message: &str) -> Self {
+        Self { message: printable(message), is_denied: false }
+    }
+}
+
+impl From<client::Error> for ReadError {
+    fn from(error: client::Error) -> Self {
+        if !error.is_access_denied() {
+            return Self::new(&error.to_string());
+        }
+        let message = format!("{error}; top needs the root role (--user, --auth-jwt-token or --cert)");
+        Self { is_denied: true, ..Self::new(&message) }
+    }
+}
+
+impl From<serde_json::Error> for ReadError {
+    fn from(error: serde_json::Error) -> Self {
+        Self::new(&format!("malformed report: {error}"))
+    }
+}
+
+/// Asks for the report, or for the status if the member has none.
+pub(super) async fn read(client: &Client) -> Result<Reading, ReadError> {
+    match client.usage_report().await {
+        Ok(json) => Ok(Reading { report: parse(&json)?, is_status_only: false }),
+        Err(client::Error::Status { code: Code::Unimplemented, .. }) => {
+            let status = client.status().await?;
+            // A learner rejects this RPC, and is then shown by its ID.
+            let list = client.member_list(pb::MemberListRequest { linearizable: false }).await;
+            let report = from_status(&status, list.map(|list| list.members).unwrap_or_default());
+            Ok(Reading { report: sanitized(serde_json::to_value(report)?)?, is_status_only: true })
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The report in `json`.
+pub(super) fn parse(json: &[u8]) -> serde_json::Result<Report> {
+    sanitized(serde_json::from_slice(json)?)
+}
+
+/// Works on the JSON tree, so that no field can be forgotten. The parser bounds its depth.
+fn sanitized(mut report: Value) -> serde_json::Result<Report> {
+    fn sanitize(value: &mut Value) {
+        match value {
+            Value::String(text) => *text = printable(text),
+            Value::Array(items) => {
+                items.truncate(LIST_ITEMS_MAX);
+                items.iter_mut().for_each(sanitize);
+            }
+            Value::Object(fields) => fields.values_mut().for_each(sanitize),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+    sanitize(&mut report);
+    serde_json::from_value(report)
+}
+
+fn from_status(status: &pb::StatusResponse, mut listed: Vec<pb::Member>) -> Report {
+    let header = status.header.unwrap_or_default();
+    if listed.iter().all(|member| member.id != header.member_id) {
+        listed.push(pb::Member { id: header.member_id, is_learner: status.is_learner, ..Default::default() });
+    }
+    let size = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
+    let vitals = Vitals {
+        term: status.raft_term,
+        commit_index: status.raft_index,
+        applied_index: status.raft_applied_index,
+        revision: header.revision,
+        db_bytes: size(status.db_size),
+        db_in_use_bytes: size(status.db_size_in_use),
+        quota_bytes: size(status.db_size_quota),
+        ..Vitals::default()
+    };
+    let member = |member: pb::Member| Member {
+        id: format!("{:x}", member.id),
+        name: member.name,
+        client_urls: member.client_ur_ls,
+        is_leader: member.id == status.leader,
+        is_learner: member.is_learner,
+        alarms: status.errors.iter().filter_map(|error| alarm_of(error, member.id)).collect(),
+        lag_entries: None,
+        vitals: (member.id == header.member_id).then(|| vitals.clone()),
+    };
+    let members = listed.into_iter().map(member).collect();
+    Report { member_id: format!("{:x}", header.member_id), members, ..Report::default() }
+}
+
+/// The alarm in a Status error such as `memberID:42 alarm:NOSPACE`, if it is that member's.
+fn alarm_of(error: &str, member: u64) -> Option<String> {
+    let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
+    field("alarm:")
+        .filter(|_| field("memberID:").and_then(|id| id.parse().ok()) == Some(member))
+        .map(str::to_owned)
+}
+
+/// Far more than a member sends.
+const LIST_ITEMS_MAX: usize = 1000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_string_of_a_report_is_escaped_and_unknown_fields_are_skipped() {
+        let json = br#"{"members":[{"name":"a\u001b","client_urls":["\u009b"],"alarms":["\n"]}],"later":1}"#;
+        let member = parse(json).unwrap().members.remove(0);
+        assert_eq!(
+            [&member.name, &member.client_urls[0], &member.alarms[0]],
+            [r"a\x1b", r"\xc2\x9b", r"\x0a"]
+        );
+    }
+
+    #[test]
+    fn errors_are_escaped() {
+        let error = client::Error::Status { code: Code::Internal, message: "etcdserver: \x1b[2J".to_owned() };
+        assert_eq!(ReadError::from(error).message, r"etcdserver: \x1b[2J");
+        assert!(
+            ReadError::from(parse(b"{\"members\":7}").unwrap_err()).message.starts_with("malformed report")
+        );
+    }
+
+    #[test]
+    fn a_status_gives_roles_alarms_and_its_own_vitals() {
+        let status = pb::StatusResponse {
+            header: Some(pb::ResponseHeader { member_id: 26, ..Default::default() }),
+            leader: 27,
+            db_size: 4096,
+            is_learner: true,
+            errors: vec!["etcdserver: no leader".to_owned(), "memberID:27  alarm:NOSPACE ".to_owned()],
+            ..Default::default()
+        };
+        let report = from_status(&status, vec![pb::Member { id: 27, ..Default::default() }]);
+        let [leader, own] = &report.members[..] else { panic!("{report:?}") };
+        assert!(leader.is_leader && leader.alarms == ["NOSPACE"] && leader.vitals.is_none());
+        assert!(own.id == "1a" && report.member_id == "1a" && own.is_learner && own.alarms.is_empty());
+        assert_eq!(own.vitals.as_ref().unwrap().db_bytes, 4096);
+    }
+}
