@@ -55,6 +55,8 @@ pub struct Extensions {
     pub(crate) batch_interval: Option<Duration>,
     /// `--slow-disk-transfer=false`.
     pub(crate) disables_slow_disk_transfer: bool,
+    /// `--enable-dashboard`.
+    pub(crate) enables_dashboard: bool,
     /// `--enable-v2` on the v2 store.
     pub(crate) enables_v2: bool,
     /// `--enable-v2` on the v3 store, with the prefix of `--experimental-enable-v2v3`.
@@ -77,6 +79,7 @@ impl Extensions {
             client_limits: crate::overload::ClientLimits::of(config)?,
             batch_interval: Some(config.settings.duration("batch-interval").as_duration()),
             disables_slow_disk_transfer: !config.settings.bool("slow-disk-transfer"),
+            enables_dashboard: config.settings.bool("enable-dashboard"),
             enables_v2: serves_v2 && prefix.is_empty(),
             v2v3_prefix: (serves_v2 && !prefix.is_empty()).then(|| prefix.into_encoded_bytes()),
         })

@@ -240,6 +240,9 @@ fn announce_ready(config: &Config, running: &Running) {
     if config.settings.bool("enable-pprof") {
         tracing::info!(path = "/debug/pprof", "pprof is enabled");
     }
+    if config.settings.bool("enable-dashboard") {
+        tracing::info!(path = "/dashboard", "dashboard is enabled");
+    }
     let urls: Vec<_> = config.advertise_client_urls.iter().map(config::Url::as_str).collect();
     tracing::info!(
         "local-member-id" = %running.info().member,

@@ -258,6 +258,9 @@ fn site(settings: etcdhttp::SiteSettings, extensions: &Extensions, member: &Memb
     } else if extensions.enables_v2 {
         site.serve_v2(member.logins.are_by_certificate());
     }
+    if extensions.enables_dashboard {
+        site.serve_dashboard();
+    }
     Arc::new(site)
 }
 

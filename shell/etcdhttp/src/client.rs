@@ -1,5 +1,6 @@
 //! The listeners for clients and for metrics.
 
+use crate::dashboard;
 use crate::health::{Checkup, health};
 use crate::profiles::{profiles, traces};
 use crate::prometheus;
@@ -24,6 +25,10 @@ pub async fn handle(
     let settings = &site.settings;
     if let Some(refusal) = settings.hosts.refuse(request.uri(), request.headers(), &connection.peer) {
         return refusal;
+    }
+    // Before CORS: no other origin may read it, whatever `--cors` allows.
+    if site.has_dashboard && dashboard::serves(request.uri().path()) {
+        return Box::pin(dashboard::handle(&request, &connection, &local)).await;
     }
     if settings.cors.refuses(request.headers()) {
         return text_error(403, "origin not allowed; add it to --cors");

@@ -5,6 +5,7 @@
 
 mod client;
 mod cors;
+mod dashboard;
 mod health;
 mod hosts;
 mod pages;

@@ -48,12 +48,18 @@ pub struct Site {
     pub(crate) counts: Mutex<Counts>,
     pub(crate) v2: Option<v2http::Api>,
     pub(crate) v2v3_prefix: Option<bytes::Bytes>,
+    pub(crate) has_dashboard: bool,
 }
 
 impl Site {
     /// The site of a member that was started with `settings`.
     pub fn new(settings: SiteSettings) -> Self {
-        Self { settings, counts: Mutex::default(), v2: None, v2v3_prefix: None }
+        Self { settings, counts: Mutex::default(), v2: None, v2v3_prefix: None, has_dashboard: false }
+    }
+
+    /// Serves `/dashboard`.
+    pub fn serve_dashboard(&mut self) {
+        self.has_dashboard = true;
     }
 
     /// Serves the v2 API from the v3 keys under `prefix`. As in Go, a client certificate then names no user.

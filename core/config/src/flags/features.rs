@@ -93,6 +93,13 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     Flag::new(
         Section::Own,
+        "enable-dashboard",
+        Kind::Bool,
+        "false",
+        "Serve a read-only web page of members, clients and prefixes at /dashboard on the client URLs.",
+    ),
+    Flag::new(
+        Section::Own,
         "auto-rejoin",
         Kind::Bool,
         "false",

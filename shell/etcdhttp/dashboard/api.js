@@ -1,0 +1,123 @@
+// The member's HTTP API. The types are those of core/usage/src/report.rs.
+
+/**
+ * @typedef {object} Report
+ * @property {string} member_id
+ * @property {number} time_ms
+ * @property {number} window_seconds
+ * @property {Member[]} members
+ * @property {PrefixSize[]} largest_prefixes
+ * @property {number} prefixes_revision
+ * @property {PrefixLoad[]} busiest_prefixes
+ * @property {ClientLoad[]} clients
+ * @property {SlowRequest[]} slow_requests
+ * @property {LaggingWatcher[]} lagging_watchers
+ */
+
+/**
+ * @typedef {object} Member
+ * @property {string} id
+ * @property {string} name
+ * @property {string[]} client_urls
+ * @property {boolean} is_leader
+ * @property {boolean} is_learner
+ * @property {string[]} alarms
+ * @property {number | null} lag_entries
+ * @property {Vitals | null} vitals
+ */
+
+/**
+ * @typedef {object} Vitals
+ * @property {number} term
+ * @property {number} revision
+ * @property {number | null} fsync_p50_ms
+ * @property {number | null} fsync_p99_ms
+ * @property {number} db_bytes
+ * @property {number} quota_bytes
+ * @property {number} memory_used_bytes
+ * @property {number} memory_budget_bytes
+ * @property {number} requests_per_second
+ * @property {number} rejected_per_second
+ * @property {number} watchers
+ * @property {number} leases
+ */
+
+/**
+ * @typedef {object} ClientLoad
+ * @property {string} client
+ * @property {string} address
+ * @property {string} method
+ * @property {number} requests_per_second
+ * @property {number} rejected_per_second
+ * @property {number} received_bytes_per_second
+ * @property {number} sent_bytes_per_second
+ * @property {number} keys_per_second
+ * @property {number} memory_bytes
+ * @property {number} watchers
+ * @property {number} share
+ */
+
+/**
+ * @typedef {object} SlowRequest
+ * @property {number} time_ms
+ * @property {string} client
+ * @property {string} method
+ * @property {string} key
+ * @property {number} took_ms
+ * @property {number} response_bytes
+ */
+
+/** @typedef {{prefix: string, keys: number, bytes: number}} PrefixSize */
+/** @typedef {{prefix: string, reads_per_second: number, writes_per_second: number, bytes_per_second: number}} PrefixLoad */
+/** @typedef {{client: string, key: string, watchers: number, lag_revisions: number}} LaggingWatcher */
+
+const TIMEOUT_MS = 8000;
+
+/** A request that failed. */
+export class ApiError extends Error {
+  /**
+   * @param {number} status The HTTP status, or 0 if there was no response.
+   * @param {string} message
+   */
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/**
+ * @param {string} token Empty without a login.
+ * @returns {Promise<Report | ApiError>}
+ */
+export function fetchReport(token) {
+  return get("report", token ? { authorization: `Bearer ${token}` } : {});
+}
+
+/**
+ * @param {string} user
+ * @param {string} password
+ * @returns {Promise<{token: string} | ApiError>}
+ */
+export function fetchToken(user, password) {
+  const bytes = new TextEncoder().encode(`${user.replaceAll("%", "%25").replaceAll(":", "%3A")}:${password}`);
+  return get("token", { authorization: `Basic ${btoa(String.fromCharCode(...bytes))}` });
+}
+
+/**
+ * @template T
+ * @param {string} name
+ * @param {Record<string, string>} headers
+ * @returns {Promise<T | ApiError>}
+ */
+async function get(name, headers) {
+  try {
+    const response = await fetch(new URL(name, import.meta.url), { headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    if (response.ok) return await response.json();
+    // A proxy's error is not JSON.
+    const body = await response.json().catch(() => null);
+    return new ApiError(response.status, String(body?.error ?? `HTTP status ${response.status}`));
+  } catch (error) {
+    const isTimeout = error instanceof DOMException && error.name === "TimeoutError";
+    return new ApiError(0, isTimeout ? "the member did not respond in time" : "the member cannot be reached");
+  }
+}

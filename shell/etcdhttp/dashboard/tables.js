@@ -1,0 +1,203 @@
+// The tables of the page.
+
+/** @import { Member, Report, Vitals } from "./api.js" */
+import { byId, element, replace } from "./dom.js";
+import { bytes, clock, colorOf, milliseconds, nameOf, number, percent } from "./format.js";
+
+/**
+ * A header, the CSS class of the column, and the content of a cell.
+ *
+ * @template Row
+ * @typedef {[string, "name" | "text" | "figure", (row: Row) => string | HTMLElement]} Column
+ */
+
+/** @typedef {[warning: number, bad: number]} Limits The same as in `etcdctl top`. */
+/** @type {Limits} */
+const FSYNC_LIMITS_MS = [10, 100];
+/** @type {Limits} */
+const LAG_LIMITS = [1000, 5000];
+/** @type {Limits} */
+const USE_LIMITS = [0.8, 0.95];
+const MISSING = "–";
+
+/**
+ * @param {Report} report
+ * @param {string} own The name of the reporting member.
+ */
+export function showTables(report, own) {
+  const recent = `on ${own}, last ${report.window_seconds.toFixed(0)} s`;
+  const isScanned = report.prefixes_revision > 0;
+  byId("clients-scope").textContent = report.members.length > 1 ? `${recent}; each member lists its own` : recent;
+  byId("largest-scope").textContent = isScanned ? `at revision ${report.prefixes_revision}` : "";
+  byId("busiest-scope").textContent = recent;
+  byId("slow-scope").textContent = `on ${own}`;
+  byId("lagging-scope").textContent = `on ${own}`;
+
+  showMembers(report);
+  table("clients", report.clients, "No recent requests.", [
+    ["Client", "name", (row) => row.client],
+    ["Share of load", "text", (row) => bar(row.share, percent(row.share))],
+    ["Requests/s", "figure", (row) => number(row.requests_per_second)],
+    ["Rejected/s", "figure", (row) => rejections(row.rejected_per_second)],
+    ["Keys/s", "figure", (row) => number(row.keys_per_second)],
+    ["In/s", "figure", (row) => bytes(row.received_bytes_per_second)],
+    ["Out/s", "figure", (row) => bytes(row.sent_bytes_per_second)],
+    ["Memory", "figure", (row) => bytes(row.memory_bytes)],
+    ["Watchers", "figure", (row) => number(row.watchers)],
+    ["Heaviest RPC", "text", (row) => row.method],
+    ["From", "text", (row) => row.address],
+  ]);
+  const largest = report.largest_prefixes[0]?.bytes || 1;
+  table("largest", report.largest_prefixes, isScanned ? "No keys." : "The first scan is in progress.", [
+    ["Prefix", "name", (row) => row.prefix],
+    ["Keys", "figure", (row) => number(row.keys)],
+    ["Size", "text", (row) => bar(row.bytes / largest, bytes(row.bytes))],
+  ]);
+  table("busiest", report.busiest_prefixes, "No recent requests for keys.", [
+    ["Prefix", "name", (row) => row.prefix],
+    ["Reads/s", "figure", (row) => number(row.reads_per_second)],
+    ["Writes/s", "figure", (row) => number(row.writes_per_second)],
+    ["Bytes/s", "figure", (row) => bytes(row.bytes_per_second)],
+  ]);
+  table("slow", report.slow_requests, "No slow requests.", [
+    ["Client", "name", (row) => row.client],
+    ["RPC", "text", (row) => row.method],
+    ["Key", "name", (row) => row.key],
+    ["Took", "figure", (row) => milliseconds(row.took_ms)],
+    ["Response", "figure", (row) => bytes(row.response_bytes)],
+    ["At", "figure", (row) => clock(row.time_ms)],
+  ]);
+  table("lagging", report.lagging_watchers, "No watcher is behind.", [
+    ["Client", "name", (row) => row.client],
+    ["Key", "name", (row) => row.key],
+    ["Watchers", "figure", (row) => number(row.watchers)],
+    ["Revisions behind", "figure", (row) => number(row.lag_revisions)],
+  ]);
+}
+
+/** @param {Report} report */
+function showMembers(report) {
+  /** @type {(cell: (vitals: Vitals) => string | HTMLElement) => (member: Member) => string | HTMLElement} */
+  const vital = (cell) => (member) => (member.vitals ? cell(member.vitals) : MISSING);
+  table("members", report.members, "No members.", [
+    ["Member", "text", (member) => memberName(member, report)],
+    ["Role", "text", role],
+    ["State", "text", state],
+    ["Lag", "figure", (member) => graded(member.lag_entries, number, LAG_LIMITS)],
+    ["fsync p50", "figure", vital((vitals) => graded(vitals.fsync_p50_ms, milliseconds, FSYNC_LIMITS_MS))],
+    ["fsync p99", "figure", vital((vitals) => graded(vitals.fsync_p99_ms, milliseconds, FSYNC_LIMITS_MS))],
+    ["Requests/s", "figure", vital((vitals) => number(vitals.requests_per_second))],
+    ["Rejected/s", "figure", vital((vitals) => rejections(vitals.rejected_per_second))],
+    ["Watchers", "figure", vital((vitals) => number(vitals.watchers))],
+    ["Memory budget", "text", vital((vitals) => used(vitals.memory_used_bytes, vitals.memory_budget_bytes))],
+    ["Database quota", "text", vital((vitals) => used(vitals.db_bytes, vitals.quota_bytes))],
+  ]);
+}
+
+/**
+ * @param {Member} member
+ * @param {Report} report
+ */
+function memberName(member, report) {
+  const isOwn = member.id === report.member_id;
+  const url = isOwn ? undefined : dashboardOf(member);
+  const name = url ? Object.assign(element("a", "", nameOf(member)), { href: url }) : element("b", "", nameOf(member));
+  const dot = element("span", `dot ${colorOf(report.members.indexOf(member))}`);
+  const cell = element("span", "member", [dot, name, element("small", "", isOwn ? "this member" : "")]);
+  cell.title = `ID ${member.id}`;
+  return cell;
+}
+
+/**
+ * The page of `member`, if it has an HTTP or HTTPS URL. Members choose their URLs, so other schemes must not become links.
+ *
+ * @param {Member} member
+ */
+function dashboardOf(member) {
+  for (const text of member.client_urls) {
+    try {
+      const url = new URL(text);
+      if (url.protocol === "http:" || url.protocol === "https:") return `${url.origin}/dashboard`;
+    } catch {
+      // The next one may be a URL.
+    }
+  }
+  return undefined;
+}
+
+/** @param {Member} member */
+function role(member) {
+  if (member.is_leader) return element("span", "badge accent", "leader");
+  return member.is_learner ? "learner" : "follower";
+}
+
+/** @param {Member} member */
+function state(member) {
+  const badges = member.alarms.map((alarm) => element("span", "badge bad", alarm));
+  if (!member.vitals) badges.push(element("span", "badge warning", "unreachable or Go etcd"));
+  return badges.length > 0 ? element("span", "", badges) : element("span", "badge good", "ok");
+}
+
+/**
+ * @param {number} value
+ * @param {Limits} limits
+ */
+function tone(value, [warning, bad]) {
+  if (value >= bad) return "bad";
+  return value >= warning ? "warning" : "";
+}
+
+/**
+ * @param {number | null} value
+ * @param {(value: number) => string} format
+ * @param {Limits} limits
+ */
+function graded(value, format, limits) {
+  return value === null ? MISSING : element("span", tone(value, limits), format(value));
+}
+
+/** @param {number} perSecond */
+function rejections(perSecond) {
+  return element("span", perSecond > 0 ? "warning" : "", number(perSecond));
+}
+
+/**
+ * @param {number} usedBytes
+ * @param {number} limitBytes 0 if there is no limit.
+ */
+function used(usedBytes, limitBytes) {
+  if (limitBytes === 0) return `${bytes(usedBytes)}, no limit`;
+  const part = usedBytes / limitBytes;
+  return bar(part, `${bytes(usedBytes)} of ${bytes(limitBytes)}`, tone(part, USE_LIMITS));
+}
+
+/**
+ * @param {number} part From 0 to 1.
+ * @param {string} label
+ * @param {string} className
+ */
+function bar(part, label, className = "") {
+  const fill = element("span");
+  fill.style.width = `${Math.min(part, 1) * 100}%`;
+  return element("span", className, [element("span", "bar", [fill]), element("span", "", label)]);
+}
+
+/**
+ * @template Row
+ * @param {string} id
+ * @param {Row[]} rows
+ * @param {string} ifEmpty
+ * @param {Column<Row>[]} columns
+ */
+function table(id, rows, ifEmpty, columns) {
+  /** @param {Row} row */
+  const cells = (row) =>
+    columns.map(([, kind, cell]) => {
+      const content = cell(row);
+      return element("td", kind, typeof content === "string" ? content : [content]);
+    });
+  const headers = columns.map(([header, kind]) => element("th", kind, header));
+  const lines = rows.map((row) => element("tr", "", cells(row)));
+  const parts = [element("thead", "", [element("tr", "", headers)]), element("tbody", "", lines)];
+  replace(byId(id), rows.length > 0 ? element("table", "", parts) : element("p", "empty", ifEmpty));
+}
