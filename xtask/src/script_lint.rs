@@ -1,4 +1,4 @@
-//! Checks shell scripts with ShellCheck and the GitHub workflows with actionlint.
+//! Checks shell scripts with ShellCheck, the GitHub workflows with actionlint, and the dashboard with Biome and TypeScript.
 
 use crate::{conda, process, tools};
 use std::process::Command;
@@ -6,7 +6,15 @@ use std::process::Command;
 /// Git pathspecs. The two that are excluded predate the check.
 const SCRIPTS: [&str; 4] = ["*.sh", "packaging/debian/p*", ":!*/book_cluster.sh", ":!*/dns_cluster.sh"];
 
-/// Runs both linters.
+/// The dashboard's page, with the configuration of its checks.
+const DASHBOARD: &str = "shell/etcdhttp/dashboard";
+/// An npm package and the command that it provides. Neither has a dependency that is not pinned, and neither writes a file.
+const DASHBOARD_CHECKS: [(&str, &[&str]); 2] = [
+    ("@biomejs/biome@2.6.11", &["biome", "ci", "--error-on-warnings"]),
+    ("typescript@7.1.2", &["tsc", "--checkJs", "--noEmit"]),
+];
+
+/// Runs all linters.
 ///
 /// # Errors
 /// Their findings.
@@ -26,6 +34,15 @@ pub fn run() -> anyhow::Result<()> {
         process::run(
             Command::new(conda::program("actionlint", "actionlint=1.7.12")?).current_dir(process::root()),
         )?;
+    }
+    if tools::has("npm", "the check of the dashboard")? {
+        for (package, command) in DASHBOARD_CHECKS {
+            let mut npm = Command::new("npm");
+            npm.current_dir(process::root().join(DASHBOARD));
+            process::run(
+                npm.args(["exec", "--yes", "--ignore-scripts", "--package", package, "--"]).args(command),
+            )?;
+        }
     }
     Ok(())
 }
