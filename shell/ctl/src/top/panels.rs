@@ -47,7 +47,7 @@ pub(super) fn panels(overview: &Overview) -> [Panel; PANEL_COUNT] {
     let no_prefixes =
         if overview.prefixes_revision == 0 { "the first scan is in progress" } else { "no keys" };
     [
-        panel("Members", "no data", MEMBERS, overview.members.iter().map(member).collect()),
+        panel("Members", "no data", MEMBERS, rows(&overview.members, |row| member(row, overview))),
         panel("Heaviest clients", "no recent requests", CLIENTS, clients(overview)),
         panel("Largest prefixes", no_prefixes, LARGEST, largest(overview)),
         panel("Busiest prefixes", "no recent requests for keys", BUSIEST, busiest(overview)),
@@ -100,7 +100,7 @@ const MEMBERS: &[Column] = &[
     text("STATE", 0),
 ];
 
-fn member(row: &MemberRow) -> Vec<Cell> {
+fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
     let member = &row.member;
     let role = match (member.is_leader, member.is_learner) {
         (true, _) => toned("leader".to_owned(), Tone::Good),
@@ -124,12 +124,15 @@ fn member(row: &MemberRow) -> Vec<Cell> {
     ];
     let mut cells = vec![plain(name_of(member)), plain(&member.id), role];
     cells.extend(figures.map(|cell| cell.unwrap_or_else(|| plain("-"))));
-    cells.push(state(row));
+    cells.push(state(row, overview));
     cells
 }
 
-fn state(row: &MemberRow) -> Cell {
+fn state(row: &MemberRow, overview: &Overview) -> Cell {
+    let mut endpoints = overview.endpoints.iter().filter(|it| it.member_id.as_ref() == Some(&row.member.id));
     let (word, tone) = match row.source {
+        // Its figures are from an earlier round.
+        Source::Report | Source::Status if endpoints.all(|it| it.is_late) => ("waiting", Tone::Warning),
         Source::Report | Source::Peer => ("ok", Tone::Good),
         Source::Status => ("status only", Tone::Plain),
         Source::Unreachable => ("unreachable", Tone::Bad),
@@ -287,6 +290,7 @@ const USE_LIMITS: [f64; 2] = [0.8, 0.95];
 #[cfg(test)]
 mod tests {
     use super::super::fixtures::{loaded, overview, read, report};
+    use super::super::merge::Sample;
     use super::*;
 
     #[test]
@@ -298,6 +302,12 @@ mod tests {
                 panel.title
             );
         }
+    }
+
+    #[test]
+    fn a_member_whose_response_is_late_is_not_ok() {
+        let overview = overview(&[read(report(1)), Sample { is_late: true, ..read(report(2)) }]);
+        assert!(overview.members.iter().map(|row| state(row, &overview).text).eq(["ok", "waiting", "ok"]));
     }
 
     #[test]
