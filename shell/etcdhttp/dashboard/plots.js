@@ -42,6 +42,12 @@ const GAP_MS = 7000;
 /** @type {Sample[]} */
 let history = [];
 /**
+ * What is drawn: older than the history while paused.
+ *
+ * @type {Sample[]}
+ */
+let shown = [];
+/**
  * The plot under the pointer, and where, from 0 to 1.
  *
  * @type {{plot: Plot, position: number} | undefined}
@@ -81,9 +87,6 @@ export function forgetHistory() {
   history = [];
 }
 
-/** @type {Sample[]} */
-let shown = [];
-
 /** Draws the history as it is now. */
 export function showPlots() {
   shown = [...history];
@@ -115,9 +118,8 @@ function draw() {
     const entries = last.members.map((member, position) => {
       const value = valueAt(plot, pointed ?? last, member.id);
       const text = element("span", "", value === undefined ? "–" : plot.format(value));
-      const entry = element("span", "", [element("span", `dot ${colorOf(position)}`), text]);
-      entry.title = nameOf(member);
-      return entry;
+      const name = element("span", "muted", `${nameOf(member)} `);
+      return element("span", "", [element("span", `dot ${colorOf(position)}`), name, text]);
     });
     legend.replaceChildren(...entries);
   }

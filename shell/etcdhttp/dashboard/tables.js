@@ -192,9 +192,11 @@ function bar(part, label, className = "") {
 function table(id, rows, ifEmpty, columns) {
   /** @param {Row} row */
   const cells = (row) =>
-    columns.map(([, kind, cell]) => {
+    columns.map(([header, kind, cell]) => {
       const content = cell(row);
-      return element("td", kind, typeof content === "string" ? content : [content]);
+      const made = element("td", kind, typeof content === "string" ? content : [content]);
+      made.dataset.header = header;
+      return made;
     });
   const headers = columns.map(([header, kind]) => element("th", kind, header));
   const lines = rows.map((row) => element("tr", "", cells(row)));
