@@ -2,7 +2,7 @@
 
 use anyhow::{Context, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use h2::client::SendRequest;
+use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use prost::Message;
 
@@ -17,9 +17,14 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) async fn connect(target: &Target) -> anyhow::Result<Self> {
+        Self::connect_with_window(target, 1 << 24).await
+    }
+
+    /// The server may send `window_bytes` on a stream that is not read.
+    pub(crate) async fn connect_with_window(target: &Target, window_bytes: u32) -> anyhow::Result<Self> {
         let socket = target.connect().await?;
         let mut builder = h2::client::Builder::new();
-        builder.initial_connection_window_size(1 << 30).initial_window_size(1 << 24);
+        builder.initial_connection_window_size(1 << 30).initial_window_size(window_bytes);
         let (requests, connection) = builder.handshake(socket).await?;
         // It ends with the last stream, or shows there why it cannot go on.
         tokio::task::spawn_local(connection);
@@ -29,12 +34,26 @@ impl Client {
     /// Begins a call of a method such as `etcdserverpb.Watch/Watch`.
     pub(crate) async fn open(&self, method: &str) -> anyhow::Result<Stream> {
         let mut requests = self.requests.clone().ready().await?;
-        let request = http::Request::post(format!("http://localhost/{method}"))
-            .header("content-type", "application/grpc")
-            .header("te", "trailers")
-            .body(())?;
-        let (response, sends) = requests.send_request(request, false)?;
+        let (response, sends) = requests.send_request(head(method).body(())?, false)?;
         Ok(Stream { sends, response: Some(response), body: None, held: BytesMut::new() })
+    }
+
+    /// Sends a unary request that has its gRPC prefix already, and leaves the response to the caller.
+    pub(crate) async fn send_framed(
+        &self,
+        method: &str,
+        is_gzip: bool,
+        framed: Bytes,
+    ) -> anyhow::Result<ResponseFuture> {
+        let head = if is_gzip { head(method).header("grpc-encoding", "gzip") } else { head(method) };
+        let mut requests = self.requests.clone().ready().await?;
+        let (response, mut sends) = requests.send_request(head.body(())?, false)?;
+        sends.send_data(framed, true)?;
+        Ok(response)
+    }
+
+    pub(crate) async fn is_open(&self) -> bool {
+        self.requests.clone().ready().await.is_ok()
     }
 
     /// Makes a call with one request and one answer.
@@ -71,11 +90,17 @@ impl Client {
     }
 }
 
+fn head(method: &str) -> http::request::Builder {
+    http::Request::post(format!("http://localhost/{method}"))
+        .header("content-type", "application/grpc")
+        .header("te", "trailers")
+}
+
 /// One call in both directions.
 pub(crate) struct Stream {
     sends: SendStream<Bytes>,
     /// Until the headers have come, which may be with the first answer.
-    response: Option<h2::client::ResponseFuture>,
+    response: Option<ResponseFuture>,
     body: Option<RecvStream>,
     held: BytesMut,
 }
@@ -87,7 +112,12 @@ impl Stream {
         frame.put_u8(0);
         frame.put_u32(u32::try_from(length)?);
         message.encode(&mut frame)?;
-        Ok(self.sends.send_data(frame.freeze(), false)?)
+        self.send_framed(frame.freeze())
+    }
+
+    /// Sends messages that have their gRPC prefixes already.
+    pub(crate) fn send_framed(&mut self, framed: Bytes) -> anyhow::Result<()> {
+        Ok(self.sends.send_data(framed, false)?)
     }
 
     /// The next answer; `None` at the end, however the call ended.

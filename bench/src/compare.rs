@@ -9,7 +9,6 @@ use clap::Args;
 
 use crate::data::{self, Row};
 use crate::floors::{self, sync_ms};
-use crate::page;
 use crate::process::{Program, keep_to, processors};
 use crate::progress::Progress;
 use crate::results::{Figures, Pair, Results, read, write};
@@ -17,6 +16,7 @@ use crate::run::{Extent, OPERATIONS_PER_SECOND, Run};
 use crate::scenarios::{SCENARIOS, Scenario, names};
 use crate::scratch::Scratch;
 use crate::tools::{self, Tools};
+use crate::{overload, page};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("seconds", |seconds| seconds
@@ -70,6 +70,11 @@ pub(crate) struct Compare {
 pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
     if compare.short {
         (compare.extent.seconds, compare.extent.many, compare.pairs) = (0.1, 2000, 1);
+        compare.extent.is_short = true;
+    }
+    if !compare.extent.loads.is_empty() {
+        ensure!(compare.only == [overload::NAME], "--loads needs --only {}", overload::NAME);
+        compare.no_write = true;
     }
     let chosen = if compare.report { Vec::new() } else { compare.chosen()? };
     if compare.tools.list_tools {
@@ -78,12 +83,17 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
     }
     let (rows, failed) =
         if compare.report { (rows(&compare.results)?, Vec::new()) } else { compare.measure_all(&chosen)? };
-    match &compare.write {
-        Some(path) if !compare.no_write => {
-            print!("{}", data::table(rows.iter().filter(|row| page::is_headline(row))));
-            page::update(path, rows)?;
-        }
-        _ => print!("{}", data::table(&rows)),
+    let page = compare.write.as_ref().filter(|_| !compare.no_write);
+    let is_judged = |row: &Row| row.scenario == overload::NAME;
+    if !rows.iter().all(is_judged) {
+        let is_shown = |row: &&Row| if page.is_some() { page::is_headline(row) } else { !is_judged(row) };
+        print!("{}", data::table(rows.iter().filter(is_shown)));
+    }
+    if rows.iter().any(is_judged) {
+        print!("\n{}", overload::verdict::table(&rows)?);
+    }
+    if let Some(path) = page {
+        page::update(path, rows)?;
     }
     ensure!(failed.is_empty(), "these have failed: {}", failed.join(", "));
     Ok(())
@@ -123,7 +133,13 @@ impl Compare {
         for scenario in chosen {
             progress.scenario += 1;
             match self.measure(scenario, progress) {
-                Ok(results) => rows.extend(results.rows(scenario.name)),
+                Ok(results) => {
+                    rows.extend(results.rows(scenario.name));
+                    for miss in &results.misses {
+                        progress.finished(&format!("{} MISSED {miss}", scenario.name));
+                    }
+                    failed.extend((!results.misses.is_empty()).then_some(scenario.name));
+                }
                 Err(error) => {
                     progress.finished(&format!("{} FAILED: {error:#}", scenario.name));
                     failed.push(scenario.name);
@@ -138,7 +154,7 @@ impl Compare {
         let shared = Scratch::create(&self.extent.dir, "shared")?;
         let run = |name: &str, program: &Program, is_baseline, half_load| {
             progress.running(&format!("{}, {name}", scenario.name));
-            let figures = self.run_one(scenario, &shared, program, is_baseline, half_load)?;
+            let (figures, _) = self.run_one(scenario, &shared, program, is_baseline, half_load)?;
             progress.finished(&format!("{}, {name}: {}", scenario.name, figures.summary()));
             anyhow::Ok(figures)
         };
@@ -148,6 +164,13 @@ impl Compare {
         let (ours, theirs) = (program(&self.ours), program(baseline));
         let mut results = provenance(&self.ours, &self.extent)?;
         results.is_against_itself = scenario.is_against_itself;
+        if scenario.has_criteria {
+            (results.unpaired, results.misses) = self.run_one(scenario, &shared, &ours, false, None)?;
+            if self.extent.loads.is_empty() {
+                write(&self.results, scenario.name, &results)?;
+            }
+            return Ok(results);
+        }
         let mut half_load = None;
         if self.short {
             half_load = scenario.has_half_load.then_some(SHORT_LOAD);
@@ -191,6 +214,7 @@ impl Compare {
         Ok(results)
     }
 
+    /// Returns the figures and the missed criteria.
     fn run_one(
         &self,
         scenario: &Scenario,
@@ -198,7 +222,7 @@ impl Compare {
         program: &Program,
         is_baseline: bool,
         half_load: Option<f64>,
-    ) -> anyhow::Result<Figures> {
+    ) -> anyhow::Result<(Figures, Vec<String>)> {
         let processors = processors()?;
         let mut run = Run {
             program,
@@ -209,12 +233,13 @@ impl Compare {
             half_load,
             profiles: None,
             figures: Figures::default(),
+            misses: Vec::new(),
         };
         let outcome = (scenario.run)(&mut run);
         // A scenario may have kept us to one, also if it has failed.
         keep_to(&processors)?;
         outcome.with_context(|| format!("measure {}", program.path.display()))?;
-        Ok(run.figures)
+        Ok((run.figures, run.misses))
     }
 }
 

@@ -24,6 +24,7 @@ mod leases;
 mod load;
 mod null;
 mod objects;
+mod overload;
 mod pace;
 mod page;
 mod process;

@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 
 use crate::data::{self, Row};
 use crate::keys::{FIRST_READ, KEYS};
+use crate::overload;
 use crate::results::BASELINE;
 use crate::run::{ANONYMOUS_MIB, FULL_SECONDS, OPERATIONS_PER_SECOND, P99, TIME};
 use crate::scenarios::{CLIENTS, SCENARIOS};
@@ -34,6 +35,7 @@ fn files(page: &Path, measured: Vec<Row>) -> anyhow::Result<Vec<(PathBuf, String
             data::table(rows.iter().filter(|row| row.go.is_some() && row.is_worse() && !is_headline(row))),
         ),
         ("backup", backup(&rows)?),
+        ("overload", overload::verdict::table(&rows)?),
         ("scenarios", scenarios()?),
         ("runs", runs(&rows)?),
     ] {

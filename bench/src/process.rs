@@ -28,6 +28,12 @@ impl Pid {
         Pid(rustix::process::getpid().as_raw_pid())
     }
 
+    /// Only for a child that has not been waited for, whose ID no other process can have.
+    pub(crate) fn kill(self) -> anyhow::Result<()> {
+        let pid = rustix::process::Pid::from_raw(self.0).context("no process has ID 0")?;
+        Ok(rustix::process::kill_process(pid, rustix::process::Signal::KILL)?)
+    }
+
     fn read(self, name: &str) -> anyhow::Result<String> {
         let path = format!("/proc/{}/{name}", self.0);
         std::fs::read_to_string(&path).with_context(|| format!("read {path}"))

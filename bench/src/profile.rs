@@ -60,6 +60,7 @@ pub(crate) fn run(profile: &Profile) -> anyhow::Result<()> {
         is_baseline: false,
         profiles: Some(profile.into.join(scenario.name)),
         figures: Figures::default(),
+        misses: Vec::new(),
     };
     (scenario.run)(&mut run)?;
     println!("{}", run.figures.summary());

@@ -83,9 +83,12 @@ pub(crate) struct Results {
     /// Whether `theirs` in each pair is oxetcd too.
     #[serde(default)]
     pub(crate) is_against_itself: bool,
-    /// Figures of the machine itself, which are not measured in pairs.
+    /// Figures that are not measured in pairs, such as those of the machine itself.
     #[serde(default)]
     pub(crate) unpaired: Figures,
+    /// The criteria that were missed.
+    #[serde(default)]
+    pub(crate) misses: Vec<String>,
     /// Theirs with settings that somebody who knows it might choose.
     pub(crate) tuned: Option<Figures>,
 }

@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::Args;
+use clap::builder::PossibleValuesParser;
 
 use crate::latencies::Latencies;
+use crate::overload;
 use crate::process::{ALONE, Program, Server, Setting, anonymous_bytes, mapped_bytes};
 use crate::profile;
 use crate::results::{Figures, P50};
@@ -32,6 +34,12 @@ pub(crate) struct Extent {
     /// Keys, revisions or leases where the scenario is about having many
     #[arg(long, default_value_t = 1_000_000)]
     pub(crate) many: u64,
+    /// Only these loads of the scenario overload; saves no results
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(overload::load_names()))]
+    pub(crate) loads: Vec<String>,
+    /// Whether this is a smoke test.
+    #[arg(skip)]
+    pub(crate) is_short: bool,
 }
 
 /// What a scenario gets, and where it puts its figures.
@@ -48,6 +56,8 @@ pub(crate) struct Run<'a> {
     /// What files with profiles of the server begin with, if they are wanted.
     pub(crate) profiles: Option<PathBuf>,
     pub(crate) figures: Figures,
+    /// The criteria that were missed, in a scenario that has some.
+    pub(crate) misses: Vec<String>,
 }
 
 impl Run<'_> {
@@ -185,4 +195,4 @@ pub(crate) const OPERATIONS_PER_SECOND: &str = "operations/s";
 pub(crate) const TIME: &str = "time, ms";
 pub(crate) const P99: &str = "p99, ms";
 pub(crate) const ANONYMOUS_MIB: &str = "anonymous memory, MiB";
-const MIB: f64 = 1_048_576.0;
+pub(crate) const MIB: f64 = 1_048_576.0;

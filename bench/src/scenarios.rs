@@ -12,8 +12,8 @@ use crate::run::Run;
 use crate::target::runtime;
 use crate::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
 use crate::{
-    backup, cluster, distance, fan_out, keys, kubernetes, leases, ranges, restart, slow_disk, spread, upkeep,
-    users, watch,
+    backup, cluster, distance, fan_out, keys, kubernetes, leases, overload, ranges, restart, slow_disk,
+    spread, upkeep, users, watch,
 };
 
 /// One way to measure a server.
@@ -33,6 +33,8 @@ pub(crate) struct Scenario {
     pub(crate) is_tunable: bool,
     /// Whether the baseline is oxetcd without a feature, which Go etcd lacks.
     pub(crate) is_against_itself: bool,
+    /// Whether oxetcd runs once, alone, and is judged by criteria.
+    pub(crate) has_criteria: bool,
     /// Names of the helper programs that it needs.
     pub(crate) tools: &'static [&'static str],
     pub(crate) run: fn(&mut Run<'_>) -> anyhow::Result<()>,
@@ -52,6 +54,7 @@ const fn scenario(
         pairs_max: usize::MAX,
         is_tunable: true,
         is_against_itself: false,
+        has_criteria: false,
         tools: &[],
         run,
     }
@@ -231,6 +234,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "Restart on two million values of 2 KB, file cached.",
         restart::large_values,
     ))),
+    Scenario {
+        has_criteria: true,
+        tools: &[ETCDCTL],
+        ..scenario(overload::NAME, "One client overloads three members that hold 1 GB.", overload::run)
+    },
     drawn(scenario("clients", "1 to 1000 clients put, ten on a connection.", numbers_of_clients)),
     drawn(scenario("sizes", "Restarts on 10,000 to ten million keys, as in `keys`.", keys::sizes)),
 ];

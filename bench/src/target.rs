@@ -1,11 +1,11 @@
 //! A server as its clients reach it.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
 /// A connection, encrypted or not.
@@ -18,11 +18,13 @@ pub(crate) struct Target {
     pub(crate) address: SocketAddr,
     /// What makes encrypted connections for HTTP/1 and for HTTP/2, if there are any.
     encryption: Option<Arc<[tls::Client; 2]>>,
+    /// The IPv4 address that connections come from, unless the kernel chooses.
+    source: Option<IpAddr>,
 }
 
 impl Target {
     pub(crate) fn plain(address: SocketAddr) -> Target {
-        Target { address, encryption: None }
+        Target { address, encryption: None, source: None }
     }
 
     /// With TLS; every certificate is believed.
@@ -32,7 +34,15 @@ impl Target {
             tls::Client::new(tls::ClientOptions { trust, protocol: Some(protocol), ..Default::default() })
         };
         let clients = [client(tls::Protocol::Http1)?, client(tls::Protocol::Http2)?];
-        Ok(Target { address, encryption: Some(Arc::new(clients)) })
+        Ok(Target { address, encryption: Some(Arc::new(clients)), source: None })
+    }
+
+    pub(crate) fn with_source(&self, source: IpAddr) -> Target {
+        Target { source: Some(source), ..self.clone() }
+    }
+
+    pub(crate) async fn connect_http1(&self) -> anyhow::Result<Box<dyn Socket>> {
+        self.connect_for(0).await
     }
 
     /// A connection for HTTP/2.
@@ -41,7 +51,15 @@ impl Target {
     }
 
     async fn connect_for(&self, protocol: usize) -> anyhow::Result<Box<dyn Socket>> {
-        let socket = TcpStream::connect(self.address).await.context("connect")?;
+        let socket = match self.source {
+            None => TcpStream::connect(self.address).await,
+            Some(source) => {
+                let socket = TcpSocket::new_v4()?;
+                socket.bind(SocketAddr::new(source, 0)).with_context(|| format!("bind {source}"))?;
+                socket.connect(self.address).await
+            }
+        };
+        let socket = socket.context("connect")?;
         socket.set_nodelay(true)?;
         Ok(match &self.encryption {
             None => Box::new(socket),
@@ -53,7 +71,7 @@ impl Target {
 
     /// What the server answers to `GET path`.
     pub(crate) async fn get(&self, path: &str) -> anyhow::Result<Vec<u8>> {
-        let mut socket = self.connect_for(0).await?;
+        let mut socket = self.connect_http1().await?;
         socket.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes()).await?;
         let mut answer = Vec::new();
         socket.read_to_end(&mut answer).await?;
