@@ -36,7 +36,7 @@ impl Measured {
             (REJECTED, tally.rejected as f64),
             ("failed", tally.failed as f64),
             (UNFINISHED, tally.unfinished as f64),
-            ("received, MiB", tally.received_bytes as f64 / MIB),
+            (RECEIVED, tally.received_bytes as f64 / MIB),
             ("leader's growth before the load, MiB", self.growth_before_bytes / MIB),
             (GROWTH, self.growth_bytes / MIB),
             (GROWTH_MAX, self.growth_bytes_max / MIB),
@@ -96,8 +96,8 @@ impl Measured {
 /// One line for each load that `rows` have.
 pub(crate) fn table(rows: &[Row]) -> anyhow::Result<String> {
     let mut text = String::from(
-        "| Load | In parallel | Served / rejected / unfinished | Growth: leader / worst, MiB | Reads: p99 / max, ms \
-         | Named | Criteria |\n|---|---|--:|--:|--:|---|---|\n",
+        "| Load | Requests in flight | Served / rejected / unfinished | Received, MiB | Growth: leader / worst, MiB \
+         | Victim: p99 / max, ms | Named | Criteria |\n|---|---|--:|--:|--:|--:|---|---|\n",
     );
     for load in LOADS {
         let find =
@@ -108,7 +108,9 @@ pub(crate) fn table(rows: &[Row]) -> anyhow::Result<String> {
             values.collect::<Vec<_>>().join(" / ")
         };
         let Some(misses) = find(MISSES) else { continue };
-        let cells = [&[SERVED, REJECTED, UNFINISHED][..], &[GROWTH, GROWTH_MAX], &[P99, LONGEST]].map(cell);
+        let cells =
+            [&[SERVED, REJECTED, UNFINISHED][..], &[RECEIVED], &[GROWTH, GROWTH_MAX], &[P99, LONGEST]]
+                .map(cell);
         let named = if find(NAMED) == Some(1.0) { "yes" } else { "no" };
         let criteria = if misses == 0.0 { "met".to_owned() } else { format!("**{misses} missed**") };
         writeln!(
@@ -120,7 +122,7 @@ pub(crate) fn table(rows: &[Row]) -> anyhow::Result<String> {
         )?;
     }
     if rows.iter().all(|row| row.scenario != NAME) {
-        text.push_str("| not measured | | | | | | |\n");
+        text.push_str("| not measured | | | | | | | |\n");
     }
     Ok(text)
 }
@@ -130,6 +132,7 @@ const P99_MS_LIMIT: f64 = 50.0;
 const SERVED: &str = "served";
 const REJECTED: &str = "rejected";
 const UNFINISHED: &str = "unfinished";
+const RECEIVED: &str = "received, MiB";
 const GROWTH: &str = "leader's peak growth, MiB";
 const GROWTH_MAX: &str = "worst member's peak growth, MiB";
 const P99: &str = "victim's p99, ms";
