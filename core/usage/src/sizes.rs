@@ -26,15 +26,13 @@ struct Size {
 impl Sizes {
     /// Adds a key whose record has `bytes`.
     pub fn add(&mut self, key: &[u8], bytes: u64) {
-        let mut depth = 0;
-        for prefix in prefix::levels(key) {
+        for (depth, prefix) in prefix::levels(key).enumerate() {
             if self.open.get(depth).is_none_or(|(open, _)| open != prefix) {
                 self.close(depth);
                 self.open.push((prefix.to_vec(), Size { is_top: depth == 0, ..Size::default() }));
             }
             let size = &mut self.open[depth].1;
             (size.keys, size.bytes) = (size.keys + 1, size.bytes.saturating_add(bytes));
-            depth += 1;
         }
     }
 
