@@ -233,17 +233,34 @@ fn busiest_prefixes(reports: &[&Report]) -> Vec<PrefixLoad> {
     if let [report] = reports {
         return report.busiest_prefixes.clone();
     }
-    let mut sums = BTreeMap::<&str, PrefixLoad>::new();
-    for load in reports.iter().flat_map(|report| &report.busiest_prefixes) {
-        let sum = sums.entry(&load.prefix).or_default();
-        sum.prefix.clone_from(&load.prefix);
-        sum.reads_per_second += load.reads_per_second;
-        sum.writes_per_second += load.writes_per_second;
-        sum.bytes_per_second += load.bytes_per_second;
-    }
-    let mut rows: Vec<_> = sums.into_values().collect();
+    let by_prefix: Vec<BTreeMap<&str, &PrefixLoad>> = reports
+        .iter()
+        .map(|report| report.busiest_prefixes.iter().map(|load| (&*load.prefix, load)).collect())
+        .collect();
+    let prefixes: BTreeSet<&str> = by_prefix.iter().flat_map(BTreeMap::keys).copied().collect();
+    let sum = |prefix: &str| {
+        let mut sum = PrefixLoad { prefix: prefix.to_owned(), ..PrefixLoad::default() };
+        for load in by_prefix.iter().flat_map(|loads| outermost_under(prefix, loads)) {
+            sum.reads_per_second += load.reads_per_second;
+            sum.writes_per_second += load.writes_per_second;
+            sum.bytes_per_second += load.bytes_per_second;
+        }
+        sum
+    };
+    let mut rows: Vec<_> = prefixes.into_iter().map(sum).collect();
     rows.sort_by(|a, b| prefix_cost(b).total_cmp(&prefix_cost(a)));
     rows
+}
+
+/// The row of `prefix`, or else the longer ones that make it up. A row includes those under it, which must not count twice.
+fn outermost_under<'a>(prefix: &str, loads: &BTreeMap<&str, &'a PrefixLoad>) -> Vec<&'a PrefixLoad> {
+    let mut found = Vec::<&PrefixLoad>::new();
+    for (_, load) in loads.range(prefix..).take_while(|(other, _)| other.starts_with(prefix)) {
+        if found.last().is_none_or(|outer| !load.prefix.starts_with(&outer.prefix)) {
+            found.push(load);
+        }
+    }
+    found
 }
 
 /// Sums each client over the members. A share is relative to its member, so it is weighted by that member's load: the only
@@ -376,6 +393,25 @@ mod tests {
         assert_eq!((merged.prefixes_revision, merged.largest_prefixes[0].keys), (3, 3));
         assert!(merged.slow_requests.iter().map(|row| &row.member).eq(["m3", "m2", "m1"]));
         assert!(merged.lagging_watchers.iter().map(|row| &row.member).eq(["m3", "m2", "m1"]));
+    }
+
+    #[test]
+    fn a_prefix_includes_the_longer_ones_that_other_members_list() {
+        let with = |number, rows: &[(&str, f64)]| {
+            let load = |(prefix, reads): &(&str, f64)| PrefixLoad {
+                prefix: (*prefix).to_owned(),
+                reads_per_second: *reads,
+                ..Default::default()
+            };
+            read(Report { busiest_prefixes: rows.iter().map(load).collect(), ..report(number) })
+        };
+        let merged = overview(&[
+            with(1, &[("/a/", 10.0), ("/a/b/", 8.0)]),
+            with(2, &[("/a/b/", 5.0), ("/a/b/c/", 4.0), ("/a/d/", 2.0), ("/b/", 1.0)]),
+        ]);
+        let reads: Vec<_> =
+            merged.busiest_prefixes.iter().map(|load| (&*load.prefix, load.reads_per_second)).collect();
+        assert_eq!(reads, [("/a/", 17.0), ("/a/b/", 13.0), ("/a/b/c/", 4.0), ("/a/d/", 2.0), ("/b/", 1.0)]);
     }
 
     #[test]

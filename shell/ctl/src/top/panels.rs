@@ -63,6 +63,7 @@ pub(super) fn scope(overview: &Overview, remedy: &str) -> String {
     let (count, total) = (names.len(), overview.members.len());
     let is_unasked = |row: &MemberRow| {
         matches!(row.source, Source::Peer | Source::Unknown)
+            && !row.member.client_urls.is_empty()
             && overview.endpoints.iter().all(|endpoint| endpoint.member_id.as_ref() != Some(&row.member.id))
     };
     let scope = match count {
@@ -318,5 +319,9 @@ mod tests {
         assert_eq!(scope_of(0), "No member has responded");
         assert_eq!(scope_of(2), "Clients of m1, m2 only (2 of 3 members); remedy");
         assert_eq!(scope_of(3), "Clients of all 3 members");
+        let mut growing = report(1);
+        growing.members.truncate(2);
+        growing.members[1].client_urls.clear();
+        assert_eq!(scope(&overview(&[read(growing)]), "remedy"), "Clients of m1 only (1 of 2 members)");
     }
 }

@@ -52,6 +52,9 @@ pub(super) fn milliseconds(value: f64) -> String {
 
 /// A part of one, as `42%`.
 pub(super) fn percent(part: f64) -> String {
+    if part > 0.0 && part < 0.005 {
+        return "<1%".to_owned();
+    }
     format!("{:.0}%", (part * 100.0).clamp(0.0, 999.0))
 }
 
@@ -86,6 +89,6 @@ mod tests {
         let expected = ["0", "<0.1", "0.4", "3", "10", "9999", "12.3k", "1.0M", "2.0G", "1e300"];
         assert_eq!(values.map(number), expected);
         assert_eq!([0.42, 120.0, 2_140.0].map(milliseconds), ["0.4ms", "120ms", "2.1s"]);
-        assert_eq!([0.424, 1e300].map(percent), ["42%", "999%"]);
+        assert_eq!([0.0, 0.001, 0.424, 1e300].map(percent), ["0%", "<1%", "42%", "999%"]);
     }
 }
