@@ -32,6 +32,7 @@ export function milliseconds(value) {
 
 /** @param {number} part From 0 to 1. */
 export function percent(part) {
+  if (part > 0 && part < 0.005) return "<1%";
   return `${(part * 100).toFixed(0)}%`;
 }
 
