@@ -38,6 +38,11 @@ fn value(bytes: &[u8]) -> Outcome {
     if let Ok(duration) = GoDuration::parse(&text) {
         assert_eq!(GoDuration::parse(&duration.to_string()), Ok(duration));
     }
+    if let Ok(limits) = text.parse::<admission::RateLimits>() {
+        let origin = admission::Origin { user: Some("bob"), common_name: Some(&text), ..Default::default() };
+        let account = admission::Clients::new(None, limits, None).open(origin, 0);
+        assert_eq!(account.admit_rate(|| 0), Ok(()), "any limit admits the first request");
+    }
     if let Ok(number) = gostd::parse_int(&text, 0) {
         assert_eq!(gostd::parse_int(&number.to_string(), 0), Ok(number));
     }
@@ -53,6 +58,7 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
         ("line", "\x01--name\0m\0--listen-peer-urls=unix:/a%20b,http://[::1]:1\0--feature-gates=AllAlpha=T"),
         ("duration", "\x02-1h2.5ms"),
         ("number", "\x020x1_f"),
+        ("rates", "\x02user:bob=4294967295, cn:*=1,[::1]=0,*=7"),
         ("list", "\x02\"a\\x00\"\"\",b"),
     ];
     seeds.map(|(name, input)| (name.into(), input.into())).into()

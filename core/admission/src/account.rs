@@ -1,9 +1,10 @@
 //! One connection's access to its client's share.
 
 use crate::Rejection;
-use crate::clients::Client;
+use crate::clients::{Client, Origin};
 use crate::pool::{MemoryBudget, Tier};
 use std::cell::Cell;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -16,32 +17,41 @@ pub struct Account {
     client: Arc<Client>,
     /// The connection's certificate, if it has a rate limit and does not name the client.
     certificate: Option<Arc<Client>>,
+    address: Option<SocketAddr>,
     is_translated: bool,
     charged: Cell<u64>,
     keys: Cell<u64>,
-    /// Whether the last read returned much, so that the next one waits for a turn before its first step.
-    pub reads_much: Cell<bool>,
+    /// Whether the last read of single keys was long or returned much, so that the next waits for a turn before it starts.
+    pub has_heavy_gets: Cell<bool>,
+    /// The same for reads of ranges, which must not delay the gets on their connection.
+    pub has_heavy_lists: Cell<bool>,
 }
 
 impl Account {
     pub(crate) fn new(
         client: Arc<Client>,
         certificate: Option<Arc<Client>>,
-        is_translated: bool,
+        Origin { address, is_translated, .. }: Origin<'_>,
     ) -> Rc<Self> {
         Rc::new(Self {
             client,
             certificate,
+            address,
             is_translated,
             charged: Cell::new(0),
             keys: Cell::new(0),
-            reads_much: Cell::new(false),
+            has_heavy_gets: Cell::new(false),
+            has_heavy_lists: Cell::new(false),
         })
     }
 
     /// An account without limits, which belongs to no member's clients.
     pub fn detached() -> Rc<Self> {
-        Self::new(Arc::new(Client::new(0, "", Arc::new(MemoryBudget::new(None)), None)), None, false)
+        Self::new(
+            Arc::new(Client::new(0, "", Arc::new(MemoryBudget::new(None)), None)),
+            None,
+            Origin::default(),
+        )
     }
 
     /// Whether it is [`Account::detached`].
@@ -52,6 +62,11 @@ impl Account {
     /// The client.
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// The other end of the connection.
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.address
     }
 
     /// Tells the clients of a member apart.

@@ -2,10 +2,11 @@
 
 use crate::pool::{MemoryBudget, Tier};
 use crate::rate::{RateLimiter, RateLimits};
+use crate::write_window::WriteQueue;
 use crate::{Account, Rejection};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -18,7 +19,7 @@ pub struct Origin<'a> {
     /// The CN of a verified certificate.
     pub common_name: Option<&'a str>,
     /// Absent on a unix socket.
-    pub address: Option<IpAddr>,
+    pub address: Option<SocketAddr>,
     /// Whether the JSON gateway translates its responses, which multiplies their size.
     pub is_translated: bool,
 }
@@ -53,6 +54,7 @@ pub struct Client {
     /// Leases granted to it since they became scarce.
     scarce_leases: AtomicU64,
     pub(crate) rate: Option<RateLimiter>,
+    pub(crate) writes: Mutex<WriteQueue>,
 }
 
 impl Default for Clients {
@@ -85,13 +87,13 @@ impl Clients {
         let (name, certificate) = match (origin.user, certificate, origin.address) {
             (Some(user), certificate, _) => (format!("user:{user}"), certificate),
             (None, Some(certificate), _) => (certificate, None),
-            (None, None, Some(address)) => (address.to_canonical().to_string(), None),
+            (None, None, Some(address)) => (address.ip().to_canonical().to_string(), None),
             (None, None, None) => ("unix".to_owned(), None),
         };
         // Logging in does not lift a limit on the certificate.
         let certificate =
             certificate.filter(|name| self.rates.names(name)).map(|name| self.client(&name, now_ns));
-        Account::new(self.client(&name, now_ns), certificate, origin.is_translated)
+        Account::new(self.client(&name, now_ns), certificate, origin)
     }
 
     fn client(&self, name: &str, now_ns: u64) -> Arc<Client> {
@@ -150,7 +152,17 @@ impl Clients {
 impl Client {
     pub(crate) fn new(id: u64, name: &str, budget: Arc<MemoryBudget>, rate: Option<RateLimiter>) -> Self {
         let [held, incoming, watchers, scarce_leases] = Default::default();
-        Self { id, name: name.into(), budget, held, incoming, watchers, scarce_leases, rate }
+        Self {
+            id,
+            name: name.into(),
+            budget,
+            held,
+            incoming,
+            watchers,
+            scarce_leases,
+            rate,
+            writes: Mutex::default(),
+        }
     }
 
     /// `user:NAME`, `cn:NAME`, an IP address or `unix`; not escaped.
@@ -215,7 +227,7 @@ mod tests {
     fn a_client_is_its_user_else_its_certificate_else_its_address() {
         let clients = Clients::default();
         let name = |origin| clients.open(origin, 0).client().name().to_string();
-        let address = Some("::ffff:192.0.2.1".parse().unwrap());
+        let address = Some("[::ffff:192.0.2.1]:4000".parse().unwrap());
         let all = Origin { common_name: Some("api"), address, ..user("bob") };
         assert_eq!(name(all), "user:bob");
         assert_eq!(name(Origin { user: None, ..all }), "cn:api");

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Start-time fair queueing: the client that has used the least time goes next, however many requests it has waiting.
-/// One client's requests take turns.
+/// One client's requests take turns, and alternate with its [quick](FairQueue::push_quick) ones.
 #[derive(Debug)]
 pub struct FairQueue<T> {
     flows: BTreeMap<u64, Flow<T>>,
@@ -18,7 +18,16 @@ pub struct FairQueue<T> {
 #[derive(Debug)]
 struct Flow<T> {
     used_ns: u64,
-    waiting: VecDeque<T>,
+    /// Ordinary steps, and quick ones.
+    waiting: [VecDeque<T>; 2],
+    /// Which of the two went last.
+    last: usize,
+}
+
+impl<T> Flow<T> {
+    fn len(&self) -> usize {
+        self.waiting[0].len() + self.waiting[1].len()
+    }
 }
 
 impl<T> Default for FairQueue<T> {
@@ -30,16 +39,29 @@ impl<T> Default for FairQueue<T> {
 impl<T> FairQueue<T> {
     /// Queues a step of `client`.
     pub fn push(&mut self, client: u64, step: T) {
+        self.flow_for_push(client).waiting[0].push_back(step);
+    }
+
+    /// Queues a step that may be the only one of its request, and so should not wait for all of the client's long ones.
+    pub fn push_quick(&mut self, client: u64, step: T) {
+        self.flow_for_push(client).waiting[1].push_back(step);
+    }
+
+    fn flow_for_push(&mut self, client: u64) -> &mut Flow<T> {
         if self.flows.len() >= IDLE_FLOWS_MAX.max(2 * self.swept_len) {
-            self.flows.retain(|_, flow| !flow.waiting.is_empty());
+            self.flows.retain(|_, flow| flow.len() > 0);
             self.swept_len = self.flows.len();
         }
-        let flow = self.flows.entry(client).or_insert_with(|| Flow { used_ns: 0, waiting: VecDeque::new() });
-        if flow.waiting.is_empty() {
+        let flow = self.flows.entry(client).or_insert_with(|| Flow {
+            used_ns: 0,
+            waiting: Default::default(),
+            last: 0,
+        });
+        if flow.len() == 0 {
             flow.used_ns = flow.used_ns.max(self.virtual_ns);
             self.order.insert((flow.used_ns, client));
         }
-        flow.waiting.push_back(step);
+        flow
     }
 
     /// The next step, with its client.
@@ -47,10 +69,13 @@ impl<T> FairQueue<T> {
         let &(used_ns, client) = self.order.first()?;
         let flow = self.flows.get_mut(&client)?;
         self.virtual_ns = used_ns;
-        if flow.waiting.len() == 1 {
+        if flow.len() == 1 {
             self.order.pop_first();
         }
-        Some((client, flow.waiting.pop_front()?))
+        if !flow.waiting[1 - flow.last].is_empty() {
+            flow.last = 1 - flow.last;
+        }
+        Some((client, flow.waiting[flow.last].pop_front()?))
     }
 
     /// Notes how long a step of `client` took.
@@ -93,6 +118,14 @@ mod tests {
         let used = run(&mut queue, 10_000);
         assert!(used.values().max().unwrap() - used.values().min().unwrap() <= 1000, "{used:?}");
         assert_eq!(used.len(), 3);
+    }
+
+    #[test]
+    fn quick_steps_alternate_with_the_others_of_their_client() {
+        let mut queue = FairQueue::default();
+        (1..=4).for_each(|step| queue.push(1, step));
+        (11..=12).for_each(|step| queue.push_quick(1, step));
+        assert!(std::iter::from_fn(|| queue.pop()).map(|(_, step)| step).eq([11, 1, 12, 2, 3, 4]));
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod fair_queue;
 mod pool;
 mod rate;
 mod reservation;
+mod write_window;
 
 pub use account::{Account, Charge};
 pub use clients::{Client, Clients, Origin};
@@ -18,6 +19,7 @@ pub use fair_queue::FairQueue;
 pub use pool::{BUDGET_BYTES_MIN, MemoryBudget};
 pub use rate::{RateLimits, RateLimitsError};
 pub use reservation::{Incoming, Reservation, WAIT_MAX};
+pub use write_window::QueuedWrite;
 
 /// Why a request is not admitted. Nothing of it has been proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

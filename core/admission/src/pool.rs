@@ -1,7 +1,9 @@
 //! The memory budget, and the share of it that one client gets.
 
 use crate::Rejection;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::task::Waker;
 
 /// The smallest budget in which a request of etcd's default maximum size fits.
 pub const BUDGET_BYTES_MIN: u64 = 32 << 20;
@@ -17,6 +19,7 @@ pub struct MemoryBudget {
     for_clients: u64,
     used: AtomicU64,
     peak: AtomicU64,
+    growth_waker: OnceLock<Waker>,
 }
 
 /// The multiple of the free memory that a client may hold.
@@ -30,7 +33,13 @@ pub(crate) enum Tier {
 impl MemoryBudget {
     pub(crate) fn new(bytes: Option<u64>) -> Self {
         let for_clients = bytes.map_or(u64::MAX / 8, |bytes| bytes / 4 * 3);
-        Self { bytes, for_clients, used: AtomicU64::new(0), peak: AtomicU64::new(0) }
+        Self {
+            bytes,
+            for_clients,
+            used: AtomicU64::new(0),
+            peak: AtomicU64::new(0),
+            growth_waker: OnceLock::new(),
+        }
     }
 
     /// The budget of a process that may use `memory_bytes`: half of it.
@@ -48,9 +57,14 @@ impl MemoryBudget {
         self.used.load(Relaxed)
     }
 
-    /// The most that they held since the last call.
-    pub fn take_peak_bytes(&self) -> u64 {
-        self.peak.swap(self.used_bytes(), Relaxed)
+    /// The most that they have held.
+    pub fn peak_bytes(&self) -> u64 {
+        self.peak.load(Relaxed)
+    }
+
+    /// Wakes `waker` whenever what clients hold has grown by about a sixty-fourth of the budget. Only the first one counts.
+    pub fn wake_on_growth(&self, waker: Waker) {
+        let _second_is_ignored = self.growth_waker.set(waker);
     }
 
     /// The most that one request can reserve: half of the budget.
@@ -60,7 +74,7 @@ impl MemoryBudget {
 
     /// The most that one client can hold in requests that are not admitted yet. They must not crowd out those that are.
     pub(crate) fn incoming_bytes_max(&self) -> u64 {
-        self.share_bytes() / 2
+        self.share_bytes() / 4 * 3
     }
 
     pub(crate) fn too_large(&self, share: u64) -> Rejection {
@@ -77,12 +91,21 @@ impl MemoryBudget {
         let add = |used: u64| Some(used.saturating_add(bytes)).filter(|used| self.allows(held, *used, tier));
         self.used
             .fetch_update(Relaxed, Relaxed, add)
-            .map(|before| self.peak.fetch_max(before + bytes, Relaxed))
+            .map(|before| self.has_grown(before, before + bytes))
             .is_ok()
     }
 
     pub(crate) fn add(&self, bytes: u64) {
-        self.peak.fetch_max(self.used.fetch_add(bytes, Relaxed) + bytes, Relaxed);
+        let before = self.used.fetch_add(bytes, Relaxed);
+        self.has_grown(before, before + bytes);
+    }
+
+    fn has_grown(&self, before: u64, after: u64) {
+        self.peak.fetch_max(after, Relaxed);
+        let step = (self.for_clients / 48).max(1);
+        if before / step != after / step {
+            self.growth_waker.get().into_iter().for_each(Waker::wake_by_ref);
+        }
     }
 
     pub(crate) fn subtract(&self, bytes: u64) {

@@ -38,12 +38,15 @@ impl Reservation {
         if bytes <= self.bytes.max(UNRESERVED_BYTES_MAX) { Ok(()) } else { self.grow(bytes) }
     }
 
-    /// Grows by `bytes`, however few, for memory that lives long: it must not take the room of small requests.
+    /// Grows by `bytes`, however few, for memory that lives long. Only a client's first watchers may take the room of its
+    /// small requests: lists must not make it lose its watches, nor watchers block its reads.
     ///
     /// # Errors
     /// [`Rejection::Memory`].
     pub fn try_add(&mut self, bytes: u64) -> Result<(), Rejection> {
-        if !self.account.client().try_take(bytes, Tier::Large) {
+        let client = self.account.client();
+        let is_modest = (client.watchers() + 1).saturating_mul(bytes) <= client.budget.share_bytes() / 16;
+        if !client.try_take(bytes, if is_modest { Tier::Small } else { Tier::Large }) {
             return Err(Rejection::Memory);
         }
         self.bytes += bytes;
@@ -148,6 +151,11 @@ impl Incoming {
         Self { account, bytes: 0 }
     }
 
+    /// What it holds.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// The account that holds it.
     pub fn account(&self) -> &Rc<Account> {
         &self.account
@@ -247,7 +255,7 @@ mod tests {
     fn a_request_waits_briefly_and_gets_what_is_freed_meanwhile() {
         let account = account(&clients(), "user");
         let (holder, slept) = (RefCell::new(reserve(&account, 250 * MIB).ok()), Cell::new(Duration::ZERO));
-        let sleep = |pause| ready(slept.update(|slept| slept + pause));
+        let sleep = |pause| ready(slept.replace(slept.get() + pause));
         assert_eq!(run(Reservation::new(&account).cover(50 * MIB, sleep)), Err(Rejection::Memory));
         assert!((WAIT_MAX..WAIT_MAX + PAUSE_MAX).contains(&slept.get()), "{slept:?}");
         assert_eq!(run(Reservation::new(&account).cover(50 * MIB, |_| ready(holder.take()))), Ok(()));
@@ -261,8 +269,20 @@ mod tests {
             incoming.try_set(MIB).ok().map(|()| incoming)
         };
         let waiting: Vec<_> = std::iter::from_fn(receive).collect();
-        assert_eq!(waiting.len(), 128);
-        reserve(&account, 128 * MIB).unwrap();
+        assert_eq!(waiting.len(), 192);
+        reserve(&account, 96 * MIB).unwrap();
+    }
+
+    #[test]
+    fn large_requests_leave_room_for_the_first_watchers_only() {
+        let account = account(&clients(), "user");
+        let _large = [256, 32].map(|mib| reserve(&account, mib * MIB).unwrap());
+        let mut watchers = Reservation::new(&account);
+        while watchers.try_add(1024).is_ok() {
+            account.client().count_watchers(1);
+        }
+        assert_eq!(watchers.bytes(), 16 * MIB);
+        reserve(&account, MIB).unwrap();
     }
 
     #[test]

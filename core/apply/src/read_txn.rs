@@ -87,6 +87,12 @@ impl ReadTxn {
         if let Phase::Read(response) = &self.phase { response.held_bytes() } else { 0 }
     }
 
+    /// Whether it may read a range, and not only single keys. To be asked before the first step.
+    pub fn is_list(&self) -> bool {
+        let is_range = |operation: &RequestOp| matches!(&operation.request, Some(Request::RequestRange(range)) if !range.range_end.is_empty());
+        self.success.iter().chain(&self.failure).any(is_range)
+    }
+
     /// Ranges read so far, those of compares included.
     pub fn reads(&self) -> usize {
         self.reads + if let Phase::Read(response) = &self.phase { response.reads() } else { 0 }

@@ -87,6 +87,8 @@ pub struct RangeRead {
     count: usize,
     /// Pairs that the answer is cut from.
     matched: usize,
+    /// Pairs that a long read will gather, known before it allocates for them; 0 if they were not counted.
+    expected: usize,
     /// Bytes of keys and values that were copied to be sorted.
     sorted_bytes: usize,
     phase: Phase,
@@ -94,6 +96,8 @@ pub struct RangeRead {
 
 enum Phase {
     Index,
+    /// Counts the keys that the index phase has not reached.
+    Count(Box<Scan>),
     /// Gives each of the `left` pairs its rank.
     Rank {
         sort: Sort,
@@ -142,6 +146,7 @@ impl RangeRead {
             copied_max: usize::MAX,
             count: 0,
             matched: 0,
+            expected: 0,
             sorted_bytes: 0,
             phase: Phase::Index,
         })
@@ -168,7 +173,12 @@ impl RangeRead {
         self
     }
 
-    /// About the most memory that it has taken so far.
+    /// Whether it reads a range, and not one key.
+    pub fn is_list(&self) -> bool {
+        !self.request.range_end.is_empty()
+    }
+
+    /// About the most memory that it has taken so far, or will take in its next step.
     pub fn held_bytes(&self) -> usize {
         let is_sorted = self.request.sort_target() != SortTarget::Key;
         let per_pair = match (is_sorted, self.request.keys_only) {
@@ -177,7 +187,8 @@ impl RangeRead {
             (false, true) => size_of::<(Bytes, Found)>(),
             (false, false) => size_of::<Place>(),
         };
-        self.matched * per_pair + self.sorted_bytes + self.pairs.len() + self.packed.held_bytes()
+        let pairs = self.matched.max(self.expected).min(self.best_max().unwrap_or(usize::MAX));
+        pairs * per_pair + self.sorted_bytes + self.pairs.len() + self.packed.held_bytes()
     }
 
     /// Does a bounded part of the work, of about `keys` keys; as [`RangeRead::advance`] with a budget of its own.
@@ -200,6 +211,7 @@ impl RangeRead {
         while !budget.is_spent() {
             self.phase = match std::mem::replace(&mut self.phase, Phase::Done) {
                 Phase::Index => self.read_index(budget)?,
+                Phase::Count(rest) => self.count_rest(rest, budget),
                 Phase::Rank { sort, left } => self.rank(sort, left, budget)?,
                 Phase::Merge(sort) => self.merge(sort, budget)?,
                 Phase::Keys { next } => self.write_keys(next, budget)?,
@@ -243,7 +255,12 @@ impl RangeRead {
         };
         budget.spend(seen, copied);
         self.view.check_not_compacted(self.revision, self.is_explicit)?;
+        self.keep_best();
         if !self.scan.is_done() {
+            if self.expected == 0 && self.matched >= COUNTED_FROM && self.gathers_all() {
+                self.expected = self.matched;
+                return Ok(Phase::Count(Box::new(self.scan.clone())));
+            }
             return Ok(Phase::Index);
         }
         Ok(match self.plan {
@@ -263,6 +280,43 @@ impl RangeRead {
         })
     }
 
+    /// Whether every key of the range gets an entry in `found` or `places`.
+    fn gathers_all(&self) -> bool {
+        let is_packed = self.plan == Plan::Natural && self.request.keys_only;
+        (self.limit == 0 || self.plan == Plan::Whole)
+            && !is_packed
+            && !has_filters(&self.request)
+            && self.best_max().is_none()
+    }
+
+    /// The limit, if only so many pairs have to be kept to sort by a number. Each waiter of a lock reads that way.
+    fn best_max(&self) -> Option<usize> {
+        let is_by_number = !matches!(self.request.sort_target(), SortTarget::Key | SortTarget::Value);
+        (self.plan == Plan::Whole && is_by_number && (1..=BEST_MAX).contains(&self.limit))
+            .then_some(self.limit)
+    }
+
+    fn keep_best(&mut self) {
+        let Some(limit) = self.best_max().filter(|limit| self.found.len() > *limit) else { return };
+        let (target, direction) = (self.request.sort_target(), self.direction());
+        // Stable: equal pairs stay in key order.
+        self.found.sort_by(|(_, a), (_, b)| {
+            let ascending = number_of(target, a).cmp(&number_of(target, b));
+            if direction == Direction::Ascending { ascending } else { ascending.reverse() }
+        });
+        self.found.truncate(limit);
+        self.found.shrink_to_fit();
+        self.sorted_bytes = self.found.iter().map(|(key, _)| key.len()).sum();
+    }
+
+    fn count_rest(&mut self, mut rest: Box<Scan>, budget: &mut Budget) -> Phase {
+        let (seen, count) = rest.count(&self.view.index, budget.keys());
+        self.expected += count;
+        // The step ends with the count, so that the caller can reserve memory for it.
+        budget.spend(if rest.is_done() { usize::MAX } else { seen }, 0);
+        if rest.is_done() { Phase::Index } else { Phase::Count(rest) }
+    }
+
     /// One step through the index, for an answer that has pairs. Returns the number of keys and bytes handled.
     fn gather(&mut self, keys_max: usize) -> (usize, usize) {
         let wanted = match (self.limit, self.plan) {
@@ -272,6 +326,12 @@ impl RangeRead {
             (limit, Plan::CutThenSort) => limit.saturating_add(1),
         };
         let is_sorted = self.request.sort_target() != SortTarget::Key;
+        let more = self.expected.saturating_sub(self.matched);
+        if is_sorted || self.request.keys_only {
+            self.found.reserve_exact(more);
+        } else {
+            self.places.reserve_exact(more);
+        }
         let Self { found, places, pairs, packed, copied_max, count, matched, request, plan, .. } = self;
         let mut copied = 0;
         let seen = self.scan.step(&self.view.index, keys_max, |key, state| {
@@ -324,15 +384,12 @@ impl RangeRead {
             let Some((key, found)) = left.next() else { break };
             let mut bytes = 0;
             let rank = match self.request.sort_target() {
-                SortTarget::Version => Rank::Number(found.version),
-                SortTarget::Create => Rank::Number(found.created.main),
-                SortTarget::Mod => Rank::Number(found.modified.main),
-                SortTarget::Key => unreachable!("pairs come in the order of their keys"),
                 SortTarget::Value => {
                     let value = self.view.data.value(found.modified)?;
                     bytes = value.len();
                     Rank::Value(decode(&self.view.data, &found, value)?.value)
                 }
+                target => Rank::Number(number_of(target, &found)),
             };
             budget.spend(1, bytes);
             self.sorted_bytes += bytes;
@@ -426,6 +483,15 @@ fn add_key(pair: &KeyPair<'_>, pairs: &mut Pairs, packed: &mut PackedKeys, copie
     if pairs.len() < copied_max { pair.append_to(pairs) } else { packed.push(pair) }
 }
 
+fn number_of(target: SortTarget, found: &Found) -> i64 {
+    match target {
+        SortTarget::Version => found.version,
+        SortTarget::Create => found.created.main,
+        SortTarget::Mod => found.modified.main,
+        SortTarget::Key | SortTarget::Value => unreachable!("keys and values are no numbers"),
+    }
+}
+
 /// Whether the request's filters let a key through.
 fn passes(request: &RangeRequest, found: &Found) -> bool {
     let within = |value: i64, min: i64, max: i64| (min == 0 || value >= min) && (max == 0 || value <= max);
@@ -438,13 +504,16 @@ pub(crate) fn decode(data: &backend::Data, found: &Found, value: Bytes) -> Resul
     KeyValue::decode(value).map_err(|error| Error::bad_record(data, found.modified, error.to_string()))
 }
 
-fn plan(request: &RangeRequest) -> Plan {
-    let filters = request.min_mod_revision != 0
+fn has_filters(request: &RangeRequest) -> bool {
+    request.min_mod_revision != 0
         || request.max_mod_revision != 0
         || request.min_create_revision != 0
-        || request.max_create_revision != 0;
+        || request.max_create_revision != 0
+}
+
+fn plan(request: &RangeRequest) -> Plan {
     let (order, target) = (request.sort_order(), request.sort_target());
-    match (filters, order, target) {
+    match (has_filters(request), order, target) {
         (true, ..) => Plan::Whole,
         (_, SortOrder::None | SortOrder::Ascend, SortTarget::Key) => Plan::Natural,
         (_, SortOrder::None, _) => Plan::CutThenSort,
@@ -454,5 +523,9 @@ fn plan(request: &RangeRequest) -> Plan {
 
 /// Bytes of values that one step of a read handles, beside the value that crosses the line.
 pub const STEP_BYTES_MAX: usize = 256 << 10;
+/// A read that has gathered this many pairs counts the rest, instead of growing by reallocation.
+const COUNTED_FROM: usize = 4096;
+/// Beyond this limit, sorting the best pairs again in each step would cost more than the step.
+const BEST_MAX: usize = 2000;
 /// Keys in a step of [`RangeRead::run`].
 const RUN_STEP_KEYS: usize = 1000;

@@ -49,10 +49,11 @@ impl CompactionHold {
             && self.compacted.upgrade().is_some_and(|compacted| compacted.get() < revision)
     }
 
-    /// Lets a compaction at `revision` go on: the reads that it overtakes fail.
+    /// Lets a compaction at `revision` go on: if it would overtake any read of the view, all of them fail.
     pub fn overrule(&self, revision: i64) {
-        if let Some(compacted) = self.compacted.upgrade().filter(|compacted| compacted.get() < revision) {
-            compacted.raise(revision);
+        if let Some(compacted) = self.compacted.upgrade().filter(|_| self.delays(revision)) {
+            // Not to `revision`: a read amid its transaction needs the one before.
+            compacted.raise(i64::MAX);
         }
     }
 }

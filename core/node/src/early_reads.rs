@@ -34,10 +34,18 @@ impl EarlyReads {
         offer.as_ref().filter(|offer| offer.reads.contains(&id)).map(|offer| offer.outlook.clone())
     }
 
-    fn set(&self, offer: Option<Offer>) {
-        self.is_open.store(offer.is_some(), Ordering::Relaxed);
+    fn add(&self, outlook: &Arc<Outlook>, reads: impl Iterator<Item = RequestId>) {
+        let offer = &mut *self.offer.lock();
+        let offer = offer.get_or_insert_with(|| Offer { outlook: outlook.clone(), reads: BTreeSet::new() });
+        offer.outlook = outlook.clone();
+        offer.reads.extend(reads);
+        self.is_open.store(true, Ordering::Relaxed);
+    }
+
+    fn close(&self) {
+        self.is_open.store(false, Ordering::Relaxed);
         // Dropped outside the lock: an outlook can hold all keys of a lease.
-        let _old = std::mem::replace(&mut *self.offer.lock(), offer);
+        let _old = self.offer.lock().take();
     }
 }
 
@@ -48,19 +56,22 @@ pub(crate) struct Lookahead {
     current: Option<(types::LogIndex, Arc<Outlook>)>,
     /// The entry after the covered ones is not foreseeable.
     is_complete: bool,
+    /// Confirmed rounds whose reads are in the offer. They stay confirmed until the entry ends.
+    offered: usize,
 }
 
 impl Lookahead {
     pub fn new(shared: Arc<EarlyReads>) -> Self {
-        shared.set(None);
-        Self { shared, current: None, is_complete: false }
+        shared.close();
+        Self { shared, current: None, is_complete: false, offered: 0 }
     }
 
     /// To be called after each pass of apply.
     pub fn update(&mut self, apply: &ApplyStage, reads: &Reads) {
         let (applier, applied) = (apply.applier(), apply.applier().applied().0);
         if self.current.take_if(|(before, _)| *before != applied).is_some() {
-            self.shared.set(None);
+            self.shared.close();
+            self.offered = 0;
         }
         if self.current.is_none() {
             (self.current, self.is_complete) =
@@ -74,8 +85,8 @@ impl Lookahead {
                 break;
             }
         }
-        let ready = reads.confirmed().filter(|(index, _)| *index <= outlook.covered());
-        let reads = ready.flat_map(|(_, reads)| reads).copied().collect();
-        self.shared.set(Some(Offer { outlook: outlook.clone(), reads }));
+        let rounds =
+            reads.confirmed().skip(self.offered).take_while(|(index, _)| *index <= outlook.covered());
+        self.shared.add(outlook, rounds.inspect(|_| self.offered += 1).flat_map(|(_, reads)| reads).copied());
     }
 }

@@ -168,6 +168,11 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         self.yield_now()
     }
 
+    /// As [`Host::turn`], for a step that may be the only one of its request.
+    fn quick_turn(&self, account: &Account) -> impl Future<Output = ()> {
+        self.turn(account)
+    }
+
     /// Runs `task` on this thread, beyond the end of the request.
     fn spawn(&self, task: impl Future<Output = ()> + 'static);
 

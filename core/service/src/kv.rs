@@ -46,6 +46,8 @@ pub struct Streamed {
     pub body: ResponseBody,
     /// Covers the response until it is sent.
     pub memory: Reservation,
+    /// Whether the request was applied, and must not be repeated.
+    pub is_write: bool,
 }
 
 impl Response {
@@ -232,12 +234,12 @@ async fn write(
     let read = &mut Box::new(pending.deferring(copied_max));
     // The write is applied, so no error may invite a retry (contract C26).
     match Box::pin(metered::run_once(caller, &view, &mut **read, copied_max, &mut memory)).await {
-        Ok(Ok(body)) => Ok(Response::Streamed(Box::new(Streamed { view, body, memory }))),
+        Ok(Ok(body)) => Ok(Response::Streamed(Box::new(Streamed { view, body, memory, is_write: true }))),
         Ok(Err(Refusal::Compacted)) => Err(error::TIMEOUT.into()),
         Ok(Err(refusal)) => Err(refusal.into()),
         Err(Stop::Failed(error)) => Err(error.into()),
         Err(Stop::Short(_)) => Err(Error::new(
-            Code::ResourceExhausted,
+            Code::Unknown,
             "etcdserver: the request was applied, but its response does not fit into --memory-budget-bytes",
         )),
     }
@@ -263,6 +265,7 @@ async fn read_txn(caller: &Caller<impl Host>, request: &TxnRequest, copied_max: 
                     view: store.clone(),
                     body: body?,
                     memory,
+                    is_write: false,
                 })));
             }
             Err(stop) => stop,

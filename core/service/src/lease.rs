@@ -3,7 +3,7 @@
 use crate::forward::{Leader, to_leader};
 use crate::peer::{PeerRequest, PeerResponse, Route};
 use crate::{Caller, Error, Event, Host, Result, propose, read};
-use admission::{Account, Reservation};
+use admission::{Account, Charge, Reservation};
 use api::{Command, error};
 use apply::{Access, Answer, LEASE_GRANT_COST};
 use auth::Kind;
@@ -14,6 +14,7 @@ use proto::etcdserverpb::{
     LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, ResponseHeader,
 };
 use proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
+use std::rc::Rc;
 use types::LeaseId;
 
 /// Leases listed before yielding to other requests.
@@ -95,7 +96,7 @@ pub async fn time_to_live(
 /// A deposed leader knows neither the newest leases nor their renewals, hence the read index.
 async fn confirmed_time_to_live(
     host: &impl Host,
-    account: Option<&Account>,
+    account: Option<&Rc<Account>>,
     request: LeaseTimeToLiveRequest,
     fail_point: &'static str,
 ) -> Result<LeaseTimeToLiveResponse> {
@@ -120,7 +121,7 @@ pub async fn local_time_to_live(
 
 async fn time_to_live_here(
     host: &impl Host,
-    account: Option<&Account>,
+    account: Option<&Rc<Account>>,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse> {
     let id = LeaseId(request.id);
@@ -144,13 +145,14 @@ fn not_found(request: LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse {
 /// The keys of a lease as applied here; `None` if there is no such lease.
 pub(crate) async fn attached_keys(
     host: &impl Host,
-    account: Option<&Account>,
+    account: Option<&Rc<Account>>,
     id: LeaseId,
 ) -> Result<Option<Vec<Bytes>>> {
     let Some(answer) = read::lease_keys(host, id).await? else { return Ok(None) };
     if let Some(account) = account.filter(|_| answer.body.len() > mvcc::PIECE_BYTES) {
         account.count_keys(answer.body.len() / LEASED_KEY_BYTES);
-        host.turn(account).await;
+        let _memory = Charge::new(account.clone(), answer.body.len() as u64);
+        host.quick_turn(account).await;
     }
     Ok(Some(LeaseTimeToLiveResponse::decode(answer.body).map_err(Error::internal)?.keys))
 }

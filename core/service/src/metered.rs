@@ -13,6 +13,8 @@ pub(crate) trait Stepped {
     fn advance(&mut self, budget: &mut Budget) -> mvcc::Result<Option<Self::Output>>;
 
     fn held_bytes(&self) -> usize;
+
+    fn is_list(&self) -> bool;
 }
 
 /// What a read returns.
@@ -114,25 +116,27 @@ async fn run_steps<R: Stepped>(
 ) -> std::result::Result<R::Output, Stop> {
     let (account, mut began) = (&*caller.account, None);
     let mut budget = Budget::new(STEP_KEYS).with_bytes(FREE_BYTES);
-    let mut needs_turn = account.reads_much.get();
+    let is_heavy = if read.is_list() { &account.has_heavy_lists } else { &account.has_heavy_gets };
+    if is_heavy.get() {
+        // Boxed like the next, so that a point read has no room for it.
+        Box::pin(caller.quick_turn(account)).await;
+    }
     loop {
-        if needs_turn {
-            // Boxed, so that a point read has no room for it.
-            Box::pin(between_steps(caller.host(), Some(account), view, &mut began))
-                .await
-                .map_err(Stop::Failed)?;
-        }
         let output = read.advance(&mut budget).map_err(Stop::Failed)?;
         account.count_keys(STEP_KEYS - budget.keys());
         if let Some(output) = output {
-            account.reads_much.set(output.size().encoded > FREE_BYTES);
+            is_heavy.set(output.size().encoded > FREE_BYTES);
             return Ok(output);
         }
+        is_heavy.set(true);
         let held = read.held_bytes() as u64;
         if !cover(held).await {
             return Err(Stop::Short(held));
         }
-        (budget, needs_turn) = (Budget::new(STEP_KEYS), true);
+        Box::pin(between_steps(caller.host(), Some(account), view, &mut began))
+            .await
+            .map_err(Stop::Failed)?;
+        budget = Budget::new(STEP_KEYS);
     }
 }
 
@@ -146,6 +150,10 @@ impl Stepped for RangeRead {
     fn held_bytes(&self) -> usize {
         self.held_bytes()
     }
+
+    fn is_list(&self) -> bool {
+        self.is_list()
+    }
 }
 
 impl Stepped for ReadTxn {
@@ -158,6 +166,10 @@ impl Stepped for ReadTxn {
     fn held_bytes(&self) -> usize {
         self.held_bytes()
     }
+
+    fn is_list(&self) -> bool {
+        self.is_list()
+    }
 }
 
 impl Stepped for PendingResponse {
@@ -169,6 +181,10 @@ impl Stepped for PendingResponse {
 
     fn held_bytes(&self) -> usize {
         self.held_bytes()
+    }
+
+    fn is_list(&self) -> bool {
+        true
     }
 }
 

@@ -1,26 +1,31 @@
 //! Admission of RPCs: rate limits and the memory budget (contract C29).
 
 use crate::{Caller, Error, Event, Host, Result};
-use admission::{Account, Clients, Incoming, Rejection, Reservation};
+use admission::{Account, Clients, Incoming, QueuedWrite, Rejection, Reservation};
+use api::Code;
 use apply::DeferredResponses;
 use node::EarlyReads;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// What the threads of a member share to protect it from its clients. It outlives a snapshot install.
 #[derive(Default)]
 pub struct Overload {
     /// Their limits, and what they hold.
     pub clients: Clients,
+    /// The hard limit of the write buffer, if large writes are to keep clear of it.
+    buffer_bytes: Option<u64>,
     pub(crate) responses: Arc<DeferredResponses>,
     pub(crate) early_reads: Arc<EarlyReads>,
 }
 
 impl Overload {
-    /// With the limits of `clients`.
-    pub fn new(clients: Clients) -> Self {
-        Self { clients, ..Self::default() }
+    /// With the limits of `clients`, for a member whose write buffer has `buffer`.
+    pub fn new(clients: Clients, buffer: &backend::Limits) -> Self {
+        let buffer_bytes = clients.budget().bytes().map(|_| buffer.bytes_hard as u64);
+        Self { clients, buffer_bytes, ..Self::default() }
     }
 
     /// To be called after each boot of the member.
@@ -43,13 +48,18 @@ pub fn is_essential(path: &str) -> bool {
 #[inline]
 pub fn admit(host: &impl Host, account: &Account, path: &str, in_flight: usize) -> Result<()> {
     let is_essential = is_essential(path);
-    if account.is_exhausted() && !(is_essential && in_flight < ESSENTIAL_IN_FLIGHT_MAX) {
-        return Err(reject(host, account, Rejection::Memory));
-    }
-    if is_essential {
-        return Ok(());
-    }
-    account.admit_rate(|| host.now()).map_err(|rejection| reject(host, account, rejection))
+    let admitted = if account.is_exhausted() && !(is_essential && in_flight < ESSENTIAL_IN_FLIGHT_MAX) {
+        Err(Rejection::Memory)
+    } else if is_essential {
+        Ok(())
+    } else {
+        account.admit_rate(|| host.now())
+    };
+    admitted.map_err(|rejection| {
+        let error = reject(host, account, rejection);
+        // On any other code Go's client gives its watchers up instead of resuming them.
+        if path == "/etcdserverpb.Watch/Watch" { Error { code: Code::Unavailable, ..error } } else { error }
+    })
 }
 
 /// Counts and logs a rejection; returns the client's error.
@@ -76,17 +86,42 @@ impl<H: Host> Caller<H> {
         Ok(memory)
     }
 
-    /// Reserves what a request of `bytes` takes until it is applied. Errors as [`Caller::reserve`].
-    pub async fn reserve_request(&self, bytes: usize) -> Result<Reservation> {
-        let mut memory = Reservation::new(&self.account);
-        let needed = REQUEST_COPIES * bytes as u64;
-        if memory.try_cover(needed).is_ok() {
-            return Ok(memory);
+    /// Reserves what a request of `bytes` takes until it is applied. A large one then waits until it can be proposed without
+    /// holding up reads. Errors as [`Caller::reserve`].
+    pub async fn admit_request(&self, bytes: usize) -> Result<RequestMemory> {
+        let (bytes, mut message) = (bytes as u64, Incoming::new(self.account.clone()));
+        message.try_set(bytes).map_err(|rejection| self.reject(rejection))?;
+        let mut place = None;
+        if let Some(buffer_bytes) = self.overload().buffer_bytes.filter(|_| bytes >= LARGE_WRITE_BYTES) {
+            self.await_window(place.insert(QueuedWrite::new(&self.account, bytes)), buffer_bytes).await?;
         }
-        let mut waiting = Incoming::new(self.account.clone());
-        waiting.try_set(bytes as u64).map_err(|rejection| self.reject(rejection))?;
-        self.reserve(needed).await
+        Ok(RequestMemory {
+            _copies: self.reserve(REQUEST_COPIES * bytes).await?,
+            _message: message,
+            _place: place,
+        })
     }
+
+    async fn await_window(&self, write: &QueuedWrite, buffer_bytes: u64) -> Result<()> {
+        let (window, began) = (WRITE_WINDOW_BYTES.min(buffer_bytes / 8), self.now());
+        // With a full write buffer apply waits for the disk, and reads wait for apply.
+        let has_room =
+            || self.published().is_none_or(|view| view.state.buffered_bytes + 2 * window < buffer_bytes);
+        while !(write.is_within(window) && has_room()) {
+            if self.since(began) >= self.settings().request_timeout {
+                return Err(self.reject(Rejection::Memory));
+            }
+            self.sleep(if write.is_within(4 * window) { WRITE_POLL } else { 10 * WRITE_POLL }).await;
+        }
+        Ok(())
+    }
+}
+
+/// What an admitted request holds until it ends.
+pub struct RequestMemory {
+    _message: Incoming,
+    _copies: Reservation,
+    _place: Option<QueuedWrite>,
 }
 
 /// What the watchers of one stream hold.
@@ -148,8 +183,13 @@ impl Drop for WatcherMemory {
     }
 }
 
-/// The message, the Raft entry, the WAL batch and the write buffer.
-const REQUEST_COPIES: u64 = 4;
+/// Of a request: the Raft entry, the WAL batch and the write buffer.
+const REQUEST_COPIES: u64 = 3;
+/// Smaller writes are bounded by the number of unapplied entries.
+const LARGE_WRITE_BYTES: u64 = 32 << 10;
+/// What one client may have proposed in large writes.
+const WRITE_WINDOW_BYTES: u64 = 4 << 20;
+const WRITE_POLL: Duration = Duration::from_millis(1);
 /// In its stream, its group and the queue of a stream that is not read.
 const WATCHER_BYTES: u64 = 1024;
 const SHORT_KEY_BYTES: usize = 128;

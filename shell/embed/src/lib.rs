@@ -26,6 +26,7 @@ mod event_log;
 mod fail_points;
 mod fence;
 mod from_config;
+mod heap_thread;
 mod heartbeats;
 mod joining;
 mod lifecycle;

@@ -37,13 +37,13 @@ impl ClientLimits {
         Ok(Self { budget_bytes, leases_max, rates })
     }
 
-    pub fn start(&self) -> Overload {
+    pub fn start(&self, buffer: &backend::Limits) -> Overload {
         tracing::info!(
             "memory-budget-bytes" = self.budget_bytes.unwrap_or(0),
             "max-leases" = self.leases_max.unwrap_or(0),
             "limiting clients"
         );
-        Overload::new(Clients::new(self.budget_bytes, self.rates.clone(), self.leases_max))
+        Overload::new(Clients::new(self.budget_bytes, self.rates.clone(), self.leases_max), buffer)
     }
 
     /// A backend commit holds its buffer a second time, as pages.

@@ -177,7 +177,8 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         (memory, os::clock::monotonic_ns),
     );
     member.backup = backup.as_ref().map(|backup| backup.feed.clone());
-    member.overload = options.extensions.client_limits.start();
+    member.overload = options.extensions.client_limits.start(&options.boot.limits);
+    crate::heap_thread::spawn(member.overload.clients.budget())?;
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();

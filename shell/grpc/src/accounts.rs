@@ -23,10 +23,10 @@ pub trait Admission {
     ///
     /// # Errors
     /// What the client is told.
-    fn admit(&self, peer: &Peer, account: &Account, path: &str, in_flight: usize) -> Result<(), Status>;
+    fn admit(&self, account: &Account, path: &str, in_flight: usize) -> Result<(), Status>;
 
     /// Counts a rejection by the transport; returns what the client is told.
-    fn reject(&self, peer: &Peer, account: &Account, rejection: Rejection) -> Status;
+    fn reject(&self, account: &Account, rejection: Rejection) -> Status;
 }
 
 /// The accounts of one connection. A proxy's carries the RPCs of several users.
@@ -84,7 +84,7 @@ impl Accounts {
     pub fn admit(&self, activity: &Activity, head: &request::Parts) -> Result<Charge, Status> {
         let account = activity.account_for(&head.headers);
         if let Some(admission) = &self.admission {
-            admission.admit(&self.peer, &account, head.uri.path(), activity.calls.get())?;
+            admission.admit(&account, head.uri.path(), activity.calls.get())?;
         }
         let headers: usize = head.headers.values().map(|value| HEADER_BYTES + value.len()).sum();
         Ok(Charge::new(account, (RPC_BYTES + headers) as u64))
@@ -92,7 +92,7 @@ impl Accounts {
 
     pub fn reject(&self, account: &Account, rejection: Rejection) -> Status {
         match &self.admission {
-            Some(admission) => admission.reject(&self.peer, account, rejection),
+            Some(admission) => admission.reject(account, rejection),
             None => Status::new(Code::ResourceExhausted, rejection.to_string()),
         }
     }

@@ -32,6 +32,8 @@ pub(crate) struct Activity {
     of_server: ServerBytes,
     /// Bytes of answers that wait for the client to take them.
     unsent_bytes: Cell<usize>,
+    /// What the socket has taken of those responses. Their memory is freed only as a whole.
+    written_bytes: Cell<usize>,
     /// Calls that wait for [`Activity::poll_room`].
     waiting_for_room: RefCell<Vec<Waker>>,
     pub(crate) accounts: Rc<Accounts>,
@@ -61,12 +63,18 @@ impl Activity {
             partial_bytes: Cell::new(0),
             of_server: ServerBytes { counters, max: limits.partial_bytes_max },
             unsent_bytes: Cell::new(0),
+            written_bytes: Cell::new(0),
             waiting_for_room: RefCell::default(),
         })
     }
 
     pub(crate) fn counters(&self) -> &Arc<Counters> {
         &self.of_server.counters
+    }
+
+    /// The account of the connection's latest user, or else of its certificate or address.
+    pub(crate) fn account(&self) -> Rc<Account> {
+        self.charge.borrow().account().clone()
     }
 
     /// The account of an RPC with these headers.
@@ -87,7 +95,11 @@ impl Activity {
     fn set_unsent(&self, bytes: usize) {
         self.unsent_bytes.set(bytes);
         let charge = &mut *self.charge.borrow_mut();
-        charge.set(charge.account().in_transit(bytes + self.calls.get() * QUEUED_FRAME_BYTES));
+        charge.set(
+            charge
+                .account()
+                .in_transit(bytes + self.written_bytes.get() + self.calls.get() * QUEUED_FRAME_BYTES),
+        );
     }
 
     /// Ready while few enough bytes of answers wait for the client: then a handler may make another one.
@@ -251,6 +263,7 @@ pub(crate) struct Outgoing {
     piece: Bytes,
     next: std::vec::IntoIter<Bytes>,
     unsent: Unsent,
+    written: usize,
     _call: OpenCall,
 }
 
@@ -258,14 +271,20 @@ impl Outgoing {
     pub(crate) fn new(frame: Frame, call: OpenCall) -> Outgoing {
         let unsent = Unsent::new(call.0.clone(), frame.len());
         let (piece, next) = frame.into_pieces();
-        Outgoing { piece, next: next.into_iter(), unsent, _call: call }
+        Outgoing { piece, next: next.into_iter(), unsent, written: 0, _call: call }
     }
 
     /// What a streaming call sends next: `piece`, then `next`.
     pub(crate) fn of_stream(piece: Bytes, next: Vec<Bytes>, backlog: Rc<Backlog>) -> Outgoing {
         let call = OpenCall::new(backlog.activity.clone());
         let len = piece.len() + next.iter().map(Bytes::len).sum::<usize>();
-        Outgoing { piece, next: next.into_iter(), unsent: Unsent::of_stream(backlog, len), _call: call }
+        Outgoing {
+            piece,
+            next: next.into_iter(),
+            unsent: Unsent::of_stream(backlog, len),
+            written: 0,
+            _call: call,
+        }
     }
 }
 
@@ -287,7 +306,16 @@ impl Buf for Outgoing {
             self.piece = next;
         }
         self.piece.advance(left);
+        self.written += count;
+        self.unsent.activity.written_bytes.update(|written| written + count);
         self.unsent.left(count);
+    }
+}
+
+impl Drop for Outgoing {
+    fn drop(&mut self) {
+        // Its fields then update the charge.
+        self.unsent.activity.written_bytes.update(|written| written - self.written);
     }
 }
 
@@ -302,7 +330,7 @@ pub struct Partial {
 impl Partial {
     /// Holds nothing yet.
     pub(crate) fn new(activity: Rc<Activity>) -> Partial {
-        let account = activity.charge.borrow().account().clone();
+        let account = activity.account();
         Partial::of(activity, account)
     }
 
@@ -313,6 +341,17 @@ impl Partial {
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Takes `bytes` from the client's share for a request that announces them. Many that arrive at once would otherwise
+    /// all be received in part, and then rejected.
+    pub(crate) fn expect(&mut self, bytes: usize) -> Result<(), Status> {
+        // A small request needs no room: the client may have none, and its RPC is charged.
+        if bytes <= SMALL_REQUEST_BYTES.max(self.incoming.bytes() as usize) {
+            return Ok(());
+        }
+        let taken = self.incoming.try_set(bytes as u64);
+        taken.map_err(|rejection| self.activity.accounts.reject(self.incoming.account(), rejection))
     }
 
     /// Says that it holds `bytes` now, which is never less than before.
@@ -329,12 +368,7 @@ impl Partial {
         if of_connection > PARTIAL_BYTES_MAX {
             return refused("connection");
         }
-        // A small request needs no room: the client may have none, and its RPC is charged.
-        if bytes > SMALL_REQUEST_BYTES {
-            let received = self.incoming.try_set(bytes as u64);
-            received
-                .map_err(|rejection| self.activity.accounts.reject(self.incoming.account(), rejection))?;
-        }
+        self.expect(bytes)?;
         if self.activity.of_server.take(more).is_err() {
             return refused("server");
         }

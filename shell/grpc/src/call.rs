@@ -148,6 +148,7 @@ pub(crate) struct UnaryCall {
     charge: Charge,
 }
 
+#[expect(clippy::large_enum_variant, reason = "a box would cost every RPC an allocation")]
 enum Stage {
     Receiving {
         assembler: Assembler,
@@ -310,7 +311,8 @@ fn poll_message(
         if let Some(message) = assembler.next().transpose() {
             return Poll::Ready(Ok(message));
         }
-        if let Err(status) = partial.grow_to(assembler.held_bytes()) {
+        let expected = partial.expect(assembler.announced_bytes());
+        if let Err(status) = expected.and_then(|()| partial.grow_to(assembler.held_bytes())) {
             return Poll::Ready(Ok(Err(status)));
         }
         // Fails only for more than was received.

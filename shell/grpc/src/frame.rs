@@ -204,6 +204,11 @@ impl Assembler {
         self.parts.len()
     }
 
+    /// The whole length of that message; 0 until its prefix has arrived.
+    pub(crate) fn announced_bytes(&self) -> usize {
+        self.message_end(&self.parts).ok().flatten().unwrap_or(0)
+    }
+
     /// The status of a request whose body ended before its message did.
     pub(crate) fn ended(&self) -> Status {
         Status::new(Code::Unknown, if self.parts.is_empty() { "EOF" } else { "unexpected EOF" })

@@ -101,7 +101,7 @@ pub(crate) async fn compress(frame: Frame, account: &Account) -> Result<Frame, S
     }
     if frame.message_len() <= INLINE_BYTES_MAX {
         if frame.message_len() > FREE_BYTES_MAX {
-            crate::turn(account).await;
+            crate::quick_turn(account).await;
         }
         return compress_now(&frame);
     }

@@ -67,4 +67,4 @@ pub use reply::{Answer, LongMessage, Reply};
 pub use requests::Requests;
 pub use services::{Admitted, BeginSpan, Context, EndSpan, Services};
 pub use stats::{MethodStats, Traffic};
-pub use turns::turn;
+pub use turns::{quick_turn, turn};

@@ -82,6 +82,10 @@ impl Replies {
         message.send_to(self.clone()).await
     }
 
+    pub(crate) fn forbid_retry(&self) {
+        self.outlet.reset_reason.set(Reason::INTERNAL_ERROR);
+    }
+
     /// Queues a part of a message, prefix included; `left` bytes of the message are still to come.
     pub(crate) fn send_part(&self, piece: Bytes, next: Vec<Bytes>, left: usize) -> Result<(), Status> {
         self.outlet.left.set(left);
@@ -146,6 +150,8 @@ pub(crate) struct Outlet {
     backlog: Rc<Backlog>,
     /// Bytes that the message begun last still lacks. A call that ends then is reset: its status would not be read.
     left: Cell<usize>,
+    /// In gRPC REFUSED_STREAM means UNAVAILABLE and not processed: the call may be tried again.
+    reset_reason: Cell<Reason>,
     /// Messages that follow it.
     behind: RefCell<Vec<Frame>>,
     /// For a call whose messages are compressed.
@@ -182,7 +188,16 @@ impl Outlet {
         let compression = (encoding == Encoding::Gzip).then(RefCell::default);
         let half = RefCell::new(Half::Unopened(responder));
         let (left, behind) = (Cell::new(0), RefCell::default());
-        Rc::new(Outlet { half, backlog: Backlog::new(activity), left, behind, compression, method, account })
+        Rc::new(Outlet {
+            half,
+            backlog: Backlog::new(activity),
+            left,
+            reset_reason: Cell::new(Reason::REFUSED_STREAM),
+            behind,
+            compression,
+            method,
+            account,
+        })
     }
 
     fn send(&self, frame: Frame) -> Result<(), Status> {
@@ -264,8 +279,7 @@ impl Outlet {
     pub(crate) fn end(&self, status: &Status) {
         match self.half.replace(Half::Ended) {
             Half::Unopened(responder) => responder.status(status),
-            // In gRPC that means UNAVAILABLE: the call may be tried again.
-            Half::Open(mut stream) if self.left.get() > 0 => stream.send_reset(Reason::REFUSED_STREAM),
+            Half::Open(mut stream) if self.left.get() > 0 => stream.send_reset(self.reset_reason.get()),
             Half::Open(mut stream) => {
                 let mut trailers = HeaderMap::with_capacity(2);
                 status::write_to(status, &mut trailers);

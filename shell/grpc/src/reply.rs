@@ -55,6 +55,7 @@ pub struct LongMessage {
     /// Bytes that are still to be made.
     left: usize,
     next: Box<dyn FnMut() -> Result<Bytes, Status>>,
+    is_repeatable: bool,
 }
 
 impl LongMessage {
@@ -69,7 +70,13 @@ impl LongMessage {
         length: usize,
         next: impl FnMut() -> Result<Bytes, Status> + 'static,
     ) -> Result<LongMessage, Status> {
-        Ok(LongMessage { prefix: prefix(length)?, left: length, next: Box::new(next) })
+        Ok(LongMessage { prefix: prefix(length)?, left: length, next: Box::new(next), is_repeatable: true })
+    }
+
+    /// The response of an RPC that has changed something. If it is cut short, the reset does not invite a retry.
+    #[must_use]
+    pub fn of_write(self) -> Self {
+        Self { is_repeatable: false, ..self }
     }
 
     /// Bytes that are still to be made: all of it before the first piece.
@@ -97,6 +104,9 @@ impl LongMessage {
 
     /// Sends the message as the client takes it.
     pub(crate) async fn send_to(mut self, replies: Replies) -> Result<(), Status> {
+        if !self.is_repeatable {
+            replies.forbid_retry();
+        }
         let mut prefix = Some(Bytes::copy_from_slice(&self.prefix));
         loop {
             replies.turn().await;

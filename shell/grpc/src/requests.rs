@@ -5,9 +5,9 @@ use std::fmt;
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::rc::Rc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
-use admission::Account;
+use admission::{Account, Charge, Rejection};
 use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
 use net::{Code, Status};
@@ -96,7 +96,9 @@ impl Inbox {
         activity: Rc<Activity>,
         account: Rc<Account>,
     ) -> Inbox {
-        let unread = Unread { body, absorbed: BytesMut::new(), partial: None, end: None, activity, account };
+        let (charge, is_exempt) = (Charge::new(account, 0), method.is_exempt.get());
+        let unread =
+            Unread { body, absorbed: BytesMut::new(), charge, end: None, reader: None, is_exempt, activity };
         Inbox {
             unread: Rc::new(RefCell::new(unread)),
             assembler: Assembler::new(message.bytes_max, message.encoding),
@@ -134,12 +136,14 @@ impl Inbox {
 pub(crate) struct Unread {
     body: RecvStream,
     absorbed: BytesMut,
-    /// Counts the buffer of `absorbed`.
-    partial: Option<Partial>,
+    /// For the buffer of `absorbed`.
+    charge: Charge,
     /// How the body has ended, after `absorbed`.
     end: Option<Result<(), Reset>>,
+    /// The handler may read in another task, whose waker [`Unread::absorb`] displaces.
+    reader: Option<Waker>,
+    is_exempt: bool,
     activity: Rc<Activity>,
-    account: Rc<Account>,
 }
 
 #[derive(Clone, Copy)]
@@ -147,26 +151,29 @@ struct Reset;
 
 impl Unread {
     fn new_partial(&self) -> Partial {
-        Partial::of(self.activity.clone(), self.account.clone())
+        Partial::of(self.activity.clone(), self.charge.account().clone())
     }
 
     /// Takes over what waits in the HTTP/2 machine, where it is not counted. The stream's window stays as it is.
     ///
     /// # Errors
-    /// The client has no memory for it.
+    /// UNAVAILABLE, on which clients open the stream again, if the client has no memory for it.
     pub(crate) fn absorb(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
         while self.end.is_none()
             && let Poll::Ready(next) = self.body.poll_data(cx)
         {
+            self.reader.take().into_iter().for_each(Waker::wake);
             match next {
                 None => self.end = Some(Ok(())),
                 Some(Err(_)) => self.end = Some(Err(Reset)),
-                Some(Ok(piece)) => {
-                    self.absorbed.extend_from_slice(&piece);
-                    let partial = self.partial.take().unwrap_or_else(|| self.new_partial());
-                    let partial = self.partial.insert(partial);
-                    partial.grow_to(self.absorbed.len().max(partial.bytes()))?;
-                }
+                Some(Ok(piece)) => self.absorbed.extend_from_slice(&piece),
+            }
+            self.charge.set(self.charge.bytes().max(self.absorbed.len() as u64));
+            let account = self.charge.account();
+            let is_flood = if self.is_exempt { self.activity.is_overrun() } else { account.is_exhausted() };
+            if is_flood && self.absorbed.len() > PIECE_BYTES {
+                let status = self.activity.accounts.reject(account, Rejection::Memory);
+                return Err(Status { code: Code::Unavailable, ..status });
             }
         }
         Ok(())
@@ -174,13 +181,17 @@ impl Unread {
 
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
         let piece = if self.absorbed.is_empty() {
-            (self.absorbed, self.partial) = (BytesMut::new(), None);
+            self.absorbed = BytesMut::new();
+            self.charge.set(0);
             match self.end.map_or_else(
                 || self.body.poll_data(cx).map_err(|_| Reset),
                 |end| Poll::Ready(end.err().map(Err)),
             ) {
                 Poll::Ready(Some(Ok(piece))) => piece,
-                other => return other,
+                other => {
+                    self.reader = Some(cx.waker().clone());
+                    return other;
+                }
             }
         } else {
             self.absorbed.split_to(self.absorbed.len().min(PIECE_BYTES)).freeze()

@@ -153,7 +153,7 @@ impl Services {
         methods.for_each(|(_, method)| method.may_pause.set(false));
     }
 
-    /// Exempts the unary methods whose path `is_exempt` from backpressure altogether: they are served on a connection
+    /// Exempts the methods whose path `is_exempt` from backpressure altogether: they are served on a connection
     /// whose other responses are not read. The [`Admission`] must bound their number.
     pub fn exempt(&mut self, is_exempt: impl Fn(&str) -> bool) {
         for (_, method) in self.methods.iter().filter(|(path, _)| is_exempt(path)) {

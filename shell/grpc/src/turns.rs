@@ -4,29 +4,81 @@
 //! dispatcher task hands out the turns: a handler that is not polled, because of backpressure, then holds up no other.
 
 use std::cell::{Cell, RefCell};
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use admission::{Account, FairQueue};
+use net::LocalFuture;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 
+use crate::activity::Activity;
+
 thread_local! {
-    static QUEUE: RefCell<FairQueue<oneshot::Sender<()>>> = RefCell::default();
+    static QUEUE: RefCell<FairQueue<Grant>> = RefCell::default();
     static HAS_DISPATCHER: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Waits until the client of `account` may do one bounded step of work on this thread.
 pub async fn turn(account: &Account) {
+    wait(account, FairQueue::push).await;
+}
+
+/// As [`turn`], for a step that may be the only one of its request.
+pub async fn quick_turn(account: &Account) {
+    wait(account, FairQueue::push_quick).await;
+}
+
+type Grant = oneshot::Sender<()>;
+
+async fn wait(account: &Account, push: fn(&mut FairQueue<Grant>, u64, Grant)) {
     if account.is_detached() {
         return yield_now().await;
     }
     let (sender, granted) = oneshot::channel();
-    QUEUE.with_borrow_mut(|queue| queue.push(account.client_id(), sender));
+    QUEUE.with_borrow_mut(|queue| push(queue, account.client_id(), sender));
     if !HAS_DISPATCHER.replace(true) {
         unwind::spawn_local(dispatch(Dispatcher));
     }
     let _thread_is_ending = granted.await;
 }
+
+/// Makes a connection that receives in bulk read its socket in its client's turns.
+#[derive(Default)]
+pub(crate) struct Uploads {
+    bytes: usize,
+    turn: Option<LocalFuture<()>>,
+}
+
+impl Uploads {
+    /// Counts one read from the socket.
+    pub fn count(&mut self, bytes: usize, activity: &Activity) {
+        if bytes < BULK_READ_BYTES {
+            return;
+        }
+        self.bytes += bytes;
+        if self.bytes >= UPLOAD_STEP_BYTES {
+            let account = Some(activity.account()).filter(|account| !account.is_detached());
+            self.bytes = 0;
+            self.turn =
+                account.map(|account| Box::pin(async move { quick_turn(&account).await }) as LocalFuture<()>);
+        }
+    }
+
+    /// Ready when the socket may be read.
+    #[inline]
+    pub fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(turn) = &mut self.turn {
+            ready!(turn.as_mut().poll(cx));
+            self.turn = None;
+        }
+        Poll::Ready(())
+    }
+}
+
+/// Shorter reads are of small requests, which never wait.
+const BULK_READ_BYTES: usize = 4 << 10;
+const UPLOAD_STEP_BYTES: usize = 128 << 10;
 
 /// Exists while the task does, which its runtime may drop.
 struct Dispatcher;

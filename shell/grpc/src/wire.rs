@@ -22,6 +22,7 @@ use crate::authority::OddNames;
 use crate::bdp_ack::BdpAck;
 use crate::meter::{Meter, Violation};
 use crate::scanner::kind;
+use crate::turns::Uploads;
 
 /// One connection's socket, shared by the HTTP/2 machine and whoever drives it.
 pub(crate) struct Wire<IO> {
@@ -44,6 +45,7 @@ struct State<IO> {
     taken_bytes: u64,
     /// How many of them in this turn of the driver.
     turn_bytes: usize,
+    uploads: Uploads,
     bdp_ack: BdpAck,
     /// Exists while an ACK is delayed.
     ack_timer: Option<Pin<Box<Sleep>>>,
@@ -65,6 +67,7 @@ impl<IO> Wire<IO> {
             is_refused: false,
             taken_bytes: 0,
             turn_bytes: 0,
+            uploads: Uploads::default(),
             bdp_ack: BdpAck::default(),
             ack_timer: None,
             meter,
@@ -275,6 +278,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<IO> {
             // The driver polls the machine again once the output has left.
             return Poll::Pending;
         }
+        ready!(state.uploads.poll_turn(cx));
         let start = buffer.filled().len();
         if state.names.is_done() {
             ready!(Pin::new(&mut state.io).poll_read(cx, buffer))?;
@@ -284,6 +288,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<IO> {
         let read = &buffer.filled()[start..];
         if !read.is_empty() {
             state.last_sign = Instant::now();
+            state.uploads.count(read.len(), &state.activity);
             state.meter.observe_read(read, state.last_sign, &state.activity);
         }
         Poll::Ready(Ok(()))

@@ -1,4 +1,4 @@
-//! How much memory the process may use.
+//! How much memory the process uses, and may use.
 
 use std::path::Path;
 
@@ -8,6 +8,14 @@ pub fn limit_bytes() -> u64 {
     let ram = system.totalram.saturating_mul(system.mem_unit.into());
     let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     cgroup_limit(&cgroups, |path| std::fs::read_to_string(path).ok()).map_or(ram, |limit| limit.min(ram))
+}
+
+/// The resident memory that belongs to no file; 0 if it cannot be read.
+pub fn anonymous_bytes() -> u64 {
+    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
+    let mut pages = statm.split(' ').skip(1).map(|field| field.parse::<u64>().unwrap_or(0));
+    let (resident, shared) = (pages.next().unwrap_or(0), pages.next().unwrap_or(0));
+    resident.saturating_sub(shared) * rustix::param::page_size() as u64
 }
 
 /// `cgroups` is `/proc/self/cgroup`. A container may see only the last directories of its path, as the root of the mount.
@@ -49,6 +57,12 @@ mod tests {
         assert_eq!(limit("0::/pods/etcd\n", &files), Some(2000));
         assert_eq!(limit("0::/pods/etcd\n", &[files[1], ("pods/etcd/memory.high", "1500\n")]), Some(1500));
         assert_eq!(limit("0::/pods/etcd\n", &files[..1]), None);
+    }
+
+    #[test]
+    fn touched_memory_is_anonymous() {
+        let touched = std::hint::black_box(vec![1_u8; 64 << 20]);
+        assert!((touched.len() as u64..limit_bytes()).contains(&anonymous_bytes()));
     }
 
     #[test]

@@ -5,12 +5,10 @@ use crate::local::Local;
 use admission::Account;
 use api::{TxnMessage, check, error};
 use bytes::Bytes;
-use grpc::{Admitted, Code, Context, Peer, Reply, Status};
+use grpc::{Admitted, Code, Reply, Status};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::*;
 use proto::{v3electionpb, v3lockpb};
-use service::Host;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 use usage::{Kind, Sample};
@@ -20,7 +18,6 @@ use usage::{Kind, Sample};
 pub(crate) struct Call {
     local: Rc<Local>,
     account: Rc<Account>,
-    peer: Rc<Peer>,
     path: &'static str,
     method: &'static str,
     subject: Subject,
@@ -35,14 +32,12 @@ impl Call {
         path: &'static str,
         method: &'static str,
         subject: Subject,
-        context: &Context,
         admitted: &Admitted,
         local: &Rc<Local>,
     ) -> Self {
         Self {
             local: local.clone(),
             account: admitted.account.clone(),
-            peer: context.peer.clone(),
             path,
             method,
             subject,
@@ -71,7 +66,7 @@ impl Drop for Call {
         let took = Duration::from_nanos(now_ns.saturating_sub(self.began_ns));
         self.local.account(&Sample {
             client: self.account.client().name(),
-            address: self.peer.address,
+            address: self.account.address(),
             method: self.method,
             key: &self.subject.key,
             kind: self.subject.kind,
@@ -83,19 +78,25 @@ impl Drop for Call {
             now_ns,
         });
         if took > self.local.member().limits.slow_call && SLOW_CALLS.admits() {
-            let remote = self.peer.address.map(|address| address.to_string()).unwrap_or_default();
+            let remote = self.account.address().map(|address| address.to_string()).unwrap_or_default();
             tracing::warn!("time spent" = ?took, remote, "response type" = self.path, "request stats");
         }
     }
 }
 
 fn sample<'a>(local: &Local, account: &'a Account, method: &'static str) -> Sample<'a> {
-    Sample { client: account.client().name(), method, now_ns: local.member().now(), ..Sample::default() }
+    Sample {
+        client: account.client().name(),
+        address: account.address(),
+        method,
+        now_ns: local.member().now(),
+        ..Sample::default()
+    }
 }
 
 /// Counts the start of a streaming RPC.
-pub(crate) fn count_stream(caller: &Caller, method: &'static str, address: Option<SocketAddr>) {
-    caller.host.account(&Sample { address, ..sample(caller, &caller.account, method) });
+pub(crate) fn count_stream(caller: &Caller, method: &'static str) {
+    caller.host.account(&sample(caller, &caller.account, method));
 }
 
 /// Counts bytes that were sent on a stream.
@@ -106,11 +107,11 @@ pub(crate) fn count_sent(local: &Local, account: &Account, method: &'static str,
 
 /// Counts an RPC that was rejected before its handler. `path` is empty if it is not known.
 #[cold]
-pub(crate) fn count_rejected(local: &Local, account: &Account, peer: &Peer, path: &str) {
+pub(crate) fn count_rejected(local: &Local, account: &Account, path: &str) {
     const METHODS: [&str; 7] = ["Range", "Put", "DeleteRange", "Txn", "RangeStream", "Watch", "LeaseGrant"];
     let method =
         METHODS.into_iter().find(|method| path.rsplit('/').next() == Some(method)).unwrap_or("other");
-    local.account(&Sample { address: peer.address, is_rejected: true, ..sample(local, account, method) });
+    local.account(&Sample { is_rejected: true, ..sample(local, account, method) });
 }
 
 /// The requests on one stream.
@@ -124,13 +125,11 @@ impl Messages {
         Self { method, count: 0 }
     }
 
-    /// Counts one. Thousands may be buffered, so every so often it lets other clients go first.
-    pub async fn received(&mut self, caller: &Caller, key: &[u8]) {
+    /// Counts one. Thousands may be buffered: returns whether it is time to let other requests run.
+    pub fn received(&mut self, caller: &Caller, key: &[u8]) -> bool {
         caller.host.account(&Sample { key, ..sample(caller, &caller.account, self.method) });
         self.count = self.count.wrapping_add(1);
-        if self.count.is_multiple_of(MESSAGES_PER_TURN) {
-            Box::pin(caller.turn(&caller.account)).await;
-        }
+        self.count.is_multiple_of(MESSAGES_PER_TURN)
     }
 }
 

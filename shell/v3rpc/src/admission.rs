@@ -17,21 +17,20 @@ impl Admission for Policy {
 
     fn open(&self, peer: &Peer, user: Option<&str>, is_translated: bool) -> Rc<Account> {
         let common_name = peer.common_name.as_deref().filter(|name| !name.is_empty());
-        let origin =
-            Origin { user, common_name, address: peer.address.map(|address| address.ip()), is_translated };
+        let origin = Origin { user, common_name, address: peer.address, is_translated };
         self.0.member().overload.clients.open(origin, self.0.member().now())
     }
 
     #[inline]
-    fn admit(&self, peer: &Peer, account: &Account, path: &str, in_flight: usize) -> Result<(), Status> {
+    fn admit(&self, account: &Account, path: &str, in_flight: usize) -> Result<(), Status> {
         overload::admit(&*self.0, account, path, in_flight).map_err(|error| {
-            count_rejected(&self.0, account, peer, path);
+            count_rejected(&self.0, account, path);
             status(error)
         })
     }
 
-    fn reject(&self, peer: &Peer, account: &Account, rejection: Rejection) -> Status {
-        count_rejected(&self.0, account, peer, "");
+    fn reject(&self, account: &Account, rejection: Rejection) -> Status {
+        count_rejected(&self.0, account, "");
         status(overload::reject(&*self.0, account, rejection))
     }
 }

@@ -17,7 +17,11 @@ use proto::etcdserverpb::{
 
 /// A member with authentication, where `alice` may read and write `a`; lease 7 has the key `x`.
 pub(crate) async fn guarded() -> Harness {
-    let mut harness = Harness::new(0);
+    guard(Harness::new(0)).await
+}
+
+/// The same for an existing member.
+pub(crate) async fn guard(mut harness: Harness) -> Harness {
     let root = harness.caller.clone();
     harness.run(lease::grant(LeaseGrantRequest { id: 7, ttl: 1000 }, root.clone())).await.unwrap();
     let put = PutRequest { key: "x".into(), lease: 7, ..PutRequest::default() };

@@ -32,6 +32,7 @@ pub(crate) async fn campaign(
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.next().await?.unwrap_or_default();
+    let _memory = caller.reserve(2 * request.encoded_len() as u64).await.map_err(status)?;
     replies.send(win(request, caller).await?)
 }
 

@@ -105,7 +105,7 @@ impl Harness {
             Logins::new(LoginSettings { cost: auth::COST_MIN, ..LoginSettings::default() }, [7; 32]),
             (Memory::of(&node), virtual_ns),
         );
-        member.overload = service::overload::Overload::new(clients);
+        member.overload = service::overload::Overload::new(clients, &BufferLimits::default());
         member.overload.attach(&mut node);
         let member = Arc::new(member);
         let mut harness = Self {

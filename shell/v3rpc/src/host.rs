@@ -128,6 +128,10 @@ impl Host for Local {
         grpc::turn(account)
     }
 
+    fn quick_turn(&self, account: &admission::Account) -> impl Future<Output = ()> {
+        grpc::quick_turn(account)
+    }
+
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         // Without a runtime the process is exiting.
         if tokio::runtime::Handle::try_current().is_ok() {

@@ -22,7 +22,8 @@ pub(crate) async fn range(request: RangeRequest, caller: Caller) -> Result<Reply
             answer,
             if request.revision > 0 { request.revision } else { view.revision() },
         );
-        return long_range::respond(&caller, revision, Streamed { view, body, memory }).map(Reply::Long);
+        return long_range::respond(&caller, revision, Streamed { view, body, memory, is_write: false })
+            .map(Reply::Long);
     }
     let body = |out: &mut BytesMut| answer.encode_body(out);
     caller.respond_with(revision, answer.encoded_len(), body).map(Reply::Whole)

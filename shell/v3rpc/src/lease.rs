@@ -31,7 +31,10 @@ pub(crate) async fn keep_alive(
     let (mut stream, mut messages) = (KeepAlive::default(), Messages::of("LeaseKeepAlive"));
     while let Some(LeaseKeepAliveRequest { id }) = requests.next().await? {
         replies.send(stream.renew(&caller, LeaseId(id)).await.map_err(status)?)?;
-        messages.received(&caller, &[]).await;
+        if messages.received(&caller, &[]) {
+            // Not for a turn: renewals wait for no expensive request.
+            tokio::task::yield_now().await;
+        }
         // A client that takes no responses is read no further, but its other streams do not hold this one up.
         replies.ready_regardless().await;
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 /// # Errors
 /// RESOURCE_EXHAUSTED if it is too large for a message.
 pub(crate) fn respond(local: &Rc<Local>, revision: i64, streamed: Streamed) -> Result<LongMessage, Status> {
-    let (Streamed { view, body, memory }, header) = (streamed, local.header());
+    let (Streamed { view, body, memory, is_write }, header) = (streamed, local.header());
     let mut first = BytesMut::with_capacity(header.encoded_len(revision));
     header.encode(revision, &mut first);
     let length = first.len() + body.encoded_len();
@@ -24,10 +24,11 @@ pub(crate) fn respond(local: &Rc<Local>, revision: i64, streamed: Streamed) -> R
     let source = Rc::new(RefCell::new(Source { local: local.clone(), records, body, memory }));
     unwind::spawn_local(keep_renewing(Rc::downgrade(&source)));
     let mut first = Some(first.freeze());
-    LongMessage::new(length, move || match first.take() {
+    let message = LongMessage::new(length, move || match first.take() {
         Some(first) => Ok(first),
         None => source.borrow_mut().next().map_err(read_status),
-    })
+    })?;
+    Ok(if is_write { message.of_write() } else { message })
 }
 
 /// Renews the view of a `source` whose client may have stopped reading, for as long as the answer lives.

@@ -20,57 +20,64 @@ fn kind_of(method: &str) -> CallKind {
     if matches!(method, "Lock" | "Campaign") { CallKind::Unary } else { CallKind::Stream }
 }
 
+macro_rules! add_unary {
+    ($services:ident, $local:ident, $service:literal, $method:literal, $handler:path) => {{
+        let local = $local.clone();
+        $services.unary_admitted($service, $method, move |request, context, admitted| {
+            let passed = interceptor::pass(&context, &local, CallKind::Unary, $method);
+            let (path, subject) = (concat!("/", $service, "/", $method), Described::subject(&request));
+            let mut call = Call::begin(path, $method, subject, &admitted, &local);
+            let (request_bytes, needs_leader) = (admitted.request_bytes, interceptor::needs_leader(&context));
+            let caller = caller_of(&local, &context, admitted.account);
+            async move {
+                passed?;
+                let _memory = match request_bytes {
+                    ..=UNRESERVED_REQUEST_BYTES => None,
+                    _ => {
+                        let reserved = Box::pin(caller.admit_request(request_bytes)).await;
+                        Some(reserved.map_err(|error| call.failed(status(error)))?)
+                    }
+                };
+                if needs_leader {
+                    Box::pin(interceptor::see_leader(&caller)).await?;
+                }
+                call.end($handler(request, caller).await.and_then(Answer::into_reply))
+            }
+        });
+    }};
+}
+
+macro_rules! add_stream {
+    ($services:ident, $local:ident, $kind:ident, $service:literal, $method:literal, $handler:path) => {{
+        let local = $local.clone();
+        $services.$kind($service, $method, move |requests, replies, context| {
+            let passed = interceptor::pass(&context, &local, kind_of($method), $method);
+            // Boxed, because the block below would hold it three times.
+            let caller = caller_of(&local, &context, replies.account().clone());
+            crate::accounting::count_stream(&caller, $method);
+            let answering = Box::pin($handler(requests, replies, caller));
+            let (local, needs_leader) = (local.clone(), interceptor::needs_leader(&context));
+            async move {
+                passed?;
+                if needs_leader {
+                    Box::pin(interceptor::see_leader(&local)).await?;
+                }
+                if needs_leader && kind_of($method) == CallKind::Stream {
+                    return interceptor::while_led(&local, answering).await;
+                }
+                answering.await
+            }
+        });
+    }};
+}
+
 /// Adds all methods of all services, for the net thread that `local` belongs to.
 pub fn register(services: &mut Services, local: &Rc<Local>) {
     macro_rules! unary {
-        ($service:literal, $method:literal, $handler:path) => {{
-            let local = local.clone();
-            services.unary_admitted($service, $method, move |request, context, admitted| {
-                let passed = interceptor::pass(&context, &local, CallKind::Unary, $method);
-                let (path, subject) = (concat!("/", $service, "/", $method), Described::subject(&request));
-                let mut call = Call::begin(path, $method, subject, &context, &admitted, &local);
-                let (request_bytes, needs_leader) =
-                    (admitted.request_bytes, interceptor::needs_leader(&context));
-                let caller = caller_of(&local, &context, admitted.account);
-                async move {
-                    passed?;
-                    let _memory = match request_bytes {
-                        ..=UNRESERVED_REQUEST_BYTES => None,
-                        _ => {
-                            let reserved = Box::pin(caller.reserve_request(request_bytes)).await;
-                            Some(reserved.map_err(|error| call.failed(status(error)))?)
-                        }
-                    };
-                    if needs_leader {
-                        Box::pin(interceptor::see_leader(&caller)).await?;
-                    }
-                    call.end($handler(request, caller).await.and_then(Answer::into_reply))
-                }
-            });
-        }};
+        ($($method:tt)*) => { add_unary!(services, local, $($method)*) };
     }
     macro_rules! stream {
-        ($kind:ident, $service:literal, $method:literal, $handler:path) => {{
-            let local = local.clone();
-            services.$kind($service, $method, move |requests, replies, context| {
-                let passed = interceptor::pass(&context, &local, kind_of($method), $method);
-                // Boxed, because the block below would hold it three times.
-                let caller = caller_of(&local, &context, replies.account().clone());
-                crate::accounting::count_stream(&caller, $method, context.peer.address);
-                let answering = Box::pin($handler(requests, replies, caller));
-                let (local, needs_leader) = (local.clone(), interceptor::needs_leader(&context));
-                async move {
-                    passed?;
-                    if needs_leader {
-                        Box::pin(interceptor::see_leader(&local)).await?;
-                    }
-                    if needs_leader && kind_of($method) == CallKind::Stream {
-                        return interceptor::while_led(&local, answering).await;
-                    }
-                    answering.await
-                }
-            });
-        }};
+        ($($method:tt)*) => { add_stream!(services, local, $($method)*) };
     }
     unary!("etcdserverpb.KV", "Range", kv::range);
     unary!("etcdserverpb.KV", "Put", kv::put);

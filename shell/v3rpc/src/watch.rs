@@ -25,7 +25,7 @@ pub(crate) async fn watch(
     let mut ticks = interval_at(Instant::now() + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     stream.set_client(caller.account.client().name().clone());
-    let (mut memory, mut messages) = (WatcherMemory::new(&caller.account), Messages::of("Watch"));
+    let mut state = Box::new((WatcherMemory::new(&caller.account), Messages::of("Watch")));
     let mut listens = true;
     loop {
         // Each request is answered, so whoever takes no answers is not read.
@@ -37,13 +37,8 @@ pub(crate) async fn watch(
             request = request, if listens => match request? {
                 // Boxed, like the next: a stream mostly waits, and keeps no room for what it seldom does.
                 Some(request) => {
-                    let key = match &request.request_union {
-                        Some(RequestUnion::CreateRequest(create)) => &create.key[..],
-                        _ => &[],
-                    };
-                    messages.received(&caller, key).await;
                     let began = Instant::now();
-                    Box::pin(take(&stream, request, &replies, &caller, &mut memory)).await?;
+                    Box::pin(take(&stream, request, &replies, &caller, &mut state)).await?;
                     caller.watch_stats.requests.observe(nanoseconds(began.elapsed()));
                 }
                 // As in etcd the watchers go on.
@@ -67,8 +62,15 @@ async fn take(
     request: WatchRequest,
     replies: &Replies,
     caller: &Caller,
-    memory: &mut WatcherMemory,
+    (memory, messages): &mut (WatcherMemory, Messages),
 ) -> Result<(), Status> {
+    let key = match &request.request_union {
+        Some(RequestUnion::CreateRequest(create)) => &create.key[..],
+        _ => &[],
+    };
+    if messages.received(caller, key) {
+        grpc::quick_turn(&caller.account).await;
+    }
     match request.request_union {
         Some(RequestUnion::CreateRequest(request)) => {
             let created = WatchResponse { created: true, ..WatchResponse::default() };
@@ -144,7 +146,7 @@ mod tests {
                 range_end: range_end.into(),
                 ..WatchCreateRequest::default()
             };
-            create(&stream, &request, &caller).await
+            create(&stream, request, &caller, &mut WatcherMemory::new(&caller.account)).await
         };
         let watches = async {
             assert!(watch(b"").await.is_ok());

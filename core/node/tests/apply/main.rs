@@ -4,6 +4,8 @@
 
 #[path = "../common/mod.rs"]
 mod common;
+mod deferred;
+mod early_reads;
 mod events;
 mod long_entries;
 mod maintenance;

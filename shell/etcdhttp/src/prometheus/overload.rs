@@ -9,6 +9,8 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
         .value(clients.budget().bytes().unwrap_or(0));
     page.gauge("oxetcd_memory_budget_used_bytes", "What requests, responses and watchers hold of it.")
         .value(clients.budget().used_bytes());
+    page.gauge("oxetcd_memory_budget_peak_bytes", "The most that they have held since the start.")
+        .value(clients.budget().peak_bytes());
     let rejected =
         page.counter("oxetcd_requests_rejected_total", "Requests that were not admitted, by reason.");
     clients.rejections().for_each(|(reason, count)| rejected.labelled(&[("reason", reason)], count));

@@ -113,6 +113,9 @@ fn services(waiters: &Waiters<()>, produced: &Rc<Cell<usize>>) -> Services {
         let produced = produced.clone();
         async move { long_answer(&request, produced).map(grpc::Reply::Long) }
     });
+    services.unary(KV, "LongWrite", async |request: RangeRequest, _| {
+        long_answer(&request, Rc::default()).map(|message| grpc::Reply::Long(message.of_write()))
+    });
     services
 }
 
@@ -403,6 +406,16 @@ fn long_answer_that_is_alone_waits_for_no_ping() {
             assert!(data_bytes(&client.read_frames().await) > 5_000_000);
         },
     );
+}
+
+#[test]
+fn the_reset_of_a_writes_long_response_invites_no_retry() {
+    streaming(async |client, _, _| {
+        let (response, mut stream) = open(&client, request("LongWrite")).await;
+        let failing = RangeRequest { limit: 1_000_000, revision: 3, ..Default::default() };
+        stream.send_data(encode(&failing), true).unwrap();
+        assert_eq!(receive(response).await.unwrap_err().reason(), Some(h2::Reason::INTERNAL_ERROR));
+    });
 }
 
 #[test]

@@ -65,6 +65,7 @@ impl Cluster {
                 && !host.queue.borrow().is_empty()
             {
                 machine.pass_to(self.now);
+                host.overload.attach(machine.member_mut());
                 host.queue.take().into_iter().for_each(|input| machine.tell(input));
                 self.poll(place)?;
             }

@@ -2,12 +2,17 @@
 
 use super::World;
 use super::client::{Client, is_outcome_unknown};
+use super::host::SimHost;
 use api::TxnMessage;
+use apply::Answer;
 use bytes::Bytes;
+use prost::Message;
 use proto::etcdserverpb::request_op::Request;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use proto::etcdserverpb::response_op::Response;
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse};
+use proto::mvccpb::KeyValue;
 use service::range_stream::range_stream;
-use service::{Error, kv};
+use service::{Caller, Error, kv};
 use std::rc::Rc;
 use types::RequestId;
 
@@ -41,7 +46,7 @@ pub async fn run(world: Rc<World>, number: usize) {
 
 async fn put(client: &mut Client, id: RequestId, request: PutRequest) -> Result<(), String> {
     let result = if client.world.below(3) == 0 {
-        client.call("Txn", async |caller| kv::txn(caller, &txn(Request::RequestPut(request))).await).await
+        client.call("Txn", async |caller| put_and_read(caller, request).await).await
     } else {
         client.call("Put", async |caller| kv::put(caller, &request).await).await
     };
@@ -50,6 +55,22 @@ async fn put(client: &mut Client, id: RequestId, request: PutRequest) -> Result<
     }
     let revision = result.ok().map(|answer| answer.revision);
     client.world.history.borrow_mut().answer(0, id, revision, client.world.now())
+}
+
+/// A put, then a range that apply leaves to the handler. It must see that put, whatever has been applied since.
+async fn put_and_read(caller: &Caller<SimHost>, put: PutRequest) -> service::Result<Answer> {
+    let range = RangeRequest { range_end: [&put.key[..], b"\0"].concat().into(), ..get(put.key.clone()) };
+    let success = [Request::RequestPut(put.clone()), Request::RequestRange(range)];
+    let success = success.map(|request| RequestOp { request: Some(request) }).into();
+    let answer = kv::txn(caller, &TxnRequest { success, ..TxnRequest::default() }.into()).await?;
+    let last =
+        TxnResponse::decode(answer.body.clone()).ok().and_then(|mut txn| txn.responses.pop()?.response);
+    let is_own = |kv: &KeyValue| kv.value == put.value && kv.mod_revision == answer.revision;
+    if !matches!(&last, Some(Response::ResponseRange(range)) if matches!(&range.kvs[..], [kv] if is_own(kv)))
+    {
+        caller.world.violate(format!("the transaction of revision {} read {last:?}", answer.revision));
+    }
+    Ok(answer)
 }
 
 /// Requests of which only the revision is judged.

@@ -1,0 +1,62 @@
+//! A client's large writes, in order of arrival. Only the first few megabytes are proposed at a time: every linearizable read
+//! waits for what is committed before it.
+
+use crate::Account;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The bytes of each write, whether it waits or is proposed.
+#[derive(Debug, Default)]
+pub(crate) struct WriteQueue {
+    writes: BTreeMap<u64, u64>,
+    last_ticket: u64,
+}
+
+/// A write's place in its client's queue, until it is dropped.
+#[derive(Debug)]
+pub struct QueuedWrite {
+    account: Rc<Account>,
+    ticket: u64,
+}
+
+impl QueuedWrite {
+    /// Queues a write of `bytes`.
+    pub fn new(account: &Rc<Account>, bytes: u64) -> Self {
+        let queue = &mut *account.client().writes.lock();
+        queue.last_ticket += 1;
+        queue.writes.insert(queue.last_ticket, bytes);
+        Self { account: account.clone(), ticket: queue.last_ticket }
+    }
+
+    /// Whether the writes before it have less than `window_bytes`.
+    pub fn is_within(&self, window_bytes: u64) -> bool {
+        let (queue, mut ahead) = (self.account.client().writes.lock(), 0);
+        queue.writes.range(..self.ticket).all(|(_, bytes)| {
+            ahead += bytes;
+            ahead < window_bytes
+        })
+    }
+}
+
+impl Drop for QueuedWrite {
+    fn drop(&mut self) {
+        self.account.client().writes.lock().writes.remove(&self.ticket);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_enter_the_window_in_order_and_only_their_own_client_is_ahead() {
+        let (account, other) = (Account::detached(), Account::detached());
+        let mut writes: Vec<_> = [6, 6, 1, 20].map(|bytes| QueuedWrite::new(&account, bytes)).into();
+        let within =
+            |writes: &[QueuedWrite]| writes.iter().map(|write| write.is_within(10)).collect::<Vec<_>>();
+        assert_eq!(within(&writes), [true, true, false, false]);
+        assert!(QueuedWrite::new(&other, 100).is_within(10));
+        writes.remove(1);
+        assert_eq!(within(&writes), [true, true, true]);
+    }
+}
