@@ -4,7 +4,7 @@
 //
 // Each writer counts up in a key of its own. A number that was acknowledged has to appear in the watch exactly once, and
 // no number more than once; events have to come in order of their revisions, each revision once. In the end every member
-// answers with the last number that was acknowledged, or one that was sent later and never answered. Members that come and
+// answers with the last number that was acknowledged, or one that had no response and was applied later. Members that come and
 // go meanwhile are followed. It prints a line for each kind of error that a put ended with, and one with the numbers, and
 // ends with status 1 if anything is missing.
 package main
@@ -236,8 +236,13 @@ func look(endpoint string, writer *writer, last int64) error {
 		return fmt.Errorf("%s: %s is not there", endpoint, writer.key)
 	}
 	number, err := strconv.ParseInt(string(response.Kvs[0].Value), 10, 64)
-	if err != nil || number < last || number > writer.sent {
-		return fmt.Errorf("%s: %s is %s; %d was acknowledged", endpoint, writer.key, response.Kvs[0].Value, last)
+	// A put that timed out may be applied after later ones, when a stalled member finally forwards it.
+	_, isAcknowledged := writer.acknowledged[number]
+	revision, lastRevision := response.Kvs[0].ModRevision, writer.acknowledged[last]
+	isCurrent := number == last && revision == lastRevision || !isAcknowledged && revision > lastRevision
+	if err != nil || !isCurrent || number > writer.sent {
+		return fmt.Errorf("%s: %s is %s at revision %d; %d was acknowledged at %d",
+			endpoint, writer.key, response.Kvs[0].Value, revision, last, lastRevision)
 	}
 	return nil
 }
