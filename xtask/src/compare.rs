@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Scenarios that together use every part of the instrument.
-const CI_SCENARIOS: &str = "put,objects,get-tls,mixed,watch,keep-alive,ranges,keys";
+const CI_SCENARIOS: &str = "put,objects,get-tls,mixed,watch,keep-alive,ranges,keys,overload";
 
 /// Measures oxetcd, or the programs in `OXETCD_BIN`, and Go etcd in turn, and updates docs/benchmarks.md with its data file and plots.
 /// `arguments` are those of `bench compare`.

@@ -4,6 +4,7 @@
 //! linked. `cargo xtask interop` builds what the tests start. A test whose programs are missing says so on standard
 //! error and passes, unless the variable `CI` is `true`: then it fails.
 
+mod browser;
 mod certificates;
 mod cluster;
 mod directory;
@@ -13,6 +14,7 @@ mod relay;
 mod s3_server;
 mod server;
 
+pub use browser::Browser;
 pub use certificates::{Authority, Certificate};
 pub use cluster::Cluster;
 pub use directory::{Scratch, contents, copy};

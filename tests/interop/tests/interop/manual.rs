@@ -86,7 +86,20 @@ macro_rules! pages {
     )*};
 }
 
-pages!(auth, backup, clustering, configuration, maintenance, migration, monitoring, tls, troubleshooting, v2);
+pages!(
+    auth,
+    backup,
+    clustering,
+    configuration,
+    maintenance,
+    migration,
+    monitoring,
+    overload,
+    tls,
+    top,
+    troubleshooting,
+    v2
+);
 
 #[test]
 fn continuous_backup() {

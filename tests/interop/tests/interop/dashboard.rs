@@ -1,0 +1,176 @@
+//! `/dashboard`, by curl and in Chromium.
+
+use crate::top::{VALUE, ctl, enable_auth};
+use interop::{Authority, Browser, Cluster, Place, Programs, free_ports, ours};
+use serde_json::json;
+use std::process::Command;
+
+const MARKUP: &str = "<img src=x onerror=window.injected=1>";
+const HAS_NO_MARKUP: &str = "!window.injected && !document.querySelector('main img, h1 img')";
+
+/// The status, and the head and body in lower case.
+fn curl(programs: &Programs, url: &str, flags: &[&str]) -> (u16, String) {
+    let mut command = Command::new("curl");
+    let text =
+        programs.run_command(command.args(["-sSi", "--noproxy", "*", url]).args(flags)).expect_success();
+    (
+        text.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status line"),
+        text.to_lowercase(),
+    )
+}
+
+fn log_in(browser: &mut Browser, user: &str, password: &str) {
+    browser.wait_for("#login", "Log in");
+    let (user, password) = (json!(user), json!(password));
+    browser.evaluate(&format!(
+        "{{ const form = document.forms[0]; form.user.value = {user}; form.password.value = {password}; form.requestSubmit() }}"
+    ));
+}
+
+#[test]
+fn the_dashboard_needs_its_flag_and_is_locked_down() {
+    let Some(programs) = Programs::find(&["etcd"]) else { return };
+    let place = Place::new("dashboard-http");
+    let server = place.start(&ours("etcd"), &[]);
+    for path in ["", "/report", "/token", "/main.js"] {
+        assert_eq!(curl(&programs, &format!("http://{}/dashboard{path}", place.endpoint()), &[]).0, 404);
+    }
+    server.stop();
+
+    let [port] = free_ports();
+    let (listen, page) = (
+        format!("--listen-client-http-urls=http://127.0.0.1:{port}"),
+        format!("http://127.0.0.1:{port}/dashboard"),
+    );
+    let _server = place.start(&ours("etcd"), &["--enable-dashboard", "--host-whitelist=127.0.0.1", &listen]);
+    for (path, flags, expected) in [
+        ("", &[][..], 200),
+        ("", &["--head"], 200),
+        ("/", &[], 308),
+        ("/report", &["-H", "Origin: http://127.0.0.1:1"], 200),
+        ("/report", &["-X", "POST"], 405),
+        ("/report", &["-X", "OPTIONS"], 405),
+        ("/tsconfig.json", &[], 404),
+    ] {
+        let (status, text) = curl(&programs, &format!("{page}{path}"), flags);
+        assert!(status == expected && !text.contains("access-control"), "{path} {flags:?}: {text}");
+        for header in
+            ["policy: default-src 'none';", "frame-ancestors 'none'", "nosniff", "cache-control: no-store"]
+        {
+            assert!(text.contains(header), "{path} {flags:?}: {text}");
+        }
+    }
+    assert_eq!(curl(&programs, &format!("{page}/report"), &["-H", "Host: unlisted"]).0, 421);
+}
+
+#[test]
+fn the_report_takes_a_token_or_a_certificate_of_root() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("dashboard-tls");
+    let authority = Authority::new(place.path(), "dashboard");
+    let server = authority.sign("server", &["127.0.0.1"], 1);
+    let [port] = free_ports();
+    let (plain, secure) = (format!("http://{}", place.endpoint()), format!("https://127.0.0.1:{port}"));
+    let flags = [
+        &format!("--listen-client-urls={plain},{secure}"),
+        &format!("--cert-file={}", server.certificate),
+        &format!("--key-file={}", server.key),
+        &format!("--trusted-ca-file={}", authority.file()),
+        "--client-cert-auth",
+        "--enable-dashboard",
+        "--bcrypt-cost=4",
+    ];
+    let _server = place.start(&ours("etcd"), &flags);
+    enable_auth(&programs, &plain, "app");
+    for (name, expected) in [("root", 200), ("app", 403), ("stranger", 403)] {
+        let client = authority.sign(name, &[], 2);
+        let flags = ["--cacert", &authority.file(), "--cert", &client.certificate, "--key", &client.key];
+        let (status, text) = curl(&programs, &format!("{secure}/dashboard/report"), &flags);
+        assert!(status == expected && text.contains("\"members\"") == (expected == 200), "{name}: {text}");
+    }
+    let report = format!("{plain}/dashboard/report");
+    assert_eq!(curl(&programs, &report, &[]).0, 401);
+    assert_eq!(curl(&programs, &report, &["-H", "Authorization: invented.1"]).0, 401);
+    assert_eq!(curl(&programs, &format!("{plain}/dashboard/token"), &["-u", "root:wrong"]).0, 401);
+    for (user, expected) in [("root:pw", 200), ("app:pw", 403)] {
+        let mut command = Command::new("curl");
+        command.args(["-sSf", "--noproxy", "*", "-u", user, &format!("{plain}/dashboard/token")]);
+        let login: serde_json::Value =
+            serde_json::from_str(&programs.run_command(&mut command).expect_success()).unwrap();
+        let header = format!("Authorization: {}", login["token"].as_str().unwrap());
+        assert_eq!(curl(&programs, &report, &["-H", &header]).0, expected, "{user}");
+    }
+}
+
+#[test]
+fn the_page_shows_a_cluster_with_names_as_text() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let Some(mut browser) = Browser::start("dashboard") else { return };
+    let mut cluster = Cluster::with_places("dashboard", 3, &["--enable-dashboard"]);
+    let etcd = ours("etcd");
+    cluster.begin(&[(&etcd, &[]), (&etcd, &[]), (&etcd, &["--advertise-client-urls=unix://m3:1"])]);
+    let (own, other) = (format!("http://{}", cluster.endpoint(0)), format!("http://{}", cluster.endpoint(1)));
+    ctl(&programs, &own, &["put", &format!("{MARKUP}/key"), VALUE]).expect_success();
+
+    // Another origin may read what etcd's default CORS allows, but not the report.
+    browser.open(&format!("{other}/version"));
+    let fetch = |path| format!("fetch('{own}{path}').then(response => response.status, () => 'blocked')");
+    assert_eq!(browser.evaluate(&fetch("/version")), 200);
+    assert_eq!(browser.evaluate(&fetch("/dashboard/report")), "blocked");
+
+    browser.open(&format!("{own}/dashboard"));
+    browser.wait_for("#largest", &format!("{MARKUP}/"));
+    browser.wait_for("#members", "leader");
+    browser.wait_for("#lagging", "No watcher is behind.");
+    assert_eq!(browser.evaluate(HAS_NO_MARKUP), true);
+    assert_eq!(browser.evaluate(&format!("document.body.innerHTML.includes('{VALUE}')")), false);
+    assert!(!curl(&programs, &format!("{own}/dashboard/report"), &[]).1.contains(VALUE));
+    assert_eq!(
+        browser.evaluate("[...document.links].map(link => link.href)"),
+        json!([format!("{other}/dashboard")])
+    );
+    assert_eq!(browser.evaluate("document.querySelectorAll('figure .color0[d^=M]').length >= 4"), true);
+
+    cluster.kill(2);
+    browser.wait_for("#members tbody tr:last-child", "unreachable");
+    cluster.kill(0);
+    browser.wait_for("#status", "Connection lost");
+    cluster.run(0, &etcd, &[]);
+    browser.wait_for("#status", "Live");
+    assert_eq!(browser.errors(), [""; 0]);
+}
+
+#[test]
+fn the_page_logs_root_in_without_the_gateway() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let Some(mut browser) = Browser::start("dashboard-auth") else { return };
+    let place = Place::new("dashboard-auth");
+    let _server =
+        place.start(&ours("etcd"), &["--enable-dashboard", "--enable-grpc-gateway=false", "--bcrypt-cost=4"]);
+    let (endpoint, user) = (place.endpoint(), format!("{MARKUP}:ü%41"));
+    enable_auth(&programs, &endpoint, &user);
+
+    browser.open(&format!("http://{endpoint}/dashboard"));
+    log_in(&mut browser, "root", "wrong");
+    browser.wait_for("#login-error", "Wrong user or password");
+    log_in(&mut browser, &user, "pw");
+    browser.wait_for("#login-error", "does not have the root role");
+    ctl(&programs, &endpoint, &["--user", &user, "--password=pw", "put", "/app/key", VALUE]).expect_success();
+    log_in(&mut browser, "root", "pw");
+    browser.wait_for("#members", "leader");
+    browser.wait_for("#clients", &format!("user:{user}"));
+    assert_eq!(browser.evaluate(HAS_NO_MARKUP), true);
+    let kept =
+        "localStorage.length + sessionStorage.length + document.cookie + document.forms[0].password.value";
+    assert_eq!(browser.evaluate(kept), "0");
+
+    // A new password invalidates the user's tokens.
+    let change =
+        ["--endpoints", &endpoint, "--user=root:pw", "user", "passwd", "root", "--interactive=false"];
+    programs.run_with_input("etcdctl", &change, "new\n").expect_success();
+    browser.wait_for("#login-error", "expired");
+    assert_eq!(browser.evaluate("document.querySelectorAll('table').length"), 0);
+    log_in(&mut browser, "root", "new");
+    browser.wait_for("#members", "leader");
+    assert_eq!(browser.errors(), [""; 0]);
+}

@@ -1,0 +1,165 @@
+//! `etcdctl top` against real members.
+
+use interop::{Cluster, Outcome, Place, Programs, ours, skip};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use std::io::{Read, Write};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+pub(crate) const VALUE: &str = "the-secret-value";
+
+pub(crate) fn ctl(programs: &Programs, endpoints: &str, arguments: &[&str]) -> Outcome {
+    programs.run("etcdctl", &[&["--endpoints", endpoints], arguments].concat())
+}
+
+/// Enables auth with the users `root` and `name`, who may use all keys but lacks the root role. Both have the password `pw`.
+pub(crate) fn enable_auth(programs: &Programs, endpoint: &str, name: &str) {
+    for command in [
+        &["user", "add", "root", "--new-user-password=pw"][..],
+        &["user", "add", name, "--new-user-password=pw"],
+        &["role", "add", "all"],
+        &["role", "grant-permission", "all", "readwrite", "", "--prefix"],
+        &["user", "grant-role", name, "all"],
+        &["user", "grant-role", "root", "root"],
+        &["auth", "enable"],
+    ] {
+        ctl(programs, endpoint, command).expect_success();
+    }
+}
+
+/// Repeats `top -w json` until its output is as `expected`.
+fn json_when(
+    programs: &Programs,
+    endpoints: &str,
+    flags: &[&str],
+    expected: impl Fn(&Value) -> bool,
+) -> Value {
+    let start = Instant::now();
+    loop {
+        let outcome = ctl(programs, endpoints, &[&["top", "-w", "json"], flags].concat());
+        let document =
+            serde_json::from_str(&outcome.stdout).unwrap_or_else(|error| panic!("{error}: {outcome:?}"));
+        if expected(&document) {
+            return document;
+        }
+        assert!(start.elapsed() < Duration::from_secs(60), "{outcome:?}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+fn column<'a>(document: &'a Value, list: &str, field: &str) -> Vec<&'a str> {
+    document[list]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|row| row[field].as_str().unwrap_or_default())
+        .collect()
+}
+
+#[test]
+fn top_shows_a_mixed_cluster_and_outlives_a_member() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7"]) else { return };
+    let mut cluster = Cluster::start("top", &[&ours("etcd"), &ours("etcd"), &programs.path("etcd-3.7")], &[]);
+    let first = cluster.endpoint(0);
+    ctl(&programs, &first, &["put", "/\x1b[2Japp/key", VALUE]).expect_success();
+
+    let has_prefix =
+        |document: &Value| column(document, "largest_prefixes", "prefix").concat().contains(r"/\x1b[2J");
+    let one = json_when(&programs, &first, &[], |it| has_prefix(it) && it["members"][1]["source"] == "peer");
+    assert_eq!(column(&one, "members", "name"), ["m1", "m2", "m3"]);
+    assert_eq!(column(&one, "members", "source"), ["report", "peer", "unknown"]);
+    assert!(!one.to_string().contains(VALUE));
+
+    let all = json_when(&programs, &first, &["--cluster"], |_| true);
+    assert_eq!(column(&all, "members", "source"), ["report", "report", "status"]);
+    assert!(all["members"][2]["vitals"]["db_bytes"].as_u64() > Some(0), "{all}");
+
+    // Without a terminal, `--once` is implied.
+    for (flags, header) in [(&["top"][..], "\nNAME  ID"), (&["top", "--once", "-w", "table"], "\n│ NAME │")]
+    {
+        let text = ctl(&programs, &first, flags).expect_success();
+        assert!(text.starts_with("Clients of m1 only (1 of 3 members); --cluster asks all\n"), "{text}");
+        assert!(text.contains(header) && text.contains(r"/\x1b[2J"), "{text}");
+        assert!(!text.contains('\x1b') && !text.contains(VALUE), "{text}");
+    }
+    let go = ctl(&programs, &cluster.endpoint(2), &["top", "--once"]).expect_success();
+    assert!(
+        go.starts_with("No clients shown: Go etcd") && go.contains("status only") && go.contains("leader"),
+        "{go}"
+    );
+
+    cluster.kill(1);
+    let flags = ["--cluster", "--command-timeout=2s"];
+    json_when(&programs, &first, &flags, |it| it["members"][1]["source"] == "unreachable");
+    let outcome = ctl(&programs, &cluster.endpoints(), &["top", "--once", flags[1]]);
+    assert!(outcome.code() == 1 && outcome.stdout.contains("unreachable"), "{outcome:?}");
+    assert!(
+        outcome.stderr.contains(&cluster.endpoint(1)) && outcome.stderr.contains("refused"),
+        "{outcome:?}"
+    );
+}
+
+#[test]
+fn top_needs_the_root_role() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("top-auth");
+    let (_server, endpoint) = (place.start(&ours("etcd"), &["--bcrypt-cost=4"]), place.endpoint());
+    enable_auth(&programs, &endpoint, "app");
+    for (flag, cause) in [("--once", "user name is empty"), ("--user=app:pw", "permission denied")] {
+        let outcome = ctl(&programs, &endpoint, &["top", flag]);
+        assert!(outcome.code() == 1 && outcome.stdout.is_empty(), "{outcome:?}");
+        assert!(outcome.stderr.contains(cause) && outcome.stderr.contains("root role"), "{outcome:?}");
+    }
+    assert!(ctl(&programs, &endpoint, &["top", "--user=root:pw"]).expect_success().contains("leader"));
+}
+
+#[test]
+fn top_names_the_heaviest_client_of_the_cluster() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let cluster = Cluster::start("top-clients", &[&*ours("etcd"); 2], &["--bcrypt-cost=4"]);
+    enable_auth(&programs, &cluster.endpoint(0), "\x1b[31mapp");
+    let large = "v".repeat(1 << 20);
+    let flags = ["--endpoints", &cluster.endpoint(1), "--user=\x1b[31mapp:pw", "put", "/app/key"];
+    for _ in 0..5 {
+        programs.run_with_input("etcdctl", &flags, &large).expect_success();
+    }
+    json_when(&programs, &cluster.endpoint(0), &["--cluster", "--user=root:pw"], |it| {
+        it["clients"][0]["client"] == r"user:\x1b[31mapp" && it["busiest_prefixes"][0]["prefix"] == "/app/"
+    });
+}
+
+#[test]
+fn the_live_view_restores_the_terminal() {
+    let Some(_programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    if Command::new("script").arg("--version").output().is_err() {
+        return skip("script, of util-linux, is needed");
+    }
+    let place = Place::new("top-live");
+    let _server = place.start(&ours("etcd"), &[]);
+    let session = r#"stty rows 24 cols 80; before=$(stty -g)
+        sh -c 'echo $$ >pid; exec "$CTL" top'
+        echo "status $?"; [ "$(stty -g)" = "$before" ] && echo restored"#;
+    for signal in [None, Some(Signal::TERM), Some(Signal::HUP)] {
+        let mut command = Command::new("timeout");
+        command.args(["60", "script", "-qc", session, "/dev/null"]).current_dir(place.path());
+        command.envs([("SHELL", "/bin/sh"), ("TERM", "xterm"), ("ETCDCTL_ENDPOINTS", &place.endpoint())]);
+        let mut child =
+            command.env("CTL", ours("etcdctl")).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let (mut output, mut shown) = (child.stdout.take().unwrap(), Vec::new());
+        while !String::from_utf8_lossy(&shown).contains("leader") {
+            let count = output.by_ref().take(1).read_to_end(&mut shown).unwrap();
+            assert!(count > 0, "{:?}", String::from_utf8_lossy(&shown));
+        }
+        let pid = std::fs::read_to_string(place.path().join("pid")).unwrap().trim().parse().unwrap();
+        match signal {
+            Some(signal) => kill_process(Pid::from_raw(pid).unwrap(), signal).unwrap(),
+            None => child.stdin.as_mut().unwrap().write_all(b"q").unwrap(),
+        }
+        output.read_to_end(&mut shown).unwrap();
+        child.wait().unwrap();
+        // Shows the cursor and leaves the alternate screen.
+        let shown = String::from_utf8_lossy(&shown);
+        assert!(shown.ends_with("\x1b[?25h\x1b[?1049lstatus 0\r\nrestored\r\n"), "{signal:?}: {shown:?}");
+    }
+}
