@@ -93,7 +93,7 @@ fn check_frame(message: &Bytes, is_plain: bool, body: &[u8]) {
     if is_plain {
         assert_eq!(bytes_of(plain.clone()), body[..5 + message.len()], "the frame is what was sent");
     }
-    let compressing = std::pin::pin!(gzip::compress(plain));
+    let compressing = std::pin::pin!(gzip::compress(plain, async {}));
     let Poll::Ready(compressed) = compressing.poll(&mut Context::from_waker(Waker::noop())) else {
         panic!("small messages are compressed at once");
     };

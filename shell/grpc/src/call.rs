@@ -335,14 +335,14 @@ async fn compressed(
         }
         // Its length has to be known before the first byte leaves.
         Reply::Long(message) => {
-            let Some(memory) = gzip::reserve(&account, message.left()) else {
+            let Some(memory) = message.reserve_compression(&account) else {
                 return Ok(Reply::Long(message));
             };
             let unsent = Unsent::new(activity, message.left());
             (message.collect(&account).await?, Some(memory), unsent)
         }
     };
-    gzip::compress(frame, &account).await.map(Reply::Whole)
+    gzip::compress(frame, crate::quick_turn(&account)).await.map(Reply::Whole)
 }
 
 impl Future for UnaryCall {

@@ -5,10 +5,8 @@
 //! beyond [`INLINE_BYTES_MAX`] it is done beside the net thread (contract C9).
 
 use std::io::{self, Read, Write};
-use std::rc::Rc;
 use std::sync::Arc;
 
-use admission::{Account, Reservation};
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
@@ -84,24 +82,18 @@ fn reason(error: &io::Error) -> &'static str {
     }
 }
 
-/// Memory to compress a long message of `bytes`, which has to be built whole. Without it the message is streamed
-/// uncompressed: gRPC decides that per message.
-pub(crate) fn reserve(account: &Rc<Account>, bytes: usize) -> Option<Reservation> {
-    let mut memory = Reservation::new(account);
-    memory.try_cover(2 * bytes as u64).ok().map(|()| memory)
-}
-
-/// `frame` with its message compressed; an empty message stays as it is, as in grpc-go.
+/// `frame` with its message compressed; an empty message stays as it is, as in grpc-go. `turn` is awaited before a
+/// noticeable time is spent on this thread.
 ///
 /// # Errors
 /// As [`Frame::encode`]; UNAVAILABLE when the runtime ends meanwhile.
-pub(crate) async fn compress(frame: Frame, account: &Account) -> Result<Frame, Status> {
+pub(crate) async fn compress(frame: Frame, turn: impl Future<Output = ()>) -> Result<Frame, Status> {
     if frame.message_len() == 0 {
         return Ok(frame);
     }
     if frame.message_len() <= INLINE_BYTES_MAX {
         if frame.message_len() > FREE_BYTES_MAX {
-            crate::quick_turn(account).await;
+            turn.await;
         }
         return compress_now(&frame);
     }

@@ -70,7 +70,7 @@ impl Replies {
     /// Those of its pieces; UNAVAILABLE once the call has ended.
     pub async fn send_long(&self, message: LongMessage) -> Result<(), Status> {
         if self.outlet.compression.is_some()
-            && let Some(_memory) = gzip::reserve(self.account(), message.left())
+            && let Some(_memory) = message.reserve_compression(self.account())
         {
             // Retryable, like the reset that cuts an uncompressed message short.
             let retryable = |status| Status { code: Code::Unavailable, ..status };
@@ -261,7 +261,7 @@ impl Outlet {
             let account = self.account.clone();
             compression.running = Some(Box::pin(async move {
                 let _unsent = unsent;
-                gzip::compress(frame, &account).await
+                gzip::compress(frame, crate::quick_turn(&account)).await
             }));
         }
     }

@@ -1,8 +1,9 @@
 //! Answers of unary calls: whole, or made while the client takes them.
 
 use std::fmt;
+use std::rc::Rc;
 
-use admission::Account;
+use admission::{Account, Reservation};
 use bytes::{BufMut, Bytes, BytesMut};
 use net::{Code, Status};
 
@@ -119,6 +120,13 @@ impl LongMessage {
                 None => replies.send_part(piece, Vec::new(), self.left)?,
             }
         }
+    }
+
+    /// Memory to compress it, for which it has to be built whole. Without that it is streamed uncompressed: gRPC decides per
+    /// message.
+    pub(crate) fn reserve_compression(&self, account: &Rc<Account>) -> Option<Reservation> {
+        let mut memory = Reservation::new(account);
+        memory.try_cover(2 * self.left as u64).ok().map(|()| memory)
     }
 
     /// The whole message, for those who need it in one piece.
