@@ -12,77 +12,37 @@
 //! becomes one batch and one [`Output::PerformLog`]; its completion commits the batch; apply changes the state, then
 //! [`Output::Publish`] shows it and [`Output::Replies`] answers, in this order (contract C5).
 
-mod alarms;
-mod apply_stage;
-mod auto_compaction;
-mod auto_maintenance;
-mod backup;
-mod batching;
-pub mod boot;
-mod carry_over;
-mod changes;
-mod checksums;
-mod commit_updates;
-mod corruption;
-mod early_reads;
-mod event;
-mod failover;
-mod force_new_cluster;
-mod forwarded;
-mod from_snapshot;
-mod internal_proposals;
-mod io;
-mod leases;
-mod log;
-pub mod lost_wal;
 mod member;
-mod membership_repair;
-mod migrate;
-pub mod offline_check;
-mod outbox;
-mod paths;
-mod persistence;
-pub mod preflight;
-mod proposals;
-mod publisher;
-mod quarantine;
-mod reads;
-mod repair;
-mod replay;
-mod replica;
-mod restore;
-mod scrub;
-mod shutdown;
-mod slow_disk;
-mod survey;
-mod ticker;
-mod transfer;
-mod v2_keys;
-mod v2_recovery;
-mod verify_database;
-mod wal_budget;
-mod wal_repair;
-mod write_batch;
+mod offline;
+mod recovery;
 
-pub use auto_compaction::HistoryKept;
-pub use backup::{BackupConfig, backup};
-pub use boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
-pub use carry_over::{CarryOver, CarryOver as Heritage};
-pub use checksums::checksums_path;
-pub use corruption::{Contradiction, PeerHash, minority};
-pub use early_reads::EarlyReads;
-pub use event::{Event, SnapshotInstall};
-pub use from_snapshot::{Copied, RestoreConfig, RestoreError, Restored, restore_database, restore_snapshot};
-pub use io::{
+pub use member::Member;
+pub use member::auto_compaction::HistoryKept;
+pub use member::carry_over::{CarryOver, CarryOver as Heritage};
+pub use member::corruption::{Contradiction, PeerHash, minority};
+pub use member::early_reads::EarlyReads;
+pub use member::event::{Event, SnapshotInstall};
+pub use member::io::{
     BackendEvent, Failure, Input, Note, OutgoingSnapshot, Output, Policy, Reply, Settings, Timing, View,
 };
-pub use log::Retention;
-pub use member::Member;
-pub use migrate::{MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version};
-pub use repair::{Repair, RepairStep};
-pub use replay::{Replay, ReplayError, position_of};
-pub use scrub::{ScrubPace, ScrubProgress, Scrubber};
-pub use survey::{survey, survey_wal, survey_with_topology};
-pub use v2_keys::V2Keys;
-pub use verify_database::{VerifiedDatabase, verify_database, verify_received};
-pub use wal_repair::LiveWal;
+pub use member::log::Retention;
+pub use member::scrub::{ScrubPace, ScrubProgress, Scrubber};
+pub use member::wal_repair::LiveWal;
+pub use offline::backup::{BackupConfig, backup};
+pub use offline::from_snapshot::{
+    Copied, RestoreConfig, RestoreError, Restored, restore_database, restore_snapshot,
+};
+pub use offline::migrate::{
+    MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version,
+};
+pub use offline::offline_check;
+pub use offline::preflight;
+pub use offline::replay::{Replay, ReplayError, position_of};
+pub use offline::survey::{survey, survey_wal, survey_with_topology};
+pub use recovery::boot;
+pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
+pub use recovery::checksums::checksums_path;
+pub use recovery::lost_wal;
+pub use recovery::repair::{Repair, RepairStep};
+pub use recovery::v2_keys::V2Keys;
+pub use recovery::verify_database::{VerifiedDatabase, verify_database, verify_received};

@@ -1,30 +1,65 @@
 //! One member: routes inputs to its jobs, and runs them in order.
+//!
+//! This is the running member. It imports neither `recovery` nor `offline`.
 
-use crate::alarms::OrphanedAlarms;
-use crate::apply_stage::ApplyStage;
-use crate::auto_maintenance::AutoMaintenance;
-use crate::carry_over::CarryOver;
-use crate::changes::ConfChanges;
-use crate::commit_updates::CommitPacer;
-use crate::early_reads::{EarlyReads, Lookahead};
-use crate::event::Event;
-use crate::failover::FastFailover;
-use crate::internal_proposals::InternalProposals;
-use crate::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings};
-use crate::leases::PrimaryLessor;
-use crate::log::{LogStage, LogTask};
-use crate::persistence::Persistence;
-use crate::proposals::Proposals;
-use crate::publisher::Publisher;
-use crate::quarantine::Quarantine;
-use crate::reads::{self, Reads};
-use crate::replica::{Phase, Replica};
-use crate::scrub::{ScrubPace, Scrubber};
-use crate::shutdown::Shutdown;
-use crate::slow_disk::SlowDisk;
-use crate::ticker::Ticker;
-use crate::transfer::Transfers;
-use crate::write_batch::WriteBatch;
+pub(crate) mod alarms;
+pub(crate) mod apply_stage;
+pub(crate) mod auto_compaction;
+pub(crate) mod auto_maintenance;
+pub(crate) mod batching;
+pub(crate) mod carry_over;
+pub(crate) mod changes;
+pub(crate) mod commit_updates;
+pub(crate) mod corruption;
+pub(crate) mod early_reads;
+pub(crate) mod event;
+pub(crate) mod failover;
+pub(crate) mod forwarded;
+pub(crate) mod internal_proposals;
+pub(crate) mod io;
+pub(crate) mod leases;
+pub(crate) mod log;
+pub(crate) mod outbox;
+pub(crate) mod persistence;
+pub(crate) mod proposals;
+pub(crate) mod publisher;
+pub(crate) mod quarantine;
+pub(crate) mod reads;
+pub(crate) mod replica;
+pub(crate) mod scrub;
+pub(crate) mod shutdown;
+pub(crate) mod slow_disk;
+pub(crate) mod ticker;
+pub(crate) mod transfer;
+pub(crate) mod wal_budget;
+pub(crate) mod wal_repair;
+pub(crate) mod write_batch;
+
+use crate::member::alarms::OrphanedAlarms;
+use crate::member::apply_stage::ApplyStage;
+use crate::member::auto_maintenance::AutoMaintenance;
+use crate::member::carry_over::CarryOver;
+use crate::member::changes::ConfChanges;
+use crate::member::commit_updates::CommitPacer;
+use crate::member::early_reads::{EarlyReads, Lookahead};
+use crate::member::event::Event;
+use crate::member::failover::FastFailover;
+use crate::member::internal_proposals::InternalProposals;
+use crate::member::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings};
+use crate::member::leases::PrimaryLessor;
+use crate::member::log::{LogStage, LogTask};
+use crate::member::persistence::Persistence;
+use crate::member::proposals::Proposals;
+use crate::member::publisher::Publisher;
+use crate::member::quarantine::Quarantine;
+use crate::member::reads::Reads;
+use crate::member::replica::{Phase, Replica};
+use crate::member::scrub::{ScrubPace, Scrubber};
+use crate::member::shutdown::Shutdown;
+use crate::member::slow_disk::SlowDisk;
+use crate::member::ticker::Ticker;
+use crate::member::transfer::Transfers;
+use crate::member::write_batch::WriteBatch;
 use auth::Tokens;
 use lease::Lessor;
 use proto::raftpb::{Entry, MessageType};
@@ -155,7 +190,7 @@ impl Member {
             Input::Wake => {}
             Input::Message(_) | Input::Snapshot(_) | Input::Propose { .. } | Input::Gone(_)
                 if self.quarantine.as_ref().is_some_and(Quarantine::is_closing) => {}
-            Input::Message(message) if crate::repair::is_request(&message) => {
+            Input::Message(message) if transfer::is_repair_request(&message) => {
                 self.transfers.take_repair_request(replica, &message)
             }
             Input::Propose { id, data } => self.proposals.propose(replica, id, data),
@@ -264,7 +299,7 @@ impl Member {
             .corruption())
     }
 
-    /// Whether it halts because its WAL lacks acknowledged entries. The driver must then [fence](crate::lost_wal::fence) it.
+    /// Whether it halts because its WAL lacks acknowledged entries. The driver must then [fence](crate::recovery::lost_wal::fence) it.
     pub fn has_lost_wal(&self) -> bool {
         self.replica.has_lost_wal
     }

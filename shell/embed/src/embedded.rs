@@ -1,6 +1,6 @@
 //! A member as a part of another program, with pages and services of that program beside etcd's.
 
-use crate::from_config::options;
+use crate::configure::from_config::options;
 use crate::running::{Ended, Running, StartError, start};
 use config::{Action, Config};
 use etcdhttp::Pages;
@@ -36,11 +36,11 @@ type Extension = Arc<dyn Fn(&mut Services) + Send + Sync>;
 pub struct Extensions {
     services: Vec<Extension>,
     /// `--auto-rejoin`.
-    pub(crate) rejoin: Option<crate::rejoin::Rejoin>,
+    pub(crate) rejoin: Option<crate::bootstrap::rejoin::Rejoin>,
     /// The identity that it has obtained.
-    pub(crate) introduction: Option<crate::joining::Introduction>,
+    pub(crate) introduction: Option<crate::bootstrap::joining::Introduction>,
     /// `--backup-url` and its companions.
-    pub(crate) backup: Option<crate::backup::BackupFlags>,
+    pub(crate) backup: Option<crate::tasks::backup::BackupFlags>,
     /// `--discovery`.
     pub(crate) url_discovery: Option<v2discovery::Discovery>,
     /// `--fast-failover=false`.
@@ -50,7 +50,7 @@ pub struct Extensions {
     /// `--auto-maintenance`.
     pub(crate) enables_auto_maintenance: bool,
     /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
-    pub(crate) client_limits: crate::overload::ClientLimits,
+    pub(crate) client_limits: crate::configure::overload::ClientLimits,
     /// `--batch-interval`.
     pub(crate) batch_interval: Option<Duration>,
     /// `--slow-disk-transfer=false`.
@@ -69,14 +69,14 @@ impl Extensions {
         let prefix = gostd::arg::to_path(config.settings.text("experimental-enable-v2v3")).into_os_string();
         Ok(Self {
             services: Vec::new(),
-            backup: crate::backup::BackupFlags::of(config)?,
-            rejoin: crate::rejoin::Rejoin::of(config),
+            backup: crate::tasks::backup::BackupFlags::of(config)?,
+            rejoin: crate::bootstrap::rejoin::Rejoin::of(config),
             introduction: None,
             url_discovery: v2discovery::Discovery::of(config),
             disables_fast_failover: !config.settings.bool("fast-failover"),
-            scrub: crate::scrub_thread::pace(config),
+            scrub: crate::drive::scrub_thread::pace(config),
             enables_auto_maintenance: config.settings.bool("auto-maintenance"),
-            client_limits: crate::overload::ClientLimits::of(config)?,
+            client_limits: crate::configure::overload::ClientLimits::of(config)?,
             batch_interval: Some(config.settings.duration("batch-interval").as_duration()),
             disables_slow_disk_transfer: !config.settings.bool("slow-disk-transfer"),
             enables_dashboard: config.settings.bool("enable-dashboard"),

@@ -1,8 +1,8 @@
 //! The `etcd` program: flags, log, start, signals, stop. `main` calls [`run`] and does nothing else.
 
-use crate::data_dir;
+use crate::configure::data_dir;
+use crate::configure::from_config::options;
 use crate::fail_points;
-use crate::from_config::options;
 use crate::running::{Ended, Running, StartError, start};
 use crate::v2_proxy;
 use config::{Action, Build, Config, Field, Notice};
@@ -124,7 +124,7 @@ fn serve(
 ) -> i32 {
     let program = std::env::args_os().next().unwrap_or_default().to_string_lossy().into_owned();
     let words: Vec<&str> = std::iter::once(program.as_str()).chain(args.iter().map(String::as_str)).collect();
-    tracing::info!(args = crate::startup_log::arguments(&words).value(), "Running: ");
+    tracing::info!(args = crate::report::startup_log::arguments(&words).value(), "Running: ");
     write_notices(log, notices);
     advertise_own_address(config);
     let running = match begin(config, build, log, signals) {
@@ -150,7 +150,7 @@ fn serve(
         tracing::warn!(error, "server error");
         tracing::warn!("data-dir" = %config.data_dir, "data-dir used by this member must be removed");
     }
-    crate::startup_log::shutdown(config, "closed etcd server");
+    crate::report::startup_log::shutdown(config, "closed etcd server");
     log.flush();
     // The signal is raised again with its default action, so that the parent sees what ended the process.
     match STOP_SIGNAL.get() {
@@ -185,7 +185,7 @@ fn begin(
     if v2_proxy::is_selected(config) {
         return Err(v2_proxy::run(config));
     }
-    crate::startup_log::starting(config, build);
+    crate::report::startup_log::starting(config, build);
     data_dir::look_at(&config.data_dir);
     let mut options = options(config)?;
     // What is allocated before is not in the profile of memory, and this program's own allocator can be told.
@@ -223,7 +223,7 @@ fn begin(
     for url in &config.listen_peer_urls {
         tracing::info!(address = %url.address(), "serving peer traffic");
     }
-    crate::startup_log::listening(config, info.member);
+    crate::report::startup_log::listening(config, info.member);
     RUNNING.get_or_init(|| running.clone());
     match running.wait_ready() {
         Ok(()) => {}
@@ -294,7 +294,7 @@ fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -
             log.flush();
             os::signals::end_by(first)
         };
-        crate::startup_log::shutdown(&config, "closing etcd server");
+        crate::report::startup_log::shutdown(&config, "closing etcd server");
         let stopping = unwind::spawn_thread("stop", move || running.shut_down(grace));
         if stopping.is_err() {
             os::signals::end_by(first)

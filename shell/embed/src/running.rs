@@ -1,16 +1,16 @@
 //! Starting and stopping.
 
-use crate::backup::{Backup, OpenedBackup};
-use crate::corruption::{self, CorruptionChecks};
-use crate::defragment;
-use crate::descriptors;
+use crate::bootstrap::joining;
+use crate::configure::descriptors;
+use crate::configure::options::{Address, Options};
+use crate::drive::lifecycle::NodeFactory;
+use crate::drive::measured_disk::MeasuredDisk;
+use crate::drive::peers::Peers;
+use crate::drive::raft_loop::{Driver, Notice};
 use crate::embedded::Extensions;
-use crate::joining;
-use crate::lifecycle::NodeFactory;
-use crate::measured_disk::MeasuredDisk;
-use crate::options::{Address, Options};
-use crate::peers::Peers;
-use crate::raft_loop::{Driver, Notice};
+use crate::tasks::backup::{Backup, OpenedBackup};
+use crate::tasks::corruption::{self, CorruptionChecks};
+use crate::tasks::defragment;
 use etcdhttp::Site;
 use grpc::{
     Draining, Listener, Mailbox, NetPool, Protocols, Security, Server, Services, SocketOptions, mailbox,
@@ -121,7 +121,9 @@ struct Pending {
 /// # Errors
 /// [`StartError`]; the data directory is unchanged if an address is taken or the directory is refused.
 pub fn start(options: Options) -> Result<Running, StartError> {
-    Scope::default().catch(|| crate::rejoin::start(options, assemble)).map_err(StartError::Failed)?
+    Scope::default()
+        .catch(|| crate::bootstrap::rejoin::start(options, assemble))
+        .map_err(StartError::Failed)?
 }
 
 /// Makes a panic in the current scope halt the member. The network threads stop by themselves.
@@ -140,7 +142,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     if let Some(discovery) = options.discovery.take().filter(|_| joining::is_new(&options.boot)) {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
-    crate::url_discovery::complete(&mut options)?;
+    crate::bootstrap::url_discovery::complete(&mut options)?;
     // Before anything listens: members that begin together would wait for each other's answers.
     let introduction = joining::introduce(&options)?;
     let tls = options.security.clients.as_ref();
@@ -178,7 +180,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     );
     member.backup = backup.as_ref().map(|backup| backup.feed.clone());
     member.overload = options.extensions.client_limits.start(&options.boot.limits);
-    crate::heap_thread::spawn(member.overload.clients.budget())?;
+    crate::drive::heap_thread::spawn(member.overload.clients.budget())?;
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();
@@ -200,9 +202,9 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         mailboxes,
         notices,
     };
-    let thread = crate::wal_thread::spawn(driver, opened, &peers.pool)?;
+    let thread = crate::drive::wal_thread::spawn(driver, opened, &peers.pool)?;
     let (data_dir, enables_v2) = (options.boot.data_dir, options.extensions.enables_v2);
-    peers.pool.run_on(0, move || crate::v2_tasks::spawn(local(), &data_dir, enables_v2));
+    peers.pool.run_on(0, move || crate::tasks::v2_tasks::spawn(local(), &data_dir, enables_v2));
     let site = site(options.site, &options.extensions, &member);
     serve_monitoring(&net, monitoring, &site)?;
     Ok(Running {

@@ -1,8 +1,10 @@
 //! Runs the `etcd` program as a v2 proxy instead of a member.
 
+use crate::JoinError;
+use crate::bootstrap::srv_discovery;
+use crate::configure::security::ProxySecurity;
+use crate::configure::{descriptors, from_config};
 use crate::running::{StartError, bind, http_only};
-use crate::security::ProxySecurity;
-use crate::{JoinError, descriptors, from_config, srv_discovery};
 use config::Config;
 use grpc::{NetPool, Services};
 use std::cell::RefCell;

@@ -1,0 +1,566 @@
+//! The apply stage: committed entries into the state machine, and when to cut, commit, compact and snapshot.
+
+use crate::member::event::{Event, Events};
+use crate::member::io::{Failure, Reply, Settings};
+use crate::member::wal_budget::WalBudget;
+use apply::{Answer, Applier, Effect, Refusal, TokensOf};
+use auth::Tokens;
+use backend::{Compaction, CompactionHash, FileState, Task};
+use lease::Lessor;
+use mvcc::IndexCompaction;
+use prost::Message;
+use proto::etcdserverpb::LeaseTimeToLiveResponse;
+use proto::raftpb::{self, ConfChange, ConfState, Entry, EntryType, SnapshotMetadata};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use types::{LeaseId, LogIndex, RequestId, Term};
+
+/// A compaction whose index part is under way or queued.
+struct PendingCompaction {
+    revision: i64,
+    /// The one before, unless it is not known what that has deleted.
+    previous: Option<i64>,
+    index_part: IndexCompaction,
+    /// Since when it waits for deferred responses of earlier entries, and when that was last checked.
+    held: Option<(u64, u64)>,
+}
+
+/// A snapshot that waits for the backend to hold its state durably.
+struct PendingSnapshot {
+    index: LogIndex,
+    snapshot: raftpb::Snapshot,
+}
+
+/// Something that waits until the file holds everything up to an entry, durably (contract C8).
+struct Barrier {
+    index: LogIndex,
+    then: Then,
+}
+
+/// What happens behind a [`Barrier`].
+enum Then {
+    Answer(RequestId),
+    /// The file's state is the image for another member.
+    TakeImage(Box<raftpb::Snapshot>),
+}
+
+/// Who waits for the file to be made anew.
+#[derive(Default)]
+struct Defragmentations {
+    under_way: Vec<RequestId>,
+    /// They came later, so that their turn is the next one.
+    waiting: Vec<RequestId>,
+}
+
+/// The stage.
+pub struct ApplyStage {
+    applier: Applier,
+    settings: Settings,
+    waiting: VecDeque<Entry>,
+    tasks: Vec<Task>,
+    commits_under_way: usize,
+    /// Time at which the oldest change in the buffer was made, in nanoseconds; `None` while it is empty.
+    dirty_since: Option<u64>,
+    compactions: VecDeque<PendingCompaction>,
+    physical_waits: Vec<(i64, RequestId)>,
+    /// The hashes of the last compactions, oldest first.
+    hashes: Arc<[CompactionHash]>,
+    snapshot: Option<PendingSnapshot>,
+    barriers: VecDeque<Barrier>,
+    image: Option<(raftpb::Snapshot, FileState)>,
+    defragmentations: Defragmentations,
+    last_snapshot: LogIndex,
+    /// Forces a snapshot, even at the index of the last one.
+    pub(crate) is_snapshot_requested: bool,
+    pub(crate) wal_budget: WalBudget,
+    wants_no_space_alarm: bool,
+    changes: Vec<ConfChange>,
+    lessor: Arc<Lessor>,
+    tokens: Arc<Tokens>,
+    /// See [`crate::Booted::drops_v2_keys`].
+    pub(crate) drops_v2_keys: bool,
+    pub(crate) events: Events,
+    /// The entry that apply has begun and not finished.
+    unfinished: Option<Entry>,
+    /// See [`crate::Member::take_costliest_entry`]; with its operations and its size.
+    costliest: Option<((usize, usize), Entry)>,
+    /// What [`ApplyStage::lease_keys`] has encoded since the last run: many requests for a large lease cost as much as one.
+    lease_keys: BTreeMap<LeaseId, Answer>,
+}
+
+impl ApplyStage {
+    /// The stage over `applier`; the newest snapshot in the log is at `last_snapshot`. `lessor` knows no lease yet.
+    pub fn new(applier: Applier, settings: Settings, last_snapshot: LogIndex, lessor: Lessor) -> Self {
+        for lease in applier.leases().iter() {
+            // As in etcd, whose members may have had other timing flags before.
+            let ttl = lease.ttl.max(applier.min_lease_ttl());
+            lessor.grant(LeaseId(lease.id), ttl, lease.remaining_ttl, 0);
+        }
+        let tokens = Arc::new(Tokens::new(settings.policy.token_life_ns));
+        Self {
+            applier,
+            settings,
+            waiting: VecDeque::new(),
+            tasks: Vec::new(),
+            commits_under_way: 0,
+            dirty_since: None,
+            compactions: VecDeque::new(),
+            physical_waits: Vec::new(),
+            hashes: Arc::default(),
+            snapshot: None,
+            barriers: VecDeque::new(),
+            image: None,
+            defragmentations: Defragmentations::default(),
+            last_snapshot,
+            is_snapshot_requested: false,
+            wal_budget: WalBudget::unlimited(),
+            wants_no_space_alarm: false,
+            changes: Vec::new(),
+            lessor: Arc::new(lessor),
+            tokens,
+            drops_v2_keys: false,
+            events: Events::default(),
+            unfinished: None,
+            costliest: None,
+            lease_keys: BTreeMap::new(),
+        }
+    }
+
+    /// Takes committed entries.
+    pub fn take(&mut self, entries: Vec<Entry>) {
+        self.waiting.extend(entries);
+    }
+
+    /// The committed entries that apply has not begun, in order.
+    pub fn waiting(&self) -> impl Iterator<Item = &Entry> {
+        self.waiting.iter()
+    }
+
+    pub fn defer_responses(&mut self, responses: Arc<apply::DeferredResponses>) {
+        self.applier.defer_responses(responses);
+    }
+
+    /// Whether entries wait, or one is not done yet.
+    pub fn has_entries(&self) -> bool {
+        self.applier.is_amid_entry() || !self.waiting.is_empty()
+    }
+
+    /// Applies what waits, as far as the buffer's hard limit lets it, and no more after [`STEP_OPERATIONS`]; returns the
+    /// replies.
+    ///
+    /// # Errors
+    /// The member cannot go on.
+    pub fn run(&mut self, now: u64) -> apply::Result<Vec<Reply>> {
+        let mut replies = Vec::with_capacity(self.waiting.len());
+        let mut operations = 0;
+        self.lease_keys.clear();
+        while !self.is_held_up() && operations < STEP_OPERATIONS {
+            let before = self.applier.buffered_operations();
+            let is_resumed = self.applier.is_amid_entry();
+            let Some(entry) = self.unfinished.take().or_else(|| self.waiting.pop_front()) else { break };
+            let reply = if is_resumed { self.applier.go_on()? } else { self.applier.apply(&entry)? };
+            if let Some(reply) = reply {
+                if let Err(refusal) = reply.result {
+                    self.record_failure(&entry, refusal);
+                }
+                replies.push(Reply { id: reply.id, result: reply.result.map_err(Failure::Refused) });
+            }
+            if self.applier.is_amid_entry() {
+                self.unfinished = Some(entry);
+                break;
+            }
+            let effort = self.applier.take_effort().max(self.applier.buffered_operations() - before);
+            operations += effort;
+            self.record_applied(entry, effort);
+            self.follow_up(now);
+            if self.applier.buffered_operations() > 0 {
+                self.dirty_since.get_or_insert(now);
+            }
+            self.cut_if_due(now);
+            self.snapshot_if_due(now);
+            if is_resumed {
+                // Flushes and snapshots for followers could not start amid the entry: they go before the next one.
+                if self.barriers.back().is_some_and(|barrier| barrier.index > self.applier.frozen_index()) {
+                    self.cut();
+                }
+                break;
+            }
+        }
+        Ok(replies)
+    }
+
+    #[cold]
+    fn record_failure(&mut self, entry: &Entry, refusal: Refusal) {
+        if entry.r#type() == EntryType::EntryConfChange {
+            self.events.push(Event::ConfChangeInvalid(refusal));
+        } else if refusal != Refusal::Compacted && self.events.takes_failures() {
+            self.events.push(Event::ApplyFailed { request: apply::summarize(entry), refusal });
+        }
+    }
+
+    fn record_applied(&mut self, entry: Entry, effort: usize) {
+        if let Some(event) = self.applier.take_auth_event() {
+            self.events.push(Event::Auth(*event));
+        }
+        self.wal_budget.applied(&entry);
+        let cost = (effort, entry.data.as_ref().map_or(0, |data| data.len()));
+        if self.costliest.as_ref().is_none_or(|(most, _)| cost > *most) {
+            self.costliest = Some((cost, entry));
+        }
+    }
+
+    pub fn take_costliest(&mut self) -> Option<Entry> {
+        self.costliest.take().map(|(_, entry)| entry)
+    }
+
+    /// The index of the newest snapshot in the WAL.
+    pub fn last_snapshot(&self) -> LogIndex {
+        self.last_snapshot
+    }
+
+    /// Whether apply takes no entries until a commit is done (contract C7). One that was begun can only be committed as a
+    /// whole.
+    pub fn is_held_up(&self) -> bool {
+        !self.applier.is_amid_entry()
+            && self.applier.buffered_bytes() >= self.settings.limits.bytes_hard as u64
+    }
+
+    /// Does what time asks for: cuts the buffer when its oldest change is old enough.
+    pub fn tick(&mut self, now: u64) {
+        if !self.applier.is_amid_entry() {
+            self.cut_if_due(now);
+            self.snapshot_if_due(now);
+        }
+    }
+
+    /// When [`ApplyStage::tick`] is due, in nanoseconds.
+    pub fn wake_at(&self) -> Option<u64> {
+        // While a commit is under way its end wakes the stage.
+        let cut_at = self.dirty_since.filter(|_| self.commits_under_way == 0);
+        let cut_at = cut_at.map(|since| since + self.settings.limits.interval_ns);
+        let held = self.compactions.front().and_then(|pending| pending.held);
+        cut_at.into_iter().chain(held.map(|(_, checked)| checked + HOLD_CHECK_NS)).min()
+    }
+
+    /// Does a bounded part of a compaction's index work; true while more is left (contract C9).
+    pub fn step_compaction(&mut self, now: u64) -> bool {
+        let Some(pending) = self.compactions.front_mut() else { return false };
+        let since = pending.held.take().map_or(now, |(since, _)| since);
+        if self.applier.delays_compaction(pending.revision, now - since >= HOLD_NS_MAX) {
+            pending.held = Some((since, now));
+            return false;
+        }
+        self.events.push(Event::IndexCompactionStep);
+        let Some(keep) = pending.index_part.step(self.applier.index(), INDEX_STEP_KEYS) else { return true };
+        let (revision, hashes_from) = (pending.revision, pending.previous);
+        self.compactions.pop_front();
+        let batch_limit = self.settings.compaction_batch_limit;
+        self.tasks.push(Task::Compact(Compaction { revision, keep, batch_limit, hashes_from }));
+        self.start_defragmentation();
+        !self.compactions.is_empty()
+    }
+
+    /// Starts the index part of a compaction that was accepted after one at `previous` (`None`: at boot, because it was
+    /// interrupted).
+    pub fn start_compaction(&mut self, revision: i64, previous: Option<i64>) {
+        self.events.push(Event::CompactionStarted { revision, is_resumed: previous.is_none() });
+        let index_part = IndexCompaction::new(revision);
+        self.compactions.push_back(PendingCompaction { revision, previous, index_part, held: None });
+    }
+
+    /// Has the file made anew without what is free in it, behind the compactions accepted so far.
+    pub fn defragment(&mut self, id: RequestId) {
+        self.defragmentations.waiting.push(id);
+        self.start_defragmentation();
+    }
+
+    pub fn is_defragmenting(&self) -> bool {
+        !self.defragmentations.under_way.is_empty() || !self.defragmentations.waiting.is_empty()
+    }
+
+    fn start_defragmentation(&mut self) {
+        let Defragmentations { under_way, waiting } = &mut self.defragmentations;
+        if self.compactions.is_empty() && under_way.is_empty() && !waiting.is_empty() {
+            *under_way = std::mem::take(waiting);
+            self.tasks.push(Task::Defragment(self.settings.defragmentation));
+        }
+    }
+
+    /// Answers who waited for the file to be made anew, and begins for those who came meanwhile.
+    fn end_defragmentation(&mut self, outcome: Result<Answer, Failure>) -> Vec<Reply> {
+        let done = std::mem::take(&mut self.defragmentations.under_way);
+        self.start_defragmentation();
+        done.into_iter().map(|id| Reply { id, result: outcome.clone() }).collect()
+    }
+
+    /// The hashes of the last compactions, oldest first.
+    pub fn compaction_hashes(&self) -> &Arc<[CompactionHash]> {
+        &self.hashes
+    }
+
+    /// Keeps the hash of a compaction, and the newest of those before. At revision 0 there is no history to compare.
+    fn keep_hash(&mut self, hash: CompactionHash) {
+        if hash.revision > 0 {
+            let first = (self.hashes.len() + 1).saturating_sub(HASHES_KEPT);
+            self.hashes = self.hashes[first..].iter().copied().chain([hash]).collect();
+        }
+    }
+
+    /// Takes an event of the writer; returns replies that waited for it.
+    pub fn backend_event(&mut self, event: backend::Event) -> Vec<Reply> {
+        match event {
+            backend::Event::Committed { file, index } => {
+                self.commits_under_way -= 1;
+                self.applier.committed(file, index);
+                self.pass_barriers()
+            }
+            backend::Event::CompactionBatch { file, revision, .. } => {
+                self.applier.compacted(file, revision);
+                Vec::new()
+            }
+            backend::Event::Compacted { file, revision, hash, .. } => {
+                self.applier.compacted(file, revision);
+                hash.into_iter().for_each(|hash| self.keep_hash(hash));
+                let answer = self.empty_answer();
+                let (done, waits) = std::mem::take(&mut self.physical_waits)
+                    .into_iter()
+                    .partition(|(wanted, _)| *wanted <= revision);
+                self.physical_waits = waits;
+                let done: Vec<(i64, RequestId)> = done;
+                done.into_iter().map(|(_, id)| Reply { id, result: Ok(answer.clone()) }).collect()
+            }
+            backend::Event::Defragmented { file } => {
+                self.applier.file_replaced(file);
+                self.end_defragmentation(Ok(self.empty_answer()))
+            }
+            backend::Event::NotDefragmented { error } => {
+                self.end_defragmentation(Err(Failure::NotDefragmented(error.to_string().into())))
+            }
+        }
+    }
+
+    /// Tasks for the writer, in order, up to the first commit that would put the backend ahead of the WAL (contract C3).
+    pub fn take_tasks(&mut self, wal_index: LogIndex) -> Vec<Task> {
+        let is_ahead =
+            |task: &Task| matches!(task, Task::Commit(frozen) if frozen.consistent.index > wal_index);
+        let ready = self.tasks.iter().position(is_ahead).unwrap_or(self.tasks.len());
+        self.tasks.drain(..ready).collect()
+    }
+
+    /// A snapshot whose state is durable in the backend now, to be written into the log.
+    pub fn take_snapshot(&mut self) -> Option<raftpb::Snapshot> {
+        let durable = self.applier.durable_index();
+        self.snapshot.take_if(|pending| pending.index <= durable).map(|pending| {
+            self.last_snapshot = pending.index;
+            pending.snapshot
+        })
+    }
+
+    /// Has the file brought to the last applied entry, and `id` answered then; returns the answers that are due now.
+    pub fn flush(&mut self, id: RequestId) -> Vec<Reply> {
+        self.put_barrier(Then::Answer(id))
+    }
+
+    /// Begins an image of the state as it is now, unless one is being made or an entry is not done yet.
+    pub fn begin_image(&mut self) {
+        let is_under_way = self.barriers.iter().any(|barrier| matches!(barrier.then, Then::TakeImage(_)));
+        if self.image.is_none() && !is_under_way && !self.applier.is_amid_entry() {
+            let (index, term) = self.applier.applied();
+            let snapshot = Box::new(self.make_snapshot(index, term));
+            let answers = self.put_barrier(Then::TakeImage(snapshot));
+            assert!(answers.is_empty(), "whoever waits for a commit is answered when it is done");
+        }
+    }
+
+    /// Takes the image once it is committed.
+    pub fn take_image(&mut self) -> Option<(raftpb::Snapshot, FileState)> {
+        self.image.take()
+    }
+
+    /// Cuts the buffer behind the last applied entry and lets `then` happen when that is in the file.
+    fn put_barrier(&mut self, then: Then) -> Vec<Reply> {
+        self.cut_rest();
+        self.barriers.push_back(Barrier { index: self.applier.applied().0, then });
+        self.pass_barriers()
+    }
+
+    /// Lets happen what waited for the file as it is. Each commit passes here by itself, so that an image is of the very
+    /// entry that its barrier stands behind.
+    fn pass_barriers(&mut self) -> Vec<Reply> {
+        let durable = self.applier.durable_index();
+        let mut replies = Vec::new();
+        while let Some(barrier) = self.barriers.pop_front_if(|barrier| barrier.index <= durable) {
+            match barrier.then {
+                Then::Answer(id) => replies.push(Reply { id, result: Ok(self.empty_answer()) }),
+                Then::TakeImage(snapshot) => self.image = Some((*snapshot, self.applier.file().clone())),
+            }
+        }
+        replies
+    }
+
+    fn empty_answer(&self) -> Answer {
+        Answer { revision: self.applier.revision(), body: Default::default() }
+    }
+
+    /// Whether an alarm for the quota is to be proposed.
+    pub fn take_no_space_alarm(&mut self) -> bool {
+        std::mem::take(&mut self.wants_no_space_alarm)
+    }
+
+    /// The changes of the configuration that were applied or refused since the last call (contract C13).
+    pub fn take_changes(&mut self) -> Vec<ConfChange> {
+        std::mem::take(&mut self.changes)
+    }
+
+    /// Cuts whatever the buffer holds, unless that is a part of an entry.
+    pub fn cut_rest(&mut self) {
+        let has_rest =
+            self.applier.buffered_operations() > 0 || self.applier.applied().0 > self.applier.frozen_index();
+        if has_rest && !self.applier.is_amid_entry() {
+            self.cut();
+        }
+    }
+
+    /// Whether all that was cut is durable.
+    pub fn is_settled(&self) -> bool {
+        self.commits_under_way == 0
+    }
+
+    /// The state machine.
+    pub fn applier(&self) -> &Applier {
+        &self.applier
+    }
+
+    pub fn set_min_lease_ttl(&mut self, seconds: i64) {
+        self.applier.set_min_lease_ttl(seconds);
+    }
+
+    /// When leases end.
+    pub fn lessor(&self) -> &Arc<Lessor> {
+        &self.lessor
+    }
+
+    /// The tokens that stand for users.
+    pub fn tokens(&self) -> &Arc<Tokens> {
+        &self.tokens
+    }
+
+    /// Takes those of the member before.
+    pub fn replace_tokens(&mut self, tokens: Arc<Tokens>) {
+        self.tokens = tokens;
+    }
+
+    /// Takes over the v2 watchers of the member before.
+    pub fn inherit_v2(&mut self, shared: Arc<apply::v2::Shared>) {
+        self.drops_v2_keys |= shared.store().has_user_data() && !self.applier.v2_store().was_used();
+        self.applier.inherit_v2(shared);
+    }
+
+    /// The keys attached to a lease, as the fields of an answer.
+    pub fn lease_keys(&mut self, lease: LeaseId) -> Result<Answer, Refusal> {
+        if let Some(answer) = self.lease_keys.get(&lease) {
+            return Ok(answer.clone());
+        }
+        let keys = self.applier.leases().keys(lease.0).ok_or(Refusal::LeaseNotFound)?;
+        let keys = keys.iter().cloned().collect();
+        let body = LeaseTimeToLiveResponse { keys, ..LeaseTimeToLiveResponse::default() }.encode_to_vec();
+        let answer = Answer { revision: self.applier.revision(), body: body.into() };
+        Ok(self.lease_keys.entry(lease).or_insert(answer).clone())
+    }
+
+    /// What readers may see now.
+    pub fn publish(&mut self) -> apply::View {
+        self.applier.publish()
+    }
+
+    fn follow_up(&mut self, now: u64) {
+        for effect in self.applier.take_effects() {
+            match effect {
+                Effect::Compact { revision, previous, waits } => {
+                    // The commit of the compaction's own entry goes first (contract C6).
+                    self.cut();
+                    self.start_compaction(revision, Some(previous));
+                    self.physical_waits.extend(waits.map(|id| (revision, id)));
+                }
+                Effect::RaiseNoSpace => self.wants_no_space_alarm = true,
+                Effect::ConfApplied(change) => self.changes.push(change),
+                Effect::LeaseGranted(lease) => {
+                    self.lessor.grant(LeaseId(lease.id), lease.ttl, lease.remaining_ttl, now);
+                }
+                Effect::LeaseRevoked(id) => self.lessor.revoke(id),
+                Effect::LeaseKept(id) => self.lessor.retry(id, now),
+                Effect::LeaseCheckpointed(lease) => {
+                    self.lessor.checkpoint(LeaseId(lease.id), lease.remaining_ttl, now);
+                }
+                Effect::TokenGiven { letters, user } => self.tokens.add(letters, user, now),
+                Effect::TokensTaken(TokensOf::User(user)) => self.tokens.forget(&user),
+                Effect::TokensTaken(TokensOf::Everybody) => self.tokens.clear(),
+            }
+        }
+    }
+
+    fn cut_if_due(&mut self, now: u64) {
+        let Some(since) = self.dirty_since else { return };
+        let limits = &self.settings.limits;
+        let is_old = now >= since + limits.interval_ns;
+        let is_large = self.applier.buffered_operations() >= limits.operations
+            || self.applier.buffered_bytes() >= limits.bytes_soft as u64;
+        // One commit at a time is enough: what comes meanwhile becomes the next one, unless it grows too large.
+        if (is_old || is_large) && self.commits_under_way == 0 || self.is_held_up() {
+            self.cut();
+        }
+    }
+
+    /// Starts a backend commit, even of an empty buffer. Not amid an entry.
+    pub fn cut(&mut self) {
+        let frozen = self.applier.freeze();
+        self.dirty_since = None;
+        self.commits_under_way += 1;
+        self.tasks.push(Task::Commit(frozen));
+    }
+
+    fn snapshot_if_due(&mut self, now: u64) {
+        let (index, term) = self.applier.applied();
+        let has_reached_count = index.0 - self.last_snapshot.0 > self.settings.snapshot_count;
+        let is_due = has_reached_count
+            || self.wal_budget.needs_snapshot(now)
+            || self.is_snapshot_requested
+            || self
+                .applier
+                .last_unreadable()
+                .is_some_and(|unreadable| self.last_snapshot < unreadable && unreadable <= index);
+        if self.snapshot.is_some() || !is_due {
+            return;
+        }
+        if std::mem::take(&mut self.is_snapshot_requested) {
+            self.cut_rest();
+        } else {
+            self.cut();
+        }
+        self.wal_budget.snapshot_begins();
+        let (previous, is_forced) = (self.last_snapshot, !has_reached_count);
+        self.events.push(Event::SnapshotTriggered { applied: index, previous, is_forced });
+        self.snapshot = Some(PendingSnapshot { index, snapshot: self.make_snapshot(index, term) });
+    }
+
+    fn make_snapshot(&self, index: LogIndex, term: Term) -> raftpb::Snapshot {
+        let cluster = self.applier.cluster();
+        let conf_state: ConfState = cluster.conf_state();
+        raftpb::Snapshot {
+            data: Some(self.applier.v2_store().to_json().into()),
+            metadata: SnapshotMetadata { conf_state, index: index.0, term: term.0 },
+        }
+    }
+}
+
+/// Hashes of compactions that are kept, as in etcd.
+const HASHES_KEPT: usize = 10;
+
+/// How long a compaction waits for deferred responses, which then fail.
+const HOLD_NS_MAX: u64 = 30_000_000_000;
+const HOLD_CHECK_NS: u64 = 10_000_000;
+
+/// Keys of the index looked at between two batches of entries.
+const INDEX_STEP_KEYS: usize = 2000;
+/// Keys read or written after which the remaining entries wait for the member's next pass.
+const STEP_OPERATIONS: usize = 5000;

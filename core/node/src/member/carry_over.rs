@@ -1,0 +1,77 @@
+//! What a member has that is not in its directory, for the one that takes its place in the same process (decision 7).
+
+use crate::member::auto_compaction::AutoCompaction;
+use crate::member::internal_proposals::InternalProposals;
+use crate::member::io::Policy;
+use crate::member::publisher::Publisher;
+use crate::member::replica::Replica;
+use auth::Tokens;
+use std::sync::Arc;
+use types::{LogIndex, RequestIds};
+
+/// See [`crate::recovery::boot::renew`].
+#[derive(Debug)]
+pub struct CarryOver {
+    /// None of those that were drawn may come again, also when the wall clock was set back.
+    ids: RequestIds,
+    /// Else a period would never end where snapshots come more often.
+    auto_compaction: Option<AutoCompaction>,
+    tokens: Arc<Tokens>,
+    /// That of the users for whom the tokens stand.
+    auth_revision: u64,
+    v2: Arc<apply::v2::Shared>,
+    /// The applied index of the last published view.
+    shown: LogIndex,
+    /// The process has not booted the member yet.
+    pub(crate) is_first: bool,
+}
+
+impl CarryOver {
+    pub(crate) fn first(ids: RequestIds, policy: &Policy) -> Self {
+        Self {
+            ids,
+            auto_compaction: InternalProposals::new(policy).auto_compaction,
+            tokens: Arc::new(Tokens::new(policy.token_life_ns)),
+            auth_revision: 0,
+            v2: Arc::default(),
+            shown: LogIndex(0),
+            is_first: true,
+        }
+    }
+
+    /// The v2 store that the next member publishes to.
+    pub fn v2_shared(&self) -> &Arc<apply::v2::Shared> {
+        &self.v2
+    }
+
+    pub(crate) fn take(replica: Replica, internal: InternalProposals, publisher: Publisher) -> Self {
+        Self {
+            shown: publisher.shown(),
+            is_first: false,
+            auto_compaction: internal.auto_compaction,
+            tokens: replica.apply.tokens().clone(),
+            auth_revision: replica.apply.applier().auth().revision(),
+            v2: publisher.withheld_v2.unwrap_or_else(|| replica.apply.applier().v2_shared().clone()),
+            ids: replica.ids,
+        }
+    }
+
+    /// Tokens stay valid unless the snapshot has changed the auth store.
+    pub(crate) fn restore(
+        self,
+        replica: &mut Replica,
+        internal: &mut InternalProposals,
+        publisher: &mut Publisher,
+    ) {
+        (replica.ids, internal.auto_compaction) = (self.ids, self.auto_compaction);
+        publisher.withhold_until(self.shown);
+        if replica.applied() < self.shown {
+            publisher.withheld_v2 = Some(self.v2);
+        } else {
+            replica.apply.inherit_v2(self.v2);
+        }
+        if self.auth_revision == replica.apply.applier().auth().revision() {
+            replica.apply.replace_tokens(self.tokens);
+        }
+    }
+}

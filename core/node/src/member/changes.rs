@@ -1,0 +1,130 @@
+//! Changes of the membership: what is checked before one is proposed, and that they go one after the other.
+
+use crate::member::event::Event;
+use crate::member::io::Failure;
+use crate::member::proposals::AGE_NS_MAX;
+use crate::member::replica::Replica;
+use apply::Refusal;
+use membership::{Change, Connections, StrictRefusal};
+use raft::Role;
+use std::collections::VecDeque;
+use types::{Dialect, LogIndex, MemberId, RequestId};
+
+/// Changes that may wait for the one under way.
+const WAITING_MAX: usize = 100;
+/// Nanoseconds after which a connection counts as one that holds.
+///
+/// Source: etcd's server, `HealthInterval`.
+const STABLE_NS: u64 = 5_000_000_000;
+
+/// A change that is wanted.
+#[derive(Debug)]
+struct PendingConfChange {
+    id: RequestId,
+    change: Change,
+    /// When it was first looked at.
+    since: Option<u64>,
+}
+
+/// Membership changes that wait for the one in progress, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct ConfChanges {
+    queue: VecDeque<PendingConfChange>,
+}
+
+impl ConfChanges {
+    /// Queues a change: Raft silently drops one while another is in progress.
+    pub fn take_change(&mut self, replica: &mut Replica, id: RequestId, change: Change) {
+        if self.queue.len() >= WAITING_MAX {
+            replica.outbox.fail(id, Failure::TooManyRequests);
+        } else {
+            self.queue.push_back(PendingConfChange { id, change, since: None });
+        }
+    }
+
+    /// Proposes the next change when the one before is applied; the checks see what that one has left.
+    pub fn propose_changes(&mut self, replica: &mut Replica, now: u64) {
+        // Whoever has asked does not wait any more, and would not expect it later.
+        for pending in &mut self.queue {
+            pending.since.get_or_insert(now);
+        }
+        let is_old =
+            |pending: &mut PendingConfChange| pending.since.is_some_and(|since| since + AGE_NS_MAX <= now);
+        while let Some(PendingConfChange { id, .. }) = self.queue.pop_front_if(is_old) {
+            replica.outbox.fail(id, Failure::NoLeader);
+        }
+        // Without a leader they wait for one, as in etcd.
+        while replica.raft.status().leader.is_some()
+            && replica.raft.takes_conf_change()
+            && let Some(PendingConfChange { id, change, .. }) = self.queue.pop_front()
+        {
+            if let Err(failure) = propose_change(replica, now, id, &change) {
+                let event = rejection(replica, change, failure.clone());
+                replica.events.push(event);
+                replica.outbox.fail(id, failure);
+            }
+        }
+    }
+}
+
+fn rejection(replica: &Replica, change: Change, failure: Failure) -> Event {
+    let index = |id| LogIndex(match_index(replica, id).unwrap_or_default());
+    match change {
+        Change::Promote(id) if failure == Failure::LearnerNotReady => {
+            Event::LearnerNotReady { matched: index(id), leader: index(replica.settings.own) }
+        }
+        _ => Event::ConfChangeRejected { change, failure, active_peers: replica.connections.len() },
+    }
+}
+
+fn match_index(replica: &Replica, id: MemberId) -> Option<u64> {
+    replica.raft.progress().iter().find(|progress| progress.id == id.0).map(|progress| progress.matched)
+}
+
+fn propose_change(replica: &mut Replica, now: u64, id: RequestId, change: &Change) -> Result<(), Failure> {
+    replica.may_propose()?;
+    check_change(replica, now, change)?;
+    replica.raft.propose_conf_change(&change.to_conf_change(Some(id))).map_err(|error| Failure::from(&error))
+}
+
+/// The checks of etcd's server, in its order; all others follow when the change is applied.
+fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Failure> {
+    let applier = replica.apply.applier();
+    if let Change::Promote(id) = change {
+        check_learner(replica, *id)?;
+    }
+    // Go 3.5 has a fixed limit of one. Apply keeps `--max-learners`, under which existing entries were accepted.
+    if let Change::Add(added) = change
+        && added.is_learner
+        && Dialect::new(applier.cluster().version()).applies_as_before(6)
+        && applier.cluster().members().any(|member| member.is_learner && member.peer_urls != added.peer_urls)
+    {
+        return Err(Failure::Refused(Refusal::TooManyLearners));
+    }
+    let own = replica.settings.own;
+    if replica.settings.policy.checks_reconfiguration {
+        let of = |connections: &[(MemberId, u64)]| connections.iter().map(|(id, _)| *id).collect();
+        let is_stable = |since: u64| since.saturating_add(STABLE_NS) <= now;
+        let stable = replica.connections.iter().copied().filter(|(_, since)| is_stable(*since));
+        let connections =
+            Connections { own, connected: of(&replica.connections), stable: of(&stable.collect::<Vec<_>>()) };
+        applier.cluster().check_strict(change, &connections).map_err(Failure::Unsafe)?;
+    }
+    // etcd ends when nobody is left to vote.
+    let is_last = |id: MemberId| applier.cluster().voters().map(|voter| voter.id).eq([id]);
+    match change {
+        Change::Remove(id) if is_last(*id) => Err(Failure::Unsafe(StrictRefusal::NotEnoughStarted)),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a learner has as good as everything that the leader has: nine tenths, as in etcd.
+fn check_learner(replica: &Replica, id: MemberId) -> Result<(), Failure> {
+    if replica.raft.status().role != Role::Leader {
+        return Err(Failure::NotLeader);
+    }
+    let matched = |id| match_index(replica, id).map(u128::from);
+    let Some(learner) = matched(id) else { return Err(Failure::Refused(Refusal::MemberNotFound)) };
+    let leader = matched(replica.settings.own).unwrap_or_default();
+    if learner * 10 < leader * 9 { Err(Failure::LearnerNotReady) } else { Ok(()) }
+}

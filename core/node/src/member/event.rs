@@ -1,0 +1,127 @@
+//! What a member reports for the server log and metrics. No decision depends on an event, and a successful put or get
+//! records none.
+
+use crate::member::io::Failure;
+use apply::{AuthEvent, Refusal};
+use membership::Change;
+use proto::raftpb::ConfChangeType;
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::time::Duration;
+use types::{LogIndex, MemberId, RequestId, Term, Version};
+
+/// Events that wait in a queue; beyond that the oldest are dropped.
+const EVENTS_MAX: usize = 1024;
+/// Failed requests are not recorded while this many events wait, so that they cannot displace a state change.
+const FAILURES_MAX: usize = 100;
+
+/// See [`crate::Member::poll_event`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub enum Event {
+    /// An election, a vote, or another state change of Raft.
+    Raft(raft::Event),
+    /// Boot wrote the backend's checksum file from scratch.
+    ChecksumsRebuilt { path: PathBuf, reason: bolt::Rebuild },
+    /// Boot could not write the checksum file; each commit retries.
+    ChecksumsNotSaved(vfs::Error),
+    /// A change of the auth store.
+    Auth(AuthEvent),
+    /// Apply rejected a committed request, given as by [`apply::summarize`].
+    ApplyFailed { request: String, refusal: Refusal },
+    /// A write exceeded the backend quota, and this member proposes a NOSPACE alarm.
+    QuotaExceeded,
+    /// The backend has reached 80% of its quota. Sizes are in bytes.
+    QuotaNearlyFull { size: u64, in_use: u64 },
+    /// An automatic defragmentation begins.
+    AutoDefragStarted { size: u64, in_use: u64 },
+    /// One is postponed, because the disk has too few free bytes.
+    AutoDefragLacksRoom { needed: u64, free: u64, retry: Duration },
+    /// This member has space again, and proposes to disarm its NOSPACE alarm.
+    DisarmingOwnAlarm { size: u64 },
+    /// It proposes to disarm the NOSPACE alarm of a member that no longer exists.
+    DisarmingOrphanedAlarm(MemberId),
+    /// A membership change was rejected before it was proposed.
+    ConfChangeRejected { change: Change, failure: Failure, active_peers: usize },
+    /// A promotion was rejected, because the learner's match index is too far behind the leader's.
+    LearnerNotReady { matched: LogIndex, leader: LogIndex },
+    /// Apply rejected a committed membership change.
+    ConfChangeInvalid(Refusal),
+    /// A membership change that this member proposed was applied.
+    ConfChangeApplied { kind: ConfChangeType, member: MemberId },
+    /// The leader proposed a cluster version.
+    ClusterVersionProposed { from: Option<Version>, to: Version },
+    /// This member's name and client URLs were not committed in time, and are proposed again.
+    PublishTimedOut(Duration),
+    /// A ReadIndex request had no response, and is sent again.
+    ReadIndexRetried { id: RequestId, after: Duration },
+    /// The retries had no response within the request timeout.
+    ReadIndexTimedOut(Duration),
+    /// A ReadIndex response came after its round had ended.
+    ReadIndexOutdated(RequestId),
+    /// A local snapshot begins; if forced, before `--snapshot-count` is reached.
+    SnapshotTriggered { applied: LogIndex, previous: LogIndex, is_forced: bool },
+    /// The leader's snapshot is in the WAL, and replaces the state at the next boot.
+    SnapshotReceived(SnapshotInstall),
+    /// The boot replaced the backend with that of a received snapshot.
+    SnapshotBackendRecovered { consistent: LogIndex, snapshot: LogIndex },
+    /// A WAL segment is corrupt or unreadable at or after this offset; its repair begins.
+    WalCorrupt { path: PathBuf, offset: u64, reason: String },
+    /// The same for the newest `.snap` file.
+    SnapFileCorrupt { path: PathBuf, reason: String },
+    /// A new snapshot has made these corrupt files unnecessary.
+    WalRepaired { files: Vec<PathBuf> },
+    /// The key index is compacted at this revision; if resumed, a restart had interrupted that.
+    CompactionStarted { revision: i64, is_resumed: bool },
+    /// One step of that was done, during which no entry was applied.
+    IndexCompactionStep,
+    /// A member that shuts down has no leadership to transfer, or no other voter.
+    TransferSkipped { leader: Option<MemberId> },
+    /// A leader that shuts down transfers its leadership to this member.
+    TransferStarted(MemberId),
+    /// The leader transfers its leadership, because an entry needed `lag` to reach its WAL, far longer than to commit.
+    SlowDiskTransfer { to: MemberId, lag: Duration },
+    /// The backend is corrupt: withdraw its view. See [`crate::Member::corruption`].
+    BackendCorrupt(bolt::Error),
+    /// Another member leads.
+    TransferFinished { leader: MemberId, took: Duration },
+    /// No voter is connected, or none took over in time.
+    TransferFailed { has_timed_out: bool },
+}
+
+/// A snapshot from the leader, and the state that it replaces.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct SnapshotInstall {
+    /// Its last entry.
+    pub index: LogIndex,
+    /// The term of that entry.
+    pub term: Term,
+    /// The index of the last local snapshot.
+    pub previous: LogIndex,
+    /// The applied index so far.
+    pub applied: LogIndex,
+}
+
+/// A bounded queue.
+#[derive(Debug, Default)]
+pub(crate) struct Events(VecDeque<Event>);
+
+impl Events {
+    #[cold]
+    pub fn push(&mut self, event: Event) {
+        if self.0.len() == EVENTS_MAX {
+            self.0.pop_front();
+        }
+        self.0.push_back(event);
+    }
+
+    pub fn takes_failures(&self) -> bool {
+        self.0.len() < FAILURES_MAX
+    }
+
+    pub fn pop(&mut self) -> Option<Event> {
+        self.0.pop_front()
+    }
+}

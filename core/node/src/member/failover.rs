@@ -1,0 +1,60 @@
+//! Fast failover: when the leader's process has exited, followers campaign without an election timeout (decision 10).
+
+use crate::member::replica::Replica;
+use types::{MemberId, Term};
+
+/// Campaigns are staggered to avoid split votes: each voter waits for this many more `Input::Gone` than the previous one.
+const STAGGER: usize = 2;
+/// Failed elections after which the usual timeouts apply: a vote's fsync may take longer than the stagger.
+const ELECTIONS_MAX: usize = 2;
+
+#[derive(Debug, Default)]
+pub(crate) struct FastFailover {
+    /// `--fast-failover=false`.
+    pub is_disabled: bool,
+    lost: Option<LostLeader>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LostLeader {
+    id: MemberId,
+    /// The newest term known.
+    term: Term,
+    /// Terms begun since the loss.
+    elections: usize,
+    /// `Input::Gone` received in this term.
+    notifications: usize,
+}
+
+impl FastFailover {
+    /// Takes the report that the process of `id` has exited. If that is the leader, it is forgotten, which frees this
+    /// member's vote, and its term is returned. A minority that is mistaken changes nothing: members that hear the leader
+    /// ignore pre-votes.
+    pub fn process_ended(&mut self, replica: &mut Replica, id: MemberId) -> Option<Term> {
+        let settings = &replica.settings;
+        if self.is_disabled || !settings.timing.has_pre_vote || replica.ignores_peers() || id == settings.own
+        {
+            return None;
+        }
+        let status = replica.raft.status();
+        if status.leader == Some(id) {
+            replica.raft.forget_leader();
+            self.lost = Some(LostLeader { id, term: status.term, elections: 0, notifications: 0 });
+        } else if status.leader.is_some() {
+            self.lost = None;
+        }
+        let lost = self.lost.as_mut().filter(|lost| lost.id == id)?;
+        if lost.term != status.term {
+            // The candidate of that term may still win, so all wait longer.
+            *lost = LostLeader { id, term: status.term, elections: lost.elections + 1, notifications: 0 };
+        }
+        lost.notifications += 1;
+        let (voters, own) = (replica.raft.conf_state().voters, replica.settings.own);
+        let turn = voters.iter().filter(|voter| **voter != id.0).position(|voter| *voter == own.0);
+        let has_turn = turn.is_some_and(|turn| lost.notifications > STAGGER * (turn + lost.elections));
+        if has_turn && lost.elections < ELECTIONS_MAX {
+            replica.raft.campaign();
+        }
+        (status.leader == Some(id)).then_some(status.term)
+    }
+}

@@ -1,0 +1,316 @@
+//! What a member proposes by itself: its own attributes and alarms, and as leader the cluster's version, compactions
+//! and the ends of leases, which carry the term they were decided in (contract C15).
+
+use crate::member::alarms::{self, OrphanedAlarms};
+use crate::member::auto_compaction::AutoCompaction;
+use crate::member::event::Event;
+use crate::member::io::{Failure, Note, Output, Policy, Reply};
+use crate::member::leases::PrimaryLessor;
+use crate::member::replica::Replica;
+use apply::Refusal;
+use membership::V2Request;
+use prost::Message;
+use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest};
+use proto::membershippb;
+use raft::{Role, Status};
+use std::time::Duration;
+use types::{Dialect, LogIndex, RequestId, Version};
+
+/// Nanoseconds after which no answer to an own request is expected any more: as long as one of a client may take.
+const REQUEST_NS: u64 = 7_000_000_000;
+
+/// Nanoseconds from the wish for a downgrade until the cluster version goes down.
+///
+/// Source: etcd's server, `monitorVersionInterval`.
+const LOWER_NS: u64 = 4_000_000_000;
+
+/// The cluster version as long as some members have not said theirs.
+///
+/// Source: etcd's server, `MinClusterVersion`.
+const UNSETTLED: Version = Version::new(3, 0, 0);
+
+/// A compaction that the member asked for and has no answer to yet.
+#[derive(Clone, Copy, Debug)]
+struct OwnCompaction {
+    id: RequestId,
+    revision: i64,
+    began_at: u64,
+}
+
+/// How far a member is with them.
+#[derive(Debug, Default)]
+pub(crate) struct InternalProposals {
+    /// What was committed when a leader was known first: the own attributes go behind it.
+    publish_behind: Option<LogIndex>,
+    /// When the own attributes were proposed.
+    published_at: Option<u64>,
+    /// The own attributes were applied since the start.
+    is_published: bool,
+    /// The version that was proposed in this term.
+    proposed_version: Option<(u64, Version)>,
+    /// The lowest release among those of the other members that are known, and whether all are.
+    pub releases: Option<(Version, bool)>,
+    /// When the cluster version is lowered.
+    lower_at: Option<u64>,
+    /// A downgrade was seen: what is known of releases may be from before it.
+    had_downgrade: bool,
+    /// The end of a downgrade was proposed.
+    ends_downgrade: bool,
+    pub auto_compaction: Option<AutoCompaction>,
+    own_compaction: Option<OwnCompaction>,
+    pub orphaned_alarms: OrphanedAlarms,
+}
+
+impl InternalProposals {
+    pub fn new(policy: &Policy) -> Self {
+        Self { auto_compaction: policy.auto_compaction.map(AutoCompaction::new), ..Self::default() }
+    }
+
+    /// When the own attributes are to be proposed again.
+    fn publish_again_at(&self) -> Option<u64> {
+        let published_at = self.published_at.filter(|_| !self.is_published)?;
+        Some(published_at + REQUEST_NS)
+    }
+
+    /// When something is to be done.
+    pub fn wake_at(&self) -> Option<u64> {
+        let compaction = match &self.own_compaction {
+            Some(own) => Some(own.began_at + REQUEST_NS),
+            None => self.auto_compaction.as_ref().and_then(AutoCompaction::look_at),
+        };
+        self.publish_again_at().into_iter().chain(compaction).chain(self.lower_at).min()
+    }
+
+    /// Proposes what is due, through the log as everything.
+    pub fn propose_due(&mut self, replica: &mut Replica, lessor: &mut PrimaryLessor, now: u64) {
+        let status = replica.raft.status();
+        if replica.is_stopping() {
+            return;
+        }
+        self.is_published |= self.published_at.is_some() && knows_itself(replica);
+        let is_due = self.published_at.is_none() || self.publish_again_at().is_some_and(|at| at <= now);
+        // At the own place in the log: the proposal may rest on everything before. What is committed later must not hold it up,
+        // as under load there is always something.
+        if status.leader.is_some() && (status.role != Role::Leader || status.has_committed_in_term) {
+            self.publish_behind.get_or_insert(status.commit);
+        }
+        let has_caught_up = self.publish_behind.is_some_and(|index| replica.applied() >= index);
+        // Before the attributes, so that a restored member accepts writes as soon as it is ready.
+        if has_caught_up {
+            self.orphaned_alarms.disarm_due(replica, now);
+        }
+        if !self.is_published
+            && is_due
+            && has_caught_up
+            && self.knows_dialect(replica)
+            && self.propose_attributes(replica).is_ok()
+        {
+            if self.published_at.is_some() {
+                replica.events.push(Event::PublishTimedOut(Duration::from_nanos(REQUEST_NS)));
+            }
+            self.published_at = Some(now);
+        }
+        alarms::raise_if_over_quota(replica);
+        self.forget_old_releases(replica, &status);
+        if replica.is_established_leader(&status) {
+            match replica.cluster().downgrade().target {
+                Some(target) => self.see_to_downgrade(replica, now, &status, target),
+                None => self.propose_version(replica, &status),
+            }
+            lessor.propose_expiries(replica, &status, now);
+        }
+        self.compact_if_due(replica, now, &status);
+    }
+
+    /// Only who leads a settled cluster asks the others for their releases. What it knows from an earlier term, or from
+    /// before a downgrade, may be of members that are gone; those in their place end when the cluster version is above them.
+    fn forget_old_releases(&mut self, replica: &Replica, status: &Status) {
+        let has_downgrade = replica.cluster().downgrade_is_enabled();
+        let is_over = std::mem::replace(&mut self.had_downgrade, has_downgrade) && !has_downgrade;
+        if is_over || (status.role != Role::Leader && settled_version(replica).is_some()) {
+            self.releases = None;
+        }
+    }
+
+    /// Compacts the history by itself, where that is wanted; one compaction at a time.
+    fn compact_if_due(&mut self, replica: &mut Replica, now: u64, status: &Status) {
+        if let Some(own) = self.own_compaction {
+            if now >= own.began_at + REQUEST_NS {
+                self.compaction_ended(replica, now, own, Some(Failure::LeaderChanged));
+            }
+            return;
+        }
+        let is_leader = replica.is_established_leader(status);
+        let revision = replica.apply.applier().revision();
+        let due = self.auto_compaction.as_mut().and_then(|auto| auto.look(now, revision, is_leader));
+        let Some(revision) = due else { return };
+        replica.outbox.push(Output::Note(Note::CompactionBegins(revision)));
+        let own = OwnCompaction { id: replica.ids.next_id(), revision, began_at: now };
+        let compaction = Some(CompactionRequest { revision, physical: false });
+        let request = InternalRaftRequest { compaction, ..InternalRaftRequest::default() };
+        match replica.propose_as_leader(status, own.id, request) {
+            Ok(()) => self.own_compaction = Some(own),
+            Err(failure) => self.compaction_ended(replica, now, own, Some(failure)),
+        }
+    }
+
+    /// Keeps the answer to an own compaction, which nobody else waits for.
+    pub fn take_own_reply(&mut self, replica: &mut Replica, now: u64, replies: &mut Vec<Reply>) {
+        let Some(own) = self.own_compaction else { return };
+        let Some(position) = replies.iter().position(|reply| reply.id == own.id) else { return };
+        let reply = replies.remove(position);
+        // That a client was faster is as good.
+        let failure = reply.result.err().filter(|failure| *failure != Failure::Refused(Refusal::Compacted));
+        self.compaction_ended(replica, now, own, failure);
+    }
+
+    fn compaction_ended(
+        &mut self,
+        replica: &mut Replica,
+        now: u64,
+        own: OwnCompaction,
+        failure: Option<Failure>,
+    ) {
+        self.own_compaction = None;
+        let OwnCompaction { revision, began_at, .. } = own;
+        let current = replica.apply.applier().revision();
+        if let Some(auto) = &mut self.auto_compaction {
+            auto.finished(now, current, failure.is_none().then_some(revision));
+        }
+        let note = Note::CompactionEnded { revision, took_ns: now - began_at, failure };
+        replica.outbox.push(Output::Note(note));
+    }
+
+    /// Whether everything is there that clients may ask for.
+    pub fn is_published(&self, replica: &Replica) -> bool {
+        let version = replica.cluster().version();
+        // With others it may take a while until all of them are there.
+        let is_enough = |version| !is_alone(replica) || Some(version) >= self.target_version(replica);
+        self.is_published && version.is_some_and(is_enough)
+    }
+
+    /// The version to bring the cluster to, as far as it is known. While a downgrade is under way nothing is raised.
+    fn target_version(&self, replica: &Replica) -> Option<Version> {
+        let cluster = replica.cluster();
+        cluster.version().filter(|_| cluster.downgrade_is_enabled()).or_else(|| self.lowest_release(replica))
+    }
+
+    /// How far all members let the cluster version rise, learners included.
+    fn lowest_release(&self, replica: &Replica) -> Option<Version> {
+        let own = replica.settings.target_version();
+        match self.releases {
+            _ if is_alone(replica) => Some(own),
+            Some((lowest, true)) => Some(lowest.min(own)),
+            _ => None,
+        }
+    }
+
+    fn propose_attributes(&mut self, replica: &mut Replica) -> Result<(), Failure> {
+        let attributes = membershippb::Attributes {
+            name: replica.settings.name.clone(),
+            client_urls: replica.settings.client_urls.clone(),
+        };
+        if self.dialect(replica).proposes_v2_requests() {
+            let membershippb::Attributes { name, client_urls } = attributes;
+            let id = replica.settings.own;
+            return propose_v2(replica, &V2Request::MemberAttributes { id, name, client_urls });
+        }
+        replica.propose_own(InternalRaftRequest {
+            cluster_member_attr_set: Some(membershippb::ClusterMemberAttrSetRequest {
+                member_id: replica.settings.own.0,
+                member_attributes: Some(attributes),
+            }),
+            ..InternalRaftRequest::default()
+        })
+    }
+
+    fn propose_version(&mut self, replica: &mut Replica, status: &Status) {
+        self.lower_at = None;
+        self.ends_downgrade = false;
+        // Those who do not answer may be of any release.
+        let unsettled = self.releases.map(|_| UNSETTLED);
+        let Some(target) = self.target_version(replica).or(unsettled) else { return };
+        if replica.cluster().version().is_none_or(|version| version < target) {
+            self.propose_version_of(replica, status, target);
+        }
+    }
+
+    fn propose_version_of(&mut self, replica: &mut Replica, status: &Status, target: Version) {
+        let attempt = Some((status.term.0, target));
+        if self.proposed_version == attempt {
+            return;
+        }
+        let id = replica.ids.next_id();
+        let data = if self.dialect(replica).proposes_v2_requests() {
+            V2Request::ClusterVersion(target).to_message(id).encode_to_vec().into()
+        } else {
+            let set = membershippb::ClusterVersionSetRequest { ver: target.to_string() };
+            replica.encode(
+                id,
+                InternalRaftRequest { cluster_version_set: Some(set), ..InternalRaftRequest::default() },
+            )
+        };
+        let proposed = replica.raft.propose_as_leader(status.term, data);
+        if proposed.is_ok() {
+            self.proposed_version = attempt;
+            let from = replica.cluster().version();
+            replica.events.push(Event::ClusterVersionProposed { from, to: target });
+        }
+    }
+
+    /// Lowers the cluster version by one level when a downgrade asks for it, and ends a downgrade that has arrived.
+    ///
+    /// Source: etcd's server, which looks every few seconds: who changes his mind before that finds nothing changed.
+    fn see_to_downgrade(&mut self, replica: &mut Replica, now: u64, status: &Status, target: Version) {
+        let level = types::ETCD_VERSION.level();
+        if self.lowest_release(replica) != Some(level) || replica.cluster().version() != Some(level) {
+            return;
+        }
+        if target == level {
+            if !self.ends_downgrade {
+                let set = membershippb::DowngradeInfoSetRequest::default();
+                let request =
+                    InternalRaftRequest { downgrade_info_set: Some(set), ..InternalRaftRequest::default() };
+                let id = replica.ids.next_id();
+                self.ends_downgrade = replica.propose_as_leader(status, id, request).is_ok();
+            }
+        } else if target.one_above() == level {
+            let at = *self.lower_at.get_or_insert(now + LOWER_NS);
+            if at <= now {
+                self.propose_version_of(replica, status, target);
+            }
+        }
+    }
+
+    /// The forms to propose in: those of the version that the cluster is brought to, which no older one reads any more.
+    fn dialect(&self, replica: &Replica) -> Dialect {
+        let answering = self.releases.map(|(lowest, _)| lowest.min(replica.settings.target_version()));
+        Dialect::new(self.target_version(replica).or(settled_version(replica)).or(answering))
+    }
+
+    /// Whether it is known what the others understand.
+    fn knows_dialect(&self, replica: &Replica) -> bool {
+        is_alone(replica) || settled_version(replica).is_some() || self.releases.is_some()
+    }
+}
+
+/// Whether the cluster knows this member as it is configured.
+fn knows_itself(replica: &Replica) -> bool {
+    replica.cluster().member(replica.settings.own).is_some_and(|member| {
+        member.name == replica.settings.name && member.client_urls == replica.settings.client_urls
+    })
+}
+
+fn is_alone(replica: &Replica) -> bool {
+    replica.raft.is_sole_voter() && replica.cluster().members().len() <= 1
+}
+
+/// The version that the cluster has settled on.
+fn settled_version(replica: &Replica) -> Option<Version> {
+    replica.cluster().version().filter(|version| *version > UNSETTLED)
+}
+
+fn propose_v2(replica: &mut Replica, request: &V2Request) -> Result<(), Failure> {
+    let id = replica.ids.next_id();
+    replica.propose_data(request.to_message(id).encode_to_vec().into())
+}

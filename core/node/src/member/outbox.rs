@@ -1,0 +1,80 @@
+//! Outputs that the driver has not polled yet.
+
+use crate::member::io::{Failure, Output, Reply};
+use std::collections::VecDeque;
+use types::RequestId;
+
+/// Replies are held back until the view that shows their effects is queued (contract C5).
+#[derive(Debug, Default)]
+pub(crate) struct Outbox {
+    outputs: VecDeque<Output>,
+    replies: Vec<Reply>,
+    /// [`Output::Continue`] was queued since the last input.
+    has_yielded: bool,
+    wake_at: Option<u64>,
+    /// Why the member cannot go on.
+    halt: Option<String>,
+}
+
+impl Outbox {
+    pub fn push(&mut self, output: Output) {
+        self.outputs.push_back(output);
+    }
+
+    pub fn pop(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.outputs.is_empty()
+    }
+
+    pub fn reply(&mut self, replies: impl IntoIterator<Item = Reply>) {
+        self.replies.extend(replies);
+    }
+
+    pub fn fail(&mut self, id: RequestId, failure: Failure) {
+        self.replies.push(Reply { id, result: Err(failure) });
+    }
+
+    pub fn release_replies(&mut self) {
+        if !self.replies.is_empty() {
+            self.outputs.push_back(Output::Replies(std::mem::take(&mut self.replies)));
+        }
+    }
+
+    /// Asks the driver to hand over its inputs and come back; once for each input.
+    pub fn yield_to_inputs(&mut self) {
+        if !std::mem::replace(&mut self.has_yielded, true) {
+            self.push(Output::Continue);
+        }
+    }
+
+    pub fn has_yielded(&self) -> bool {
+        self.has_yielded
+    }
+
+    pub fn input_arrived(&mut self) {
+        self.has_yielded = false;
+    }
+
+    /// Sets the driver's timer, unless it is set to that time already.
+    pub fn wake_at(&mut self, at: Option<u64>) {
+        if std::mem::replace(&mut self.wake_at, at) != at {
+            self.outputs.extend(at.map(Output::WakeAt));
+        }
+    }
+
+    /// The first reason counts.
+    pub fn halt(&mut self, reason: String) {
+        self.halt.get_or_insert(reason);
+    }
+
+    pub fn is_halting(&self) -> bool {
+        self.halt.is_some()
+    }
+
+    pub fn take_halt(&mut self) -> Option<String> {
+        self.halt.take()
+    }
+}

@@ -1,0 +1,175 @@
+//! Between Raft and the WAL: one batch at a time, and one fsync in flight (contract C3).
+
+use crate::member::event::{Event, SnapshotInstall};
+use crate::member::io::{Note, Output};
+use crate::member::log::{LogEvent, LogStage, LogStep, LogTask};
+use crate::member::replica::{Phase, Replica};
+use crate::member::transfer::Transfers;
+use crate::member::wal_repair::{LogFiles, WalRepair};
+use proto::raftpb::Snapshot;
+use std::sync::Arc;
+use types::LogIndex;
+use vfs::Effect;
+
+/// What the WAL waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wait {
+    /// If it fails, the contents of the WAL are unknown.
+    Fsync,
+    /// A rename or a lock: if it fails, it has not happened.
+    Other,
+}
+
+/// Invariant: there is at most one effect, and the stage is not stepped until its result has come.
+pub(crate) struct Persistence {
+    stage: LogStage,
+    repair: WalRepair,
+    waits: Option<Wait>,
+    /// The effect, until it is handed to the driver.
+    effect: Option<Effect>,
+    /// When the effect in flight was handed over.
+    began_at: Option<u64>,
+}
+
+impl Persistence {
+    pub fn new(stage: LogStage) -> Self {
+        Self { stage, repair: WalRepair::default(), waits: None, effect: None, began_at: None }
+    }
+
+    pub fn files(&self) -> Arc<LogFiles> {
+        self.stage.files.clone()
+    }
+
+    pub fn disk(&self) -> Arc<dyn vfs::Disk> {
+        self.stage.disk.clone()
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.stage.is_idle() && self.waits.is_none()
+    }
+
+    /// How long the effect in flight has taken.
+    pub fn waited_ns(&self, now: u64) -> u64 {
+        self.began_at.map_or(0, |at| now.saturating_sub(at))
+    }
+
+    pub fn submit(&mut self, task: LogTask) {
+        self.stage.submit(task);
+    }
+
+    /// Takes what Raft wants written or read back; returns whether there was anything.
+    pub fn take_from_raft(&mut self, replica: &mut Replica, transfers: &mut Transfers) -> bool {
+        let mut has_news = false;
+        // What arrives during one batch becomes the next.
+        if self.stage.is_idle()
+            && replica.raft.needs_persist()
+            && let Some(persist) = replica.raft.take_persist()
+        {
+            has_news = true;
+            // A commit index alone is written without an fsync.
+            if persist.must_sync || persist.hard_state.is_some() {
+                self.submit(LogTask::Persist(Box::new(persist)));
+            } else {
+                // Only responses, which rest on what is durable already.
+                persisted(replica, transfers, persist.completion);
+            }
+        }
+        // Queued after the batch, so that constant writes do not starve a lagging follower.
+        if let Some(read) = replica.raft.take_disk_read() {
+            has_news = true;
+            self.submit(LogTask::Read(read));
+        }
+        has_news
+    }
+
+    /// Takes the result of [`Output::PerformLog`].
+    pub fn performed(&mut self, replica: &mut Replica, transfers: &mut Transfers, result: vfs::Result<()>) {
+        self.began_at = None;
+        match (self.waits.take(), result) {
+            (Some(Wait::Fsync), Err(error)) => replica.outbox.halt(format!("cannot fsync the WAL: {error}")),
+            // The job knows what a failed rename or lock means.
+            (_, result) => drop(self.step(replica, transfers, result)),
+        }
+    }
+
+    /// Works up to the next effect and requests it; returns whether Raft has news. Effects are requested only here, at the
+    /// end of a pass, so that a leader sends heartbeats between the fsyncs of a snapshot.
+    pub fn advance(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
+        let has_news = self.repair.advance(replica, &mut self.stage) | self.step(replica, transfers, Ok(()));
+        if let Some(effect) = self.effect.take() {
+            self.began_at = Some(now);
+            replica.outbox.push(Output::PerformLog(effect));
+        }
+        has_news
+    }
+
+    fn step(
+        &mut self,
+        replica: &mut Replica,
+        transfers: &mut Transfers,
+        mut resume: vfs::Result<()>,
+    ) -> bool {
+        let mut has_news = false;
+        while self.waits.is_none() && !replica.is_over() {
+            assert!(self.effect.is_none(), "the WAL goes on only after its effect was performed");
+            match self.stage.step(std::mem::replace(&mut resume, Ok(()))) {
+                LogStep::Perform(effect) => {
+                    let is_fsync = matches!(effect, Effect::SyncData(_) | Effect::SyncDir(_));
+                    self.waits = Some(if is_fsync { Wait::Fsync } else { Wait::Other });
+                    self.effect = Some(effect);
+                }
+                LogStep::Event(event) => {
+                    has_news = true;
+                    if matches!(event, LogEvent::SnapshotSaved { .. }) {
+                        self.repair.snapshot_saved(replica, &self.stage);
+                    }
+                    take_event(replica, transfers, event);
+                }
+                LogStep::Continue => {
+                    replica.outbox.yield_to_inputs();
+                    break;
+                }
+                LogStep::Idle => break,
+                LogStep::Failed(error) => replica.outbox.halt(format!("cannot write the WAL: {error}")),
+            }
+        }
+        has_news
+    }
+}
+
+fn take_event(replica: &mut Replica, transfers: &mut Transfers, event: LogEvent) {
+    match event {
+        LogEvent::Persisted(completion) => persisted(replica, transfers, completion),
+        LogEvent::Read(entries) => {
+            if let Err(error) = replica.raft.entries_read(&entries) {
+                replica.outbox.halt(error.to_string());
+            }
+        }
+        LogEvent::SnapshotSaved { metadata, until, .. } => {
+            replica.outbox.push(Output::Note(Note::SnapshotSaved(LogIndex(metadata.index))));
+            replica.raft.compact(Snapshot { data: None, metadata }, until);
+        }
+        LogEvent::Left => {}
+        LogEvent::Closed => {
+            replica.enter(Phase::Ended);
+            replica.outbox.push(Output::Stopped);
+        }
+    }
+}
+
+fn persisted(replica: &mut Replica, transfers: &mut Transfers, completion: raft::Completion) {
+    let snapshot = completion.snapshot();
+    match replica.raft.persisted(completion) {
+        Ok(messages) => transfers.send(replica, messages),
+        Err(error) => return replica.outbox.halt(error.to_string()),
+    }
+    if let Some(index) = snapshot {
+        let term = replica.raft.term_of(index).unwrap_or_default();
+        let (previous, applied) = (replica.apply.last_snapshot(), replica.applied());
+        replica.events.push(Event::SnapshotReceived(SnapshotInstall { index, term, previous, applied }));
+        // A member that stops need not restart: its next boot finds the snapshot.
+        let end = if replica.is_stopping() { Output::Stopped } else { Output::Restart };
+        replica.enter(Phase::Ended);
+        replica.outbox.push(end);
+    }
+}

@@ -1,0 +1,56 @@
+//! When readers get a new view (contract C5).
+
+use crate::member::io::{Output, View};
+use crate::member::replica::Replica;
+use raft::Status;
+use std::sync::Arc;
+use types::{LogIndex, MemberId, Term};
+
+/// Invariant: neither the applied index nor the term of the published views decreases.
+#[derive(Debug, Default)]
+pub(crate) struct Publisher {
+    last: (LogIndex, Term, Option<MemberId>),
+    /// The last view shows the present backend file.
+    has_current_file: bool,
+    /// What readers of this process saw before the boot. A repaired backend can be older.
+    floor: LogIndex,
+    /// The v2 store that they see until then: an older one would bring back old passwords and repeat events.
+    pub withheld_v2: Option<Arc<apply::v2::Shared>>,
+}
+
+impl Publisher {
+    pub fn withhold_until(&mut self, applied: LogIndex) {
+        self.floor = applied;
+    }
+
+    /// The highest applied index that readers have seen.
+    pub fn shown(&self) -> LogIndex {
+        self.floor.max(self.last.0)
+    }
+
+    pub fn backend_changed(&mut self) {
+        self.has_current_file = false;
+    }
+
+    pub fn publish_if_changed(&mut self, replica: &mut Replica, status: &Status) {
+        let next = (replica.applied(), status.term, status.leader);
+        if self.has_current_file && self.last == next || next.0 < self.floor {
+            return;
+        }
+        assert!(next.0 >= self.last.0 && next.1 >= self.last.1, "readers never go back in time");
+        (self.last, self.has_current_file) = (next, true);
+        if let Some(shared) = self.withheld_v2.take() {
+            replica.apply.inherit_v2(shared);
+        }
+        let view = View {
+            is_learner: replica.cluster().member(replica.settings.own).is_some_and(|own| own.is_learner),
+            state: replica.apply.publish(),
+            term: status.term,
+            leader: status.leader,
+            commit: status.commit,
+            serves_linearizable: replica.is_established_leader(status) && replica.raft.is_sole_voter(),
+            compaction_hashes: replica.apply.compaction_hashes().clone(),
+        };
+        replica.outbox.push(Output::Publish(Box::new(view)));
+    }
+}

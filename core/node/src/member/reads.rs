@@ -1,0 +1,223 @@
+//! Linearizable reads: all that wait share one round of consensus, which is asked for again until it answers.
+
+use crate::member::batching::Batcher;
+use crate::member::event::Event;
+use crate::member::io::Failure;
+use crate::member::replica::Replica;
+use bytes::Bytes;
+use raft::ReadState;
+use std::time::Duration;
+use types::{LogIndex, MemberId, RequestId};
+
+/// Nanoseconds after which a round is asked for again, by a new name: the question or the answer may have been lost.
+///
+/// Source: etcd's server, `readIndexRetryTime`.
+const RETRY_NS: u64 = 500_000_000;
+
+/// Nanoseconds, and four election timeouts, after which whoever has asked is gone: twice the time of a request.
+const PATIENCE_NS: u64 = 10_000_000_000;
+
+struct Round {
+    /// The names it was asked for by; an answer to any of them counts.
+    names: Vec<Bytes>,
+    reads: Vec<RequestId>,
+    begun_at: u64,
+    asked_at: u64,
+}
+
+impl Round {
+    fn record_retry(&self, replica: &mut Replica, now: u64) {
+        let id = self.names.last().map(|name| id_of(name)).unwrap_or_default();
+        replica.events.push(Event::ReadIndexRetried { id, after: Duration::from_nanos(RETRY_NS) });
+        let timeout = PATIENCE_NS / 2 + 2 * replica.settings.timing.election_ns();
+        if (self.asked_at + 1..=now).contains(&(self.begun_at + timeout)) {
+            replica.events.push(Event::ReadIndexTimedOut(Duration::from_nanos(timeout)));
+        }
+    }
+}
+
+/// The request ID in the context of a ReadIndex message; 0 if it is malformed.
+pub(crate) fn id_of(context: &[u8]) -> RequestId {
+    RequestId(context.try_into().map_or(0, u64::from_be_bytes))
+}
+
+/// The reads of a member.
+pub(crate) struct Reads {
+    pub batcher: Batcher,
+    waiting: Vec<RequestId>,
+    round: Option<Round>,
+    /// With the index that must be applied first.
+    confirmed: Vec<(LogIndex, Round)>,
+    last_leader: Option<MemberId>,
+}
+
+impl Default for Reads {
+    fn default() -> Self {
+        // A round without an fsync is short, so a delay has to buy more than for writes.
+        let batcher = Batcher::new(3);
+        Self { batcher, waiting: Vec::new(), round: None, confirmed: Vec::new(), last_leader: None }
+    }
+}
+
+impl Reads {
+    pub fn push(&mut self, id: RequestId) {
+        self.batcher.count_request(self.is_asking());
+        self.waiting.push(id);
+    }
+
+    /// Fails the reads that will get no read index, and requests one for the others.
+    pub fn request_index(&mut self, replica: &mut Replica, now: u64) {
+        for id in self.give_up(now, replica.settings.timing.election_ns()) {
+            replica.outbox.fail(id, Failure::NoLeader);
+        }
+        if let Some(leader) = replica.raft.status().leader
+            && self.last_leader.replace(leader).is_some_and(|last| last != leader)
+        {
+            for id in self.take_round() {
+                replica.outbox.fail(id, Failure::LeaderChanged);
+            }
+        }
+        // A draining leader would ignore the responses, and its heartbeats would delay the next election.
+        if !replica.ignores_peers() && self.wants_to_ask(now) {
+            if let Some(round) = &self.round {
+                round.record_retry(replica, now);
+            }
+            let context = self.ask(now, replica.ids.next_id());
+            replica.raft.read_index(context);
+        }
+    }
+
+    /// Takes all reads if the round under way has had no answer for longer than anybody waits, as without a leader.
+    fn give_up(&mut self, now: u64, election_ns: u64) -> Vec<RequestId> {
+        let is_hopeless = |round: &mut Round| round.begun_at + PATIENCE_NS + 4 * election_ns <= now;
+        let Some(round) = self.round.take_if(is_hopeless) else {
+            // Apply can be stuck behind a hung disk while rounds succeed.
+            let stuck = self.confirmed.extract_if(.., |(_, round)| is_hopeless(round));
+            return stuck.flat_map(|(_, round)| round.reads).collect();
+        };
+        round.reads.into_iter().chain(std::mem::take(&mut self.waiting)).collect()
+    }
+
+    /// Whether [`Reads::ask`] is due at `now`.
+    fn wants_to_ask(&mut self, now: u64) -> bool {
+        match &self.round {
+            Some(_) => self.retry_at().is_some_and(|at| at <= now),
+            None => self.batcher.begins_round(self.waiting.len(), now),
+        }
+    }
+
+    /// Whether a round is in flight or scheduled, so that another read changes nothing until then.
+    pub fn is_asking(&self) -> bool {
+        self.round.is_some() || !self.waiting.is_empty()
+    }
+
+    pub fn wake_at(&self) -> Option<u64> {
+        self.retry_at().or_else(|| (!self.waiting.is_empty()).then(|| self.batcher.next_round_at()))
+    }
+
+    /// When the round under way is to be asked for again.
+    fn retry_at(&self) -> Option<u64> {
+        self.round.as_ref().map(|round| round.asked_at + RETRY_NS)
+    }
+
+    /// Begins a round with all reads that wait, or names the one under way anew. Returns what to ask consensus for.
+    fn ask(&mut self, now: u64, name: RequestId) -> Bytes {
+        let name = Bytes::copy_from_slice(&name.0.to_be_bytes());
+        let waiting = &mut self.waiting;
+        let round = self.round.get_or_insert_with(|| Round {
+            names: Vec::new(),
+            reads: std::mem::take(waiting),
+            begun_at: now,
+            asked_at: now,
+        });
+        round.names.push(name.clone());
+        round.asked_at = now;
+        name
+    }
+
+    /// Takes an answer of consensus; returns when its round was begun, if that was still under way.
+    pub fn answered(&mut self, state: &ReadState) -> Option<u64> {
+        let round = self.round.take_if(|round| round.names.contains(&state.context))?;
+        let begun_at = round.begun_at;
+        self.confirmed.push((state.index, round));
+        Some(begun_at)
+    }
+
+    /// Takes the reads that may look at a state with everything up to `applied`.
+    pub fn take_ready(&mut self, applied: LogIndex) -> Vec<RequestId> {
+        self.confirmed
+            .extract_if(.., |(index, _)| *index <= applied)
+            .flat_map(|(_, round)| round.reads)
+            .collect()
+    }
+
+    /// The reads that wait only for apply, with the index that each round waits for.
+    pub fn confirmed(&self) -> impl Iterator<Item = (LogIndex, &[RequestId])> {
+        self.confirmed.iter().map(|(index, round)| (*index, &round.reads[..]))
+    }
+
+    /// Takes the reads of the round under way, which a change of the leader has made void.
+    fn take_round(&mut self) -> Vec<RequestId> {
+        self.round.take().map_or_else(Vec::new, |round| round.reads)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn state(index: u64, context: &Bytes) -> ReadState {
+        ReadState { index: LogIndex(index), context: context.clone() }
+    }
+
+    #[test]
+    fn reads_that_come_during_a_round_wait_for_the_next() {
+        let mut reads = Reads::default();
+        reads.push(RequestId(1));
+        reads.push(RequestId(2));
+        assert!(reads.wants_to_ask(0));
+        let first = reads.ask(0, RequestId(10));
+        reads.push(RequestId(3));
+        assert!(!reads.wants_to_ask(RETRY_NS - 1));
+        assert_eq!(reads.answered(&state(7, &first)), Some(0));
+        assert_eq!(reads.take_ready(LogIndex(6)), []);
+        assert_eq!(reads.take_ready(LogIndex(7)), [RequestId(1), RequestId(2)]);
+        assert!(reads.wants_to_ask(1), "the third one");
+    }
+
+    #[test]
+    fn reads_without_a_leader_are_not_kept_for_ever() {
+        let mut reads = Reads::default();
+        reads.push(RequestId(1));
+        reads.ask(5, RequestId(10));
+        reads.push(RequestId(2));
+        assert_eq!(reads.give_up(PATIENCE_NS + 8, 1), []);
+        assert_eq!(reads.give_up(PATIENCE_NS + 9, 1), [RequestId(1), RequestId(2)]);
+        assert!(!reads.wants_to_ask(u64::MAX));
+    }
+
+    #[test]
+    fn reads_behind_a_stuck_apply_are_not_kept_for_ever() {
+        let mut reads = Reads::default();
+        reads.push(RequestId(1));
+        let name = reads.ask(0, RequestId(10));
+        reads.answered(&state(7, &name));
+        assert_eq!(reads.give_up(PATIENCE_NS, 1), []);
+        assert_eq!(reads.give_up(PATIENCE_NS + 4, 1), [RequestId(1)]);
+    }
+
+    #[test]
+    fn a_round_is_asked_for_again_and_any_answer_counts() {
+        let mut reads = Reads::default();
+        reads.push(RequestId(1));
+        let first = reads.ask(0, RequestId(10));
+        assert!(reads.wants_to_ask(RETRY_NS));
+        let second = reads.ask(RETRY_NS, RequestId(11));
+        assert_ne!(first, second);
+        assert_eq!(reads.answered(&state(4, &Bytes::from_static(b"other"))), None);
+        assert_eq!(reads.take_ready(LogIndex(9)), []);
+        assert_eq!(reads.answered(&state(4, &first)), Some(0), "when it was asked for first");
+        assert_eq!(reads.answered(&state(5, &second)), None);
+        assert_eq!(reads.take_ready(LogIndex(4)), [RequestId(1)]);
+    }
+}

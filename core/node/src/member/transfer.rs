@@ -1,0 +1,145 @@
+//! Snapshots for other members: which are asked for, made, and on their way.
+
+use crate::member::io::{OutgoingSnapshot, Output};
+use crate::member::replica::Replica;
+use proto::raftpb::{Message, MessageType};
+use raft::Role;
+use types::{LogIndex, MemberId};
+
+/// The context of a message by which a member under repair asks for a snapshot.
+pub(crate) const REPAIR_REQUEST: &[u8] = b"oxetcd-repair";
+
+/// Whether `message` asks for a snapshot at its index or later. Its type is a local one, which Go drops from the network.
+pub(crate) fn is_repair_request(message: &Message) -> bool {
+    message.r#type() == MessageType::MsgSnapStatus && message.context.as_deref() == Some(REPAIR_REQUEST)
+}
+
+/// The snapshots that a leader sends.
+#[derive(Debug, Default)]
+pub(crate) struct Transfers {
+    /// Messages of consensus that wait for an image of the database.
+    waiting: Vec<Message>,
+    /// Who is being sent one, with the index behind which consensus goes on.
+    under_way: Vec<(MemberId, LogIndex)>,
+    delivered: Vec<Delivered>,
+}
+
+/// A snapshot whose receiver is starting on it.
+#[derive(Debug)]
+struct Delivered {
+    to: MemberId,
+    /// Consensus goes on behind it.
+    index: LogIndex,
+    /// The last entry of the log when it was delivered.
+    log_end: LogIndex,
+    /// When that was, on the member's clock; `None` until the next look at it.
+    at: Option<u64>,
+}
+
+impl Delivered {
+    /// Whether the receiver may still need the log behind the snapshot. It has started when it has a newer entry than there were
+    /// then; a large database may take minutes.
+    fn needs_log(&self, now: u64, matched: u64) -> bool {
+        let age = self.at.map_or(0, |at| now.saturating_sub(at));
+        age < KEPT_FOR_RECEIVER_NS || (age < KEPT_FOR_SLOW_RECEIVER_NS && matched <= self.log_end.0)
+    }
+}
+
+impl Transfers {
+    /// Sends messages; a snapshot among them waits for an image of the state as it is now, which is newer than what
+    /// consensus knows of.
+    pub fn send(&mut self, replica: &mut Replica, messages: Vec<Message>) {
+        let is_snapshot = |message: &Message| message.r#type() == MessageType::MsgSnap;
+        let (snapshots, messages): (Vec<Message>, Vec<Message>) = messages.into_iter().partition(is_snapshot);
+        if !messages.is_empty() {
+            replica.outbox.push(Output::Send(messages));
+        }
+        for snapshot in snapshots {
+            self.waiting.retain(|other| other.to != snapshot.to);
+            self.waiting.push(snapshot);
+        }
+    }
+
+    /// Queues a snapshot for a member under repair; any role may send one. It has no term, so that Raft drops it if it
+    /// arrives after the repair.
+    pub fn take_repair_request(&mut self, replica: &Replica, request: &Message) {
+        let to = MemberId(request.from);
+        let is_served = self.waiting.iter().any(|other| other.to == to.0)
+            || self.under_way.iter().any(|(other, _)| *other == to);
+        if !is_served
+            && !replica.is_stopping()
+            && replica.cluster().member(to).is_some()
+            && replica.applied().0 >= request.index
+        {
+            let (kind, from) = (MessageType::MsgSnap as i32, replica.settings.own.0);
+            self.waiting.push(Message { r#type: kind, from, to: to.0, ..Message::default() });
+        }
+    }
+
+    /// Asks for an image if somebody waits for one, and sends the one that is ready (contract C8).
+    pub fn send_snapshots(&mut self, replica: &mut Replica, now: u64) {
+        for delivered in &mut self.delivered {
+            delivered.at.get_or_insert(now);
+        }
+        if self.waiting.is_empty() {
+            return;
+        }
+        let Some((snapshot, file)) = replica.apply.take_image() else { return replica.apply.begin_image() };
+        let status = replica.raft.status();
+        for message in std::mem::take(&mut self.waiting) {
+            // Whoever follows another leader by now gets what it needs from that one.
+            if message.term == 0 || status.role == Role::Leader && status.term.0 == message.term {
+                // Consensus goes on behind the snapshot that it knows of, which is older than the image.
+                let known = message.snapshot.as_ref().unwrap_or(&snapshot).metadata.index;
+                self.under_way.push((MemberId(message.to), LogIndex(known)));
+                let message = Message { snapshot: Some(snapshot.clone()), ..message };
+                let outgoing = OutgoingSnapshot { message, file: file.clone() };
+                replica.outbox.push(Output::SendSnapshot(Box::new(outgoing)));
+            }
+        }
+    }
+
+    pub fn snapshot_sent(&mut self, replica: &mut Replica, to: MemberId, is_delivered: bool) {
+        if let Some(position) = self.under_way.iter().position(|(other, _)| *other == to) {
+            let (_, index) = self.under_way.swap_remove(position);
+            if is_delivered {
+                let log_end = replica.raft.status().last;
+                self.delivered.retain(|before| before.to != to);
+                self.delivered.push(Delivered { to, index, log_end, at: None });
+            }
+        }
+        replica.raft.report_snapshot(to, is_delivered);
+    }
+
+    /// The last entry that need not be kept when there is a snapshot at `index`: slow members catch up from the log, and those
+    /// that are sent a snapshot go on from there when they have started on it. Whoever does not lead sends nobody anything.
+    pub fn superfluous_until(&mut self, replica: &Replica, index: LogIndex, now: u64) -> LogIndex {
+        if replica.raft.progress().len() <= 1 {
+            return index;
+        }
+        let members = replica.raft.progress();
+        self.delivered.retain(|delivered| {
+            let receiver = members.iter().find(|member| member.id == delivered.to.0);
+            receiver.is_some_and(|receiver| delivered.needs_log(now, receiver.matched))
+        });
+        let Transfers { waiting, under_way, delivered } = &*self;
+        if !waiting.is_empty() {
+            return LogIndex(0);
+        }
+        let caught_up = LogIndex(index.0.saturating_sub(replica.settings.catch_up_entries))
+            .max(replica.apply.wal_budget.floor());
+        if replica.raft.status().role != Role::Leader {
+            return caught_up;
+        }
+        let of_sent = under_way
+            .iter()
+            .map(|(_, index)| *index)
+            .chain(delivered.iter().map(|delivered| delivered.index));
+        of_sent.fold(caught_up, Ord::min)
+    }
+}
+
+/// As in etcd, for the members that start on a snapshot.
+const KEPT_FOR_RECEIVER_NS: u64 = 30_000_000_000;
+/// The longest that the log grows for one of them.
+const KEPT_FOR_SLOW_RECEIVER_NS: u64 = 30 * KEPT_FOR_RECEIVER_NS;

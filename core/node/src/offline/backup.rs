@@ -1,0 +1,84 @@
+//! `etcdutl backup`: copies a member's v2 store, and optionally its v3 data, into the data directory of a new cluster.
+//!
+//! The copy has new IDs and one member, so starting it cannot disturb the old cluster. As with `--force-new-cluster`, all
+//! entries of the WAL count, since the commit index on disk may lag behind acknowledged writes.
+
+use crate::offline::from_snapshot::{Additions, RestoreConfig, RestoreError, restore_with};
+use crate::offline::survey::{read_existing_log, read_file};
+use crate::recovery::boot::{BootError, load_cluster};
+use crate::recovery::force_new_cluster::DEFAULT_PEER_URL;
+use crate::recovery::paths::Paths;
+use crate::recovery::restore::Scan;
+use crate::recovery::v2_recovery::Recovery;
+use apply::Payload;
+use proto::raftpb::Entry;
+use std::path::PathBuf;
+use std::sync::Arc;
+use vfs::{Cx, Disk};
+
+/// What is backed up, and where.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct BackupConfig {
+    /// The member's data directory.
+    pub data_dir: PathBuf,
+    /// Its WAL, if that is elsewhere.
+    pub wal_dir: Option<PathBuf>,
+    /// The directory to create.
+    pub backup_dir: PathBuf,
+    /// Its WAL, if that is to be elsewhere.
+    pub backup_wal_dir: Option<PathBuf>,
+    /// Also copy the v3 data, for which the member must be stopped.
+    pub with_v3: bool,
+    /// Unix nanoseconds; the new IDs follow from it.
+    pub now: i64,
+}
+
+/// Makes the backup, which is durable when this returns.
+///
+/// # Errors
+/// [`RestoreError`]; nothing is left of the backup then.
+pub async fn backup(cx: &Cx, disk: Arc<dyn Disk>, config: BackupConfig) -> Result<(), RestoreError> {
+    let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+    let (_lock, scan) = config.with_v3.then(|| read_file(&*disk, &paths, &paths.db)).transpose()?.unzip();
+    let additions = read(&*disk, &paths, &scan.unwrap_or_default(), &config)?;
+    let restore = RestoreConfig {
+        snapshot: paths.db,
+        data_dir: config.backup_dir,
+        wal_dir: config.backup_wal_dir,
+        name: NAME.to_owned(),
+        initial_cluster: vec![(NAME.to_owned(), vec![DEFAULT_PEER_URL.to_owned()])],
+        token: format!("backup-{}", config.now),
+        checks_digest: false,
+        revisions_added: 0,
+        segment_size_bytes: SEGMENT_BYTES,
+    };
+    restore_with(cx, disk, restore, additions, |_| {}).await.map(drop)
+}
+
+fn read(disk: &dyn Disk, paths: &Paths, scan: &Scan, config: &BackupConfig) -> Result<Additions, BootError> {
+    let (log, consistent) = (read_existing_log(disk, paths)?, scan.consistent());
+    if config.with_v3 && consistent.0 < log.snapshot.index {
+        return Err(paths.refused("the member has not installed its last snapshot; start it once"));
+    }
+    let records = &load_cluster(paths, scan)?;
+    let store =
+        Recovery { disk, paths, log: &log, records, consistent, now: config.now }.store_at(u64::MAX)?;
+    let is_needed = |entry: &Entry| config.with_v3 && entry.index > consistent.0 && is_for_backend(entry);
+    let entries = log.entries.into_iter().filter(is_needed).collect();
+    Ok(Additions { moves_database: false, v2: Some(store), entries, skips_database: !config.with_v3 })
+}
+
+/// Whether `entry` changes neither v2 keys nor the old members.
+fn is_for_backend(entry: &Entry) -> bool {
+    match apply::decode_payload(entry) {
+        Ok(Payload::Request(request)) => request.cluster_member_attr_set.is_none(),
+        Ok(Payload::V2(request)) => request.path == "/0/version",
+        Ok(Payload::Empty | Payload::ConfChange(_)) => false,
+        Err(_) => true,
+    }
+}
+
+const NAME: &str = "default";
+/// Preallocated for the WAL; small, as backups are kept.
+const SEGMENT_BYTES: u64 = 1 << 20;

@@ -1,0 +1,468 @@
+//! A data directory made from a snapshot file: `etcdutl snapshot restore`.
+//!
+//! The new member begins a cluster of its own with the keys, leases, users and versions of the snapshot. Order: the
+//! database under a temporary name, copied, checked and given its new members; the `.snap` file; the database's own
+//! name; the log. As for any new member the log comes last and whole, because its presence is what makes a directory one
+//! of a member: a crash leaves all of the new member or none.
+//!
+//! Source: `docs/internals/formats/backend.md 11`; what differs from etcd's tool stands in `docs/compat.md`.
+
+use crate::member::alarms::FIRST_TERM;
+use crate::recovery::boot::{BootError, Identity, create_buckets};
+use crate::recovery::checksums::checksums_path;
+use crate::recovery::paths::{Paths, make_dirs, missing_dirs};
+use crate::recovery::restore::Scan;
+use aws_lc_rs::digest::{Context, SHA256};
+use backend::{Bucket, META_CONSISTENT_INDEX, META_SCHEDULED_COMPACT, META_TERM};
+use bytes::Bytes;
+use membership::Cluster;
+use proto::{raftpb, walpb};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use types::{ClusterId, MemberId, Revision};
+use vfs::{Cx, Disk, File, OpenMode};
+use wal::Wal;
+
+/// What is restored, and as which member.
+#[derive(Clone, Debug)]
+pub struct RestoreConfig {
+    /// The snapshot: a database file, with its SHA-256 behind it if it was saved by a client.
+    pub snapshot: PathBuf,
+    /// The directory to make. It must be missing or empty, apart from `lost+found`.
+    pub data_dir: PathBuf,
+    /// The directory of the log, if it is not to be inside; the same holds for it.
+    pub wal_dir: Option<PathBuf>,
+    /// The name of the member.
+    pub name: String,
+    /// The members of the new cluster, this one included: names with their peer URLs.
+    pub initial_cluster: Vec<(String, Vec<String>)>,
+    /// The token of the new cluster.
+    pub token: String,
+    /// Whether the SHA-256 must be there and right.
+    pub checks_digest: bool,
+    /// Raises the revision by so much and marks everything below as compacted, so that watchers and caches of the old
+    /// cluster notice; 0 leaves it.
+    pub revisions_added: u64,
+    /// Space reserved for the first segment of the log.
+    pub segment_size_bytes: u64,
+}
+
+impl RestoreConfig {
+    /// Rejects flags and directories that a restore would reject.
+    ///
+    /// # Errors
+    /// [`RestoreError`].
+    pub fn check(&self, disk: &dyn Disk) -> Result<(), RestoreError> {
+        Identity::of_founder(&self.name, &self.initial_cluster, &self.token)?;
+        check_free(disk, self, &Paths::new(&self.data_dir, self.wal_dir.as_deref()))
+    }
+}
+
+/// Who the new member is.
+#[derive(Clone, Debug)]
+pub struct Restored {
+    /// The member.
+    pub member: MemberId,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// All members of the cluster, ascending by id.
+    pub members: Vec<membership::Member>,
+    /// The newest revision of the store.
+    pub revision: i64,
+}
+
+/// How much of the snapshot has been copied.
+#[derive(Clone, Copy, Debug)]
+pub struct Copied {
+    /// Bytes that are copied.
+    pub bytes: u64,
+    /// Bytes that are to be copied in all.
+    pub of_bytes: u64,
+}
+
+/// Why a snapshot is not restored. Whatever was made is gone again.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// Something is there that must not be touched.
+    #[error("data-dir {0:?} not empty or could not be read")]
+    DataDirInUse(PathBuf),
+    /// The same of the directory for the log.
+    #[error("wal-dir {0:?} exists")]
+    WalDirExists(PathBuf),
+    /// The file is no copy that a client has saved whole.
+    #[error("snapshot missing hash but --skip-hash-check=false")]
+    NoDigest,
+    /// The file was damaged after it was saved.
+    #[error("expected sha256 {}, got {}", numbers(expected), numbers(found))]
+    WrongDigest {
+        /// The one behind the database.
+        expected: [u8; DIGEST_BYTES],
+        /// That of the database.
+        found: [u8; DIGEST_BYTES],
+    },
+    /// The file is not the database of a member, or one that is damaged.
+    #[error("{path} is not a valid snapshot: {reason}", path = path.display())]
+    Unusable {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        reason: String,
+    },
+    /// There are no revisions that high.
+    #[error("cannot add {added} to revision {latest}")]
+    RevisionTooHigh {
+        /// The newest revision in the snapshot.
+        latest: i64,
+        /// What was to be added.
+        added: u64,
+    },
+    /// The disk, the log or the snapshot directory.
+    #[error(transparent)]
+    Directory(#[from] BootError),
+}
+
+/// The bytes of a digest as etcd's tool prints them.
+fn numbers(digest: &[u8]) -> String {
+    let numbers: Vec<String> = digest.iter().map(u8::to_string).collect();
+    format!("[{}]", numbers.join(" "))
+}
+
+impl From<vfs::Error> for RestoreError {
+    fn from(error: vfs::Error) -> Self {
+        Self::Directory(error.into())
+    }
+}
+
+/// Makes the data directory that `config` describes. It is durable when this returns. `report` is told of the copying.
+///
+/// # Errors
+/// [`RestoreError`]; the disk is then as it was.
+pub async fn restore_snapshot(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: RestoreConfig,
+    report: impl FnMut(Copied) + Send,
+) -> Result<Restored, RestoreError> {
+    restore_with(cx, disk, config, Additions::default(), report).await
+}
+
+/// [`restore_snapshot`] for a bare database that the caller has built in the data directory after
+/// [`RestoreConfig::check`]. The file is moved, not copied.
+///
+/// # Errors
+/// [`RestoreError`]; the file may be gone.
+pub async fn restore_database(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: RestoreConfig,
+) -> Result<Restored, RestoreError> {
+    let additions = Additions { moves_database: true, ..Additions::default() };
+    restore_with(cx, disk, RestoreConfig { checks_digest: false, ..config }, additions, |_| {}).await
+}
+
+/// What a backup has that a snapshot file lacks.
+#[derive(Default)]
+pub(crate) struct Additions {
+    pub v2: Option<v2store::Store>,
+    /// Entries that the database has not applied.
+    pub entries: Vec<raftpb::Entry>,
+    /// Start from an empty database instead.
+    pub skips_database: bool,
+    /// See [`restore_database`].
+    pub moves_database: bool,
+}
+
+pub(crate) async fn restore_with(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: RestoreConfig,
+    additions: Additions,
+    report: impl FnMut(Copied) + Send,
+) -> Result<Restored, RestoreError> {
+    let identity = Identity::of_founder(&config.name, &config.initial_cluster, &config.token)?;
+    let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+    if !additions.moves_database {
+        check_free(&*disk, &config, &paths)?;
+    }
+    let source = Source::open(&*disk, &config)?;
+
+    let mut new_dirs = [missing_dirs(&*disk, &paths.snap)?, missing_dirs(&*disk, &paths.wal)?].concat();
+    let mut new_files = Vec::new();
+    let made = make(cx, &disk, &config, &identity, (source, additions), report, &mut new_files).await;
+    if made.is_err() {
+        // Meanwhile another restore or a starting member may have put files into these directories. The first error is the
+        // one to report.
+        new_files.iter().rev().for_each(|file| drop(disk.remove_file(file)));
+        new_dirs.sort();
+        new_dirs.iter().rev().for_each(|dir| drop(disk.remove_dir_if_empty(dir)));
+    }
+    let revision = made?;
+    Ok(Restored { member: identity.member, cluster: identity.cluster, members: identity.founders, revision })
+}
+
+fn check_free(disk: &dyn Disk, config: &RestoreConfig, paths: &Paths) -> Result<(), RestoreError> {
+    // Either directory may be the root of a fresh volume.
+    let is_empty = |dir| disk.list(dir).is_ok_and(|names| names.iter().all(|name| name == "lost+found"));
+    if disk.exists(&paths.data)? && !is_empty(&paths.data) {
+        return Err(RestoreError::DataDirInUse(paths.data.clone()));
+    }
+    if config.wal_dir.is_some() && disk.exists(&paths.wal)? && !is_empty(&paths.wal) {
+        return Err(RestoreError::WalDirExists(paths.wal.clone()));
+    }
+    Ok(())
+}
+
+/// Checks again that there is no member: one may have been started since [`check_free`], by systemd or the kubelet.
+fn check_unused(disk: &dyn Disk, paths: &Paths, own: &[PathBuf]) -> Result<(), RestoreError> {
+    let has_others = disk.list(&paths.snap)?.iter().any(|name| !own.contains(&paths.snap.join(name)));
+    if has_others || wal::exists(disk, &paths.wal).map_err(BootError::from)? {
+        return Err(RestoreError::DataDirInUse(paths.data.clone()));
+    }
+    Ok(())
+}
+
+/// Makes everything, and notes its files in `new_files`; returns the newest revision.
+async fn make(
+    cx: &Cx,
+    disk: &Arc<dyn Disk>,
+    config: &RestoreConfig,
+    identity: &Identity,
+    (source, additions): (Source, Additions),
+    report: impl FnMut(Copied) + Send,
+    new_files: &mut Vec<PathBuf>,
+) -> Result<i64, RestoreError> {
+    let paths = &Paths::new(&config.data_dir, config.wal_dir.as_deref());
+    let mut made = make_dirs(&**disk, &paths.snap)?;
+    made.extend(make_dirs(&**disk, paths.above_wal())?);
+    let unfinished = paths.snap.join(TEMPORARY_NAME);
+    check_unused(&**disk, paths, new_files)?;
+    new_files.push(unfinished.clone());
+    if additions.moves_database {
+        cx.rename(&config.snapshot, &unfinished).await?;
+    } else if !additions.skips_database {
+        source.copy(cx, &**disk, &unfinished, report).await?;
+    }
+
+    let unusable = |reason: String| RestoreError::Unusable { path: config.snapshot.clone(), reason };
+    let opened = async {
+        if !additions.skips_database {
+            source.verify_copy(&**disk, &unfinished)?;
+        }
+        open(cx, disk, &unfinished).await
+    };
+    let (mut db, mut scan) = opened.await.map_err(|error| match error {
+        bolt::Error::Disk(error) => error.into(),
+        bolt::Error::NotBolt { what, .. } => unusable(what),
+        bolt::Error::Corrupt { page, what, .. } => unusable(format!("page {page}: {what}")),
+        other => unusable(other.to_string()),
+    })?;
+    if additions.skips_database {
+        create_buckets(cx, &mut db, &mut scan).await?;
+    }
+    if let Some(reason) = check_content(&db.root(), &scan) {
+        return Err(unusable(reason));
+    }
+    let (mut batch, cluster) =
+        membership_changes(&scan, identity).map_err(|error| unusable(error.to_string()))?;
+    let index = identity.founders.len() as u64;
+    let meta = Bucket::Meta.name().as_bytes();
+    let number = |value: u64| Bytes::copy_from_slice(&value.to_be_bytes());
+    batch.put(meta, Bytes::from_static(META_CONSISTENT_INDEX), number(index));
+    batch.put(meta, Bytes::from_static(META_TERM), number(FIRST_TERM));
+    let mut revision = latest_revision(&scan);
+    if config.revisions_added > 0 {
+        revision = raise_revision(&mut batch, revision, config.revisions_added)?;
+    }
+    db.commit(cx, batch).await.map_err(BootError::from)?;
+
+    let metadata = raftpb::SnapshotMetadata { conf_state: cluster.conf_state(), index, term: FIRST_TERM };
+    let data = Some(match additions.v2 {
+        Some(mut store) => {
+            apply::v2::reconcile(&mut store, &cluster);
+            store.to_json().into()
+        }
+        None => membership::v2_snapshot(&cluster).into(),
+    });
+    let snapshot = raftpb::Snapshot { data, metadata };
+    check_unused(&**disk, paths, new_files)?;
+    let name = snap::SnapshotName { term: types::Term(FIRST_TERM), index: types::LogIndex(index) };
+    new_files.push(paths.snap.join(name.to_string()));
+    snap::save(cx, &**disk, &paths.snap, &snapshot).await.map_err(BootError::from)?;
+    check_unused(&**disk, paths, new_files)?;
+    // From here on the lock of the database keeps members out.
+    db.rename(cx, &paths.db).await.map_err(BootError::from)?;
+    new_files.push(paths.db.clone());
+    paths.sync_dirs(cx, &made).await?;
+    let logged = make_log(cx, disk, config, paths, identity, &cluster, additions.entries).await;
+    if matches!(logged, Err(BootError::Log(wal::Error::Disk(_)))) {
+        let segments = wal::segments(&**disk, &paths.wal).unwrap_or_default();
+        new_files.extend(segments.iter().map(|name| paths.wal.join(name.to_string())));
+    }
+    logged?;
+    Ok(revision)
+}
+
+async fn make_log(
+    cx: &Cx,
+    disk: &Arc<dyn Disk>,
+    config: &RestoreConfig,
+    paths: &Paths,
+    identity: &Identity,
+    cluster: &Cluster,
+    unapplied: Vec<raftpb::Entry>,
+) -> Result<(), BootError> {
+    let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
+    let metadata = walpb::Metadata { node_id: identity.member.0, cluster_id: identity.cluster.0 };
+    let (mut hard_state, mut entries) = identity.bootstrap();
+    let index = hard_state.commit;
+    for entry in unapplied {
+        hard_state.commit += 1;
+        entries.push(raftpb::Entry { index: hard_state.commit, term: FIRST_TERM, ..entry });
+    }
+    // As etcd's tool has it. Every later vote is of a later term.
+    hard_state.vote = identity.founders.first().map_or(0, |member| member.id.0);
+    let mut log =
+        Wal::create_with(cx, disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?;
+    let conf_state = Some(cluster.conf_state());
+    let snapshot = walpb::Snapshot { index, term: FIRST_TERM, conf_state };
+    log.save_snapshot(cx, None, &snapshot).await?;
+    Ok(())
+}
+
+/// Opens the copy and reads all of it.
+pub(crate) async fn open(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path) -> bolt::Result<(bolt::Db, Scan)> {
+    let mut scan = Scan::default();
+    // Its commits are sealed, so that the first boot verifies it. That boot also writes the checksum file.
+    let absent = path.with_extension("checksums");
+    let mut db =
+        bolt::Db::open_checksummed(cx, disk, path, &absent, bolt::Options::default(), &mut scan).await?;
+    db.detach_checksum_file();
+    Ok((db, scan))
+}
+
+/// Why the file is not the database of a member, if it is not.
+fn check_content(root: &bolt::Root, scan: &Scan) -> Option<String> {
+    let is_missing = |bucket: &Bucket| root.bucket(bucket.name().as_bytes()).is_none();
+    let missing = [Bucket::Key, Bucket::Meta].into_iter().find(is_missing);
+    missing.map(|bucket| format!("it has no bucket {}", bucket.name())).or_else(|| scan.bad.clone())
+}
+
+/// Puts the members of the new cluster in place of all that were.
+fn membership_changes(scan: &Scan, identity: &Identity) -> Result<(bolt::Batch, Cluster), membership::Error> {
+    let mut batch = bolt::Batch::new();
+    // Old releases have fewer.
+    Bucket::ALL.iter().for_each(|bucket| batch.ensure_bucket(bucket.name().as_bytes()));
+    let members = Bucket::Members.name().as_bytes();
+    scan.members.keys().for_each(|key| batch.delete(members, key.clone()));
+    let removed = Bucket::MembersRemoved.name().as_bytes();
+    scan.removed.iter().for_each(|key| batch.delete(removed, key.clone()));
+
+    let new: Vec<(String, String)> =
+        identity.founders.iter().map(|member| (member.id.to_string(), member.to_json())).collect();
+    let pairs = new.iter().map(|(key, value)| (key.as_bytes(), value.as_bytes()));
+    let versions = scan.cluster.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
+    let cluster = Cluster::load(pairs, [], versions)?;
+    new.into_iter().for_each(|(key, value)| batch.put(members, key.into(), value.into()));
+    Ok((batch, cluster))
+}
+
+/// The revision that a member started on the database would be at.
+pub(crate) fn latest_revision(scan: &Scan) -> i64 {
+    let compactions =
+        [backend::META_FINISHED_COMPACT, META_SCHEDULED_COMPACT].map(|key| scan.compaction(key));
+    compactions.into_iter().flatten().fold(scan.last_revision.max(FIRST_REVISION), i64::max)
+}
+
+/// Raises the revision and has the member compact there at its start.
+fn raise_revision(batch: &mut bolt::Batch, latest: i64, added: u64) -> Result<i64, RestoreError> {
+    let raised = latest.checked_add_unsigned(added).filter(|raised| *raised <= Revision::MAIN_MAX);
+    let raised = raised.ok_or(RestoreError::RevisionTooHigh { latest, added })?;
+    let key = Bytes::copy_from_slice(&Revision::new(raised, 0).to_key());
+    // A record of nothing, as etcd's tool writes it.
+    batch.put(Bucket::Key.name().as_bytes(), key.clone(), Bytes::new());
+    batch.put(Bucket::Meta.name().as_bytes(), Bytes::from_static(META_SCHEDULED_COMPACT), key);
+    Ok(raised)
+}
+
+/// The open snapshot.
+struct Source {
+    file: Arc<dyn File>,
+    /// Without the digest.
+    database_bytes: u64,
+    has_digest: bool,
+    /// What the database must hash to.
+    digest: Option<[u8; DIGEST_BYTES]>,
+}
+
+impl Source {
+    fn open(disk: &dyn Disk, config: &RestoreConfig) -> Result<Self, RestoreError> {
+        let file = disk.open(&config.snapshot, OpenMode::Read)?;
+        let file_bytes = file.len()?;
+        // Databases have whole pages, so the rest tells whether there is a digest.
+        let has_digest = file_bytes % DIGEST_ALIGNMENT_BYTES == DIGEST_BYTES as u64;
+        if !has_digest && config.checks_digest {
+            return Err(RestoreError::NoDigest);
+        }
+        let database_bytes = if has_digest { file_bytes - DIGEST_BYTES as u64 } else { file_bytes };
+        let mut digest = None;
+        if config.checks_digest {
+            let mut stored = [0; DIGEST_BYTES];
+            file.read_at(database_bytes, &mut stored)?;
+            digest = Some(stored);
+        }
+        Ok(Self { file, database_bytes, has_digest, digest })
+    }
+
+    /// A member's own file has no SHA-256, so its page checksums are verified instead, unless the operator has removed them.
+    fn verify_copy(&self, disk: &dyn Disk, copy: &Path) -> bolt::Result<()> {
+        let checksums = checksums_path(self.file.path());
+        let is_removed = checksums.as_ref().is_some_and(|path| disk.exists(path) == Ok(false));
+        if self.has_digest || is_removed || self.database_bytes == 0 {
+            return Ok(());
+        }
+        bolt::verify(disk, copy, checksums.as_deref(), &mut |_, _, _| {}, &mut |_, _| {}).map(drop)
+    }
+
+    /// Copies the database to `path`, which is not durable then, and verifies it.
+    async fn copy(
+        &self,
+        cx: &Cx,
+        disk: &dyn Disk,
+        path: &Path,
+        mut report: impl FnMut(Copied) + Send,
+    ) -> Result<(), RestoreError> {
+        let copy = disk.open(path, OpenMode::Truncate { mode: 0o600 })?;
+        let mut hasher = Context::new(&SHA256);
+        let mut buffer = vec![0; COPY_BYTES];
+        let mut offset = 0;
+        while offset < self.database_bytes {
+            let wanted = (self.database_bytes - offset).min(COPY_BYTES as u64) as usize;
+            let read = self.file.read_at(offset, &mut buffer[..wanted])?;
+            if read == 0 {
+                break;
+            }
+            hasher.update(&buffer[..read]);
+            copy.write_at(offset, &buffer[..read])?;
+            offset += read as u64;
+            report(Copied { bytes: offset, of_bytes: self.database_bytes });
+            cx.yield_now().await;
+        }
+        let mut found = [0; DIGEST_BYTES];
+        found.copy_from_slice(hasher.finish().as_ref());
+        match self.digest {
+            Some(expected) if expected != found => Err(RestoreError::WrongDigest { expected, found }),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The name of the database until it is whole; left-overs of that name are removed at boot.
+const TEMPORARY_NAME: &str = "db.tmp.restore";
+/// Bytes in a SHA-256.
+const DIGEST_BYTES: usize = 32;
+/// What the length of a database is a multiple of.
+const DIGEST_ALIGNMENT_BYTES: u64 = 512;
+/// Copied at once.
+const COPY_BYTES: usize = 1 << 20;
+/// The revision of a store without records.
+const FIRST_REVISION: i64 = 1;

@@ -1,0 +1,247 @@
+//! `etcdutl verify`: checks a stopped data directory or a snapshot file, and changes nothing.
+
+use crate::recovery::boot::{BootError, LogContent, read_log};
+use crate::recovery::paths::Paths;
+use crate::recovery::verify_database::verify_database;
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use snap::SnapshotName;
+use std::path::{Path, PathBuf};
+use types::{LogIndex, Term};
+use vfs::{Disk, ErrorKind, OpenMode};
+
+const STEP_BYTES: u64 = 4 << 20;
+const REBUILD: &str = "start the member with oxetcd, which rebuilds the database from a peer or its own WAL; if it cannot, restore a backup with `etcdutl snapshot restore`";
+const REPLACE: &str = "check --wal-dir; replace the member with `etcdctl member replace`, or restore a backup if quorum is lost";
+const SET_ASIDE: &str =
+    "the newest snapshot does not need this segment; start the member with oxetcd, whose scrub sets it aside";
+const REWRITE: &str = "start the member with oxetcd, whose scrub rewrites the file; if it has v2 keys and does not start, replace the member";
+const OTHER_BACKUP: &str = "use another backup, or take a new one from a healthy member";
+const ACCESS: &str = "check the path and its permissions, and stop the member";
+
+/// The outcome of a check, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    /// Checksums cover it, and match.
+    Verified,
+    /// Nothing is wrong, but corruption could have gone unnoticed.
+    Partial,
+    /// The check could not run.
+    Failed,
+    /// Corrupt, unreadable or missing.
+    Corrupt,
+}
+
+/// A statement about one file or directory.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub struct Check {
+    pub path: PathBuf,
+    pub verdict: Verdict,
+    pub detail: String,
+    pub page: Option<u64>,
+    pub offset: Option<u64>,
+    pub remedy: Option<&'static str>,
+}
+
+impl Check {
+    fn new(path: &Path, verdict: Verdict, detail: impl Into<String>) -> Self {
+        Self { path: path.to_owned(), verdict, detail: detail.into(), page: None, offset: None, remedy: None }
+    }
+
+    fn corrupt(path: &Path, detail: impl Into<String>, remedy: &'static str) -> Self {
+        Self { remedy: Some(remedy), ..Self::new(path, Verdict::Corrupt, detail) }
+    }
+
+    fn of_disk(error: vfs::Error, remedy: &'static str) -> Self {
+        if crate::member::wal_repair::is_unreadable(&error) || error.kind == ErrorKind::NotFound {
+            return Self::corrupt(&error.path, error.detail, remedy);
+        }
+        Self { remedy: Some(ACCESS), ..Self::new(&error.path, Verdict::Failed, error.detail) }
+    }
+
+    fn of_wal(dir: &Path, error: wal::Error, remedy: &'static str) -> Self {
+        match error {
+            wal::Error::Corrupt { path, offset, expected, found } => {
+                let detail = format!("offset {offset}: expected {expected}, found {found}");
+                Self { offset: Some(offset), ..Self::corrupt(&path, detail, remedy) }
+            }
+            wal::Error::Disk(error) => Self::of_disk(error, remedy),
+            error => Self::corrupt(dir, error.to_string(), remedy),
+        }
+    }
+}
+
+/// Is told the current phase, and its bytes done and in total.
+pub type Progress<'a> = &'a mut dyn FnMut(&'static str, u64, u64);
+
+/// Checks a saved snapshot, or a copy of a database.
+pub fn snapshot_file(disk: &dyn Disk, path: &Path, progress: Progress<'_>) -> Vec<Check> {
+    let digest = digest(disk, path, progress).unwrap_or_else(|error| Check::of_disk(error, OTHER_BACKUP));
+    let mut checks = vec![digest];
+    database(disk, path, OTHER_BACKUP, &mut checks, progress);
+    checks
+}
+
+/// Checks the database, every WAL segment, the newest `.snap` file, and that they belong together.
+pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: Progress<'_>) -> Vec<Check> {
+    let (paths, mut checks) = (Paths::new(dir, wal_dir), Vec::new());
+    let consistent = database(disk, &paths.db, REBUILD, &mut checks, progress);
+    let log = match read_log(disk, &paths) {
+        Ok(log) => log,
+        Err(error) => {
+            checks.push(match error {
+                BootError::Log(error) => Check::of_wal(&paths.wal, error, REPLACE),
+                error => Check::corrupt(&paths.wal, error.to_string(), REPLACE),
+            });
+            checks.push(Check::new(
+                &paths.snap,
+                Verdict::Partial,
+                ".snap files cannot be checked without the WAL",
+            ));
+            return checks;
+        }
+    };
+    match segments(disk, &paths.wal, &log, progress) {
+        Ok(more) => checks.extend(more),
+        Err(error) => checks.push(Check::of_wal(&paths.wal, error, REPLACE)),
+    }
+    let (index, last) = (LogIndex(log.snapshot.index), last_index(&log));
+    if index > LogIndex(0) {
+        let name = SnapshotName { term: Term(log.snapshot.term), index };
+        checks.push(match snap::verify(disk, &paths.snap, name) {
+            Ok(()) => Check::new(&paths.snap.join(name.to_string()), Verdict::Verified, "CRC matches"),
+            Err(snap::Error::Disk(error)) => Check::of_disk(error, REWRITE),
+            Err(snap::Error::Corrupt { path, expected, found }) => {
+                Check::corrupt(&path, format!("expected {expected}, found {found}"), REWRITE)
+            }
+        });
+    }
+    let received = paths.snap.join(snap::database_name(index));
+    match consistent {
+        Some(consistent) if consistent > last => {
+            let detail =
+                format!("the database's consistent index {consistent} is ahead of the last WAL index {last}");
+            checks.push(Check::corrupt(&paths.wal, detail, REPLACE));
+        }
+        // The next start completes the install of that snapshot.
+        Some(consistent) if consistent < index && disk.exists(&received) == Ok(true) => {
+            database(disk, &received, REBUILD, &mut checks, progress);
+        }
+        Some(consistent) if consistent < index => {
+            let detail =
+                format!("consistent index {consistent} is older than the WAL's snapshot index {index}");
+            checks.push(Check::corrupt(&paths.db, detail, REBUILD));
+        }
+        _ => {}
+    }
+    checks
+}
+
+fn last_index(log: &LogContent) -> LogIndex {
+    LogIndex(log.entries.last().map_or(log.snapshot.index, |entry| entry.index))
+}
+
+/// Returns the consistent index of a sound database.
+fn database(
+    disk: &dyn Disk,
+    path: &Path,
+    remedy: &'static str,
+    checks: &mut Vec<Check>,
+    progress: Progress<'_>,
+) -> Option<LogIndex> {
+    let found =
+        match verify_database(disk, path, &mut |done, total| progress("verifying the database", done, total))
+        {
+            Ok(found) => found,
+            Err(error) => {
+                checks.push(match error {
+                    bolt::Error::Corrupt { page, what, .. } => Check {
+                        page: Some(page.0),
+                        ..Check::corrupt(path, format!("page {page}: {what}"), remedy)
+                    },
+                    bolt::Error::Disk(error) => Check::of_disk(error, remedy),
+                    error => Check::corrupt(path, error.to_string(), remedy),
+                });
+                return None;
+            }
+        };
+    let (verdict, coverage) = if found.has_checksums {
+        (Verdict::Verified, "page checksums match")
+    } else {
+        (
+            Verdict::Partial,
+            "structure and records are valid, but there are no current page checksums (as after Go etcd), so a changed key or value would go unnoticed",
+        )
+    };
+    checks.push(Check::new(
+        path,
+        verdict,
+        format!("{} pages at revision {}: {coverage}", found.pages, found.revision),
+    ));
+    if let Some(page) = found.invalid_meta {
+        let detail = format!("meta page {page} is torn or corrupt; the other one is in use");
+        checks.push(Check { page: Some(page.0), ..Check::new(path, Verdict::Partial, detail) });
+    }
+    Some(found.consistent_index)
+}
+
+/// Checks a WAL from which a member can boot: what is corrupt here, the boot does not need.
+fn segments(
+    disk: &dyn Disk,
+    dir: &Path,
+    log: &LogContent,
+    progress: Progress<'_>,
+) -> wal::Result<Vec<Check>> {
+    let mut scrub = wal::Scrub::new(disk, dir, None)?;
+    let (total, mut checks) = (scrub.bytes_left(), Vec::new());
+    while !scrub.is_done() {
+        checks.extend(scrub.step(disk, STEP_BYTES).err().map(|error| Check::of_wal(dir, error, SET_ASIDE)));
+        progress("verifying the WAL", total - scrub.bytes_left(), total);
+    }
+    if checks.is_empty() {
+        checks.push(Check::new(
+            dir,
+            Verdict::Verified,
+            format!("CRCs match up to index {}", last_index(log)),
+        ));
+    }
+    if let Some(torn) = wal::read_only(disk, dir, &log.snapshot)?.torn {
+        let detail =
+            format!("offset {}: a torn write, as a crash leaves; the next start drops it", torn.offset);
+        checks.push(Check { offset: Some(torn.offset), ..Check::new(&torn.path, Verdict::Partial, detail) });
+    }
+    Ok(checks)
+}
+
+/// Checks the SHA-256 that `snapshot save` appends.
+fn digest(disk: &dyn Disk, path: &Path, progress: Progress<'_>) -> vfs::Result<Check> {
+    let file = disk.open(path, OpenMode::Read)?;
+    let file_len = file.len()?;
+    // A database is whole pages.
+    let len = file_len / 512 * 512;
+    match (file_len - len) as usize {
+        0 => {
+            return Ok(Check::new(
+                path,
+                Verdict::Partial,
+                "no SHA-256 at the end; a restore needs --skip-hash-check",
+            ));
+        }
+        SHA256_OUTPUT_LEN => {}
+        _ => return Ok(Check::corrupt(path, "truncated, or not a snapshot", OTHER_BACKUP)),
+    }
+    let (mut hasher, mut buffer) = (Context::new(&SHA256), vec![0; STEP_BYTES as usize]);
+    for offset in (0..len).step_by(buffer.len()) {
+        let read = file.read_at(offset, &mut buffer[..STEP_BYTES.min(len - offset) as usize])?;
+        hasher.update(&buffer[..read]);
+        progress("verifying the SHA-256", offset, len);
+    }
+    let mut stored = [0; SHA256_OUTPUT_LEN];
+    file.read_at(len, &mut stored)?;
+    Ok(if hasher.finish().as_ref() == stored {
+        Check::new(path, Verdict::Verified, "SHA-256 matches: unchanged since it was saved")
+    } else {
+        Check::corrupt(path, "SHA-256 mismatch", OTHER_BACKUP)
+    })
+}

@@ -1,0 +1,15 @@
+//! Boot and recovery: from a data directory, sound or not, to a [`crate::Member`].
+//!
+//! It imports `member`, and not `offline`.
+
+pub mod boot;
+pub(crate) mod checksums;
+pub(crate) mod force_new_cluster;
+pub mod lost_wal;
+pub(crate) mod membership_repair;
+pub(crate) mod paths;
+pub(crate) mod repair;
+pub(crate) mod restore;
+pub(crate) mod v2_keys;
+pub(crate) mod v2_recovery;
+pub(crate) mod verify_database;

@@ -1,0 +1,782 @@
+//! From a data directory to a member: new ones are made, existing ones are checked before anything is changed.
+//!
+//! Order for a new member: directories, backend with its buckets, log with the bootstrap entry. The log comes last and
+//! whole, because its presence is what makes a directory an existing one.
+
+use crate::member::alarms::OrphanedAlarms;
+use crate::member::apply_stage::ApplyStage;
+use crate::member::carry_over::CarryOver;
+use crate::member::event::Event;
+use crate::member::io::{Policy, Settings, Timing};
+use crate::member::log::{LogStage, Retention};
+use crate::member::wal_budget::WalBudget;
+use crate::member::{Member, UNAPPLIED_BYTES_MAX};
+use crate::recovery::checksums;
+use crate::recovery::force_new_cluster::{force_new_cluster, is_go_backup};
+use crate::recovery::lost_wal::{self, REMEDY};
+use crate::recovery::membership_repair;
+use crate::recovery::paths::{Paths, make_dirs};
+use crate::recovery::restore::Scan;
+use crate::recovery::v2_recovery::Recovery;
+use apply::{Applier, Inspection, Options as ApplyOptions, Payload, Quota};
+use backend::{Bucket, Writer};
+use bytes::Bytes;
+use lease::Lessor;
+use membership::Cluster;
+use proto::raftpb::{Entry, HardState};
+use proto::walpb;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use types::{ClusterId, LogIndex, MemberId, RequestIds, Term, Version};
+use vfs::{Cx, Disk};
+use wal::{Replay, Wal};
+
+/// What a member is started with.
+#[derive(Clone, Debug)]
+pub struct BootConfig {
+    /// `--data-dir`.
+    pub data_dir: PathBuf,
+    /// `--wal-dir`, if not inside the data directory.
+    pub wal_dir: Option<PathBuf>,
+    /// `--name`.
+    pub name: String,
+    /// `--initial-cluster`: names with their peer URLs. Only used by a new member.
+    pub initial_cluster: Vec<(String, Vec<String>)>,
+    /// `--initial-cluster-token`. Only used by a new member.
+    pub token: String,
+    /// What a new member has learned from the others if the cluster exists already (`--initial-cluster-state existing`).
+    pub joining: Option<Joining>,
+    /// `--force-new-cluster`: the member goes on alone with the data of its cluster.
+    pub forces_new_cluster: bool,
+    /// `--advertise-client-urls`.
+    pub client_urls: Vec<String>,
+    /// `--hold-cluster-version`.
+    pub hold: Option<Version>,
+    /// `--quota-backend-bytes`.
+    pub quota_bytes: i64,
+    /// `--heartbeat-interval`, `--election-timeout` and `--pre-vote`.
+    pub timing: Timing,
+    /// `--snapshot-count`.
+    pub snapshot_count: u64,
+    /// Entries before a snapshot that stay in the log, so that slow members need none.
+    pub catch_up_entries: u64,
+    /// `--max-wals` and `--max-snapshots`.
+    pub retention: Retention,
+    /// When the write buffer is cut.
+    pub limits: backend::Limits,
+    /// `--compaction-batch-limit`.
+    pub compaction_batch_limit: usize,
+    /// How the backend file is made anew.
+    pub defragmentation: backend::Defragmentation,
+    /// Smallest lease time to live, in seconds.
+    pub min_lease_ttl: i64,
+    /// `--max-learners`.
+    pub max_learners: usize,
+    /// What the member sees to by itself.
+    pub policy: Policy,
+    /// Bytes after which a log segment is cut.
+    pub segment_size_bytes: u64,
+    /// The wall clock in milliseconds since 1970, for request identities.
+    pub now_ms: u64,
+}
+
+impl BootConfig {
+    pub(crate) fn settings(&self, own: MemberId) -> Settings {
+        Settings {
+            own,
+            name: self.name.clone(),
+            client_urls: self.client_urls.clone(),
+            hold: self.hold,
+            timing: self.timing,
+            snapshot_count: self.snapshot_count,
+            catch_up_entries: self.catch_up_entries,
+            limits: self.limits,
+            compaction_batch_limit: self.compaction_batch_limit,
+            defragmentation: self.defragmentation,
+            policy: self.policy.clone(),
+        }
+    }
+
+    pub(crate) fn apply_options(&self, own: MemberId, log_end: (LogIndex, Term)) -> ApplyOptions {
+        ApplyOptions {
+            own,
+            quota: Quota::from_flag(self.quota_bytes),
+            min_lease_ttl: self.min_lease_ttl,
+            max_learners: self.max_learners,
+            log_end,
+        }
+    }
+
+    fn now_ns(&self) -> i64 {
+        self.now_ms.cast_signed().saturating_mul(1_000_000)
+    }
+}
+
+/// The place of a new member in a cluster that exists; its log begins empty and comes from the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Joining {
+    /// The cluster.
+    pub cluster: ClusterId,
+    /// The member, as it was added.
+    pub member: MemberId,
+}
+
+/// Why a member does not start.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum BootError {
+    /// A directory or file operation.
+    #[error(transparent)]
+    Disk(#[from] vfs::Error),
+    /// Another process uses the directory.
+    #[error("data directory {0} is in use by another process; stop that process or change --data-dir")]
+    InUse(PathBuf),
+    /// The log is unreadable or damaged.
+    #[error("WAL: {0}")]
+    Log(#[from] wal::Error),
+    /// The snapshot files.
+    #[error("snapshots: {0}")]
+    Snapshots(#[from] snap::Error),
+    /// The backend file is unreadable or damaged.
+    #[error("backend: {0}")]
+    Backend(#[from] bolt::Error),
+    /// The directory is sound, but this release cannot serve it; nothing was changed.
+    #[error("cannot serve data directory {path}: {reason}")]
+    Refused {
+        /// The directory.
+        path: PathBuf,
+        /// Which property of it, and why.
+        reason: String,
+    },
+    /// The parts of the directory contradict each other.
+    #[error("data directory {path} is inconsistent: {reason}")]
+    Inconsistent {
+        /// The directory.
+        path: PathBuf,
+        /// What does not fit.
+        reason: String,
+    },
+    /// The configuration asks for something impossible.
+    #[error("{0}")]
+    Config(String),
+}
+
+impl BootError {
+    /// Whether the backend is corrupt or missing, so that a [`crate::Repair`] may help.
+    pub fn is_backend_corrupt(&self) -> bool {
+        match self {
+            Self::Backend(error) => {
+                matches!(error, bolt::Error::Corrupt { .. } | bolt::Error::NotBolt { .. })
+            }
+            Self::Inconsistent { reason, .. } => reason.starts_with(crate::recovery::paths::BAD_BACKEND),
+            _ => false,
+        }
+    }
+}
+
+/// What is worth telling about a start.
+#[derive(Clone, Debug)]
+pub struct BootInfo {
+    /// This member.
+    pub member: MemberId,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Whether the directory existed.
+    pub is_restart: bool,
+    /// Store revision.
+    pub revision: i64,
+    /// Consistent index of the backend.
+    pub consistent_index: LogIndex,
+    /// Last committed index known.
+    pub commit: LogIndex,
+    /// Cluster version in the directory.
+    pub cluster_version: Option<Version>,
+    /// What was cut off the end of the log, if a crash had torn it.
+    pub repaired: Option<String>,
+    /// Members whose records in the database an older release had left wrong; those are right now.
+    pub corrected_members: Vec<String>,
+}
+
+/// A member ready to run.
+pub struct Booted {
+    /// The member.
+    pub member: Member,
+    /// The backend's writer, to be driven beside it.
+    pub writer: Writer,
+    /// For the log.
+    pub info: BootInfo,
+}
+
+/// The log as read before it was opened for writing.
+pub(crate) struct LogContent {
+    pub metadata: walpb::Metadata,
+    /// What the log is opened at; all zero without a snapshot.
+    pub snapshot: walpb::Snapshot,
+    pub hard_state: HardState,
+    /// Consecutive from the one behind the snapshot on.
+    pub entries: Vec<Entry>,
+    /// The last request of the second API among them.
+    last_v2: Option<LogIndex>,
+    /// The last one that the backend holds already and that set a cluster version above its own.
+    last_above: Option<LogIndex>,
+    repaired: Option<String>,
+}
+
+impl LogContent {
+    pub fn own(&self) -> MemberId {
+        MemberId(self.metadata.node_id)
+    }
+
+    /// The term of entry `index`, if it is known.
+    fn term(&self, index: LogIndex) -> Option<Term> {
+        if index.0 == self.snapshot.index {
+            return Some(Term(self.snapshot.term));
+        }
+        let position = index.0.checked_sub(self.snapshot.index + 1)?;
+        self.entries.get(usize::try_from(position).ok()?).map(|entry| Term(entry.term))
+    }
+}
+
+/// Everything that a start has opened.
+struct Opened {
+    db: bolt::Db,
+    scan: Scan,
+    auth: auth::Auth,
+    cluster: Cluster,
+    log: LogContent,
+    raft: raft::Raft,
+    wal: Wal,
+    /// `None` if it is unreadable.
+    v2: Option<v2store::Store>,
+    corrected_members: Vec<String>,
+}
+
+/// Starts a member on `disk`.
+///
+/// # Errors
+/// [`BootError`]; with [`BootError::Refused`] and [`BootError::InUse`] nothing was changed.
+pub async fn boot(cx: &Cx, disk: Arc<dyn Disk>, config: BootConfig) -> Result<Booted, BootError> {
+    let demands = Demands::of(&config);
+    open(cx, disk, &config, &demands).await
+}
+
+/// Starts the member that takes the place of the one with this `carry_over`, on a snapshot from the leader.
+///
+/// What the operator has asked of the directory concerns the start of the process: a new cluster that was forced has other
+/// members by now, who have sent the snapshot, and may have raised a version that this one would have held.
+///
+/// # Errors
+/// [`BootError`].
+pub async fn renew(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: BootConfig,
+    carry_over: CarryOver,
+) -> Result<Booted, BootError> {
+    let demands = Demands { hold: config.hold.filter(|_| carry_over.is_first), ..Demands::of(&config) };
+    let config =
+        BootConfig { forces_new_cluster: config.forces_new_cluster && carry_over.is_first, ..config };
+    let mut booted = open(cx, disk, &config, &demands).await?;
+    booted.member.inherit(carry_over);
+    Ok(booted)
+}
+
+async fn open(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: &BootConfig,
+    demands: &Demands,
+) -> Result<Booted, BootError> {
+    let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+    if wal::exists(&*disk, &paths.wal)? {
+        if !config.forces_new_cluster {
+            lost_wal::check(&*disk, &paths)?;
+        }
+        check_backend_file(&*disk, &paths)?;
+        // While it is open, nobody else writes to it or to the log.
+        let old = open_to_read(&*disk, &paths, &paths.db)?;
+        let log = read_log_on(cx.workers(), &*disk, &paths)?;
+        let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
+        let (mut db, mut scan) = open_backend(cx, &disk, &paths).await?;
+        if is_go_backup(&load_cluster(&paths, &scan)?)
+            && db.root().bucket(Bucket::Auth.name().as_bytes()).is_none()
+        {
+            create_buckets(cx, &mut db, &mut scan).await?;
+        }
+        let mut booted = restart(cx, disk, config, demands, &paths, (db, scan, log)).await?;
+        recovered.into_iter().for_each(|event| booted.member.record(event));
+        Ok(booted)
+    } else {
+        create(cx, disk, config, demands, &paths).await
+    }
+}
+
+/// The lock of the backend file is held from the first look on: two programs cannot both make a member here.
+async fn create(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: &BootConfig,
+    demands: &Demands,
+    paths: &Paths,
+) -> Result<Booted, BootError> {
+    let identity = Identity::of_new_member(config)?;
+    let mut made = make_dirs(&*disk, &paths.snap)?;
+    let (mut db, mut scan) = open_backend(cx, &disk, paths).await?;
+    // A crash between backend and log leaves an empty file behind; anything else has lost its log.
+    if scan.consistent() > LogIndex(0) || scan.last_revision > 0 {
+        return Err(paths.refused(format!(
+            "it has data but no WAL in {}; check --wal-dir, or {REMEDY}",
+            paths.wal.display()
+        )));
+    }
+    create_buckets(cx, &mut db, &mut scan).await?;
+    lost_wal::unfence(cx, &*disk, &paths.data).await?;
+    made.extend(make_dirs(&*disk, paths.above_wal())?);
+    paths.sync_dirs(cx, &made).await?;
+    let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
+    let metadata = walpb::Metadata { node_id: identity.member.0, cluster_id: identity.cluster.0 };
+    let (hard_state, entries) = identity.bootstrap();
+    drop(Wal::create_with(cx, &disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?);
+    let log = read_log(&*disk, paths)?;
+    let mut booted = restart(cx, disk, config, demands, paths, (db, scan, log)).await?;
+    booted.info.is_restart = false;
+    Ok(booted)
+}
+
+/// A log without its backend cannot be served. Opening the file would make a new one in its place.
+pub(crate) fn check_backend_file(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
+    let shown = paths.db.display();
+    if !disk.exists(&paths.db)? {
+        return Err(paths.bad_backend(format!("database file ({shown}) of the backend is missing")));
+    }
+    if disk.open(&paths.db, vfs::OpenMode::Read)?.len()? == 0 {
+        return Err(paths.bad_backend(format!("database file ({shown}) of the backend is empty")));
+    }
+    Ok(())
+}
+
+async fn restart(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: &BootConfig,
+    demands: &Demands,
+    paths: &Paths,
+    opened: (bolt::Db, Scan, LogContent),
+) -> Result<Booted, BootError> {
+    // Up to the checks everything is only read.
+    let (mut db, mut scan, mut log) = opened;
+    let mut cluster = load_cluster(paths, &scan)?;
+    let corrections = membership_repair::correct(&mut cluster, &*disk, paths, &scan, &log);
+    check(demands, paths, &db.root(), &scan, &cluster, &log)?;
+    let Some(auth) = scan.take_auth() else {
+        return Err(paths.bad_backend("a user or a role is malformed"));
+    };
+    let (consistent, now) = (scan.consistent(), config.now_ns());
+    let v2 = Recovery { disk: &*disk, paths, log: &log, records: &cluster, consistent, now }.for_boot()?;
+    let seized = if config.forces_new_cluster {
+        let seized = force_new_cluster(&mut log, &cluster, scan.consistent().0);
+        let why =
+            "the member has not yet replicated its own addition; use --force-new-cluster on another member";
+        Some(seized.ok_or_else(|| paths.refused(why.to_owned()))?)
+    } else {
+        None
+    };
+    let raft = restore_raft(config, paths, &scan, &cluster, &mut log)?;
+
+    // From here on the backend counts as durable at its index: a snapshot may be recorded there (contract C2).
+    db.settle(cx).await?;
+    let rebuilt = checksums::rebuild(cx, &mut db, paths).await?;
+    // A new member's first checksums are not worth a log line.
+    let rebuilt = rebuilt.filter(|event| consistent.0 > 0 || matches!(event, Event::ChecksumsNotSaved(_)));
+    let corrected_members = membership_repair::write(cx, &mut db, corrections).await?;
+    snap::remove_temporaries(&*disk, &paths.snap)?;
+    snap::remove_above(&*disk, &paths.snap, LogIndex(log.snapshot.index))?;
+    snap::remove_databases_below(&*disk, &paths.snap, LogIndex(scan.consistent().0 + 1))?;
+    let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
+    let (mut wal, replay) = Wal::open(cx, &disk, &paths.wal, &log.snapshot, options).await?;
+    if let Some((hard_state, entries)) = seized.filter(|(_, entries)| !entries.is_empty()) {
+        wal.save(cx, Some(&hard_state), &entries).await?;
+    }
+    if config.forces_new_cluster {
+        lost_wal::unfence(cx, &*disk, &paths.data).await?;
+    }
+    // Also after a snapshot install. A failure leaves the WAL intact, and the next snapshot tries again.
+    let _ = wal.purge(cx, config.retention.wals).await;
+    log.repaired =
+        replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
+    let mut booted = assemble(
+        disk,
+        config,
+        paths,
+        Opened { db, scan, auth, cluster, log, raft, wal, v2, corrected_members },
+    )?;
+    rebuilt.into_iter().for_each(|event| booted.member.record(event));
+    Ok(booted)
+}
+
+async fn open_backend(cx: &Cx, disk: &Arc<dyn Disk>, paths: &Paths) -> Result<(bolt::Db, Scan), BootError> {
+    let mut scan = Scan::with_workers(cx.workers());
+    let (checksums, options) = (checksums::path(paths), bolt::Options::default());
+    let opened = bolt::Db::open_checksummed(cx, disk, &paths.db, &checksums, options, &mut scan).await;
+    let db = opened.map_err(|error| match error {
+        bolt::Error::Disk(error) if error.kind == vfs::ErrorKind::Locked => {
+            BootError::InUse(paths.data.clone())
+        }
+        error => BootError::Backend(error),
+    })?;
+    match scan.bad.take() {
+        Some(reason) => Err(paths.bad_backend(reason)),
+        None => Ok((db, scan)),
+    }
+}
+
+/// Puts the database of a snapshot from the leader in place, if the log was begun anew at one and the backend is older.
+/// That is how a snapshot is installed, and where an interrupted installation goes on. Of the old one only the index is read:
+/// the leader keeps its log for a member that starts on a snapshot, but not for long.
+async fn finish_install(
+    cx: &Cx,
+    disk: &dyn Disk,
+    paths: &Paths,
+    log: &LogContent,
+    old: bolt::Root,
+) -> Result<Option<Event>, BootError> {
+    let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
+    if !disk.exists(&received)? {
+        return Ok(None);
+    }
+    let mut scan = Scan::default();
+    if let Some(meta) = old.bucket(Bucket::Meta.name().as_bytes())
+        && let Some(index) = meta.get(backend::META_CONSISTENT_INDEX)?
+    {
+        scan.visit(Bucket::Meta.name().as_bytes(), backend::META_CONSISTENT_INDEX, &index);
+    }
+    if scan.consistent().0 < log.snapshot.index {
+        cx.rename(&received, &paths.db).await?;
+        cx.sync_dir(&paths.snap).await?;
+        let (consistent, snapshot) = (scan.consistent(), LogIndex(log.snapshot.index));
+        return Ok(Some(Event::SnapshotBackendRecovered { consistent, snapshot }));
+    }
+    Ok(None)
+}
+
+/// Opens a database only to read it; other programs may do so too.
+pub(crate) fn open_to_read(disk: &dyn Disk, paths: &Paths, path: &Path) -> Result<bolt::Root, BootError> {
+    bolt::Root::open_read_only(disk, path).map_err(|error| match error {
+        bolt::Error::Disk(error) if error.kind == vfs::ErrorKind::Locked => {
+            BootError::InUse(paths.data.clone())
+        }
+        error => BootError::Backend(error),
+    })
+}
+
+pub(crate) fn read_log(disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
+    read_log_on(vfs::Workers::default(), disk, paths)
+}
+
+fn read_log_on(workers: vfs::Workers, disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
+    let snapshots = wal::valid_snapshots_on(workers, disk, &paths.wal)?;
+    let snapshot = snapshots.into_iter().max_by_key(|snapshot| snapshot.index).unwrap_or_default();
+    let Replay { node, mut hard_state, entries, .. } = wal::read_only(disk, &paths.wal, &snapshot)?;
+    // A sole voter of etcd up to 3.5 writes the first entry of its term before the state with that term, and may die
+    // between the two. Nobody was told of a vote that is not in the log.
+    let last_term = entries.last().map_or(0, |entry| entry.term);
+    if last_term > hard_state.term {
+        hard_state = HardState { term: last_term, vote: 0, ..hard_state };
+    }
+    Ok(LogContent {
+        metadata: node,
+        snapshot,
+        hard_state,
+        entries,
+        last_v2: None,
+        last_above: None,
+        repaired: None,
+    })
+}
+
+/// Creates all ten buckets, and the revision that an auth store starts with.
+pub(crate) async fn create_buckets(cx: &Cx, db: &mut bolt::Db, scan: &mut Scan) -> Result<(), BootError> {
+    let mut batch = bolt::Batch::default();
+    for bucket in Bucket::ALL {
+        batch.ensure_bucket(bucket.name().as_bytes());
+    }
+    let revision = Bytes::from_static(&FIRST_AUTH_REVISION);
+    batch.put(Bucket::Auth.name().as_bytes(), Bytes::from_static(backend::AUTH_REVISION), revision);
+    db.commit(cx, batch).await?;
+    scan.visit(Bucket::Auth.name().as_bytes(), backend::AUTH_REVISION, &FIRST_AUTH_REVISION);
+    Ok(())
+}
+
+/// Who a new member is, and what its log begins with.
+pub(crate) struct Identity {
+    pub member: MemberId,
+    pub cluster: ClusterId,
+    /// The members that begin the cluster together, ascending by id; none if it exists already.
+    pub founders: Vec<membership::Member>,
+}
+
+impl Identity {
+    fn of_new_member(config: &BootConfig) -> Result<Self, BootError> {
+        if let Some(Joining { cluster, member }) = config.joining {
+            return Ok(Self { member, cluster, founders: Vec::new() });
+        }
+        Self::of_founder(&config.name, &config.initial_cluster, &config.token)
+    }
+
+    /// The identity of the member `name` of a cluster that begins with these members and their peer URLs.
+    pub(crate) fn of_founder(
+        name: &str,
+        initial_cluster: &[(String, Vec<String>)],
+        token: &str,
+    ) -> Result<Self, BootError> {
+        let mut founders: Vec<membership::Member> = initial_cluster
+            .iter()
+            .map(|(name, peer_urls)| membership::Member {
+                id: membership::member_id(peer_urls, token, None),
+                peer_urls: peer_urls.clone(),
+                is_learner: false,
+                name: name.clone(),
+                client_urls: Vec::new(),
+            })
+            .collect();
+        founders.sort_by_key(|member| member.id);
+        let Some(own) = founders.iter().find(|member| member.name == name) else {
+            let text = format!("couldn't find local name {name:?} in the initial cluster configuration");
+            return Err(BootError::Config(text));
+        };
+        let ids: Vec<MemberId> = founders.iter().map(|member| member.id).collect();
+        Ok(Self { member: own.id, cluster: membership::cluster_id(&ids), founders })
+    }
+
+    /// Hard state and entries that make a new member know its cluster.
+    pub(crate) fn bootstrap(&self) -> (HardState, Vec<Entry>) {
+        if self.founders.is_empty() {
+            return Default::default();
+        }
+        let peer =
+            |member: &membership::Member| raft::Peer { id: member.id, context: member.to_json().into() };
+        raft::bootstrap(&self.founders.iter().map(peer).collect::<Vec<_>>())
+    }
+}
+
+pub(crate) fn load_cluster(paths: &Paths, scan: &Scan) -> Result<Cluster, BootError> {
+    scan.load_cluster().map_err(|error| paths.bad_backend(error))
+}
+
+/// What a directory has to allow.
+pub(crate) struct Demands {
+    pub hold: Option<Version>,
+    pub max_learners: usize,
+}
+
+impl Demands {
+    fn of(config: &BootConfig) -> Self {
+        Self { hold: config.hold, max_learners: config.max_learners }
+    }
+}
+
+/// Everything that makes a directory one that this release must not serve.
+pub(crate) fn check(
+    demands: &Demands,
+    paths: &Paths,
+    root: &bolt::Root,
+    scan: &Scan,
+    cluster: &Cluster,
+    log: &LogContent,
+) -> Result<(), BootError> {
+    if let Some(missing) =
+        Bucket::ALL.into_iter().find(|bucket| root.bucket(bucket.name().as_bytes()).is_none())
+    {
+        return Err(paths.bad_backend(format!("the backend has no bucket {}", missing.name())));
+    }
+    let level = types::ETCD_VERSION.level();
+    let storage = match scan.version(&scan.meta, backend::META_STORAGE_VERSION) {
+        Some(Err(reason)) => return Err(paths.inconsistent(format!("storage version: {reason}"))),
+        Some(Ok(version)) => Some(version),
+        None => None,
+    };
+    for (what, version) in [("storage", storage), ("cluster", cluster.version())] {
+        if let Some(version) = version.filter(|version| version.level() > level) {
+            return Err(paths.refused(format!("its {what} version {version} is above {level}; downgrade it with the etcd release that wrote it")));
+        }
+    }
+    if let (Some(hold), Some(version)) = (demands.hold, cluster.version())
+        && version > hold
+    {
+        let reason = format!(
+            "its cluster version is {version} already and cannot be held at {hold}; raise or remove --hold-cluster-version"
+        );
+        return Err(paths.refused(reason));
+    }
+    if cluster.is_removed(log.own()) {
+        return Err(paths.refused(format!(
+            "member {} was permanently removed from its cluster; add it again with an empty data directory",
+            log.own()
+        )));
+    }
+    check_log(paths, scan, log)?;
+    check_entries(demands, paths, scan, cluster, log)
+}
+
+fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootError> {
+    let consistent = scan.consistent().0;
+    let snapshot = log.snapshot.index;
+    let last = log.entries.last().map_or(snapshot, |entry| entry.index);
+    if consistent < snapshot {
+        // The first words are etcd's.
+        let reason = format!(
+            "failed to find database snapshot file (snap: snapshot file doesn't exist): backend consistent index \
+             {consistent} is older than the WAL's snapshot index {snapshot}; check --wal-dir, or replace the member"
+        );
+        // Unless it is another member's, it has lost writes, or was created empty in place of a lost one.
+        // A sole member stops on a sound older copy, as in etcd: its operator may have meant to go back to it.
+        let cluster = load_cluster(paths, scan)?;
+        let repairs = consistent == 0 || cluster.member(log.own()).is_some() && cluster.members().len() > 1;
+        return Err(if repairs { paths.bad_backend(reason) } else { paths.inconsistent(reason) });
+    }
+    if consistent > last {
+        let reason = format!(
+            "backend consistent index {consistent} is ahead of the last WAL index {last}; check --wal-dir, or {REMEDY}"
+        );
+        return Err(paths.inconsistent(reason));
+    }
+    Ok(())
+}
+
+/// Every entry that would be applied is one that this release can apply.
+fn check_entries(
+    demands: &Demands,
+    paths: &Paths,
+    scan: &Scan,
+    cluster: &Cluster,
+    log: &LogContent,
+) -> Result<(), BootError> {
+    let level = types::ETCD_VERSION.level();
+    let mut inspection = Inspection {
+        cluster: cluster.clone(),
+        version_max: demands.hold.map_or((level, "the supported version"), |hold| (hold, "the held version")),
+        max_learners: demands.max_learners,
+    };
+    let consistent = scan.consistent().0;
+    for entry in log.entries.iter().filter(|entry| entry.index > consistent) {
+        let inspected = apply::decode_payload(entry).and_then(|payload| inspection.take(&payload));
+        if let Err(reason) = inspected {
+            return Err(paths.refused(format!("WAL entry {} is {reason}", entry.index)));
+        }
+    }
+    Ok(())
+}
+
+/// Consensus as of the log and what the backend has applied of it.
+fn restore_raft(
+    config: &BootConfig,
+    paths: &Paths,
+    scan: &Scan,
+    cluster: &Cluster,
+    log: &mut LogContent,
+) -> Result<raft::Raft, BootError> {
+    let own = log.own();
+    let applied = scan.consistent();
+    find_unreadable(log, applied, cluster.version());
+    log.hard_state.commit = log.hard_state.commit.max(applied.0);
+    let restored = raft::Restored {
+        hard_state: log.hard_state,
+        conf_state: cluster.conf_state(),
+        snapshot: (Term(log.snapshot.term), LogIndex(log.snapshot.index)),
+        entries: log.entries.clone(),
+        applied,
+    };
+    let raft_config = raft::Config {
+        election_ticks: config.timing.election_ticks,
+        has_pre_vote: config.timing.has_pre_vote,
+        uncommitted_bytes_max: UNAPPLIED_BYTES_MAX,
+        // A follower with a slow disk acknowledges late, and serves its clients from what is in flight. Go queues 4,096.
+        inflight: raft::InflightLimits { messages: 4000, bytes: 64 << 20 },
+        // Members that start together must not all stand for election together.
+        seed: own.0 ^ config.now_ms.rotate_left(32),
+        ..raft::Config::new(own)
+    };
+    raft::Raft::new(raft_config, restored).map_err(|error| match error {
+        raft::Error::BrokenLog(_) => paths.inconsistent(format!("{error}; {REMEDY}")),
+        _ => paths.inconsistent(error.to_string()),
+    })
+}
+
+/// Finds the entries that releases of the cluster's `version` may not read; see [`Applier::last_unreadable`].
+fn find_unreadable(log: &mut LogContent, applied: LogIndex, version: Option<Version>) {
+    let is_above = |set: &str| set.parse::<Version>().is_ok_and(|set| Some(set) > version);
+    for entry in &log.entries {
+        match apply::decode_payload(entry) {
+            Ok(Payload::V2(_)) => log.last_v2 = Some(LogIndex(entry.index)),
+            Ok(Payload::Request(request))
+                if entry.index <= applied.0
+                    && request.cluster_version_set.as_ref().is_some_and(|set| is_above(&set.ver)) =>
+            {
+                log.last_above = Some(LogIndex(entry.index));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn assemble(
+    disk: Arc<dyn Disk>,
+    config: &BootConfig,
+    paths: &Paths,
+    opened: Opened,
+) -> Result<Booted, BootError> {
+    let Opened { db, scan, auth, cluster, log, raft, wal, v2, corrected_members } = opened;
+    let own = log.own();
+    let index = scan.consistent();
+    let Some(term) = log.term(index) else {
+        return Err(paths.inconsistent(format!(
+            "backend consistent index {index} is not in the WAL; check --wal-dir, or {REMEDY}"
+        )));
+    };
+    let (cluster_version, interrupted) = (cluster.version(), scan.interrupted_compaction());
+    let state = scan.into_state(auth, cluster, term, &db);
+    let restored = apply::Restored { last_v2: log.last_v2, last_above: log.last_above, ..state };
+    let revision = restored.store.revision();
+    let last = raft.status().last;
+    let options = config.apply_options(own, (last, raft.term_of(last).unwrap_or_default()));
+    let settings = config.settings(own);
+    let last_snapshot = LogIndex(log.snapshot.index);
+    let (mut applier, drops_v2_keys) = (Applier::new(options, restored), v2.is_none());
+    applier.restore_v2(v2.unwrap_or_default(), config.now_ns());
+    let mut stage = ApplyStage::new(
+        applier,
+        settings.clone(),
+        last_snapshot,
+        Lessor::new(config.policy.checkpoints_leases),
+    );
+    stage.drops_v2_keys = drops_v2_keys;
+    stage.wal_budget = WalBudget::new(config.segment_size_bytes, config.retention.wals);
+    for entry in log.entries.iter().take_while(|entry| entry.index <= index.0) {
+        stage.wal_budget.applied(entry);
+    }
+    let orphaned_alarms = OrphanedAlarms::at_boot(log.snapshot.term, &log.entries, stage.applier().alarms());
+    if let Some(compacted) = interrupted {
+        // Interrupted: its index part is redone as well, which changes nothing that is done already.
+        stage.start_compaction(compacted, None);
+    }
+    let log_stage = LogStage::new(disk.clone(), paths.snap.clone(), config.retention, wal, &log.snapshot);
+    let info = BootInfo {
+        member: own,
+        cluster: ClusterId(log.metadata.cluster_id),
+        is_restart: true,
+        revision,
+        consistent_index: index,
+        commit: LogIndex(log.hard_state.commit),
+        cluster_version,
+        repaired: log.repaired,
+        corrected_members,
+    };
+    let ids = RequestIds::new(own, config.now_ms);
+    Ok(Booted {
+        member: Member::new(settings, ids, raft, log_stage, stage, orphaned_alarms),
+        writer: Writer::new(disk, db),
+        info,
+    })
+}
+
+/// What an auth store starts with.
+const FIRST_AUTH_REVISION: [u8; 8] = 1u64.to_be_bytes();

@@ -1,0 +1,62 @@
+//! A member alone on the data of a cluster that is lost: `--force-new-cluster`.
+//!
+//! Changes of the membership are written as if they had been committed, as in etcd. But where etcd gives up the entries behind
+//! the last commit index that it finds in the log, all of them count here: what a majority had was acknowledged, and this member
+//! may not have heard of it.
+
+use crate::recovery::boot::LogContent;
+use apply::Payload;
+use membership::{Change, Cluster, Member};
+use prost::Message as _;
+use proto::raftpb::{Entry, EntryType, HardState};
+use types::MemberId;
+
+/// The peer URL of a member restored from `etcdutl backup`, as in etcd.
+pub(crate) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+
+/// Whether the only member is the placeholder that Go's `etcdutl backup` leaves.
+pub(crate) fn is_go_backup(cluster: &Cluster) -> bool {
+    cluster.members().flat_map(|member| &member.peer_urls).eq(["http://use-flag--force-new-cluster:2080"])
+}
+
+/// Ends the log with the removal of everybody else; returns what has to be written behind it. None if the member joined so
+/// late that its log does not name it yet: others have more than it.
+///
+/// `cluster` is that of the backend, which has applied everything up to `consistent`.
+pub(crate) fn force_new_cluster(
+    log: &mut LogContent,
+    cluster: &Cluster,
+    consistent: u64,
+) -> Option<(HardState, Vec<Entry>)> {
+    let own = log.own();
+    let last = log.entries.last().map_or(log.snapshot.index, |entry| entry.index);
+    let mut cluster = cluster.clone();
+    for entry in log.entries.iter().filter(|entry| entry.index > consistent) {
+        if let Ok(Payload::ConfChange(change)) = apply::decode_payload(entry)
+            && let Ok(change) = Change::from_conf_change(&change)
+        {
+            // One that was refused is refused here too; learners may come in any number.
+            let _ = cluster.apply(change, usize::MAX);
+        }
+    }
+    let others: Vec<MemberId> = cluster.members().map(|member| member.id).filter(|id| *id != own).collect();
+    let mut changes = Vec::new();
+    if is_go_backup(&cluster) {
+        let peer_urls = vec![DEFAULT_PEER_URL.to_owned()];
+        changes.push(Change::Add(Member { id: own, peer_urls, ..Member::default() }));
+    } else if cluster.member(own)?.is_learner {
+        changes.push(Change::Promote(own));
+    }
+    changes.extend(others.into_iter().map(Change::Remove));
+    let term = log.hard_state.term;
+    let entry = |(index, change): (u64, Change)| Entry {
+        r#type: EntryType::EntryConfChange as i32,
+        term,
+        index,
+        data: Some(change.to_conf_change(None).encode_to_vec().into()),
+    };
+    let added: Vec<Entry> = (last + 1..).zip(changes).map(entry).collect();
+    log.entries.extend(added.iter().cloned());
+    log.hard_state.commit = last + added.len() as u64;
+    Some((log.hard_state, added))
+}

@@ -1,0 +1,243 @@
+//! The data directory of a member whose WAL is lost, corrupt or rolled back. Such a member may have forgotten votes and
+//! acknowledged entries, so it must not vote under its ID again.
+//!
+//! A rolled-back directory is consistent in itself, and only the leader that knew it can tell. The file `member/fenced` keeps
+//! that finding. Go etcd ignores the file.
+
+use crate::recovery::boot::BootError;
+use crate::recovery::paths::{Paths, make_dirs};
+use membership::Member;
+use std::path::{Path, PathBuf};
+use types::MemberId;
+use vfs::{Cx, Disk, OpenMode};
+
+/// Ends the text of an error about a lost WAL.
+pub const REMEDY: &str =
+    "replace the member (etcdctl member replace, or --auto-rejoin), or restore a snapshot if quorum is lost";
+
+const FENCE: &str = "fenced";
+const FENCE_BYTES_MAX: usize = 1 << 16;
+const ASIDE_PREFIX: &str = "replaced-";
+
+/// What a fence records. Its presence is what counts: a crash can leave it without content.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fence {
+    /// The ID that must not vote.
+    pub own: Option<MemberId>,
+    /// The members as the directory knows them.
+    pub members: Vec<Member>,
+}
+
+impl Fence {
+    /// The fence for the directory of `member`.
+    pub fn of(member: &crate::Member) -> Self {
+        Self { own: Some(member.id()), members: member.applier().cluster().members().cloned().collect() }
+    }
+
+    /// The member's own record, if the directory was bootstrapped or restored and has never served.
+    pub fn unpublished(&self) -> Option<&Member> {
+        self.members.iter().find(|member| Some(member.id) == self.own && member.client_urls.is_empty())
+    }
+
+    /// The fence of `data_dir`, if it has one.
+    ///
+    /// # Errors
+    /// Those of the disk.
+    pub fn read(disk: &dyn Disk, data_dir: &Path) -> vfs::Result<Option<Self>> {
+        let path = Paths::new(data_dir, None).member.join(FENCE);
+        if !disk.exists(&path)? {
+            return Ok(None);
+        }
+        let mut bytes = vec![0; FENCE_BYTES_MAX];
+        let length = disk.open(&path, OpenMode::Read)?.read_at(0, &mut bytes)?;
+        let mut lines = bytes[..length].split(|byte| *byte == b'\n');
+        let own = lines.next().and_then(|line| membership::parse_member_id(line).ok());
+        Ok(Some(Self { own, members: lines.filter_map(|line| Member::from_json(line).ok()).collect() }))
+    }
+}
+
+impl BootError {
+    /// Whether the WAL is lost, corrupt or rolled back, so that the member can return only under a new ID.
+    pub fn is_lost_wal(&self) -> bool {
+        use wal::Error::{Corrupt, NoSegment, SnapshotMismatch};
+        match self {
+            Self::Log(Corrupt { .. } | NoSegment { .. } | SnapshotMismatch { .. }) => true,
+            Self::Refused { reason, .. } | Self::Inconsistent { reason, .. } => reason.ends_with(REMEDY),
+            _ => false,
+        }
+    }
+}
+
+/// Rejects a fenced directory. Everything that votes with an existing WAL calls this first.
+pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
+    let path = paths.member.join(FENCE);
+    if disk.exists(&path)? {
+        let path = path.display();
+        return Err(paths.refused(format!("{path} records that its WAL was lost or rolled back; {REMEDY}")));
+    }
+    Ok(())
+}
+
+/// Durably keeps the member of `data_dir` from starting. An existing fence stays as it is.
+///
+/// # Errors
+/// Those of the disk.
+pub async fn fence(cx: &Cx, disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> vfs::Result<()> {
+    let dir = Paths::new(data_dir, None).member;
+    if !disk.exists(&dir.join(FENCE))? {
+        let own = fence.own.map(|own| own.to_string()).unwrap_or_default();
+        let lines: Vec<String> = [own].into_iter().chain(fence.members.iter().map(Member::to_json)).collect();
+        let file = disk.open(&dir.join(FENCE), OpenMode::Create { mode: 0o600 })?;
+        file.write_at(0, lines.join("\n").as_bytes())?;
+        cx.sync_data(&file).await?;
+    }
+    cx.sync_dir(&dir).await
+}
+
+/// Removes the fence, if any, of a member that founds a new cluster, where its old votes mean nothing.
+///
+/// # Errors
+/// Those of the disk.
+pub async fn unfence(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<()> {
+    let dir = Paths::new(data_dir, None).member;
+    if disk.exists(&dir.join(FENCE))? {
+        disk.remove_file(&dir.join(FENCE))?;
+        cx.sync_dir(&dir).await?;
+    }
+    Ok(())
+}
+
+/// Rules out mistakes that only look like a lost WAL, before the old ID is removed for good.
+///
+/// # Errors
+/// The WAL is at its default place despite `wal_dir`, or another process has the database open.
+pub fn check_replaceable(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), BootError> {
+    let (paths, default) = (Paths::new(data_dir, wal_dir), Paths::new(data_dir, None).wal);
+    if !wal::exists(disk, &paths.wal)? && wal::exists(disk, &default)? {
+        return Err(paths.refused(format!("its WAL is in {}; check --wal-dir", default.display())));
+    }
+    match crate::recovery::boot::open_to_read(disk, &paths, &paths.db) {
+        Err(error @ BootError::InUse(_)) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Whether `etcdutl snapshot restore` made the directory, and nothing has happened in it since: only it writes a snapshot in
+/// term 1.
+pub fn is_restored(disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> bool {
+    let names = list(disk, &Paths::new(data_dir, None).snap).unwrap_or_default();
+    fence.unpublished().is_some()
+        && names.iter().filter_map(|name| snap::SnapshotName::parse(name)).any(|name| name.term.0 == 1)
+}
+
+/// Moves the member's files, if it has any, to `member/replaced-N`, and returns that. The WAL directory gets its own
+/// `replaced-N`, as it may be a mount point or a link.
+///
+/// The fence is written first and moved last, so what a crash leaves cannot boot, and the next call continues.
+///
+/// # Errors
+/// Those of the disk.
+pub async fn set_aside(
+    cx: &Cx,
+    disk: &dyn Disk,
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+) -> vfs::Result<Option<PathBuf>> {
+    let Paths { member, wal, .. } = Paths::new(data_dir, wal_dir);
+    if !list(disk, &wal)?.iter().any(|name| is_segment(name))
+        && !list(disk, &member)?.iter().any(|name| is_current(name))
+    {
+        return Ok(None);
+    }
+    make_dirs(disk, &member)?;
+    cx.sync_dir(data_dir).await?;
+    fence(cx, disk, data_dir, &Fence::default()).await?;
+    move_entries(cx, disk, &wal, is_segment).await?;
+    move_entries(cx, disk, &member, is_current).await
+}
+
+fn list(disk: &dyn Disk, dir: &Path) -> vfs::Result<Vec<String>> {
+    if disk.exists(dir)? { disk.list(dir) } else { Ok(Vec::new()) }
+}
+
+fn is_segment(name: &str) -> bool {
+    Path::new(name).extension().is_some_and(|extension| extension == "wal")
+}
+
+fn is_current(name: &str) -> bool {
+    !name.starts_with(ASIDE_PREFIX) && !matches!(name, "lost+found" | "wal")
+}
+
+/// Moves entries of `dir` into a new directory below it, so that nothing is overwritten.
+async fn move_entries(
+    cx: &Cx,
+    disk: &dyn Disk,
+    dir: &Path,
+    is_moved: fn(&str) -> bool,
+) -> vfs::Result<Option<PathBuf>> {
+    let mut names = list(disk, dir)?;
+    let unused = (1..=names.len() + 1)
+        .map(|number| format!("{ASIDE_PREFIX}{number}"))
+        .find(|name| !names.contains(name));
+    let aside = dir.join(unused.expect("there are more candidates than names"));
+    names.retain(|name| is_moved(name));
+    if names.is_empty() {
+        return Ok(None);
+    }
+    names.sort_by_key(|name| name == FENCE);
+    make_dirs(disk, &aside)?;
+    cx.sync_dir(dir).await?;
+    for name in names {
+        cx.rename(&dir.join(&name), &aside.join(&name)).await?;
+        cx.sync_dir(&aside).await?;
+        cx.sync_dir(dir).await?;
+    }
+    Ok(Some(aside))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stdx::prng::Prng;
+    use vfs::mem::{Damage, MemDisk};
+
+    #[test]
+    fn a_crash_while_files_are_set_aside_loses_none_and_leaves_no_part_to_boot() {
+        for wal_dir in ["/d/member/wal", "/w"].map(Path::new) {
+            let files = [wal_dir.join("0.wal"), wal_dir.join("1.wal"), "/d/member/snap/db".into()];
+            let run = |disk: &MemDisk| {
+                let own = disk.clone();
+                vfs::drive(
+                    disk,
+                    vfs::Job::new(move |cx| async move {
+                        set_aside(&cx, &own, Path::new("/d"), Some(wal_dir)).await
+                    }),
+                )
+            };
+            let left = |disk: &MemDisk| files.iter().filter(|file| disk.exists(file).unwrap()).count();
+            let is_fenced = |disk: &MemDisk| Fence::read(disk, Path::new("/d")).unwrap().is_some();
+            for ops in 1.. {
+                let disk = MemDisk::new();
+                for file in &files {
+                    make_dirs(&disk, file.parent().unwrap()).unwrap();
+                    disk.open(file, OpenMode::Create { mode: 0o600 }).unwrap();
+                }
+                disk.settle();
+                disk.crash_after(disk.op_count() + ops);
+                let is_complete = run(&disk).is_ok();
+                for disk in [disk.kill(), disk.crash(Damage::LoseAll, &mut Prng::new(ops))] {
+                    assert!(is_fenced(&disk) || [0, 3].contains(&left(&disk)), "{ops}");
+                    run(&disk).unwrap();
+                    assert!(!is_fenced(&disk) && left(&disk) == 0, "{ops}");
+                    let is_kept = |file: &PathBuf| {
+                        disk.files().iter().any(|(path, _)| path.file_name() == file.file_name())
+                    };
+                    assert!(files.iter().all(is_kept), "{ops}");
+                }
+                if is_complete {
+                    break;
+                }
+            }
+        }
+    }
+}

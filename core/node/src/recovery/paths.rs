@@ -1,0 +1,95 @@
+//! Where the parts of a data directory lie, and making its directories.
+
+use crate::recovery::boot::BootError;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use vfs::{Cx, Disk};
+
+/// The parts of a data directory.
+pub(crate) struct Paths {
+    pub data: PathBuf,
+    pub member: PathBuf,
+    pub snap: PathBuf,
+    pub db: PathBuf,
+    pub wal: PathBuf,
+}
+
+impl Paths {
+    /// `wal_dir` is that of the flag, if the log is elsewhere.
+    pub fn new(data_dir: &Path, wal_dir: Option<&Path>) -> Self {
+        let data = data_dir.to_owned();
+        let member = data.join("member");
+        let snap = member.join("snap");
+        let wal = wal_dir.map_or_else(|| member.join("wal"), Path::to_path_buf);
+        Self { db: snap.join("db"), data, member, snap, wal }
+    }
+
+    pub fn refused(&self, reason: impl Into<String>) -> BootError {
+        BootError::Refused { path: self.data.clone(), reason: reason.into() }
+    }
+
+    pub fn inconsistent(&self, reason: impl Into<String>) -> BootError {
+        BootError::Inconsistent { path: self.data.clone(), reason: reason.into() }
+    }
+
+    /// See [`BootError::is_backend_corrupt`].
+    pub fn bad_backend(&self, reason: impl std::fmt::Display) -> BootError {
+        self.inconsistent(format!("{BAD_BACKEND}{reason}"))
+    }
+
+    /// The directory that the log's lies in.
+    pub fn above_wal(&self) -> &Path {
+        parent(&self.wal)
+    }
+
+    /// Makes each directory durable in its parent: those in `made`, and also what an earlier start may have made and not
+    /// synced.
+    pub async fn sync_dirs(&self, cx: &Cx, made: &[PathBuf]) -> vfs::Result<()> {
+        let likely = [self.snap.as_path(), &self.member, &self.data, self.above_wal()].map(Path::to_path_buf);
+        let parents: BTreeSet<PathBuf> = made
+            .iter()
+            .chain(&likely)
+            .map(|dir| parent(dir).to_path_buf())
+            .chain([self.snap.clone()])
+            .collect();
+        for dir in &parents {
+            sync_dir_if_allowed(cx, dir).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Makes `dir` and those above it; returns those that were missing.
+pub(crate) fn make_dirs(disk: &dyn Disk, dir: &Path) -> vfs::Result<Vec<PathBuf>> {
+    let missing = missing_dirs(disk, dir)?;
+    disk.create_dir_all(dir, DIR_MODE)?;
+    Ok(missing)
+}
+
+/// `dir` and those above it that do not exist, the innermost first.
+pub(crate) fn missing_dirs(disk: &dyn Disk, dir: &Path) -> vfs::Result<Vec<PathBuf>> {
+    let mut missing = Vec::new();
+    for ancestor in dir.ancestors().take_while(|ancestor| !ancestor.as_os_str().is_empty()) {
+        if disk.exists(ancestor)? {
+            break;
+        }
+        missing.push(ancestor.to_path_buf());
+    }
+    Ok(missing)
+}
+
+/// Syncs a directory that may belong to somebody else, who may not let it be read.
+async fn sync_dir_if_allowed(cx: &Cx, dir: &Path) -> vfs::Result<()> {
+    match cx.sync_dir(dir).await {
+        Err(error) if error.kind == vfs::ErrorKind::PermissionDenied => Ok(()),
+        result => result,
+    }
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+const DIR_MODE: u32 = 0o700;
+/// Marks the reason, as [`BootError`] cannot gain a variant.
+pub(crate) const BAD_BACKEND: &str = "unusable backend: ";

@@ -1,0 +1,243 @@
+//! A member with a sound WAL and no usable backend gets a new one (decision 16).
+//!
+//! It keeps its identity and votes, but acknowledges no entries and never campaigns. It tries, in order: a snapshot from
+//! any oxetcd peer, its own complete WAL, and a snapshot from a leader that knows only Raft. The bad file stays in place
+//! until its replacement is durable, so after a crash the repair simply begins again.
+
+mod rebuild;
+mod sources;
+
+use crate::member::carry_over::CarryOver;
+use crate::member::io::Input;
+use crate::recovery::boot::{BootConfig, BootError, BootInfo, LogContent, read_log};
+use crate::recovery::lost_wal::{self, Fence};
+use crate::recovery::paths::{Paths, make_dirs};
+use prost::Message as _;
+use proto::raftpb::{
+    ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot,
+};
+use raft::Raft;
+use sources::Sources;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use types::{ClusterId, LogIndex, MemberId, RequestIds, Term};
+use vfs::{Cx, Disk};
+use wal::Wal;
+
+/// The result of [`Repair::step`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum RepairStep {
+    /// Send these, and step again with the next input or after a tick.
+    Send(Vec<Message>),
+    /// The new backend is in place: drop the repair and boot.
+    Repaired {
+        /// The peer that sent it; `None` if the member's own files sufficed.
+        from: Option<MemberId>,
+    },
+}
+
+/// A repair in progress. It holds the WAL's lock.
+pub struct Repair {
+    disk: Arc<dyn Disk>,
+    config: BootConfig,
+    paths: Paths,
+    /// Without its entries.
+    log: LogContent,
+    wal: Wal,
+    /// Decides terms and votes. It is in no configuration, so it cannot campaign.
+    raft: Raft,
+    sources: Sources,
+    is_alone: bool,
+    can_rebuild: bool,
+    /// The database of the WAL's newest snapshot, if a crash has interrupted its install.
+    received: Option<PathBuf>,
+    tick_at: u64,
+}
+
+impl Repair {
+    /// Begins the repair of a backend that is unusable because of `cause`.
+    ///
+    /// # Errors
+    /// The WAL is unusable too, or there is neither a peer nor a complete WAL. Nothing was changed then.
+    pub async fn open(
+        cx: &Cx,
+        disk: Arc<dyn Disk>,
+        config: BootConfig,
+        cause: &BootError,
+    ) -> Result<Self, BootError> {
+        let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+        if !config.forces_new_cluster {
+            lost_wal::check(&*disk, &paths)?;
+        }
+        let mut log = read_log(&*disk, &paths)?;
+        let is_alone = config.forces_new_cluster || members_of(&log).into_iter().eq([log.own().0]);
+        let can_rebuild = rebuild::history(&*disk, &paths, &log.snapshot)?.is_some();
+        let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
+        let received = disk.exists(&received)?.then_some(received);
+        if is_alone && !can_rebuild && received.is_none() {
+            let cause = match cause {
+                BootError::Inconsistent { reason, .. } => reason.clone(),
+                cause => cause.to_string(),
+            };
+            return Err(paths.inconsistent(format!(
+                "{cause}; it cannot be repaired, because the member has no peer and its WAL does not hold the whole \
+                 history: restore a backup with etcdutl snapshot restore"
+            )));
+        }
+        let restored = raft::Restored {
+            hard_state: log.hard_state,
+            conf_state: ConfState::default(),
+            snapshot: (Term(log.snapshot.term), LogIndex(log.snapshot.index)),
+            entries: log.entries.drain(..).map(|entry| Entry { data: None, ..entry }).collect(),
+            applied: LogIndex(log.snapshot.index),
+        };
+        let election_ticks = config.timing.election_ticks;
+        let raft = Raft::new(raft::Config { election_ticks, ..raft::Config::new(log.own()) }, restored)
+            .map_err(|error| paths.inconsistent(error.to_string()))?;
+        let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
+        let (wal, _) = Wal::open(cx, &disk, &paths.wal, &log.snapshot, options).await?;
+        paths.sync_dirs(cx, &make_dirs(&*disk, &paths.snap)?).await?;
+        snap::remove_temporaries(&*disk, &paths.snap)?;
+        let sources = Sources::new(log.own(), log.snapshot.index, election_ticks);
+        Ok(Self { disk, config, paths, log, wal, raft, sources, is_alone, can_rebuild, received, tick_at: 0 })
+    }
+
+    /// What the WAL alone says about the member.
+    pub fn info(&self) -> BootInfo {
+        BootInfo {
+            member: self.log.own(),
+            cluster: ClusterId(self.log.metadata.cluster_id),
+            is_restart: true,
+            revision: 0,
+            consistent_index: LogIndex(0),
+            commit: LogIndex(self.log.hard_state.commit),
+            cluster_version: None,
+            repaired: None,
+            corrected_members: Vec::new(),
+        }
+    }
+
+    /// For [`crate::renew`] after this repair, if the process has not booted the member before.
+    pub fn first_carry_over(&self) -> CarryOver {
+        CarryOver::first(RequestIds::new(self.log.own(), self.config.now_ms), &self.config.policy)
+    }
+
+    /// Takes an input from the peer transport, or [`Input::Wake`]; others are ignored.
+    ///
+    /// # Errors
+    /// The member must stop.
+    pub async fn step(&mut self, cx: &Cx, input: Input, now: u64) -> Result<RepairStep, BootError> {
+        if let Some(received) = &self.received {
+            self.replace_backend(cx, received).await?;
+            return Ok(RepairStep::Repaired { from: None });
+        }
+        let mut outgoing = Vec::new();
+        match input {
+            Input::Connections(peers) => self.sources.peers = peers.into_iter().map(|(id, _)| id).collect(),
+            Input::Message(message) => outgoing = self.take_message(cx, *message).await?,
+            Input::Snapshot(message) => {
+                let snapshot = message.snapshot.unwrap_or_default();
+                if self.install(cx, &snapshot).await? {
+                    return Ok(RepairStep::Repaired { from: Some(MemberId(message.from)) });
+                }
+            }
+            _ => {}
+        }
+        if now >= self.tick_at {
+            self.tick_at = now + self.config.timing.tick_ns;
+            self.raft.tick();
+            let is_receiving =
+                self.disk.list(&self.paths.snap)?.iter().any(|name| name.starts_with("tmp-received"));
+            if !is_receiving {
+                outgoing.extend(self.sources.tick());
+            }
+        }
+        if self.can_rebuild && (self.is_alone || self.sources.has_waited()) {
+            let rebuilt = rebuild::run(cx, &self.disk, &self.config, &self.paths, &self.log).await?;
+            self.replace_backend(cx, &rebuilt).await?;
+            return Ok(RepairStep::Repaired { from: None });
+        }
+        Ok(RepairStep::Send(outgoing))
+    }
+
+    async fn take_message(&mut self, cx: &Cx, message: Message) -> Result<Vec<Message>, BootError> {
+        let reaction = self.sources.react(&message, self.raft.status().term);
+        let message = match message.r#type() {
+            MessageType::MsgVote | MessageType::MsgPreVote | MessageType::MsgHeartbeat => message,
+            _ => return Ok(reaction.into_iter().collect()),
+        };
+        let broken = |error: raft::Error| self.paths.inconsistent(error.to_string());
+        if let Err(error) = self.raft.step(message)
+            && error.is_fatal()
+        {
+            if matches!(error, raft::Error::BrokenLog(_)) {
+                let fence = Fence { own: Some(self.log.own()), members: Vec::new() };
+                lost_wal::fence(cx, &*self.disk, &self.paths.data, &fence).await?;
+            }
+            return Err(broken(error));
+        }
+        // Heartbeat responses, on which `sources` decides.
+        self.raft.take_messages();
+        let mut outgoing = Vec::new();
+        if let Some(persist) = self.raft.take_persist() {
+            self.wal.save(cx, persist.hard_state.as_ref(), &[]).await?;
+            outgoing = self.raft.persisted(persist.completion).map_err(broken)?;
+        }
+        outgoing.extend(reaction);
+        Ok(outgoing)
+    }
+
+    /// Installs a received snapshot, unless the WAL begins after it. From any sender it holds only committed entries. WAL
+    /// entries after it stay, unless they conflict with it.
+    async fn install(&mut self, cx: &Cx, snapshot: &Snapshot) -> Result<bool, BootError> {
+        let (index, term) = (snapshot.metadata.index, snapshot.metadata.term);
+        let received = self.paths.snap.join(snap::database_name(LogIndex(index)));
+        if index == 0 || index < self.log.snapshot.index || !self.disk.exists(&received)? {
+            snap::remove_databases_below(&*self.disk, &self.paths.snap, LogIndex(self.log.snapshot.index))?;
+            return Ok(false);
+        }
+        snap::save(cx, &*self.disk, &self.paths.snap, snapshot).await?;
+        if index > self.log.snapshot.index {
+            let state = self.raft.hard_state_of_log();
+            let vote = if term > state.term { 0 } else { state.vote };
+            let state = HardState { term: term.max(state.term), vote, commit: index.max(state.commit) };
+            self.wal.save_snapshot(cx, Some(&state), &crate::member::log::record_of(snapshot)).await?;
+        }
+        self.replace_backend(cx, &received).await?;
+        Ok(true)
+    }
+
+    /// Between the renames there is no backend, which a restart repairs like a corrupt one.
+    async fn replace_backend(&self, cx: &Cx, new: &Path) -> Result<(), BootError> {
+        let (disk, paths) = (&*self.disk, &self.paths);
+        if disk.exists(&paths.db)? {
+            let aside = paths.member.join("corrupt");
+            paths.sync_dirs(cx, &make_dirs(disk, &aside)?).await?;
+            if cx.rename(&paths.db, &aside.join("db")).await.is_err() {
+                // The directory may be a mount point.
+                cx.rename(&paths.db, &paths.snap.join("db.corrupt")).await?;
+            }
+            cx.sync_dir(&aside).await?;
+            cx.sync_dir(&paths.snap).await?;
+        }
+        cx.rename(new, &paths.db).await?;
+        Ok(cx.sync_dir(&paths.snap).await?)
+    }
+}
+
+/// The members at the end of the WAL, if apply rejected none of its changes.
+fn members_of(log: &LogContent) -> BTreeSet<u64> {
+    let ConfState { voters, learners, .. } = log.snapshot.conf_state.clone().unwrap_or_default();
+    let mut members: BTreeSet<u64> = voters.into_iter().chain(learners).collect();
+    let entries = log.entries.iter().filter(|entry| entry.r#type() == EntryType::EntryConfChange);
+    for change in entries.filter_map(|entry| ConfChange::decode(entry.data.clone()?).ok()) {
+        match change.r#type() {
+            ConfChangeType::ConfChangeRemoveNode => drop(members.remove(&change.node_id)),
+            ConfChangeType::ConfChangeUpdateNode => {}
+            _ => drop(members.insert(change.node_id)),
+        }
+    }
+    members
+}

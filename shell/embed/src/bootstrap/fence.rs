@@ -1,0 +1,46 @@
+//! Writes and lifts the fence of a data directory; see [`node::lost_wal`].
+
+use crate::bootstrap::joining;
+use crate::drive::lifecycle::NodeFactory;
+use crate::{Ended, Options, StartError};
+use membership::replace::awaits_first_start;
+use node::BootError;
+use node::lost_wal::{self, Fence};
+use os::RealDisk;
+use vfs::Job;
+
+/// Fences the directory of a member that has ended, if its WAL proved to be lost.
+pub(crate) fn write_if_lost(node: &node::Member, ended: &Ended, factory: &NodeFactory) {
+    let fence = Fence::of(node);
+    // Wiped while no peer responded, it has bootstrapped under an ID that an earlier rejoin removed.
+    let is_stale_founder =
+        *ended == Ended::Removed && factory.extensions.rejoin.is_some() && fence.unpublished().is_some();
+    if !node.has_lost_wal() && !is_stale_founder {
+        return;
+    }
+    let (disk, dir) = (factory.disk.clone(), factory.config.data_dir.clone());
+    let job = Job::new(move |cx| async move { lost_wal::fence(&cx, &*disk, &dir, &fence).await });
+    if let Err(error) = vfs::drive(&*factory.disk, job) {
+        tracing::error!(%error, "failed to fence the data directory; do not start the member on it again");
+    }
+}
+
+/// Returns the fence, unless it can be lifted. When a cluster is restored or bootstrapped again one member at a time, the IDs
+/// repeat, and the old leader fences the first new directories. They are valid once the peers are new too.
+pub(crate) fn review(options: &Options) -> Result<Option<Fence>, StartError> {
+    let (disk, dir) = (RealDisk::new(), options.boot.data_dir.clone());
+    // Boot reports a directory that cannot be read.
+    let Ok(Some(fence)) = Fence::read(&disk, &dir) else { return Ok(None) };
+    let Some(own) = fence.unpublished() else { return Ok(Some(fence)) };
+    let others = fence.members.iter().filter(|member| member.id != own.id);
+    let urls: Vec<_> = others.flat_map(|member| member.peer_urls.clone()).collect();
+    let lists = joining::member_lists(options, &urls)?;
+    let is_listed = lists.iter().flatten().any(|member| member.id == own.id);
+    if !is_listed || awaits_first_start(&own.peer_urls, &lists) != Some(true) {
+        return Ok(Some(fence));
+    }
+    let job = Job::new(move |cx| async move { lost_wal::unfence(&cx, &RealDisk::new(), &dir).await });
+    vfs::drive(&disk, job).map_err(BootError::from)?;
+    tracing::info!("lifted the fence of the data directory: the peers were restored or bootstrapped too");
+    Ok(None)
+}

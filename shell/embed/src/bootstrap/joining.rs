@@ -1,0 +1,145 @@
+//! How a new member learns of a cluster that exists already.
+
+use crate::configure::options::Options;
+use membership::Member;
+use node::{BootConfig, Joining};
+use os::RealDisk;
+use rafthttp::Client;
+use service::Clock;
+use service::join::{self, Peers, Rejection};
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::runtime::{Builder, LocalOptions};
+use types::{ClusterId, MemberId, Version};
+
+/// Why a new member cannot take its place; in the words of etcd.
+#[derive(Debug, thiserror::Error)]
+pub enum JoinError {
+    /// What the peers say does not fit the flags.
+    #[error(transparent)]
+    Rejected(Rejection),
+    /// The members of a new cluster do not find each other.
+    #[error("{0}")]
+    Discovery(String),
+    /// The system gives no network.
+    #[error("cannot query peers: {0}")]
+    Runtime(#[from] io::Error),
+}
+
+/// What the others say.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Introduction {
+    /// The member's place in a cluster that exists.
+    pub joining: Option<Joining>,
+    /// All others, with their peer URLs.
+    pub members: Vec<(MemberId, Vec<String>)>,
+}
+
+/// Whether the member has no data yet. What is wrong with its directory is told when that is opened.
+pub(crate) fn is_new(boot: &BootConfig) -> bool {
+    let log_dir = boot.wal_dir.clone().unwrap_or_else(|| boot.data_dir.join("member").join("wal"));
+    !wal::exists(&RealDisk::new(), &log_dir).unwrap_or(true)
+}
+
+/// Asks the other members of `--initial-cluster`, if this one is new and there are any.
+///
+/// # Errors
+/// [`JoinError`].
+pub(crate) fn introduce(options: &Options) -> Result<Introduction, JoinError> {
+    if let Some(introduction) = &options.extensions.introduction {
+        return Ok(introduction.clone());
+    }
+    let boot = &options.boot;
+    if !is_new(boot) || (boot.initial_cluster.len() <= 1 && !options.joins_existing) {
+        return Ok(Introduction::default());
+    }
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    runtime.block_on(async {
+        let peers = HttpPeers {
+            client: Client::new(options.limits.dialing.clone()),
+            logs_failures: options.joins_existing,
+        };
+        let flags =
+            join::Flags { name: &boot.name, initial_cluster: &boot.initial_cluster, token: &boot.token };
+        if !options.joins_existing {
+            join::check_new(&peers, &flags).await.map_err(rejected)?;
+            return Ok(Introduction::default());
+        }
+        let (joining, others) = join::join(&peers, &flags).await.map_err(rejected)?;
+        let members = others.into_iter().map(|member| (member.id, member.peer_urls)).collect();
+        Ok(Introduction { joining: Some(joining), members })
+    })
+}
+
+/// The member lists of the peers that respond at `urls`.
+pub(crate) fn member_lists(options: &Options, urls: &[String]) -> Result<Vec<Vec<Member>>, JoinError> {
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    Ok(runtime.block_on(async {
+        let peers = HttpPeers { client: Client::new(options.limits.dialing.clone()), logs_failures: false };
+        join::member_lists(&peers, urls.iter().map(String::as_str).collect()).await
+    }))
+}
+
+fn rejected(rejection: Rejection) -> JoinError {
+    if let Rejection::Incompatible { found: Some((member, version)), supported } = &rejection {
+        tracing::warn!(
+            "remote-member-id" = %member,
+            "remote-member-cluster-version" = %version,
+            "minimum-cluster-version-supported" = %supported.start(),
+            "maximum-cluster-version-supported" = %supported.end(),
+            "cluster version of remote member is not compatible"
+        );
+    }
+    JoinError::Rejected(rejection)
+}
+
+/// The peers, over their peer ports.
+struct HttpPeers {
+    client: Rc<Client>,
+    /// The peers of a new cluster are not expected to be up yet.
+    logs_failures: bool,
+}
+
+impl Clock for HttpPeers {
+    fn now(&self) -> u64 {
+        os::clock::monotonic_ns()
+    }
+
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> {
+        tokio::time::sleep(duration)
+    }
+}
+
+impl Peers for HttpPeers {
+    async fn members(&self, url: &str) -> Option<(ClusterId, Vec<Member>)> {
+        let response = self.client.members(url).await;
+        if let (Err(error), true) = (&response, self.logs_failures) {
+            tracing::warn!(address = format!("{url}/members"), %error, "failed to get cluster response");
+        }
+        response.ok()
+    }
+
+    async fn downgrade_is_enabled(&self, url: &str) -> Option<bool> {
+        self.client.downgrade_is_enabled(url).await.ok()
+    }
+
+    async fn cluster_version(&self, peer: &Member) -> Option<Version> {
+        self.client.version(&peer.peer_urls).await.ok()?.etcdcluster.parse().ok()
+    }
+
+    async fn resolve(&self, url: &str) -> Result<String, String> {
+        let (Some((scheme @ ("http" | "https"), _)), Some(address)) =
+            (url.split_once("://"), dial::Address::of_url(url, 0))
+        else {
+            return Ok(url.to_owned());
+        };
+        match dial::Resolver::system().resolve(&address).await {
+            Ok(found) => Ok(format!("{scheme}://{}", found[0])),
+            Err(error) => {
+                tracing::warn!(url, host = %address, %error, "failed to resolve URL Host");
+                Err(format!("failed to resolve {url:?} ({error})"))
+            }
+        }
+    }
+}

@@ -1,0 +1,376 @@
+//! From the flags to what [`crate::start`] needs.
+
+use crate::bootstrap::discovery::Discovery;
+use crate::configure::options::{Address, Options};
+use crate::configure::security::Security;
+use crate::embedded::Extensions;
+use crate::tasks::corruption::CorruptionChecks;
+use config::{ClusterState, Config, Scheme, Url};
+use etcdhttp::{Cors, Feature, Hosts, SiteSettings};
+use gostd::arg::to_path;
+use node::{BootConfig, HistoryKept, Retention, Timing};
+use os::RealDisk;
+use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
+use v3rpc::{LoginSettings, TokenKind};
+
+/// The options that `config` stands for. Host names are resolved, and only for a member without data.
+///
+/// # Errors
+/// In words: an address that cannot be listened on, or an initial cluster that does not fit.
+pub fn options(config: &Config) -> Result<Options, String> {
+    let boot = boot_config(config)?;
+    let (security, to_peers) = Security::new(config)?;
+    let count = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
+    let advertise_peer_urls = config.initial_advertise_peer_urls.iter().map(|url| url.as_str().to_owned());
+    Ok(Options {
+        boot,
+        advertise_peer_urls: advertise_peer_urls.collect(),
+        discovery: discovery(config)?,
+        joins_existing: config.initial_cluster_state == ClusterState::Existing,
+        client_addresses: addresses(&config.listen_client_urls)?,
+        client_http_addresses: addresses(&config.listen_client_http_urls)?,
+        monitoring_addresses: addresses(&config.listen_metrics_urls)?,
+        peer_addresses: addresses(&config.listen_peer_urls)?,
+        security,
+        reuse_port: config.settings.bool("socket-reuse-port"),
+        limits: v3rpc::Limits {
+            // The length of a gRPC message has 32 bits.
+            request_bytes_max: count(config.max_request_bytes.min(u32::MAX.into())),
+            txn_ops_max: count(config.max_txn_ops),
+            request_timeout: Duration::from_secs(5) + 2 * config.election_timeout,
+            dialing: rafthttp::Dialing {
+                timeout: Duration::from_secs(1) + config.election_timeout,
+                source: source(config),
+                tls: to_peers,
+            },
+            election_timeout: config.election_timeout,
+            slow_call: slow_call(config),
+            slow_read: config.settings.duration("warning-apply-duration").as_duration(),
+            view: mvcc::ViewBudget::default(),
+            quota: apply::Quota::from_flag(quota_flag(config)),
+            progress_interval: progress_interval(config),
+        },
+        peer_timeouts: rafthttp::PeerTimeouts {
+            read: config.settings.duration("raft-read-timeout").as_duration(),
+            write: config.settings.duration("raft-write-timeout").as_duration(),
+        },
+        logins: logins(config)?,
+        site: site(config),
+        times_calls: config.settings.text("metrics") == "extensive",
+        extensions: Extensions::of(config)?,
+        keepalive: keepalive(config),
+        ping_interval_min: config.settings.duration("grpc-keepalive-min-time").as_duration(),
+        concurrent_streams_max: u32::try_from(config.settings.uint("max-concurrent-streams"))
+            .ok()
+            .filter(|streams| *streams > 0)
+            .unwrap_or(u32::MAX),
+        tracing: tracing(config),
+        corruption_checks: corruption_checks(config),
+        defragments_from: config
+            .settings
+            .uint("bootstrap-defrag-threshold-megabytes")
+            .saturating_mul(1 << 20),
+        compaction_pause: config.compaction_sleep_interval,
+        net_threads: net_threads(config)?,
+        never_sync: config.unsafe_no_fsync,
+        locks_pages: config.settings.bool("memory-mlock"),
+    })
+}
+
+/// The first of the member's peer addresses that others can reach, if it is to call them from there.
+fn source(config: &Config) -> Option<IpAddr> {
+    let is_asked = config.settings.gates().is_on("SetMemberLocalAddr");
+    let hosts = config.initial_advertise_peer_urls.iter().filter_map(Url::host_port);
+    let mut addresses = hosts.filter_map(|(host, _)| host.parse::<IpAddr>().ok());
+    addresses.find(|address| is_asked && !address.is_loopback())
+}
+
+/// The collector of traces, if there is to be one.
+fn tracing(config: &Config) -> Option<spans::Options> {
+    let settings = &config.settings;
+    settings.bool("enable-distributed-tracing").then(|| spans::Options {
+        collector: settings.text("distributed-tracing-address").to_owned(),
+        service: settings.text("distributed-tracing-service-name").to_owned(),
+        instance: settings.text("distributed-tracing-instance-id").to_owned(),
+        per_million: u64::try_from(settings.int("distributed-tracing-sampling-rate")).unwrap_or_default(),
+    })
+}
+
+/// How clients say who they are (`--auth-token`, `--bcrypt-cost`, `--client-cert-auth`).
+fn logins(config: &Config) -> Result<LoginSettings, String> {
+    let text = config.settings.text("auth-token");
+    let (kind, options) = text.split_once(',').unwrap_or((text, ""));
+    let tokens = match kind {
+        "simple" => TokenKind::Simple,
+        "" => TokenKind::None,
+        "jwt" => {
+            TokenKind::Jwt(Arc::new(jwt::Tokens::from_options(options).map_err(|error| error.to_string())?))
+        }
+        _ => {
+            return Err(format!(
+                "auth: invalid auth options: --auth-token={kind} is not a token type; use simple or jwt"
+            ));
+        }
+    };
+    let given = config.settings.uint("bcrypt-cost");
+    let allowed = u64::from(auth::COST_MIN)..=u64::from(auth::COST_MAX);
+    let default = LoginSettings::default();
+    let cost = u32::try_from(given).ok().filter(|_| allowed.contains(&given)).unwrap_or_else(|| {
+        tracing::warn!("given-cost" = given, "default-cost" = default.cost, "use default bcrypt cost");
+        default.cost
+    });
+    Ok(LoginSettings { by_certificate: config.settings.bool("client-cert-auth"), tokens, cost })
+}
+
+fn site(config: &Config) -> SiteSettings {
+    let gates = config.settings.gates();
+    let feature = |gate: &config::Gate| Feature {
+        name: gate.name,
+        stage: if gate.stage == config::Stage::Alpha { "ALPHA" } else { "BETA" },
+        is_on: gates.is_on(gate.name),
+    };
+    let is_debugged = config.settings.text("log-level") == "debug";
+    SiteSettings {
+        cors: Cors::new(config.settings.list("cors")),
+        hosts: Hosts::new(config.settings.list("host-whitelist")),
+        has_gateway: config.settings.bool("enable-grpc-gateway"),
+        has_profiles: is_debugged || config.settings.bool("enable-pprof"),
+        has_traces: is_debugged,
+        pages: etcdhttp::Pages::default(),
+        command_line: std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect(),
+        compiler: "unknown",
+        features: config::GATES.iter().map(feature).collect(),
+    }
+}
+
+/// The etcd that knows the others, if one is named.
+fn discovery(config: &Config) -> Result<Option<Discovery>, String> {
+    let settings = &config.settings;
+    let (endpoints, span) =
+        (settings.list("discovery-endpoints"), |flag| settings.duration(flag).as_duration());
+    if endpoints.is_empty() {
+        return Ok(None);
+    }
+    let text = |flag| settings.text(flag);
+    let authority = text("discovery-cacert");
+    let trust = match authority {
+        _ if settings.bool("discovery-insecure-skip-tls-verify") => tls::Trust::Anybody,
+        "" => tls::Trust::System,
+        file => tls::Trust::File(to_path(file)),
+    };
+    let identity = tls::Identity::from_flags(text("discovery-cert"), text("discovery-key"));
+    let options = tls::ClientOptions {
+        identity: identity.map_err(|error| error.to_string())?,
+        trust,
+        protocol: Some(tls::Protocol::Http2),
+        ..tls::ClientOptions::default()
+    };
+    // As in Go, any TLS setting turns TLS on; otherwise the password would be sent in plain text.
+    let has_tls_by_default = !settings.bool("discovery-insecure-transport")
+        || options.identity.is_some()
+        || options.trust != tls::Trust::System
+        || !text("discovery-server-name").is_empty();
+    let tls = tls::Client::new(options).map_err(|error| error.to_string())?;
+    let credentials = match text("discovery-auth-token") {
+        "" => discovery_user(text("discovery-user"), text("discovery-password")),
+        token => Some(client::Credentials::token(token).map_err(|error| error.to_string())?),
+    };
+    let bytes = |name| usize::try_from(settings.int(name)).ok().filter(|bytes| *bytes > 0);
+    let default = client::Config::default();
+    Ok(Some(Discovery {
+        service: client::Config {
+            endpoints: endpoints.to_vec(),
+            tls: Some(Arc::new(tls.with_server_name(text("discovery-server-name")))),
+            has_tls_by_default,
+            dial_timeout: span("discovery-dial-timeout"),
+            call_timeout: Some(span("discovery-request-timeout")),
+            keepalive_time: span("discovery-keepalive-time"),
+            keepalive_timeout: span("discovery-keepalive-timeout"),
+            credentials,
+            send_bytes_max: bytes("discovery-max-request-bytes").unwrap_or(default.send_bytes_max),
+            receive_bytes_max: bytes("discovery-max-recv-bytes").unwrap_or(default.receive_bytes_max),
+            ..default
+        },
+        token: text("discovery-token").to_owned(),
+    }))
+}
+
+/// Who asks the discovery service; the password may follow the name behind a colon.
+fn discovery_user(user: &str, password: &str) -> Option<client::Credentials> {
+    let (name, password) = match user.split_once(':') {
+        Some(both) if password.is_empty() => both,
+        _ => (user, password),
+    };
+    (!name.is_empty()).then(|| client::Credentials::password(name, password))
+}
+
+/// Both must be given for a ping, and the interval is at least 1 s, as in etcd.
+fn keepalive(config: &Config) -> Option<(Duration, Duration)> {
+    let span = |flag| config.settings.duration(flag).as_duration();
+    let (interval, timeout) = (span("grpc-keepalive-interval"), span("grpc-keepalive-timeout"));
+    (!interval.is_zero() && !timeout.is_zero()).then_some((interval.max(Duration::from_secs(1)), timeout))
+}
+
+/// Zero means the default, as in etcd.
+fn slow_call(config: &Config) -> Duration {
+    let given = config.settings.duration("warning-unary-request-duration").as_duration();
+    if given.is_zero() { Duration::from_millis(300) } else { given }
+}
+
+fn corruption_checks(config: &Config) -> CorruptionChecks {
+    let span = |flag| config.settings.duration(flag).as_duration();
+    let gates = config.settings.gates();
+    CorruptionChecks {
+        at_start: gates.is_on("InitialCorruptCheck"),
+        of_data: Some(span("corrupt-check-time")).filter(|span| !span.is_zero()),
+        of_compactions: gates.is_on("CompactHashCheck").then(|| span("compact-hash-check-time")),
+    }
+}
+
+fn quota_flag(config: &Config) -> i64 {
+    match config.quota {
+        config::Quota::Default => 0,
+        config::Quota::Bytes(bytes) => i64::try_from(bytes).unwrap_or(i64::MAX),
+        config::Quota::Off => -1,
+    }
+}
+
+/// As in etcd: ten minutes if nothing is said, 100 ms at least.
+fn progress_interval(config: &Config) -> Duration {
+    match config.settings.duration("watch-progress-notify-interval").as_duration() {
+        Duration::ZERO => Duration::from_secs(600),
+        interval => interval.max(Duration::from_millis(100)),
+    }
+}
+
+/// `--network-threads`. The default is capped because each thread with watchers decodes every write, and each one with
+/// waiting clients costs the Raft thread a wake-up per batch.
+fn net_threads(config: &Config) -> Result<NonZeroUsize, String> {
+    let threads = match config.settings.uint("network-threads") {
+        0 => std::thread::available_parallelism().map_or(1, |cpus| cpus.get().min(8)),
+        threads @ 1..=256 => threads as usize,
+        threads => return Err(format!("--network-threads is {threads}; use 1 to 256, or 0 for the default")),
+    };
+    Ok(NonZeroUsize::new(threads).unwrap_or(NonZeroUsize::MIN))
+}
+
+fn boot_config(config: &Config) -> Result<BootConfig, String> {
+    let data_dir = config.data_path();
+    let wal_dir = config.wal_dir.as_deref().map(to_path);
+    let log_dir = wal_dir.clone().unwrap_or_else(|| data_dir.join("member").join("wal"));
+    let has_data = wal::exists(&RealDisk::new(), &log_dir).map_err(|error| error.to_string())?;
+    let texts = |urls: &[Url]| urls.iter().map(|url| url.as_str().to_owned()).collect::<Vec<_>>();
+    // Member and cluster IDs derive from the token, which for URL discovery is the whole URL.
+    let discovery_token = config.discovery_url().unwrap_or(config.settings.text("discovery-token"));
+    let initial_cluster = if has_data {
+        Vec::new()
+    } else if !discovery_token.is_empty() {
+        config.check_bootstrap().map_err(|error| error.to_string())?;
+        vec![(config.name.clone(), texts(&config.initial_advertise_peer_urls))]
+    } else if !config.settings.text("discovery-srv").is_empty() {
+        let cluster = crate::bootstrap::srv_discovery::find(config)?;
+        let addresses = dial::blocking::await_hosts(&config.founder(&cluster).hosts_to_resolve());
+        let members = config.members_of(&cluster, &addresses).map_err(|error| error.to_string())?;
+        members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
+    } else {
+        let addresses = dial::blocking::await_hosts(&config.hosts_to_resolve());
+        let members = config.initial_members(&addresses).map_err(|error| error.to_string())?;
+        members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
+    };
+    let heartbeat = u64::try_from(config.heartbeat_interval.as_millis()).unwrap_or(u64::MAX);
+    let min_ttl_ms = (config.election_ticks().saturating_mul(3) / 2).saturating_mul(heartbeat);
+    let count = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
+    Ok(BootConfig {
+        data_dir,
+        wal_dir,
+        name: config.name.clone(),
+        initial_cluster,
+        token: if discovery_token.is_empty() { &config.initial_cluster_token } else { discovery_token }
+            .to_owned(),
+        client_urls: texts(&config.advertise_client_urls),
+        hold: config.hold_cluster_version,
+        quota_bytes: quota_flag(config),
+        catch_up_entries: config.snapshot_catchup_entries,
+        joining: None,
+        forces_new_cluster: config.settings.bool("force-new-cluster"),
+        timing: Timing {
+            tick_ns: u64::try_from(config.heartbeat_interval.as_nanos()).unwrap_or(u64::MAX),
+            election_ticks: config.election_ticks(),
+            has_pre_vote: config.settings.bool("pre-vote"),
+            skips_first_wait: config.initial_election_tick_advance,
+        },
+        snapshot_count: config.snapshot_count,
+        retention: Retention { wals: count(config.max_wals), snapshots: count(config.max_snapshots) },
+        limits: backend::Limits {
+            interval_ns: u64::try_from(config.backend_batch_interval.as_nanos()).unwrap_or(u64::MAX),
+            operations: count(config.backend_batch_limit),
+            ..crate::configure::overload::ClientLimits::of(config)?.buffer_limits()
+        },
+        compaction_batch_limit: count(config.compaction_batch_limit),
+        defragmentation: backend::Defragmentation::default(),
+        // One and a half election timeouts in whole ticks, rounded up to whole seconds.
+        min_lease_ttl: i64::try_from(min_ttl_ms.div_ceil(1000)).unwrap_or(i64::MAX),
+        max_learners: count(u64::try_from(config.settings.int("max-learners")).unwrap_or(0)),
+        policy: node::Policy {
+            checkpoints_leases: config.settings.gates().is_on("LeaseCheckpoint"),
+            checks_reconfiguration: config.strict_reconfig_check,
+            token_life_ns: token_life_ns(config),
+            auto_compaction: match config.auto_compaction() {
+                config::AutoCompaction::Off => None,
+                config::AutoCompaction::Period(period) => Some(HistoryKept::Period(period)),
+                config::AutoCompaction::Revisions(count) => Some(HistoryKept::Revisions(count)),
+            },
+        },
+        segment_size_bytes: wal::DEFAULT_SEGMENT_SIZE_BYTES,
+        now_ms: os::clock::wall_ms(),
+    })
+}
+
+/// 0 seconds mean the usual life, as in etcd.
+fn token_life_ns(config: &Config) -> u64 {
+    match config.settings.uint("auth-token-ttl") {
+        0 => node::Policy::default().token_life_ns,
+        seconds => seconds.saturating_mul(1_000_000_000),
+    }
+}
+
+pub(crate) fn addresses(urls: &[Url]) -> Result<Vec<Address>, String> {
+    urls.iter().map(address).collect()
+}
+
+fn address(url: &Url) -> Result<Address, String> {
+    let Some((host, port)) = url.host_port() else {
+        return match url.scheme() {
+            Scheme::Unixs => Ok(Address::UnixTls(to_path(url.address()))),
+            _ => Ok(Address::Unix(to_path(url.address()))),
+        };
+    };
+    // As in Go, the kernel chooses an omitted port.
+    let port = if port.is_empty() { "0" } else { port };
+    let port = port.parse().map_err(|_| format!("{url} has no valid port"))?;
+    let ip = match host {
+        "localhost" => dial::blocking::socket_address("localhost:0").map_err(|error| error.to_string())?.ip(),
+        host => host.parse().map_err(|_| format!("expected IP in URL for binding ({url})"))?,
+    };
+    let address = SocketAddr::new(ip, port);
+    Ok(if url.scheme() == Scheme::Https { Address::TcpTls(address) } else { Address::Tcp(address) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_discovery_client_gets_the_settings_of_the_file() {
+        let file = "discovery-config: {token: t, client: {endpoints: ['127.0.0.1:1'], max-request-bytes: 5, \
+                    max-recv-bytes: 6, auth: {token: x}, secure: {insecure-skip-tls-verify: true}}}";
+        let parsed = config::parse(&["--config-file=f".to_owned()], &[], &|_| Ok(file.to_owned()));
+        let Ok((config::Action::Run(config), _)) = parsed else { panic!("{parsed:?}") };
+        let service = discovery(&config).unwrap().unwrap().service;
+        assert!(service.has_tls_by_default && service.credentials.is_some());
+        assert_eq!((service.send_bytes_max, service.receive_bytes_max), (5, 6));
+    }
+}

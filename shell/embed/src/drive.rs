@@ -1,0 +1,11 @@
+//! The threads that perform the outputs of the member.
+
+pub(crate) mod backend_thread;
+pub(crate) mod heap_thread;
+pub(crate) mod lifecycle;
+pub(crate) mod measured_disk;
+pub(crate) mod peers;
+pub(crate) mod raft_loop;
+pub(crate) mod repair;
+pub(crate) mod scrub_thread;
+pub(crate) mod wal_thread;

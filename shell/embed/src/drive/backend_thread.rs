@@ -1,0 +1,196 @@
+//! The thread that drives the backend's writer: its syncs do not hold up the log.
+
+use crate::fail_points::WriterPoints;
+use crate::report::backend_log::BackendLog;
+use backend::{Event, Task, Writer, WriterStep};
+use parking_lot::{Condvar, Mutex};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use v3rpc::stats::{BackendStats, DebuggingStats, Stats, nanoseconds};
+use v3rpc::{Member, ToNode};
+use vfs::Disk;
+
+/// The writer's queue.
+#[derive(Default)]
+pub(crate) struct BackendQueue {
+    state: Mutex<State>,
+    wakeup: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    tasks: Vec<Task>,
+    stops: bool,
+}
+
+impl BackendQueue {
+    pub(crate) fn push(&self, task: Task) {
+        self.state.lock().tasks.push(task);
+        self.wakeup.notify_one();
+    }
+
+    /// Ends the thread once the step under way is done; tasks that wait are dropped.
+    pub(crate) fn stop(&self) {
+        self.state.lock().stops = true;
+        self.wakeup.notify_one();
+    }
+
+    /// Takes what waits; sleeps for at most `timeout` (`None`: for ever) if there is nothing. False: stop.
+    fn wait(&self, timeout: Option<Duration>, writer: &mut Writer, times: &mut Times<'_>) -> bool {
+        let mut state = self.state.lock();
+        if state.tasks.is_empty() && !state.stops {
+            match timeout {
+                Some(timeout) => drop(self.wakeup.wait_for(&mut state, timeout)),
+                None => self.wakeup.wait(&mut state),
+            }
+        }
+        for task in state.tasks.drain(..) {
+            times.taken(&task);
+            writer.submit(task);
+        }
+        times.work_begins();
+        !state.stops
+    }
+}
+
+/// Starts the thread. `pause` is the rest between two batches of a compaction.
+pub(crate) fn spawn(
+    mut writer: Writer,
+    queue: Arc<BackendQueue>,
+    member: Arc<Member>,
+    disk: Arc<dyn Disk>,
+    pause: Duration,
+    log: BackendLog,
+) -> std::io::Result<JoinHandle<()>> {
+    unwind::spawn_thread("backend", move || {
+        let mut resume = Ok(());
+        let mut times = Times::new(&member.stats, log);
+        loop {
+            // A step writes pages, so it can hang as an fsync can.
+            let operation = member.stats.disk.begin(Instant::now());
+            let step = writer.step(std::mem::replace(&mut resume, Ok(())));
+            drop(operation);
+            let runs = match step {
+                WriterStep::Perform(target) => {
+                    let began = Instant::now();
+                    let _operation = member.stats.disk.begin(began);
+                    resume = times.points.before(&target).and_then(|()| target.perform_paced(&*disk));
+                    times.on_disk += began.elapsed();
+                    true
+                }
+                WriterStep::Event(event) => {
+                    times.ended(&event);
+                    member.stats.debugging.pinned_states.set(writer.pinned_states().unwrap_or(1) as u64);
+                    member.proposer.push(ToNode::Backend(node::BackendEvent(event)));
+                    // Commits go between the parts of long work, also when that does not rest.
+                    queue.wait(Some(Duration::ZERO), &mut writer, &mut times)
+                }
+                WriterStep::Pause => queue.wait(Some(pause), &mut writer, &mut times),
+                WriterStep::Idle => queue.wait(None, &mut writer, &mut times),
+                WriterStep::Failed(error) => {
+                    member.proposer.push(ToNode::BackendFailed(error.to_string()));
+                    false
+                }
+            };
+            if !runs {
+                return;
+            }
+        }
+    })
+}
+
+/// When the writer's work began, for operators, and its fail points, for tests.
+struct Times<'a> {
+    points: WriterPoints,
+    stats: &'a BackendStats,
+    debugging: &'a DebuggingStats,
+    log: BackendLog,
+    /// How much of the step in progress went into write-back and fsyncs.
+    on_disk: Duration,
+    /// When the step under way began.
+    step: Instant,
+    /// When defragmentations were asked for that have not ended.
+    defragmentations: VecDeque<Instant>,
+    /// The same of compactions.
+    compactions: VecDeque<Instant>,
+}
+
+impl<'a> Times<'a> {
+    fn new(stats: &'a Stats, log: BackendLog) -> Self {
+        Self {
+            points: WriterPoints::default(),
+            stats: &stats.backend,
+            debugging: &stats.debugging,
+            log,
+            on_disk: Duration::ZERO,
+            step: Instant::now(),
+            defragmentations: VecDeque::new(),
+            compactions: VecDeque::new(),
+        }
+    }
+
+    /// A task was taken.
+    fn taken(&mut self, task: &Task) {
+        self.points.taken(task);
+        match task {
+            Task::Commit(_) => {}
+            Task::Compact(_) => self.compactions.push_back(Instant::now()),
+            Task::Defragment(_) => {
+                self.log.defragmentation_begins();
+                self.defragmentations.push_back(Instant::now());
+            }
+        }
+        self.count_open();
+    }
+
+    /// The writer goes on after it had nothing to do.
+    fn work_begins(&mut self) {
+        self.on_disk = Duration::ZERO;
+        self.step = Instant::now();
+    }
+
+    /// A step has led to `event`, and the next one begins.
+    fn ended(&mut self, event: &Event) {
+        let step = nanoseconds(self.step.elapsed());
+        let mut took = Duration::ZERO;
+        let mut since = |began: Option<Instant>| {
+            took = began.map_or(Duration::ZERO, |began| began.elapsed());
+            nanoseconds(took)
+        };
+        match event {
+            Event::Committed { .. } => self.commit_ended(step),
+            Event::CompactionBatch { deleted, .. } => self.batch_ended(step, *deleted),
+            Event::Compacted { deleted, .. } => {
+                self.batch_ended(step, *deleted);
+                self.stats.compactions.observe(since(self.compactions.pop_front()));
+                self.stats.last_compaction.set(os::clock::wall_ms() / 1000);
+            }
+            Event::Defragmented { .. } | Event::NotDefragmented { .. } => {
+                self.stats.defragmentations.observe(since(self.defragmentations.pop_front()));
+            }
+        }
+        self.count_open();
+        self.log.write(event, took);
+        self.points.ended(event);
+        self.step = Instant::now();
+    }
+
+    fn commit_ended(&self, step: u64) {
+        let on_disk = nanoseconds(self.on_disk);
+        self.stats.commits.observe(step);
+        self.debugging.commit_spills.observe(step.saturating_sub(on_disk));
+        self.debugging.commit_writes.observe(on_disk);
+    }
+
+    fn batch_ended(&self, step: u64, deleted: usize) {
+        self.commit_ended(step);
+        self.stats.compaction_batches.observe(step);
+        self.stats.deleted_revisions.add(deleted as u64);
+    }
+
+    fn count_open(&self) {
+        self.stats.open_defragmentations.set(self.defragmentations.len() as u64);
+    }
+}

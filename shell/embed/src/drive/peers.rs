@@ -1,0 +1,154 @@
+//! The peer transport and the peer port, on the Raft thread.
+
+use crate::configure::options::Options;
+use crate::running::StartError;
+use grpc::{
+    HttpConnection, HttpRequest, HttpResponse, Listener, Mailbox, NetPool, Server, Services, mailbox,
+};
+use node::{Input, View};
+use rafthttp::{Identity, Settings, ToPeers, Transport, lowest_release_with};
+use std::cell::RefCell;
+use std::num::NonZeroUsize;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use types::{MemberId, Version};
+use v3rpc::{Local, Member, ToNode};
+use vfs::Disk;
+
+/// How often a leader asks the others for their releases, as in etcd.
+const RELEASES_PAUSE: Duration = Duration::from_secs(4);
+/// The same before the cluster has a version.
+const UNSETTLED_PAUSE: Duration = Duration::from_millis(200);
+/// How long a change of who leads may go unnoticed.
+const LOOK_PAUSE: Duration = Duration::from_millis(250);
+
+thread_local! {
+    static TRANSPORT: RefCell<Option<Rc<Transport>>> = const { RefCell::new(None) };
+}
+
+/// The transport; only on the Raft thread.
+pub(crate) fn transport() -> Rc<Transport> {
+    TRANSPORT.with_borrow(Clone::clone).expect("it is there before anything is served")
+}
+
+/// The thread with everything about other members.
+pub(crate) struct Peers {
+    pub pool: NetPool,
+    pub orders: Mailbox<ToPeers>,
+}
+
+impl Peers {
+    /// Starts the thread, which knows `acquaintances` from the start on.
+    ///
+    /// # Errors
+    /// [`StartError::Net`].
+    pub fn start(
+        options: &Options,
+        member: &Arc<Member>,
+        disk: Arc<dyn Disk>,
+        acquaintances: Vec<(MemberId, Vec<String>)>,
+    ) -> Result<Self, StartError> {
+        let pool = NetPool::start(NonZeroUsize::MIN, "raft")?;
+        let (orders, mut received) = mailbox::<ToPeers>();
+        let settings = Settings {
+            identity: Identity {
+                own: member.id,
+                cluster: member.cluster,
+                peer_urls: options.advertise_peer_urls.clone(),
+            },
+            dialing: options.limits.dialing.clone(),
+            timeouts: options.peer_timeouts,
+            disk,
+            snapshot_dir: options.boot.data_dir.join("member").join("snap"),
+            stats: member.stats.peers.clone(),
+            acquaintances,
+        };
+        let member = member.clone();
+        pool.run_on(0, move || {
+            let queue = member.clone();
+            let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
+            let transport = Transport::new(settings, Box::new(deliver));
+            TRANSPORT.set(Some(transport.clone()));
+            unwind::spawn_local(v3rpc::usage::sample_fsyncs(member.clone()));
+            unwind::spawn_local(watch_releases(transport.clone(), member));
+            unwind::spawn_local(async move {
+                while let Some(batch) = received.next_batch().await {
+                    batch.into_iter().for_each(|order| transport.obey(order));
+                }
+            });
+        });
+        Ok(Self { pool, orders })
+    }
+
+    /// Answers other members on `listeners`; `local` is the thread's access to the member.
+    ///
+    /// # Errors
+    /// [`StartError::Net`].
+    pub fn serve(
+        &self,
+        listeners: Vec<Listener>,
+        limits: grpc::Limits,
+        local: fn() -> Rc<Local>,
+    ) -> Result<Server, StartError> {
+        Ok(self.pool.serve(listeners, limits, move |_| {
+            let mut services = Services::new();
+            services.http(move |request, connection| answer(request, connection, local()));
+            services
+        })?)
+    }
+}
+
+async fn answer(request: HttpRequest, connection: Rc<HttpConnection>, local: Rc<Local>) -> HttpResponse {
+    if rafthttp::serves(request.uri().path()) {
+        transport().answer(request, &connection).await
+    } else {
+        transport().limit_writes(&connection);
+        etcdhttp::handle_peer(request, &local).await
+    }
+}
+
+/// Asks the others for their releases as long as the cluster has no version, and later while this member leads.
+async fn watch_releases(transport: Rc<Transport>, member: Arc<Member>) {
+    let mut asked_at: Option<tokio::time::Instant> = None;
+    let mut is_settled = false;
+    loop {
+        tokio::time::sleep(if is_settled { LOOK_PAUSE } else { UNSETTLED_PAUSE / 10 }).await;
+        let Some(view) = member.view() else { continue };
+        is_settled = view.state.cluster.version().is_some_and(|version| version > Version::new(3, 0, 0));
+        let leads = view.leader == Some(member.id);
+        let pause = if is_settled { RELEASES_PAUSE } else { UNSETTLED_PAUSE };
+        let others = others(&view, member.id);
+        if others.is_empty() || (is_settled && !leads) {
+            asked_at = None;
+            continue;
+        }
+        if asked_at.is_some_and(|at| at.elapsed() < pause) {
+            continue;
+        }
+        drop(view);
+        let urls = others.iter().map(|(_, urls)| urls.clone()).collect();
+        let failed = |position: usize, error: &rafthttp::Error| {
+            // Until the cluster has a version, peers are expected to be missing and are polled often.
+            if is_settled {
+                let (id, urls) = &others[position];
+                let address = urls.last().map(|url| format!("{url}/version"));
+                tracing::warn!(address, "remote-member-id" = %id, %error, "failed to reach the peer URL");
+                tracing::warn!("remote-member-id" = %id, %error, "failed to get version");
+            }
+        };
+        let (lowest, is_complete) = lowest_release_with(transport.client(), urls, failed).await;
+        // Members that refuse ours, or cannot be reached from here, may reach us.
+        let lowest = lowest.or_else(|| transport.lowest_caller());
+        if let Some(lowest) = lowest {
+            member.proposer.push(ToNode::FromPeers(Input::Releases { lowest, is_complete }, None));
+        }
+        asked_at = Some(tokio::time::Instant::now());
+    }
+}
+
+/// The peer URLs of each other member.
+fn others(view: &View, own: MemberId) -> Vec<(MemberId, Vec<String>)> {
+    let others = view.state.cluster.members().filter(|member| member.id != own);
+    others.map(|member| (member.id, member.peer_urls.clone())).collect()
+}

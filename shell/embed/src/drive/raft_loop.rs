@@ -1,0 +1,415 @@
+//! The task that drives the member. It shares a thread with the peer sockets, and leaves fsyncs to the WAL thread (contract C12).
+
+use crate::drive::lifecycle::{NodeFactory, RunningNode};
+use crate::drive::peers::transport;
+use crate::drive::wal_thread::WalQueue;
+use crate::fail_points::{self, reach};
+use crate::report::apply_metrics::ApplyMetrics;
+use crate::report::changes::Changes;
+use crate::report::event_log;
+use crate::report::heartbeats::Heartbeats;
+use crate::report::node_log;
+use crate::running::Ended;
+use apply::Answer;
+use grpc::{Mailbox, Ticket};
+use membership::Cluster;
+use node::{Event, Failure, HistoryKept, Input, Output, Reply, SnapshotInstall, View};
+use rafthttp::ToPeers;
+use std::collections::HashMap;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+use tokio::time::Sleep;
+use types::RequestId;
+use v3rpc::{Member, ToNet, ToNode};
+
+/// What the thread tells whoever started it.
+#[derive(Debug)]
+pub(crate) enum Notice {
+    /// Clients may come.
+    Ready,
+    /// It has ended.
+    Ended(Ended),
+}
+
+/// What the thread works with, besides the member itself.
+pub(crate) struct Driver {
+    pub factory: NodeFactory,
+    pub member: Arc<Member>,
+    /// For a repair, which does not run on the Raft thread.
+    pub peers: Mailbox<ToPeers>,
+    pub mailboxes: Vec<Mailbox<ToNet>>,
+    pub notices: Sender<Notice>,
+    /// What compactions of the member's own keep.
+    pub history_kept: Option<HistoryKept>,
+}
+
+pub(crate) struct RaftLoop {
+    pub driver: Driver,
+    /// Who waits for a request, by its identity.
+    waiting: HashMap<RequestId, (usize, Ticket)>,
+    taken: Vec<ToNode>,
+    changes: Changes,
+    apply_metrics: ApplyMetrics,
+    heartbeats: Heartbeats,
+    /// The members as the transport knows them.
+    cluster: Option<Arc<Cluster>>,
+    wake_at: Option<u64>,
+    /// Net threads with watchers.
+    shows_views: Vec<bool>,
+    /// A view that these threads have not been sent yet: it goes with the replies, so that they are woken once.
+    unshown: Option<Arc<View>>,
+    /// The last snapshot from the leader.
+    install: SnapshotInstall,
+    /// A member that ends for a snapshot ignores inputs, so its successor is told again.
+    pub is_stopping: bool,
+    /// The last [`Input::Connections`].
+    pub connections: Vec<(types::MemberId, u64)>,
+    /// The corruption of this boot has been reported.
+    is_quarantined: bool,
+}
+
+/// How one life of the member ends.
+pub(crate) enum End {
+    /// For good.
+    Ended(Ended),
+    /// A snapshot takes its place.
+    Renewed,
+}
+
+impl RaftLoop {
+    pub fn new(driver: Driver, cluster: &Cluster) -> Self {
+        Self {
+            waiting: HashMap::new(),
+            taken: Vec::new(),
+            changes: Changes::new(driver.member.id, driver.member.cluster, cluster),
+            apply_metrics: ApplyMetrics::default(),
+            heartbeats: Heartbeats::default(),
+            cluster: None,
+            wake_at: None,
+            shows_views: vec![false; driver.mailboxes.len()],
+            unshown: None,
+            install: SnapshotInstall::default(),
+            is_stopping: false,
+            connections: Vec::new(),
+            is_quarantined: false,
+            driver,
+        }
+    }
+
+    /// Drops what belongs to a boot that has ended.
+    pub fn forget_boot(&mut self) {
+        // Whether they were done is not known here any more.
+        self.refuse_all(&Failure::LeaderChanged);
+        self.wake_at = None;
+        self.apply_metrics.renew();
+        self.is_quarantined = false;
+    }
+
+    /// Stops serving from a corrupt backend.
+    pub fn quarantine(&mut self, cause: &dyn std::fmt::Display) {
+        if !std::mem::replace(&mut self.is_quarantined, true) {
+            crate::drive::repair::log_corruption(cause);
+            self.unshown = None;
+            self.driver.member.quarantine();
+        }
+    }
+
+    /// Boots the member again on a received snapshot. It blocks, so it is not for the Raft thread.
+    pub fn install_snapshot(&mut self, running_node: RunningNode) -> Result<RunningNode, String> {
+        self.forget_boot();
+        node_log::snapshot_install(&self.install, "applying snapshot");
+        reach("raftAfterSaveSnap");
+        reach("raftBeforeApplySnap");
+        let snapshots_applied = &self.driver.member.stats.member.snapshots_in_progress;
+        snapshots_applied.set(1);
+        let began = Instant::now();
+        let renewed = self.driver.factory.renew(running_node.end(), &self.driver.member);
+        snapshots_applied.set(0);
+        let renewed = renewed?;
+        node_log::snapshot_install(&self.install, "applied snapshot");
+        if began.elapsed() >= self.driver.member.limits.request_timeout {
+            self.refuse_queued();
+        }
+        reach("raftAfterApplySnap");
+        reach("raftAfterWALRelease");
+        Ok(renewed)
+    }
+
+    /// Drives one boot of the member.
+    pub async fn run(&mut self, running_node: &mut RunningNode, wal: &WalQueue) -> Result<End, String> {
+        if self.is_stopping {
+            running_node.node.handle(Input::Stop);
+        }
+        let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
+        loop {
+            self.take_messages(running_node)?;
+            let mut began = Instant::now();
+            let mut polled_at = began;
+            while let Some(output) = running_node.node.poll_output(os::clock::monotonic_ns()) {
+                self.log_events(&mut running_node.node, began);
+                match output {
+                    Output::PerformLog(target) => {
+                        self.show_view();
+                        let is_alone = running_node.node.raft().progress().len() == 1;
+                        if wal.submit(target, is_alone) {
+                            // What queued meanwhile goes into the next batch.
+                            run_other_tasks().await;
+                            self.take_messages(running_node)?;
+                            began = Instant::now();
+                        }
+                    }
+                    Output::Backend(task) => running_node.backend.push(task),
+                    Output::Publish(view) => {
+                        self.changes.look(&view.state);
+                        let (member, now) = (&self.driver.member, Instant::now());
+                        self.apply_metrics.look(&view, now - began, &mut running_node.node, member);
+                        if let Some(feed) = &member.backup {
+                            feed.record(&running_node.node, os::clock::monotonic_ns(), os::clock::wall_ns());
+                        }
+                        began = now;
+                        self.publish(view);
+                    }
+                    Output::Replies(replies) => self.deliver(replies),
+                    Output::ReadsReady(ids) => self.let_read(ids),
+                    Output::Send(messages) => {
+                        fail_points::sends(&messages);
+                        let interval = Duration::from_nanos(self.driver.factory.config.timing.tick_ns);
+                        let stats = &self.driver.member.stats.member;
+                        self.heartbeats.look(&messages, Instant::now(), interval, stats);
+                        transport().obey(ToPeers::Send(messages));
+                        // The sockets are written before apply or a WAL write can delay them.
+                        run_other_tasks().await;
+                        // As in etcd also when there is nothing to save: a leader that sleeps there has to fall silent.
+                        reach("raftBeforeSave");
+                    }
+                    Output::SendSnapshot(snapshot) => transport().obey(ToPeers::Snapshot(snapshot)),
+                    Output::Note(note) => event_log::write(note, self.driver.history_kept),
+                    // The one who started the member may have gone away.
+                    Output::Ready => drop(self.driver.notices.send(Notice::Ready)),
+                    Output::WakeAt(at) => self.wake_at = Some(at),
+                    Output::Continue => {
+                        let (applier, shown) = (running_node.node.applier(), self.driver.member.view());
+                        if applier.is_amid_entry()
+                            || shown.is_some_and(|view| view.state.applied < applier.applied().0)
+                        {
+                            self.apply_metrics.paused(began.elapsed());
+                        }
+                        // Others have their turn between two parts of long work, and consensus its tick behind their messages.
+                        self.show_view();
+                        tokio::task::yield_now().await;
+                        self.take_messages(running_node)?;
+                        running_node.node.handle(Input::Wake);
+                        began = Instant::now();
+                    }
+                    Output::Restart => return Ok(End::Renewed),
+                    Output::Halt(reason) => return Err(reason),
+                    Output::Stopped => return Ok(End::Ended(Ended::Stopped)),
+                    Output::Removed => return Ok(End::Ended(Ended::Removed)),
+                }
+                if began > polled_at + BUSY_MAX {
+                    tokio::task::yield_now().await;
+                    self.take_messages(running_node)?;
+                    began = Instant::now();
+                    polled_at = began;
+                }
+            }
+            self.show_view();
+            self.log_events(&mut running_node.node, began);
+            self.sleep(timer.as_mut(), running_node.node.is_asking_for_reads()).await;
+        }
+    }
+
+    /// Logs what happened in the pass that `began` then.
+    fn log_events(&mut self, node: &mut node::Member, began: Instant) {
+        while let Some(event) = node.poll_event() {
+            if let Event::BackendCorrupt(cause) = &event {
+                self.quarantine(cause);
+                continue;
+            }
+            if let Event::SnapshotReceived(install) = event {
+                self.install = install;
+            }
+            node_log::write(event, began.elapsed(), &self.driver.member, &self.driver.factory.config);
+        }
+    }
+
+    fn publish(&mut self, view: Box<View>) {
+        let cluster = &view.state.cluster;
+        if self.cluster.as_ref().is_none_or(|known| !Arc::ptr_eq(known, cluster)) {
+            self.cluster = Some(cluster.clone());
+            transport().obey(ToPeers::Members(cluster.clone()));
+        }
+        // Watchers get every view, in order.
+        self.show_view();
+        fail_points::shows(&self.driver.member, &view);
+        let view = self.driver.member.publish(view);
+        reach("afterWritebackBuf");
+        self.unshown = Some(view).filter(|_| self.shows_views.contains(&true));
+    }
+
+    /// Sends a view that waits for replies to go with.
+    fn show_view(&mut self) {
+        if self.unshown.is_some() {
+            self.deliver(Vec::new());
+        }
+    }
+
+    /// Waits for a message, or until the time that the member asked for.
+    async fn sleep(&mut self, mut timer: Pin<&mut Sleep>, is_asking: bool) {
+        // A queue that is never empty must not keep the sockets waiting.
+        run_other_tasks().await;
+        let now = os::clock::monotonic_ns();
+        // That time may have come since the member last read the clock, and it will not ask again.
+        if self.wake_at.take_if(|at| *at <= now).is_some() {
+            return;
+        }
+        if let Some(at) = self.wake_at {
+            let deadline = tokio::time::Instant::now() + Duration::from_nanos(at - now);
+            // Setting a timer can cost system calls, and waking early is harmless.
+            if timer.is_elapsed() || deadline + TIMER_SLACK < timer.deadline() {
+                timer.as_mut().reset(deadline);
+            }
+        }
+        poll_fn(|cx| {
+            if self.wake_at.is_some() && timer.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(());
+            }
+            self.driver.member.proposer.poll_ready(cx, is_asking)
+        })
+        .await;
+    }
+
+    /// Hands over what waits in the queue.
+    fn take_messages(&mut self, running_node: &mut RunningNode) -> Result<(), String> {
+        let failure = self.take_inputs(Duration::ZERO, |input| running_node.node.handle(input));
+        // A writer that has met corruption fails too, but that is repaired.
+        failure.filter(|_| running_node.node.corruption().is_none()).map_or(Ok(()), Err)
+    }
+
+    /// Passes on the queue, after waiting up to `timeout` if it is empty. Returns the failure of another thread.
+    pub fn take_inputs(&mut self, timeout: Duration, mut handle: impl FnMut(Input)) -> Option<String> {
+        let Self { driver, waiting, taken, shows_views, is_stopping, connections, .. } = self;
+        driver.member.proposer.wait(Some(timeout), false, taken);
+        let mut failure = None;
+        for message in taken.drain(..) {
+            let input = match message {
+                ToNode::Propose { thread, ticket, id, data } => {
+                    waiting.insert(id, (thread, ticket));
+                    Input::Propose { id, data }
+                }
+                ToNode::Change { thread, ticket, id, change } => {
+                    waiting.insert(id, (thread, ticket));
+                    Input::ProposeChange { id, change }
+                }
+                ToNode::ReadIndex { thread, ticket, id } => {
+                    waiting.insert(id, (thread, ticket));
+                    Input::ReadIndex(id)
+                }
+                ToNode::ShowViews { thread, is_shown } => {
+                    shows_views[thread] = is_shown;
+                    if let Some(view) = driver.member.view().filter(|_| is_shown) {
+                        // A net thread is gone only when the member ends.
+                        let _ = driver.mailboxes[thread].push(ToNet::View(view));
+                    }
+                    continue;
+                }
+                ToNode::LeaseKeys { thread, ticket, id, lease } => {
+                    waiting.insert(id, (thread, ticket));
+                    Input::LeaseKeys { id, lease }
+                }
+                ToNode::Flush { thread, ticket, id } => {
+                    waiting.insert(id, (thread, ticket));
+                    Input::Flush(id)
+                }
+                ToNode::Defragment { thread, ticket, id } => {
+                    waiting.insert(id, (thread, ticket));
+                    Input::Defragment(id)
+                }
+                ToNode::FromPeers(input @ Input::LogPerformed(_), _) => {
+                    reach("raftAfterSave");
+                    reach("raftBeforeAdvance");
+                    input
+                }
+                ToNode::FromPeers(input, _taken) if fail_points::loses(&input) => continue,
+                ToNode::FromPeers(input, _taken) => input,
+                ToNode::TransferLeader(to) => Input::TransferLeader(to),
+                ToNode::Backend(event) => Input::Backend(event),
+                ToNode::BackendFailed(reason) => {
+                    failure.get_or_insert(reason);
+                    continue;
+                }
+                ToNode::Stop => {
+                    *is_stopping = true;
+                    Input::Stop
+                }
+            };
+            if let Input::Connections(peers) = &input {
+                connections.clone_from(peers);
+            }
+            handle(input);
+        }
+        failure
+    }
+
+    /// Completes waiting handlers: one batch and one wake-up for each net thread (contract C12).
+    fn deliver(&mut self, replies: Vec<Reply>) {
+        let view = self.unshown.take();
+        let first = |shows: &bool| view.clone().filter(|_| *shows).map(ToNet::View).into_iter().collect();
+        let mut batches: Vec<Vec<ToNet>> = self.shows_views.iter().map(first).collect();
+        for reply in replies {
+            // Requests of the member itself have nobody waiting.
+            if let Some((thread, ticket)) = self.waiting.remove(&reply.id) {
+                batches[thread].push(ToNet::Completed(ticket, reply.result));
+            }
+        }
+        for (mailbox, batch) in self.driver.mailboxes.iter().zip(batches) {
+            // A net thread is gone only when the member ends.
+            let _ = mailbox.push_batch(batch);
+        }
+    }
+
+    fn let_read(&mut self, ids: Vec<RequestId>) {
+        self.deliver(ids.into_iter().map(|id| Reply { id, result: Ok(Answer::default()) }).collect());
+    }
+
+    /// Refuses the changes in the queue: whoever has asked for them may have given up, and gone on to others.
+    fn refuse_queued(&mut self) {
+        let is_change = |message: &ToNode| matches!(message, ToNode::Propose { .. } | ToNode::Change { .. });
+        for message in self.driver.member.proposer.take_if(is_change) {
+            if let ToNode::Propose { thread, ticket, id, .. } | ToNode::Change { thread, ticket, id, .. } =
+                message
+            {
+                self.waiting.insert(id, (thread, ticket));
+            }
+        }
+        self.refuse_all(&Failure::LeaderChanged);
+    }
+
+    /// Tells everyone who still waits that there will be no answer, and why.
+    pub fn refuse_all(&mut self, why: &Failure) {
+        let ids: Vec<RequestId> = self.waiting.keys().copied().collect();
+        self.deliver(ids.into_iter().map(|id| Reply { id, result: Err(why.clone()) }).collect());
+    }
+}
+
+/// How long a backlog may keep the sockets from being polled.
+const BUSY_MAX: Duration = Duration::from_millis(5);
+/// Half the resolution of tokio's timers.
+const TIMER_SLACK: Duration = Duration::from_micros(500);
+
+/// Lets the tasks that are ready run first. Unlike tokio's `yield_now` it makes no system call to find more.
+async fn run_other_tasks() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}

@@ -1,0 +1,176 @@
+//! The thread that owns the member and does what would block Raft: WAL fsyncs, snapshot installs, repairs and the final close.
+//!
+//! It lends each boot of the member to the Raft thread, and performs its fsyncs until it gets it back.
+
+use crate::drive::lifecycle::{Opened, RunningNode};
+use crate::drive::raft_loop::{Driver, End, Notice, RaftLoop};
+use crate::drive::repair;
+use crate::running::Ended;
+use grpc::{Mailbox, NetPool, Received, mailbox};
+use node::{Failure, Input};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+use unwind::Scope;
+use v3rpc::{Member, ToNode};
+use vfs::{Disk, Effect};
+
+/// Above this the two thread hops of an fsync do not matter.
+const FAST_FSYNC: Duration = Duration::from_millis(2);
+
+/// Starts the thread, and its task on the thread of `raft`.
+pub(crate) fn spawn(driver: Driver, opened: Opened, raft: &NetPool) -> std::io::Result<JoinHandle<()>> {
+    let (loans, mut received) = mailbox::<Loan>();
+    raft.run_on(0, move || {
+        unwind::spawn_local(async move {
+            while let Some(loan) = received.next_batch().await.and_then(|mut loans| loans.pop()) {
+                loan.run().await;
+            }
+        });
+    });
+    unwind::spawn_thread("wal", move || {
+        let notices = driver.notices.clone();
+        let ended =
+            Scope::current().catch(|| supervise(driver, opened, &loans)).unwrap_or_else(Ended::Failed);
+        // Nobody listens any more if the process is exiting.
+        let _ = notices.send(Notice::Ended(ended));
+    })
+}
+
+fn supervise(driver: Driver, opened: Opened, loans: &Mailbox<Loan>) -> Ended {
+    let mut raft_loop;
+    let mut next = match opened {
+        Opened::Sound(booted) => {
+            let cluster = booted.member.applier().cluster().clone();
+            let begun = driver.factory.begin(*booted, &driver.member);
+            raft_loop = RaftLoop::new(driver, &cluster);
+            begun.map_err(|error| Ended::Failed(format!("cannot start a thread: {error}")))
+        }
+        Opened::Corrupt(carry_over, repair) => {
+            driver.member.quarantine();
+            raft_loop = RaftLoop::new(driver, &membership::Cluster::default());
+            repair::run(&mut raft_loop, repair, *carry_over)
+        }
+    };
+    let ended = loop {
+        let boot = match next {
+            Ok(node) => lend(Boot { raft_loop, node, end: None }, loans),
+            Err(ended) => break ended,
+        };
+        raft_loop = boot.raft_loop;
+        match boot.end {
+            Some(End::Renewed) => {
+                next = match boot.node.node.corruption().cloned() {
+                    Some(cause) => repair::replace(&mut raft_loop, boot.node, cause.into()),
+                    None => raft_loop.install_snapshot(boot.node).map_err(Ended::Failed),
+                }
+            }
+            Some(End::Ended(ended)) => {
+                crate::bootstrap::fence::write_if_lost(&boot.node.node, &ended, &raft_loop.driver.factory);
+                break ended;
+            }
+            None => {
+                let panic = Scope::current().failure();
+                break Ended::Failed(panic.unwrap_or_else(|| "the Raft thread has exited".into()));
+            }
+        }
+    };
+    raft_loop.refuse_all(&Failure::Stopped);
+    ended
+}
+
+/// Has the Raft thread run `boot` to its end.
+fn lend(boot: Boot, loans: &Mailbox<Loan>) -> Boot {
+    let Driver { member, factory, .. } = &boot.raft_loop.driver;
+    let disk = Arc::new(WalDisk { disk: factory.disk.clone(), member: member.clone(), is_fast: true.into() });
+    let (jobs, mut received) = mailbox();
+    // If that thread is gone the loan is dropped, which returns it.
+    drop(loans.push(Loan { boot: Some(Box::new(boot)), queue: WalQueue { jobs, disk: disk.clone() } }));
+    loop {
+        let Received::Batch(jobs) = received.wait(None) else { unreachable!("a loan is always returned") };
+        for job in jobs {
+            match job {
+                Job::Perform(effect) => disk.perform(effect),
+                Job::TakeBack(boot) => return *boot,
+            }
+        }
+    }
+}
+
+/// A member from one boot to its `end`.
+struct Boot {
+    raft_loop: RaftLoop,
+    node: RunningNode,
+    end: Option<End>,
+}
+
+enum Job {
+    Perform(Effect),
+    TakeBack(Box<Boot>),
+}
+
+/// Returns the member to the WAL thread when dropped, also if the Raft thread is stopped.
+struct Loan {
+    boot: Option<Box<Boot>>,
+    queue: WalQueue,
+}
+
+impl Loan {
+    async fn run(mut self) {
+        let Some(Boot { raft_loop, node, end }) = self.boot.as_deref_mut() else { return };
+        let (scope, mut run) = (Scope::current(), pin!(raft_loop.run(node, &self.queue)));
+        // Caught here, so that a panic is on record before the member is returned.
+        let result = poll_fn(|cx| {
+            scope.catch(|| run.as_mut().poll(cx)).unwrap_or_else(|panic| Poll::Ready(Err(panic)))
+        });
+        *end = Some(result.await.unwrap_or_else(|reason| End::Ended(Ended::Failed(reason))));
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        // It fails only after a panic of the WAL thread.
+        drop(self.boot.take().map(|boot| self.queue.jobs.push(Job::TakeBack(boot))));
+    }
+}
+
+/// The Raft thread's access to the disk.
+pub(crate) struct WalQueue {
+    jobs: Mailbox<Job>,
+    disk: Arc<WalDisk>,
+}
+
+impl WalQueue {
+    /// Has `effect` performed, and its result queued for the member. Returns whether that has happened already: a member
+    /// that `is_alone` has no heartbeats to delay, and fsyncs inline while its disk is fast.
+    pub fn submit(&self, effect: Effect, is_alone: bool) -> bool {
+        let is_inline = is_alone && self.disk.is_fast.load(Ordering::Relaxed);
+        if is_inline {
+            self.disk.perform(effect);
+        } else {
+            drop(self.jobs.push(Job::Perform(effect)));
+        }
+        is_inline
+    }
+}
+
+struct WalDisk {
+    disk: Arc<dyn Disk>,
+    member: Arc<Member>,
+    is_fast: AtomicBool,
+}
+
+impl WalDisk {
+    fn perform(&self, effect: Effect) {
+        let began = Instant::now();
+        let result = effect.perform(&*self.disk);
+        // It holds the file open, and with it a lock that the job may take again.
+        drop(effect);
+        self.is_fast.store(began.elapsed() < FAST_FSYNC, Ordering::Relaxed);
+        self.member.proposer.push(ToNode::FromPeers(Input::LogPerformed(result), None));
+    }
+}

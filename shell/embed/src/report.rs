@@ -1,0 +1,11 @@
+//! Server log lines and metrics for what core reports.
+
+pub(crate) mod apply_metrics;
+pub(crate) mod auth_log;
+pub(crate) mod backend_log;
+pub(crate) mod changes;
+pub(crate) mod event_log;
+pub(crate) mod heartbeats;
+pub(crate) mod maintenance_log;
+pub(crate) mod node_log;
+pub(crate) mod startup_log;

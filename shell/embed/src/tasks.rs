@@ -1,0 +1,6 @@
+//! Background work beside the member.
+
+pub(crate) mod backup;
+pub(crate) mod corruption;
+pub(crate) mod defragment;
+pub(crate) mod v2_tasks;
