@@ -57,10 +57,11 @@ impl Data {
         &self.file
     }
 
-    /// Hands the encoded `mvccpb.KeyValue` of the put at `revision` to `use_value`.
+    /// Hands the encoded `mvccpb.KeyValue` of the put at `revision` to `use_value`, verified if it comes from the file.
     ///
     /// # Errors
     /// [`Error::MissingRevision`] if there is none: the caller took the revision from the index, so it must exist.
+    /// [`bolt::Error::Corrupt`] if it fails verification.
     pub fn with_value<R>(&self, revision: Revision, use_value: impl FnOnce(&[u8]) -> R) -> Result<R> {
         for segment in self.segments.iter().rev() {
             if let Some(value) = segment.get(revision) {
@@ -79,30 +80,53 @@ impl Data {
     /// # Errors
     /// As [`Data::with_value`]; nothing is handed over behind the first one.
     pub fn with_each(&self, revisions: &[Revision], mut use_value: impl FnMut(&[u8])) -> Result<()> {
-        if revisions.len() < MANY {
-            return revisions.iter().try_for_each(|revision| self.with_value(*revision, &mut use_value));
+        let first_buffered = (revisions.len() >= MANY).then(|| self.first_buffered()).flatten();
+        let is_buffered = |revision: &Revision| first_buffered.is_some_and(|first| *revision >= first);
+        // Buffered records are not looked up in the file, where a miss verifies every page on its path.
+        for run in revisions.chunk_by(|one, next| is_buffered(one) == is_buffered(next)) {
+            if run.len() < MANY || is_buffered(&run[0]) {
+                run.iter().try_for_each(|revision| self.with_value(*revision, &mut use_value))?;
+            } else {
+                self.with_each_stored(run, &mut use_value)?;
+            }
         }
+        Ok(())
+    }
+
+    fn with_each_stored(&self, revisions: &[Revision], mut use_value: impl FnMut(&[u8])) -> Result<()> {
         let keys: Vec<_> = revisions.iter().map(|revision| revision.to_key()).collect();
         let mut result = Ok(());
         self.key_bucket()?.get_each(&keys, |place, value| match value {
             _ if result.is_err() => {}
             Some(value) => use_value(value),
-            // It is in a buffer, or nowhere.
-            None => result = self.with_value(revisions[place], &mut use_value),
+            None => result = Err(self.missing(revisions[place])),
         })?;
         result
     }
 
-    /// A copy of the encoded `mvccpb.KeyValue` of the put at `revision`; errors as [`Data::with_value`]. Its checksum is
-    /// verified, because apply compares such values and stores them again.
+    /// A copy of the encoded `mvccpb.KeyValue` of the put at `revision`; errors as [`Data::with_value`].
     pub fn value(&self, revision: Revision) -> Result<Bytes> {
         for segment in self.segments.iter().rev() {
             if let Some(value) = segment.get(revision) {
                 return Ok(value);
             }
         }
-        let value = self.key_bucket()?.get_verified(&revision.to_key())?;
+        let value = self.key_bucket()?.get(&revision.to_key())?;
         value.as_deref().map(Bytes::copy_from_slice).ok_or_else(|| self.missing(revision))
+    }
+
+    /// The length of the record at `revision`, which is neither read nor verified. For estimates, and for a length that is
+    /// checked when the record is read.
+    ///
+    /// # Errors
+    /// As [`Data::with_value`].
+    pub fn unverified_len(&self, revision: Revision) -> Result<usize> {
+        match self.segments.iter().rev().find_map(|segment| segment.get(revision)) {
+            Some(value) => Ok(value.len()),
+            None => {
+                self.key_bucket()?.unverified_len(&revision.to_key())?.ok_or_else(|| self.missing(revision))
+            }
+        }
     }
 
     /// Marks the file as corrupt ([`bolt::Root::corruption`]) because of the record at `revision`.
@@ -130,7 +154,7 @@ impl Data {
     }
 
     fn visit_from(&self, from: Revision, visit: &mut Visit<'_>) -> Result<Option<Revision>> {
-        let in_segments = self.segments.iter().find_map(|segment| segment.first_revision());
+        let in_segments = self.first_buffered();
         if in_segments.is_none_or(|first| from < first) {
             let bucket = self.key_bucket()?;
             let mut cursor = bucket.cursor(&from.to_key());
@@ -155,6 +179,10 @@ impl Data {
             }
         }
         Ok(None)
+    }
+
+    fn first_buffered(&self) -> Option<Revision> {
+        self.segments.iter().find_map(|segment| segment.first_revision())
     }
 
     fn key_bucket(&self) -> Result<bolt::Bucket<'_>> {

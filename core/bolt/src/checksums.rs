@@ -1,6 +1,9 @@
 //! The checksums of the live pages of one committed state, in memory.
 
+pub(crate) mod records;
+
 use crate::format::PageId;
+use records::RecordChecksums;
 use std::sync::Arc;
 
 /// Checksums in a block. With the block's own checksum they fill 4 KiB of the checksum file.
@@ -20,6 +23,8 @@ pub(crate) fn checksum(page: &[u8]) -> u32 {
 pub(crate) struct Checksums {
     blocks: Vec<Arc<Block>>,
     digest: u64,
+    /// Not stored, and not part of the digest. A lookup that finds none here verifies whole pages.
+    pub records: RecordChecksums,
 }
 
 impl Checksums {
@@ -34,6 +39,7 @@ impl Checksums {
         Self {
             blocks: entries.chunks(BLOCK_ENTRIES).map(block).collect(),
             digest: terms.fold(0, u64::wrapping_add),
+            records: RecordChecksums::default(),
         }
     }
 

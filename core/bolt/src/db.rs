@@ -2,6 +2,7 @@
 
 use crate::batch::{Batch, BucketBatch};
 use crate::checksum_file::{ChecksumFile, Stored};
+use crate::checksums::records::{Salt, WrittenLeaves};
 use crate::checksums::{Checksums, NOT_LIVE, checksum};
 use crate::error::{Error, Result};
 use crate::format::{
@@ -222,7 +223,7 @@ impl Db {
             let list = meta.freelist.map(|id| StoredFreelist::read(&state.pages, id, &used)).transpose()?;
             Ok((state, list.map(|list| (list.first, list.page_count))))
         };
-        let (walked, found) = (walk.await, used.checksums());
+        let (walked, found) = (walk.await, used.take_checksums());
         let ((mut state, stored_freelist), rebuild, checksum_file) = match how {
             Checksummed::No | Checksummed::InMemory => (walked?, None, None),
             Checksummed::InFile(disk, path) => {
@@ -453,16 +454,19 @@ impl Db {
             space: &mut self.space,
             fill_percent: Batch::FILL_PERCENT_DEFAULT,
             runs: Vec::new(),
+            salt: None,
+            leaves: WrittenLeaves::default(),
         };
         let mut updated = BTreeMap::new();
         for (name, batch) in changed {
             let bucket = base.buckets.get(&name).cloned().unwrap_or_default();
             output.fill_percent = batch.fill_percent;
+            output.salt = base.pages.checksums.is_some().then(|| Salt::of_bucket(&name));
             updated.insert(name, update_bucket(&base.pages, &bucket, batch.changes(), &mut output)?);
         }
-        output.fill_percent = Batch::FILL_PERCENT_DEFAULT;
+        (output.fill_percent, output.salt) = (Batch::FILL_PERCENT_DEFAULT, None);
         let root = update_root_tree(&base.pages, base.meta.root, &descriptors(updated.iter()), &mut output)?;
-        let mut runs = output.runs;
+        let Output { mut runs, leaves, .. } = output;
         runs.sort_by_key(|run| run.first);
 
         let mut buckets = base.buckets.clone();
@@ -471,6 +475,7 @@ impl Db {
         let mut checksums = base.pages.checksums.clone();
         if let Some(table) = &mut checksums {
             self.space.freed_by(txid).for_each(|id| table.set(id, NOT_LIVE));
+            table.records.update(self.space.freed_by(txid), leaves);
             for run in &runs {
                 for (id, page) in (run.first.0..).zip(run.bytes.chunks(meta.page_size as usize)) {
                     table.set(PageId(id), checksum(page));

@@ -1,5 +1,6 @@
 //! The walk that opening a file makes, cut into subtrees for the job's workers (contract C22).
 
+use crate::checksums::records::Salt;
 use crate::db::Visit;
 use crate::error::Result;
 use crate::format::MAX_DEPTH;
@@ -49,18 +50,19 @@ pub(crate) async fn load_bucket<L: Loader>(
     used: &PageSet,
     loader: &mut L,
 ) -> Result<()> {
+    let salt = Salt::of_bucket(name);
     if root.kind() == Kind::Leaf {
         let walk = TreeWalk::new(pages, root, Content::Pairs, Separators::NotAbove);
         if loader.is_parted(name) {
             let mut part = L::Part::default();
-            walk.for_each(used, |key, value| L::extract(&mut part, key, value))?;
+            walk.for_each(used, salt, |key, value| L::extract(&mut part, key, value))?;
             loader.append(part);
         } else {
-            walk.for_each(used, |key, value| loader.visit(name, key, value))?;
+            walk.for_each(used, salt, |key, value| loader.visit(name, key, value))?;
         }
         return Ok(());
     }
-    let mut top = Top { pages, used, branches: Vec::new() };
+    let mut top = Top { pages, used, salt, branches: Vec::new() };
     let subtrees = top.cut(root)?;
     for (number, round) in subtrees.chunks(PART_SUBTREES * ROUND_PARTS * cx.workers().count()).enumerate() {
         if number > 0 {
@@ -85,6 +87,7 @@ pub(crate) async fn load_bucket<L: Loader>(
 struct Top<'a> {
     pages: &'a Pages,
     used: &'a PageSet,
+    salt: Salt,
     branches: Vec<NodePage<'a>>,
 }
 
@@ -149,7 +152,7 @@ impl<'a> Top<'a> {
         for subtree in subtrees {
             let walk =
                 TreeWalk::new(self.pages, self.root_of(subtree)?, Content::Pairs, Separators::NotAbove);
-            let last_key = walk.at_depth(subtree.depth).for_each(self.used, &mut visit)?;
+            let last_key = walk.at_depth(subtree.depth).for_each(self.used, self.salt, &mut visit)?;
             if let Some((branch, index)) = subtree.end
                 && self.branches[branch].key(index)? <= last_key.as_slice()
             {

@@ -4,6 +4,9 @@
 //! little but wait for memory. Here several go down the tree together, and memory fetches for all of them what the next
 //! step needs. What is unusual is left to [`Bucket::get`], which also says what is wrong with a page.
 
+#[cfg(test)]
+mod corruption_test;
+
 use crate::error::Result;
 use crate::format::{
     ELEMENT_LEN, FIRST_DATA_PAGE, FLAG_BRANCH, FLAG_LEAF, MAX_DEPTH, PAGE_HEADER_LEN, PageHeader, PageId,
@@ -16,12 +19,14 @@ use vfs::Page;
 
 /// Lookups that go down together.
 const TOGETHER: usize = 16;
-/// So much of a record is fetched ahead. Behind it the processor sees by itself what is read.
-const RECORD_BYTES: usize = 256;
+/// At most so much of a record is prefetched. Beyond it the CPU's own prefetcher takes over.
+const RECORD_BYTES: usize = 512;
+/// A record is not aligned, so its end may reach into one more line.
+const CACHE_LINE_BYTES: usize = 64;
 
 impl<'a> Bucket<'a> {
     /// Hands the value of each of `keys` to `use_value`, in their order and with the place in `keys`; `None` if it is
-    /// missing. Faster than [`Bucket::get`] for each.
+    /// missing. Faster than [`Bucket::get`] for each, and verified likewise.
     ///
     /// # Errors
     /// As [`Bucket::get`].
@@ -31,12 +36,25 @@ impl<'a> Bucket<'a> {
         mut use_value: impl FnMut(usize, Option<&[u8]>),
     ) -> Result<()> {
         self.pages().ensure_sound()?;
+        let (table, salt) = (self.pages().checksums.as_ref(), self.salt());
         for (some, first) in keys.chunks(TOGETHER).zip((0..).step_by(TOGETHER)) {
             let leaves = self.leaves(some);
-            for ((key, leaf), place) in some.iter().map(AsRef::as_ref).zip(leaves).zip(first..) {
-                match leaf.value(key) {
-                    Some(value) => use_value(place, Some(value)),
-                    None => use_value(place, self.get(key)?.as_deref()),
+            // In a loop of their own, the cache misses of these overlap.
+            let guessed = leaves.each_ref().map(|leaf| table?.records.get(leaf.id, leaf.guess));
+            for (number, key) in some.iter().map(AsRef::as_ref).enumerate() {
+                let leaf = &leaves[number];
+                let is_intact = |(index, record): &(usize, &[u8])| {
+                    let Some(table) = table else { return true };
+                    let expected = if *index == leaf.guess {
+                        guessed[number]
+                    } else {
+                        table.records.get(leaf.id, *index)
+                    };
+                    expected == Some(salt.checksum(record, key.len()))
+                };
+                match leaf.record(key).filter(is_intact) {
+                    Some((_, record)) => use_value(first + number, Some(&record[key.len()..])),
+                    None => use_value(first + number, self.get(key)?.as_deref()),
                 }
             }
         }
@@ -58,7 +76,9 @@ impl<'a> Bucket<'a> {
             }
             for node in &nodes {
                 if let Some(key) = node.key_range(node.guess) {
-                    node.prefetch(pages, key.start, if node.is_leaf { RECORD_BYTES } else { key.len() });
+                    let len =
+                        key.len() + node.value_len(node.guess).map_or(0, |len| len + CACHE_LINE_BYTES - 1);
+                    node.prefetch(pages, key.start, len.min(RECORD_BYTES));
                 }
             }
             if nodes.iter().all(|node| node.is_leaf) {
@@ -161,6 +181,10 @@ impl<'a> Node<'a> {
         Some(start..start + (words >> 32) as u32 as usize)
     }
 
+    fn value_len(&self, index: usize) -> Option<usize> {
+        self.element(index).filter(|_| self.is_leaf).map(|element| (element >> 96) as usize)
+    }
+
     /// The last element whose key is not above `key`, or the first one if all are; and between which keys its page lies.
     fn floor(&self, key: &[u8]) -> Option<(usize, Spread)> {
         let (mut low, mut high, mut spread) = (0, self.count, self.spread);
@@ -191,14 +215,15 @@ impl<'a> Node<'a> {
         Some(Self::at(pages, PageId((self.element(index)? >> 64) as u64), spread))
     }
 
-    /// The value of `key`, if this is a leaf that has it.
-    fn value(&self, key: &[u8]) -> Option<&'a [u8]> {
+    /// The index of `key`, and the key followed by its value, if this is a leaf that has it.
+    fn record(&self, key: &[u8]) -> Option<(usize, &'a [u8])> {
         let is_at = |index| self.key_range(index).is_some_and(|range| self.bytes.get(range) == Some(key));
         let index = if is_at(self.guess) { self.guess } else { self.floor(key)?.0 };
         let element = self.element(index).filter(|_| self.is_leaf && is_at(index))?;
-        let start = self.key_range(index)?.end;
+        let Range { start, end } = self.key_range(index)?;
+        let record = self.bytes.get(start..end + self.value_len(index)?)?;
         // Flags tell of a bucket in a bucket.
-        self.bytes.get(start..start + (element >> 96) as usize).filter(|_| element as u32 == 0)
+        (element as u32 == 0).then_some((index, record))
     }
 
     /// Has memory fetch `len` bytes at `start`, or what there is of them.

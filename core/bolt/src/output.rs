@@ -1,5 +1,6 @@
 //! New pages: where a sequence of elements is cut, and how it becomes bytes.
 
+use crate::checksums::records::{Salt, WrittenLeaves};
 use crate::format::{
     BUCKET_HEADER_LEN, ELEMENT_LEN, FLAG_BRANCH, FLAG_LEAF, PAGE_HEADER_LEN, PageHeader, PageId, TxId,
 };
@@ -28,6 +29,9 @@ pub(crate) struct Output<'s> {
     /// How full a page is left when it is split, in percent.
     pub fill_percent: u32,
     pub runs: Vec<Run>,
+    /// Of the bucket being written; `None` for the root tree, and in a file without checksums.
+    pub salt: Option<Salt>,
+    pub leaves: WrittenLeaves,
 }
 
 impl Output<'_> {
@@ -54,6 +58,16 @@ impl Output<'_> {
         let len = leaf_len(elements);
         let (header, bytes) = self.page(len, FLAG_LEAF, elements.len());
         encode_leaf(bytes, header, elements);
+        if let (Some(salt), Some(run)) = (self.salt, self.runs.last()) {
+            let records_len = len - PAGE_HEADER_LEN - elements.len() * ELEMENT_LEN;
+            let mut records = &run.bytes[run.bytes.len() - records_len..];
+            let sums = elements.iter().map(|LeafElement { key, value, .. }| {
+                let record;
+                (record, records) = records.split_at(key.len() + value.len());
+                salt.checksum(record, key.len())
+            });
+            self.leaves.add(header.id, sums);
+        }
         self.end_page();
         BranchElement { key: elements.first().map_or(&[], |element| element.key), page: header.id }
     }
@@ -212,8 +226,15 @@ mod tests {
         let elements: Vec<_> = elements.into_iter().map(|(key, page)| BranchElement { key, page }).collect();
         let mut space = Space::new(&PageSet::new(PageId(0)), PageId(9));
         assert_eq!(space.allocate(TxId(2), 7), PageId(2));
-        let mut output =
-            Output { page_size: 4096, txid: TxId(2), space: &mut space, fill_percent: 50, runs: Vec::new() };
+        let mut output = Output {
+            page_size: 4096,
+            txid: TxId(2),
+            space: &mut space,
+            fill_percent: 50,
+            runs: Vec::new(),
+            salt: None,
+            leaves: WrittenLeaves::default(),
+        };
         let above = output.branches(&elements);
         assert_eq!((above.len(), above[0].key, above[0].page), (1, &b"k00"[..], PageId(9)));
         let [run] = &output.runs[..] else { panic!("one run") };

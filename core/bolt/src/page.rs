@@ -1,5 +1,6 @@
 //! Branch and leaf pages as they lie in the file, checked as they are read.
 
+use crate::checksums::records::Salt;
 use crate::checksums::{Checksums, checksum};
 use crate::error::{Error, Result};
 use crate::format::{
@@ -246,6 +247,12 @@ impl<'a> NodePage<'a> {
             Some(_) if self.id != PageId(0) => Err(self.corrupt("a branch refers to this free page")),
             _ => Ok(()),
         }
+    }
+
+    /// The checksum of the key and value of element `index` of a leaf; `None` if there is no such element.
+    pub fn record_checksum(&self, index: usize, salt: Salt) -> Option<u32> {
+        let (_, key, value) = self.raw_leaf(index)?;
+        Some(salt.checksum(self.bytes.get(value.start - key.len()..value.end)?, key.len()))
     }
 
     /// The key of element `index`.

@@ -1,5 +1,6 @@
 //! A committed state of a file, for readers.
 
+use crate::checksums::records::Salt;
 use crate::cursor::Cursor;
 use crate::error::{Error, Result};
 use crate::format::{
@@ -67,7 +68,8 @@ pub struct Report {
 }
 
 impl Root {
-    /// Opens a file for reading only, with a shared lock: for tools. Reads the metas and the root tree.
+    /// Opens a file for reading only, with a shared lock: for tools. Reads the metas and the root tree. No read of
+    /// the result verifies checksums; see [`Root::verified`].
     ///
     /// # Errors
     /// [`Error::Disk`], also with [`vfs::ErrorKind::Locked`] while a writer has the file; [`Error::NotBolt`];
@@ -122,7 +124,8 @@ impl Root {
 
     /// The bucket `name`, if it exists.
     pub fn bucket(&self, name: &[u8]) -> Option<Bucket<'_>> {
-        Some(Bucket { pages: &self.state.pages, root: self.state.buckets.get(name)? })
+        let (name, root) = self.state.buckets.get_key_value(name)?;
+        Some(Bucket { pages: &self.state.pages, name, root })
     }
 
     /// A file with this state, to be read in pieces (contract C8).
@@ -256,31 +259,50 @@ impl Default for BucketRoot {
 #[derive(Clone, Copy)]
 pub struct Bucket<'a> {
     pages: &'a Pages,
+    name: &'a [u8],
     root: &'a BucketRoot,
 }
 
 impl<'a> Bucket<'a> {
-    /// Returns the value of `key`, `None` if it is missing.
+    /// Returns the value of `key`, `None` if it is missing. In a file with checksums, either result is verified.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] if a page on the way breaks the format.
+    /// [`Error::Corrupt`] if a page on the way breaks the format, or corruption could have changed the result.
     pub fn get(&self, key: &[u8]) -> Result<Option<Value<'a>>> {
+        let Some(table) = &self.pages.checksums else { return self.find(key, |_| Ok(())) };
         let leaf = self.leaf(key, |_| Ok(()))?;
-        leaf.search(key)?.ok().map(|index| leaf.into_value(index)).transpose()
+        // An intact record of this key, in a live leaf of this bucket, is the right one whichever branches led to it.
+        if let Ok(index) = leaf.search(key)?
+            && let Some(expected) = table.records.get(leaf.id(), index)
+            && leaf.record_checksum(index, self.salt()) == Some(expected)
+        {
+            return leaf.into_value(index).map(Some);
+        }
+        // Only the whole path proves that a key is missing, or names the corrupt page.
+        self.find(key, NodePage::verify)
     }
 
-    /// As [`Bucket::get`], for a value that is stored again or decides a write: verifies the checksum of its leaf.
+    /// The same as [`Bucket::get`].
     ///
     /// # Errors
     /// [`Error::Corrupt`].
     pub fn get_verified(&self, key: &[u8]) -> Result<Option<Value<'a>>> {
-        let leaf = self.leaf(key, |_| Ok(()))?;
-        leaf.verify()?;
-        match leaf.search(key)? {
-            Ok(index) => leaf.into_value(index).map(Some),
-            // A corrupt branch may have led to the wrong leaf.
-            Err(_) => self.leaf(key, NodePage::verify).map(|_| None),
-        }
+        self.get(key)
+    }
+
+    /// The length of the value of `key`, without reading the value and therefore without verification: for planning a read
+    /// that then checks it.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if a page on the way breaks the format.
+    pub fn unverified_len(&self, key: &[u8]) -> Result<Option<usize>> {
+        Ok(self.find(key, |_| Ok(()))?.map(|value| value.len()))
+    }
+
+    /// The value of `key`. `check` sees each page on the way.
+    fn find(&self, key: &[u8], check: impl Fn(&NodePage<'a>) -> Result<()>) -> Result<Option<Value<'a>>> {
+        let leaf = self.leaf(key, check)?;
+        leaf.search(key)?.ok().map(|index| leaf.into_value(index)).transpose()
     }
 
     /// The leaf where `key` belongs. `check` sees each page on the way.
@@ -305,6 +327,10 @@ impl<'a> Bucket<'a> {
     pub(crate) fn root_page(&self) -> Result<NodePage<'a>> {
         self.pages.ensure_sound()?;
         self.root.page(self.pages)
+    }
+
+    pub(crate) fn salt(&self) -> Salt {
+        Salt::of_bucket(self.name)
     }
 
     pub(crate) fn pages(&self) -> &'a Pages {

@@ -149,13 +149,28 @@ pub fn verify(
     let seen = PageSet::with_checksums(meta.high_water);
     let walked = State::load(file.clone(), meta, &metas, &seen)
         .and_then(|state| walk(&state, &seen, visit, progress).map(|()| state));
-    let found = seen.checksums();
+    let found = seen.take_checksums();
     let (mut state, _) =
         Expected { file: &*file, meta, metas: &metas, stored: Some(stored) }.check(walked, &found)?;
     let pages = 2 + (0..meta.high_water.0).filter(|id| found.is_live(PageId(*id))).count() as u64;
     state.pages.checksums = Some(found);
     let root = Root::new(state);
     Ok(Verified { root, pages, has_checksums: metas.digest().is_some(), invalid_meta: metas.invalid() })
+}
+
+impl Root {
+    /// For a file from [`Root::open_read_only`]: if it is sealed, verifies all of it as [`verify`] does, and returns a root
+    /// whose reads verify too. A file that another program wrote last is returned as it is.
+    ///
+    /// # Errors
+    /// As [`verify`].
+    pub fn verified(self, disk: &dyn Disk, checksums: Option<&Path>) -> Result<Self> {
+        let pages = &self.state().pages;
+        if !pages.is_sealed {
+            return Ok(self);
+        }
+        Ok(verify(disk, &pages.path, checksums, &mut |_, _, _| {}, &mut |_, _| {})?.root)
+    }
 }
 
 fn walk(

@@ -1,5 +1,6 @@
 //! Every page of a tree once, checked.
 
+use crate::checksums::records::{Salt, WalkedLeaves};
 use crate::checksums::{Checksums, NOT_LIVE, checksum};
 use crate::error::Result;
 use crate::format::{MAX_DEPTH, PageId};
@@ -12,6 +13,7 @@ pub(crate) struct PageSet {
     high_water: PageId,
     /// By page; empty if the walk computes none.
     checksums: Vec<AtomicU32>,
+    leaves: WalkedLeaves,
 }
 
 impl PageSet {
@@ -21,13 +23,14 @@ impl PageSet {
             words: (0..high_water.0.div_ceil(64)).map(|_| AtomicU64::new(0)).collect(),
             high_water,
             checksums: Vec::new(),
+            leaves: WalkedLeaves::default(),
         }
     }
 
     /// As [`PageSet::new`], for a walk that computes checksums.
     pub fn with_checksums(high_water: PageId) -> Self {
         let checksums = (0..high_water.0).map(|_| AtomicU32::new(NOT_LIVE)).collect();
-        Self { checksums, ..Self::new(high_water) }
+        Self { checksums, leaves: WalkedLeaves::new(high_water), ..Self::new(high_water) }
     }
 
     /// As [`PageSet::insert`], for pages whose content is `bytes`.
@@ -40,10 +43,12 @@ impl PageSet {
         self.insert(first, count)
     }
 
-    /// The checksums of the pages read so far.
-    pub fn checksums(&self) -> Checksums {
+    /// The checksums of the pages read so far, at the end of a walk.
+    pub fn take_checksums(&self) -> Checksums {
         let entries: Vec<_> = self.checksums.iter().map(|entry| entry.load(Ordering::Relaxed)).collect();
-        Checksums::from_entries(&entries)
+        let mut table = Checksums::from_entries(&entries);
+        table.records = self.leaves.take();
+        table
     }
 
     /// Adds `count` pages from `first`; returns whether all of them were missing and within the set's bound.
@@ -139,10 +144,19 @@ impl<'a> TreeWalk<'a> {
         Self { depth, ..self }
     }
 
-    /// Visits all key-values; returns the last key.
-    pub fn for_each(mut self, seen: &PageSet, mut visit: impl FnMut(&[u8], &[u8])) -> Result<Vec<u8>> {
+    /// Visits all key-values, and gives their checksums to `seen`; returns the last key.
+    pub fn for_each(
+        mut self,
+        seen: &PageSet,
+        salt: Salt,
+        mut visit: impl FnMut(&[u8], &[u8]),
+    ) -> Result<Vec<u8>> {
         while let Some(leaf) = self.next_leaf(seen)? {
             self.prefetch();
+            if leaf.id() != PageId(0) {
+                let sums = (0..leaf.count()).map_while(|index| leaf.record_checksum(index, salt));
+                seen.leaves.add(leaf.id(), sums);
+            }
             for index in 0..leaf.count() {
                 let (key, value) = leaf.pair(index)?;
                 visit(key, value);

@@ -212,12 +212,12 @@ impl Place {
         Revision::new(self.main, i64::from(self.sub))
     }
 
-    /// Notes the length of the record, unless the index has told it.
+    /// Notes the length of the record, unless the index has told it. [`Unread::read_piece`] checks it.
     pub fn measure(&mut self, data: &Data) -> Result<()> {
         if self.len > 0 {
             return Ok(());
         }
-        let len = data.with_value(self.revision(), <[u8]>::len)?;
+        let len = data.unverified_len(self.revision())?;
         self.len = u32::try_from(len)
             .map_err(|_| Error::bad_record(data, self.revision(), format!("it has {len} bytes")))?;
         Ok(())
@@ -266,8 +266,6 @@ impl Unread {
         }
         view.data.with_each(&revisions, |value| pairs.push_stored(value))?;
         if pairs.len() - before != len {
-            // A verified read names the page.
-            revisions.iter().try_for_each(|revision| view.data.value(*revision).map(drop))?;
             return Err(Error::bad_record(&view.data, revisions[0], "its length has changed".to_owned()));
         }
         self.places.drain(..revisions.len());

@@ -148,7 +148,7 @@ impl KeySizes {
     fn add(&mut self, view: &mvcc::View, keys: &[(&Bytes, Use)]) {
         for (found, purpose) in keys.iter().filter_map(|(key, purpose)| Some((view.find(key)?, purpose))) {
             let len = match found.record_len {
-                0 => view.data().with_value(found.modified, <[u8]>::len).unwrap_or(0),
+                0 => view.data().unverified_len(found.modified).unwrap_or(0),
                 len => len as usize,
             };
             match purpose {
