@@ -86,8 +86,11 @@ impl From<mvcc::Error> for Error {
             mvcc::Error::KeyNotFound => error::KEY_NOT_FOUND.into(),
             // The restarted read took too long again.
             mvcc::Error::Outlived => error::TIMEOUT.into(),
-            // The rest is corruption of this member's backend.
-            error => Self::internal(error),
+            // Another member can serve it, and this one after its repair. The text does not say "not applied" (contract C26).
+            mvcc::Error::Backend(_) | mvcc::Error::BadRecord(_) => {
+                Self::new(Code::Unavailable, format!("etcdserver: this member's backend is corrupt: {error}"))
+            }
+            mvcc::Error::Overtaken => Self::internal(error),
         }
     }
 }

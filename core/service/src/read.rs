@@ -167,6 +167,11 @@ impl Restarts {
         let restarts = match error {
             mvcc::Error::Overtaken => true,
             mvcc::Error::Outlived => !std::mem::replace(&mut self.has_outlived, true),
+            mvcc::Error::Backend(_) | mvcc::Error::BadRecord(_) => {
+                // The host notices corruption when it is asked for a view. The repair need not wait for the next request.
+                drop(host.published());
+                false
+            }
             _ => false,
         };
         if !restarts {

@@ -5,7 +5,7 @@
 
 use crate::accounting::count_sent;
 use crate::caller::Caller;
-use crate::local::{read_status, status};
+use crate::local::status;
 use crate::stats::nanoseconds;
 use aws_lc_rs::digest::{Context, Digest, SHA256};
 use bolt::Image;
@@ -51,8 +51,8 @@ pub(crate) async fn snapshot(
     })?;
     while let Some(blob) = read.recv().await {
         let view = caller.view();
-        // Corruption withdraws the view, and Go's client retries that error without end.
-        root.ensure_sound().map_err(|error| read_status(error.into()))?;
+        // Before the error of the view, which corruption withdraws.
+        root.ensure_sound().map_err(corrupt)?;
         let file_bytes = view?.state.store.data().file().size_bytes();
         budget.wait(&replies, sent, file_bytes.saturating_sub(size)).await?;
         sent += blob.len() as u64;
@@ -60,7 +60,7 @@ pub(crate) async fn snapshot(
         let version = version.clone();
         replies.send(SnapshotResponse { remaining_bytes: size - sent, blob, version, header: None })?;
     }
-    let digest = digest.await.expect("reading does not panic").map_err(|error| read_status(error.into()))?;
+    let digest = digest.await.expect("reading does not panic").map_err(corrupt)?;
     caller.stats().snapshots.observe(nanoseconds(budget.begin.elapsed()));
     tracing::info!(
         "total-bytes" = size,
@@ -71,6 +71,11 @@ pub(crate) async fn snapshot(
     );
     let blob = Bytes::copy_from_slice(digest.as_ref());
     replies.send(SnapshotResponse { remaining_bytes: 0, blob, version, header: None })
+}
+
+/// Not UNAVAILABLE as for other reads: Go's client retries that without end on a snapshot stream.
+fn corrupt(error: bolt::Error) -> Status {
+    status(service::Error::internal(error))
 }
 
 /// Reads an image until nobody wants more of it, and returns the SHA-256 of what was read.
