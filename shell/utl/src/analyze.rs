@@ -61,6 +61,7 @@ fn open(path: &Path, lock_timeout: Duration) -> Result<Root, Failure> {
         Failure::error(format!("{message}; stop the member, or analyze a file from etcdctl snapshot save"))
     })?;
     let root = Root::open_read_only(&RealDisk::new(), path).map_err(explain)?;
+    let root = database::verified(root, path).map_err(explain)?;
     if root.bucket(Bucket::Key.name().as_bytes()).is_none() {
         return Err(Failure::error(format!(
             "{shown} is a bbolt file without etcd's bucket \"key\"; {EXPECTED}"

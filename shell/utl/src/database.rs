@@ -1,6 +1,6 @@
 //! Opening a database file: a `db` of a stopped member or a saved snapshot.
 
-use crate::cli::Failure;
+use crate::cli::{Failure, Progress};
 use bolt::{Db, Root};
 use os::RealDisk;
 use std::path::Path;
@@ -16,6 +16,12 @@ pub(crate) fn open(path: &Path, lock_timeout: Duration) -> Result<Root, Failure>
     let disk = RealDisk::new();
     check_exists(&disk, path)?;
     unlocked(path, lock_timeout, || Root::open_read_only(&disk, path))
+}
+
+/// Verifies the checksums of `root`, which was opened from `path`, if oxetcd wrote that file last.
+pub(crate) fn verified(root: Root, path: &Path) -> bolt::Result<Root> {
+    let checksums = node::checksums_path(path);
+    Progress::during("verifying checksums", || root.verified(&RealDisk::new(), checksums.as_deref()))
 }
 
 /// Opens the file `path` of a stopped member for changes, which nobody else can open then. Verifies its checksums.

@@ -1,7 +1,7 @@
 //! `hashkv`: the hash of the keys of a file, as a member started on it would answer.
 
 use crate::cli::{Arguments, Command, Failure, Flag, Invocation, Progress, print};
-use crate::database::open;
+use crate::database::{open, verified};
 use crate::print::{Field, Format, record};
 use backend::{Bucket, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT};
 use bolt::Root;
@@ -22,6 +22,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let format = Format::of(&invocation.flags)?;
     let path = invocation.file(0).unwrap_or_default();
     let root = open(&path, invocation.flags.duration("timeout"))?;
+    let root = verified(root, &path).map_err(Failure::error)?;
     let hash = hash(&root, invocation.flags.int("rev"))?;
     let fields = [
         Field::number("hash", "Hash", "hash", i64::from(hash.hash)),

@@ -1,7 +1,7 @@
 //! `snapshot status`: what a database file holds.
 
 use crate::cli::{Command, Failure, Invocation, Progress, print};
-use crate::database::open;
+use crate::database::{open, verified};
 use crate::format::size_text;
 use crate::print::{Field, Format, record};
 use backend::{Bucket, META_STORAGE_VERSION};
@@ -31,10 +31,15 @@ pub fn status(invocation: &Invocation, lock_timeout: Duration) -> Result<(), Fai
         return Err(Failure::arguments("snapshot status requires exactly one argument"));
     }
     let path = invocation.file(0).unwrap_or_default();
-    let root = open(&path, lock_timeout)?;
+    let root = verified(open(&path, lock_timeout)?, &path).map_err(check_failed)?;
     let status = Status::read(&root)?;
     print(record(&status.fields(), Format::of(&invocation.flags)?)?);
     Ok(())
+}
+
+/// The checks stop at the first violation.
+fn check_failed(error: bolt::Error) -> Failure {
+    Failure::error(format!("snapshot file integrity check failed. 1 errors found.\n{error}"))
 }
 
 struct Status {
@@ -50,10 +55,7 @@ struct Status {
 
 impl Status {
     fn read(root: &Root) -> Result<Self, Failure> {
-        // Our checker stops at the first violation.
-        root.check().map_err(|error| {
-            Failure::error(format!("snapshot file integrity check failed. 1 errors found.\n{error}"))
-        })?;
+        root.check().map_err(check_failed)?;
         let mut hash = DbHash::new(Skips::Nothing);
         let mut revision = 0;
         let mut live = HashSet::new();

@@ -1,4 +1,4 @@
-//! The scrub of a running member's WAL, and `etcdutl verify`.
+//! Bit flips that the scrub of the WAL, a read or an offline tool finds.
 
 use interop::{Place, Programs, contents};
 use serde_json::Value;
@@ -85,4 +85,46 @@ fn verify_names_file_place_and_remedy_and_changes_nothing() {
         assert!(check[unit].is_u64() && check["remedy"].is_string(), "{check}");
     }
     assert!(contents(&data) == before);
+}
+
+#[test]
+fn without_the_scrub_neither_a_read_nor_an_offline_tool_reports_a_flipped_value() {
+    let Some(programs) = Programs::find(NEEDED) else { return };
+    let place = Place::new("flip-under-reads");
+    let (db, backup) = (place.data().join("member/snap/db"), place.path().join("backup"));
+    let mut server = place.start(&programs.path("etcd"), &["--scrub-interval=0"]);
+    // Too large for an inline bucket, which is kept in memory. The snapshot commits it.
+    let value = format!("{VALUE:.<2000}");
+    ctl(&programs, &place, &["put", "k", &value]);
+    ctl(&programs, &place, &["snapshot", "save", backup.to_str().unwrap()]);
+    let get = || ctl(&programs, &place, &["get", "k", "--print-value-only", "--command-timeout=30s"]);
+    assert_eq!(get().trim(), value);
+
+    // The client retries, and the repaired member responds.
+    flip(&db);
+    assert_eq!(get().trim(), value);
+    server.wait_for("repaired the backend");
+
+    // This client does not, and no other request wakes the idle member.
+    ctl(&programs, &place, &["snapshot", "save", backup.to_str().unwrap()]);
+    server.stop();
+    let mut server = place.start(&programs.path("etcd"), &["--scrub-interval=0"]);
+    assert_eq!(get().trim(), value);
+    flip(&db);
+    let url = format!("http://{}/v3/kv/range", place.endpoint().trim_start_matches("http://"));
+    let curl = std::process::Command::new("curl").args(["-s", "-d", r#"{"key":"aw=="}"#, &url]).output();
+    let response: Value = serde_json::from_slice(&curl.unwrap().stdout).unwrap();
+    assert_eq!(response["code"], 14, "{response}");
+    assert!(response["message"].as_str().unwrap().contains("checksum mismatch"), "{response}");
+    server.wait_for("repaired the backend");
+    assert_eq!(get().trim(), value);
+    server.stop();
+
+    for file in [&db, &backup] {
+        flip(file);
+        for command in [&["hashkv"][..], &["analyze"], &["snapshot", "status"]] {
+            let outcome = programs.run("etcdutl", &[command, &[file.to_str().unwrap()]].concat());
+            assert!(outcome.code() != 0 && outcome.stderr.contains("checksum mismatch"), "{outcome:?}");
+        }
+    }
 }
