@@ -12,10 +12,12 @@
 //! becomes one batch and one [`Output::PerformLog`]; its completion commits the batch; apply changes the state, then
 //! [`Output::Publish`] shows it and [`Output::Replies`] answers, in this order (contract C5).
 
+mod backoff;
 mod member;
 mod offline;
 mod recovery;
 
+pub use backoff::Backoff;
 pub use member::Member;
 pub use member::auto_compaction::HistoryKept;
 pub use member::carry_over::{CarryOver, CarryOver as Heritage};
@@ -38,11 +40,12 @@ pub use offline::migrate::{
 pub use offline::offline_check;
 pub use offline::preflight;
 pub use offline::replay::{Replay, ReplayError, position_of};
+pub use offline::salvage;
 pub use offline::survey::{survey, survey_wal, survey_with_topology};
 pub use recovery::boot;
 pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
 pub use recovery::checksums::checksums_path;
 pub use recovery::lost_wal;
-pub use recovery::repair::{Repair, RepairStep};
+pub use recovery::repair::{Repair, RepairEvent, RepairStep};
 pub use recovery::v2_keys::V2Keys;
 pub use recovery::verify_database::{VerifiedDatabase, verify_database, verify_received};

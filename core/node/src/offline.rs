@@ -6,4 +6,5 @@ pub(crate) mod migrate;
 pub mod offline_check;
 pub mod preflight;
 pub(crate) mod replay;
+pub mod salvage;
 pub(crate) mod survey;

@@ -5,11 +5,14 @@
 pub mod boot;
 pub(crate) mod checksums;
 pub(crate) mod force_new_cluster;
+pub(crate) mod foreign_wal;
+pub(crate) mod inspect;
 pub mod lost_wal;
 pub(crate) mod membership_repair;
 pub(crate) mod paths;
 pub(crate) mod repair;
 pub(crate) mod restore;
+pub(crate) mod skew;
 pub(crate) mod v2_keys;
 pub(crate) mod v2_recovery;
 pub(crate) mod verify_database;

@@ -17,7 +17,7 @@ use node::{Input, OutgoingSnapshot};
 use prost::Message as _;
 use proto::raftpb::{Message, MessageType};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use types::{LogIndex, MemberId};
 use vfs::{Disk, Effect, File, OpenMode};
 
@@ -132,7 +132,7 @@ async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> R
 /// Answers who sends a snapshot: puts the database where the member looks for it, and hands over the message.
 pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender: Sender) -> HttpResponse {
     transport.meet(&sender);
-    let mut body = Arrivals { body: request.into_body(), rest: Bytes::new() };
+    let mut body = Arrivals { body: request.into_body(), rest: Bytes::new(), has_failed: false };
     let message = match body.message().await {
         Ok(message) => message,
         Err(reason) => return text_error(400, &format!("failed to decode raft message ({reason})")),
@@ -148,7 +148,7 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
     let from = MemberId(message.from);
     let (own, message_bytes) = (transport.identity().own, message.encoded_len() as u64);
     let stats = transport.transfers(from);
-    let _in_flight = stats.map(|stats| Raised::new(&stats.receiving));
+    let in_flight = stats.map(|stats| Raised::new(&stats.receiving));
     tracing::info!(
         "local-member-id" = %own,
         "remote-snapshot-sender-id" = %from,
@@ -160,6 +160,7 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
     let began = Instant::now();
     match save(transport, LogIndex(index), &mut body).await {
         Ok((bytes, fsync_ns)) => {
+            transport.receive_backoff.take();
             stats.into_iter().for_each(|stats| stats.fsyncs.observe(fsync_ns));
             transport.count(from, |peer| peer.snapshots_received.observe(nanoseconds(began)));
             tracing::info!(
@@ -185,8 +186,22 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
                 "failed to save incoming database snapshot"
             );
             stats.into_iter().for_each(|stats| stats.snapshot_failures.add(1));
+            drop(in_flight);
+            delay_retry(transport, &mut body).await;
             text_error(500, &format!("failed to save KV snapshot ({error})"))
         }
+    }
+}
+
+/// A Go leader resends a snapshot as soon as it has the response, so the response waits. The rest of the body is read first,
+/// because the leader holds a read transaction until then.
+async fn delay_retry(transport: &Transport, body: &mut Arrivals) {
+    while !body.has_failed && matches!(body.frame().await, Ok(Some(_))) {}
+    if !body.has_failed {
+        let mut backoff = transport.receive_backoff.get();
+        let pause = backoff.fail();
+        transport.receive_backoff.set(backoff);
+        sleep(pause).await;
     }
 }
 
@@ -222,8 +237,8 @@ fn store(
     completed: oneshot::Receiver<()>,
 ) -> io::Result<(u64, u64)> {
     let Unfinished { disk, path } = &Unfinished { disk, path: dir.join(name) };
-    let file = disk.open(path, OpenMode::Truncate { mode: 0o600 }).map_err(io::Error::other)?;
-    let written = write_frames(&*file, arrived).map_err(io::Error::other)?;
+    let file = disk.open(path, OpenMode::Truncate { mode: 0o600 }).map_err(with_remedy)?;
+    let written = write_frames(&*file, arrived).map_err(with_remedy)?;
     completed.blocking_recv().map_err(io::Error::other)?;
     node::verify_received(&**disk, path, index).map_err(|error| {
         io::Error::other(format!(
@@ -231,8 +246,17 @@ fn store(
         ))
     })?;
     let began = Instant::now();
-    finish(&**disk, file, path, &dir.join(snap::database_name(index)), dir).map_err(io::Error::other)?;
+    finish(&**disk, file, path, &dir.join(snap::database_name(index)), dir).map_err(with_remedy)?;
     Ok((written, nanoseconds(began)))
+}
+
+fn with_remedy(error: vfs::Error) -> io::Error {
+    if error.kind == vfs::ErrorKind::NoSpace {
+        return io::Error::other(format!(
+            "{error}; free disk space for a second database, and the next transfer succeeds"
+        ));
+    }
+    io::Error::other(error)
 }
 
 /// Writes the frames of a body as they arrive, and returns their length. The device begins with them at once, so that the
@@ -286,6 +310,8 @@ struct Arrivals {
     body: Incoming,
     /// What came with the last frame and was not wanted yet.
     rest: Bytes,
+    /// The connection broke or stalled.
+    has_failed: bool,
 }
 
 impl Arrivals {
@@ -316,7 +342,9 @@ impl Arrivals {
     /// What is there already, or else arrives next; `None` at the end.
     async fn frame(&mut self) -> Result<Option<Bytes>, io::Error> {
         while self.rest.is_empty() {
-            let Some(frame) = timeout(STALL_TIMEOUT, self.body.frame()).await? else { return Ok(None) };
+            let arrived = timeout(STALL_TIMEOUT, self.body.frame()).await;
+            self.has_failed = matches!(arrived, Err(_) | Ok(Some(Err(_))));
+            let Some(frame) = arrived? else { return Ok(None) };
             self.rest = frame.map_err(io::Error::other)?.into_data().unwrap_or_default();
         }
         Ok(Some(std::mem::take(&mut self.rest)))
@@ -363,6 +391,17 @@ mod tests {
             assert_eq!(stored.unwrap_err().to_string().contains("failed verification"), is_complete);
             assert_eq!(disk.files(), []);
         }
+    }
+
+    #[test]
+    fn a_snapshot_that_fills_the_disk_leaves_no_file_and_names_the_remedy() {
+        let disk = MemDisk::new();
+        disk.set_capacity(Some(10_000));
+        let ((frames, arrived), (_complete, completed)) = (mpsc::channel(2), oneshot::channel());
+        (0..2).for_each(|_| frames.blocking_send(vec![7; 8000].into()).unwrap());
+        let stored = store(Arc::new(disk.clone()), Path::new("/"), "tmp", LogIndex(9), arrived, completed);
+        assert!(stored.unwrap_err().to_string().contains("free disk space"));
+        assert_eq!(disk.files(), []);
     }
 
     #[tokio::test]

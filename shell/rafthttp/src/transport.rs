@@ -100,6 +100,8 @@ pub struct Transport {
     peers: RefCell<BTreeMap<MemberId, Rc<Peer>>>,
     cluster: RefCell<Arc<Cluster>>,
     temporaries: Cell<u64>,
+    /// Of the responses to snapshots that could not be saved.
+    pub(crate) receive_backoff: Cell<node::Backoff>,
 }
 
 impl fmt::Debug for Transport {
@@ -118,6 +120,7 @@ impl Transport {
             peers: RefCell::default(),
             cluster: RefCell::default(),
             temporaries: Cell::new(0),
+            receive_backoff: Cell::default(),
             settings,
         });
         for (id, urls) in &transport.settings.acquaintances {

@@ -17,6 +17,7 @@ mod migrate;
 mod preflight;
 mod print;
 mod restore;
+mod salvage;
 #[cfg(test)]
 mod sample;
 mod security;

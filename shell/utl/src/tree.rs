@@ -1,7 +1,9 @@
 //! Every command of the original, and the global flags.
 
 use crate::cli::{COMPLETION, Command, Flag, Program};
-use crate::{analyze, backup, check, defrag, hashkv, migrate, preflight, restore, status, verify, version};
+use crate::{
+    analyze, backup, check, defrag, hashkv, migrate, preflight, restore, salvage, status, verify, version,
+};
 
 /// `etcdutl`.
 pub(crate) static PROGRAM: Program =
@@ -27,6 +29,7 @@ static ROOT: Command = Command {
         Command::help(""),
         migrate::COMMAND,
         preflight::COMMAND,
+        salvage::COMMAND,
         Command {
             name: "snapshot",
             about: "Inspects and restores snapshot files",

@@ -1,9 +1,11 @@
 //! Snapshots for other members: which are asked for, made, and on their way.
 
+use crate::backoff::Backoff;
 use crate::member::io::{OutgoingSnapshot, Output};
 use crate::member::replica::Replica;
 use proto::raftpb::{Message, MessageType};
 use raft::Role;
+use std::collections::BTreeMap;
 use types::{LogIndex, MemberId};
 
 /// The context of a message by which a member under repair asks for a snapshot.
@@ -22,6 +24,24 @@ pub(crate) struct Transfers {
     /// Who is being sent one, with the index behind which consensus goes on.
     under_way: Vec<(MemberId, LogIndex)>,
     delivered: Vec<Delivered>,
+    /// The members whose last transfer failed.
+    failed: BTreeMap<MemberId, Failed>,
+}
+
+/// Raft resends a snapshot at the next heartbeat response, so it learns of a failure only after a pause.
+#[derive(Debug, Default)]
+struct Failed {
+    backoff: Backoff,
+    pause: Pause,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Pause {
+    /// It begins at the next poll, which has the time.
+    Due,
+    Until(u64),
+    #[default]
+    Over,
 }
 
 /// A snapshot whose receiver is starting on it.
@@ -55,6 +75,8 @@ impl Transfers {
             replica.outbox.push(Output::Send(messages));
         }
         for snapshot in snapshots {
+            // Raft has moved on, as in a new term, and must not take the old failure for this snapshot's.
+            self.failed.entry(MemberId(snapshot.to)).and_modify(|failed| failed.pause = Pause::Over);
             self.waiting.retain(|other| other.to != snapshot.to);
             self.waiting.push(snapshot);
         }
@@ -67,6 +89,7 @@ impl Transfers {
         let is_served = self.waiting.iter().any(|other| other.to == to.0)
             || self.under_way.iter().any(|(other, _)| *other == to);
         if !is_served
+            && self.failed.get(&to).is_none_or(|failed| failed.pause == Pause::Over)
             && !replica.is_stopping()
             && replica.cluster().member(to).is_some()
             && replica.applied().0 >= request.index
@@ -81,6 +104,7 @@ impl Transfers {
         for delivered in &mut self.delivered {
             delivered.at.get_or_insert(now);
         }
+        self.report_failures(replica, now);
         if self.waiting.is_empty() {
             return;
         }
@@ -108,7 +132,26 @@ impl Transfers {
                 self.delivered.push(Delivered { to, index, log_end, at: None });
             }
         }
-        replica.raft.report_snapshot(to, is_delivered);
+        if is_delivered {
+            self.failed.remove(&to);
+            replica.raft.report_snapshot(to, true);
+        } else {
+            self.failed.entry(to).or_default().pause = Pause::Due;
+        }
+    }
+
+    fn report_failures(&mut self, replica: &mut Replica, now: u64) {
+        self.failed.retain(|to, failed| {
+            match failed.pause {
+                Pause::Due => failed.pause = Pause::Until(failed.backoff.retry_at(now)),
+                Pause::Until(end) if now >= end => {
+                    failed.pause = Pause::Over;
+                    replica.raft.report_snapshot(*to, false);
+                }
+                Pause::Until(_) | Pause::Over => {}
+            }
+            failed.pause != Pause::Over || replica.cluster().member(*to).is_some()
+        });
     }
 
     /// The last entry that need not be kept when there is a snapshot at `index`: slow members catch up from the log, and those
@@ -122,7 +165,7 @@ impl Transfers {
             let receiver = members.iter().find(|member| member.id == delivered.to.0);
             receiver.is_some_and(|receiver| delivered.needs_log(now, receiver.matched))
         });
-        let Transfers { waiting, under_way, delivered } = &*self;
+        let Transfers { waiting, under_way, delivered, .. } = &*self;
         if !waiting.is_empty() {
             return LogIndex(0);
         }

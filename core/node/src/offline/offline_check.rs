@@ -1,8 +1,11 @@
 //! `etcdutl verify`: checks a stopped data directory or a snapshot file, and changes nothing.
 
 use crate::recovery::boot::{BootError, LogContent, read_log};
+use crate::recovery::foreign_wal;
 use crate::recovery::paths::Paths;
-use crate::recovery::verify_database::verify_database;
+use crate::recovery::restore::Scan;
+use crate::recovery::skew::Skew;
+use crate::recovery::verify_database::verify_and_scan;
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use snap::SnapshotName;
 use std::path::{Path, PathBuf};
@@ -11,6 +14,8 @@ use vfs::{Disk, ErrorKind, OpenMode};
 
 const STEP_BYTES: u64 = 4 << 20;
 const REBUILD: &str = "start the member with oxetcd, which rebuilds the database from a peer or its own WAL; if it cannot, restore a backup with `etcdutl snapshot restore`";
+const SALVAGE: &str = "start the member with oxetcd, which rebuilds the database from a peer or its own WAL; if it cannot, `etcdutl salvage` lists the affected keys and can keep the data, or restore a backup with `etcdutl snapshot restore`";
+const OTHER_WAL: &str = "check --wal-dir";
 const REPLACE: &str = "check --wal-dir; replace the member with `etcdctl member replace`, or restore a backup if quorum is lost";
 const SET_ASIDE: &str =
     "the newest snapshot does not need this segment; start the member with oxetcd, whose scrub sets it aside";
@@ -86,11 +91,19 @@ pub fn snapshot_file(disk: &dyn Disk, path: &Path, progress: Progress<'_>) -> Ve
 /// Checks the database, every WAL segment, the newest `.snap` file, and that they belong together.
 pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: Progress<'_>) -> Vec<Check> {
     let (paths, mut checks) = (Paths::new(dir, wal_dir), Vec::new());
-    let consistent = database(disk, &paths.db, REBUILD, &mut checks, progress);
-    let log = match read_log(disk, &paths) {
+    let backend = database(disk, &paths.db, REBUILD, &mut checks, progress);
+    if let [check @ Check { verdict: Verdict::Corrupt, page: Some(_), .. }] = &mut checks[..] {
+        check.remedy = Some(SALVAGE);
+    }
+    let mut log = match read_log(disk, &paths) {
         Ok(log) => log,
         Err(error) => {
-            checks.push(match error {
+            let is_missing = wal::exists(disk, &paths.wal) == Ok(false);
+            let misplaced = backend
+                .filter(|_| is_missing)
+                .and_then(|(scan, _)| foreign_wal::check_without_wal(disk, &paths, &scan).err());
+            checks.push(match misplaced.unwrap_or(error) {
+                BootError::Refused { reason, .. } => Check::corrupt(&paths.wal, reason, OTHER_WAL),
                 BootError::Log(error) => Check::of_wal(&paths.wal, error, REPLACE),
                 error => Check::corrupt(&paths.wal, error.to_string(), REPLACE),
             });
@@ -106,7 +119,17 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
         Ok(more) => checks.extend(more),
         Err(error) => checks.push(Check::of_wal(&paths.wal, error, REPLACE)),
     }
-    let (index, last) = (LogIndex(log.snapshot.index), last_index(&log));
+    let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
+    let mut pairing = Vec::new();
+    match backend {
+        // The next start completes the install of that snapshot.
+        Some((scan, _)) if scan.consistent().0 < log.snapshot.index && disk.exists(&received) == Ok(true) => {
+            database(disk, &received, REBUILD, &mut pairing, progress);
+        }
+        Some((scan, is_sealed)) => pairing.extend(belong_together(disk, &paths, &scan, is_sealed, &mut log)),
+        None => {}
+    }
+    let index = LogIndex(log.snapshot.index);
     if index > LogIndex(0) {
         let name = SnapshotName { term: Term(log.snapshot.term), index };
         checks.push(match snap::verify(disk, &paths.snap, name) {
@@ -117,41 +140,56 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
             }
         });
     }
-    let received = paths.snap.join(snap::database_name(index));
-    match consistent {
-        Some(consistent) if consistent > last => {
-            let detail =
-                format!("the database's consistent index {consistent} is ahead of the last WAL index {last}");
-            checks.push(Check::corrupt(&paths.wal, detail, REPLACE));
-        }
-        // The next start completes the install of that snapshot.
-        Some(consistent) if consistent < index && disk.exists(&received) == Ok(true) => {
-            database(disk, &received, REBUILD, &mut checks, progress);
-        }
-        Some(consistent) if consistent < index => {
-            let detail =
-                format!("consistent index {consistent} is older than the WAL's snapshot index {index}");
-            checks.push(Check::corrupt(&paths.db, detail, REBUILD));
-        }
-        _ => {}
-    }
+    checks.extend(pairing);
     checks
 }
 
-fn last_index(log: &LogContent) -> LogIndex {
-    LogIndex(log.entries.last().map_or(log.snapshot.index, |entry| entry.index))
+/// Judges database and WAL as boot does. `log` gets the snapshot whose `.snap` file boot would read.
+fn belong_together(
+    disk: &dyn Disk,
+    paths: &Paths,
+    scan: &Scan,
+    is_sealed: bool,
+    log: &mut LogContent,
+) -> Option<Check> {
+    if let Err(error) = foreign_wal::check(disk, paths, scan, is_sealed, log) {
+        return Some(Check::corrupt(&paths.wal, reason_of(error), OTHER_WAL));
+    }
+    let resolved = Skew { disk, paths, scan, is_forced: false, now: 0 }.resolve(log);
+    let (consistent, index) = (scan.consistent(), log.snapshot.index);
+    match resolved.map(|resolved| resolved.gap) {
+        Err(error) => Some(Check::corrupt(&paths.wal, reason_of(error), REPLACE)),
+        Ok(Some(gap)) => {
+            // Boot writes a new file.
+            log.snapshot.index = 0;
+            Some(Check::new(&paths.wal, Verdict::Partial, gap.to_string()))
+        }
+        Ok(None) if consistent.0 < index => {
+            let detail =
+                format!("consistent index {consistent} is older than the WAL's snapshot index {index}");
+            Some(Check::corrupt(&paths.db, detail, REBUILD))
+        }
+        Ok(None) => None,
+    }
 }
 
-/// Returns the consistent index of a sound database.
+fn reason_of(error: BootError) -> String {
+    match error {
+        BootError::Refused { reason, .. } | BootError::Inconsistent { reason, .. } => reason,
+        error => error.to_string(),
+    }
+}
+
+/// Returns the records of a sound database, and whether it has checksums.
 fn database(
     disk: &dyn Disk,
     path: &Path,
     remedy: &'static str,
     checks: &mut Vec<Check>,
     progress: Progress<'_>,
-) -> Option<LogIndex> {
-    let found =
-        match verify_database(disk, path, &mut |done, total| progress("verifying the database", done, total))
+) -> Option<(Scan, bool)> {
+    let (found, scan) =
+        match verify_and_scan(disk, path, &mut |done, total| progress("verifying the database", done, total))
         {
             Ok(found) => found,
             Err(error) => {
@@ -183,7 +221,7 @@ fn database(
         let detail = format!("meta page {page} is torn or corrupt; the other one is in use");
         checks.push(Check { page: Some(page.0), ..Check::new(path, Verdict::Partial, detail) });
     }
-    Some(found.consistent_index)
+    Some((scan, found.has_checksums))
 }
 
 /// Checks a WAL from which a member can boot: what is corrupt here, the boot does not need.
@@ -203,7 +241,7 @@ fn segments(
         checks.push(Check::new(
             dir,
             Verdict::Verified,
-            format!("CRCs match up to index {}", last_index(log)),
+            format!("CRCs match up to index {}", log.last_index()),
         ));
     }
     if let Some(torn) = wal::read_only(disk, dir, &log.snapshot)?.torn {

@@ -2,13 +2,15 @@
 
 use crate::offline::preflight::{ClusterFacts, Finding, Grade, MemberFacts, Topology};
 use crate::recovery::boot::{
-    BootError, Demands, LogContent, check, check_backend_file, load_cluster, open_to_read, read_log,
+    BootError, LogContent, check_backend_file, load_cluster, open_to_read, read_log,
 };
-use crate::recovery::membership_repair;
+use crate::recovery::inspect::{Demands, check};
 use crate::recovery::paths::Paths;
 use crate::recovery::restore::Scan;
+use crate::recovery::skew::Skew;
 use crate::recovery::v2_keys;
 use crate::recovery::v2_recovery::Recovery;
+use crate::recovery::{checksums, foreign_wal};
 use backend::Bucket;
 use bolt::Root;
 use membership::Cluster;
@@ -65,10 +67,18 @@ pub fn survey_with_topology(
     wal_dir: Option<&Path>,
 ) -> Result<(ClusterFacts, Topology, Vec<Finding>), BootError> {
     let paths = Paths::new(data_dir, wal_dir);
-    let log = read_existing_log(disk, &paths)?;
+    let mut log = read_existing_log(disk, &paths)?;
     let (root, scan) = read_backend(disk, &paths, &log)?;
-    let mut cluster = load_cluster(&paths, &scan)?;
-    membership_repair::correct(&mut cluster, disk, &paths, &scan, &log);
+    let v2_data = old_data(disk, &paths, &log)?;
+    // Without a checksum file, this is a directory of Go etcd.
+    let is_sealed = disk.exists(&checksums::path(&paths))?;
+    let skew = Skew { disk, paths: &paths, scan: &scan, is_forced: false, now: 0 };
+    let resolved =
+        foreign_wal::check(disk, &paths, &scan, is_sealed, &log).and_then(|()| skew.resolve(&mut log));
+    let cluster = match &resolved {
+        Ok(resolved) => resolved.cluster.clone(),
+        Err(_) => load_cluster(&paths, &scan)?,
+    };
     let member = |member: &membership::Member| {
         let name = if member.name.is_empty() { member.id.to_string() } else { member.name.clone() };
         MemberFacts { is_learner: member.is_learner, ..MemberFacts::new(name, Err(String::new())) }
@@ -83,10 +93,18 @@ pub fn survey_with_topology(
         downgrade: cluster.downgrade().target,
         alarms: scan.alarms.iter().map(|alarm| (alarm.name().to_owned(), name_of(alarm.member))).collect(),
     };
+    // The checks of a start that keeps the way back open.
+    let demands = Demands { hold: facts.held(), max_learners: usize::MAX };
+    let gap = resolved
+        .and_then(|resolved| check(&demands, &paths, &root, &scan, &cluster, &log).map(|()| resolved.gap));
     let findings = vec![
-        can_be_served(&facts, &paths, &root, &scan, &cluster, &log),
+        match gap {
+            Ok(None) => Finding::new(Grade::Fine, "oxetcd can read the database and the WAL"),
+            Ok(Some(gap)) => Finding::new(Grade::Remark, gap.to_string()),
+            Err(error) => Finding::new(Grade::Obstacle, error.to_string()),
+        },
         space(disk, &paths, root.size_bytes())?,
-        old_data(disk, &paths, &log)?,
+        v2_data,
     ];
     let members = cluster.members().map(|member| (member.id, member.peer_urls.clone())).collect();
     Ok((facts, Topology { cluster: ClusterId(log.metadata.cluster_id), members }, findings))
@@ -116,22 +134,6 @@ pub(crate) fn read_file(disk: &dyn Disk, paths: &Paths, path: &Path) -> Result<(
     match scan.bad.take() {
         Some(reason) => Err(paths.inconsistent(reason)),
         None => Ok((root, scan)),
-    }
-}
-
-/// The checks of a start that keeps the way back open.
-fn can_be_served(
-    facts: &ClusterFacts,
-    paths: &Paths,
-    root: &Root,
-    scan: &Scan,
-    cluster: &Cluster,
-    log: &LogContent,
-) -> Finding {
-    let demands = Demands { hold: facts.held(), max_learners: usize::MAX };
-    match check(&demands, paths, root, scan, cluster, log) {
-        Ok(()) => Finding::new(Grade::Fine, "oxetcd can read the database and the WAL"),
-        Err(error) => Finding::new(Grade::Obstacle, error.to_string()),
     }
 }
 

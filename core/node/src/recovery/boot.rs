@@ -13,12 +13,15 @@ use crate::member::wal_budget::WalBudget;
 use crate::member::{Member, UNAPPLIED_BYTES_MAX};
 use crate::recovery::checksums;
 use crate::recovery::force_new_cluster::{force_new_cluster, is_go_backup};
+use crate::recovery::foreign_wal;
+use crate::recovery::inspect::{Demands, check};
 use crate::recovery::lost_wal::{self, REMEDY};
 use crate::recovery::membership_repair;
 use crate::recovery::paths::{Paths, make_dirs};
 use crate::recovery::restore::Scan;
+use crate::recovery::skew::{Resolved, Skew};
 use crate::recovery::v2_recovery::Recovery;
-use apply::{Applier, Inspection, Options as ApplyOptions, Payload, Quota};
+use apply::{Applier, Options as ApplyOptions, Payload, Quota};
 use backend::{Bucket, Writer};
 use bytes::Bytes;
 use lease::Lessor;
@@ -190,7 +193,7 @@ pub struct BootInfo {
     pub commit: LogIndex,
     /// Cluster version in the directory.
     pub cluster_version: Option<Version>,
-    /// What was cut off the end of the log, if a crash had torn it.
+    /// What was cut off the end of the log, if a crash had torn it, or which entries it lacked.
     pub repaired: Option<String>,
     /// Members whose records in the database an older release had left wrong; those are right now.
     pub corrected_members: Vec<String>,
@@ -226,13 +229,20 @@ impl LogContent {
         MemberId(self.metadata.node_id)
     }
 
+    pub fn last_index(&self) -> u64 {
+        self.entries.last().map_or(self.snapshot.index, |entry| entry.index)
+    }
+
+    pub fn entry(&self, index: u64) -> Option<&Entry> {
+        self.entries.get(usize::try_from(index.checked_sub(self.snapshot.index + 1)?).ok()?)
+    }
+
     /// The term of entry `index`, if it is known.
-    fn term(&self, index: LogIndex) -> Option<Term> {
+    pub fn term(&self, index: LogIndex) -> Option<Term> {
         if index.0 == self.snapshot.index {
             return Some(Term(self.snapshot.term));
         }
-        let position = index.0.checked_sub(self.snapshot.index + 1)?;
-        self.entries.get(usize::try_from(position).ok()?).map(|entry| Term(entry.term))
+        self.entry(index.0).map(|entry| Term(entry.term))
     }
 }
 
@@ -297,6 +307,11 @@ async fn open(
         let log = read_log_on(cx.workers(), &*disk, &paths)?;
         let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
         let (mut db, mut scan) = open_backend(cx, &disk, &paths).await?;
+        // A received backend replaces one that has passed this check.
+        if recovered.is_none() {
+            let is_sealed = db.checksum_rebuild() != Some(bolt::Rebuild::ForeignCommit);
+            foreign_wal::check(&*disk, &paths, &scan, is_sealed, &log)?;
+        }
         if is_go_backup(&load_cluster(&paths, &scan)?)
             && db.root().bucket(Bucket::Auth.name().as_bytes()).is_none()
         {
@@ -323,6 +338,7 @@ async fn create(
     let (mut db, mut scan) = open_backend(cx, &disk, paths).await?;
     // A crash between backend and log leaves an empty file behind; anything else has lost its log.
     if scan.consistent() > LogIndex(0) || scan.last_revision > 0 {
+        foreign_wal::check_without_wal(&*disk, paths, &scan)?;
         return Err(paths.refused(format!(
             "it has data but no WAL in {}; check --wal-dir, or {REMEDY}",
             paths.wal.display()
@@ -364,14 +380,18 @@ async fn restart(
 ) -> Result<Booted, BootError> {
     // Up to the checks everything is only read.
     let (mut db, mut scan, mut log) = opened;
-    let mut cluster = load_cluster(paths, &scan)?;
-    let corrections = membership_repair::correct(&mut cluster, &*disk, paths, &scan, &log);
+    let (consistent, now) = (scan.consistent(), config.now_ns());
+    let Resolved { cluster, corrections, mut gap } =
+        Skew { disk: &*disk, paths, scan: &scan, is_forced: config.forces_new_cluster, now }
+            .resolve(&mut log)?;
     check(demands, paths, &db.root(), &scan, &cluster, &log)?;
     let Some(auth) = scan.take_auth() else {
         return Err(paths.bad_backend("a user or a role is malformed"));
     };
-    let (consistent, now) = (scan.consistent(), config.now_ns());
-    let v2 = Recovery { disk: &*disk, paths, log: &log, records: &cluster, consistent, now }.for_boot()?;
+    let v2 = match &mut gap {
+        Some(gap) => gap.v2.take(),
+        None => Recovery { disk: &*disk, paths, log: &log, records: &cluster, consistent, now }.for_boot()?,
+    };
     let seized = if config.forces_new_cluster {
         let seized = force_new_cluster(&mut log, &cluster, scan.consistent().0);
         let why =
@@ -392,7 +412,11 @@ async fn restart(
     snap::remove_above(&*disk, &paths.snap, LogIndex(log.snapshot.index))?;
     snap::remove_databases_below(&*disk, &paths.snap, LogIndex(scan.consistent().0 + 1))?;
     let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
-    let (mut wal, replay) = Wal::open(cx, &disk, &paths.wal, &log.snapshot, options).await?;
+    let at = gap.as_ref().map_or(&log.snapshot, |gap| &gap.opens_at);
+    let (mut wal, replay) = Wal::open(cx, &disk, &paths.wal, at, options).await?;
+    if let Some(gap) = &gap {
+        gap.close(cx, &*disk, paths, &mut wal).await?;
+    }
     if let Some((hard_state, entries)) = seized.filter(|(_, entries)| !entries.is_empty()) {
         wal.save(cx, Some(&hard_state), &entries).await?;
     }
@@ -401,8 +425,9 @@ async fn restart(
     }
     // Also after a snapshot install. A failure leaves the WAL intact, and the next snapshot tries again.
     let _ = wal.purge(cx, config.retention.wals).await;
-    log.repaired =
+    let torn =
         replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
+    log.repaired = gap.map(|gap| gap.to_string()).or(torn);
     let mut booted = assemble(
         disk,
         config,
@@ -475,6 +500,14 @@ pub(crate) fn read_log(disk: &dyn Disk, paths: &Paths) -> Result<LogContent, Boo
 fn read_log_on(workers: vfs::Workers, disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
     let snapshots = wal::valid_snapshots_on(workers, disk, &paths.wal)?;
     let snapshot = snapshots.into_iter().max_by_key(|snapshot| snapshot.index).unwrap_or_default();
+    read_log_at(disk, paths, snapshot)
+}
+
+pub(crate) fn read_log_at(
+    disk: &dyn Disk,
+    paths: &Paths,
+    snapshot: walpb::Snapshot,
+) -> Result<LogContent, BootError> {
     let Replay { node, mut hard_state, entries, .. } = wal::read_only(disk, &paths.wal, &snapshot)?;
     // A sole voter of etcd up to 3.5 writes the first entry of its term before the state with that term, and may die
     // between the two. Nobody was told of a vote that is not in the log.
@@ -560,110 +593,6 @@ impl Identity {
 
 pub(crate) fn load_cluster(paths: &Paths, scan: &Scan) -> Result<Cluster, BootError> {
     scan.load_cluster().map_err(|error| paths.bad_backend(error))
-}
-
-/// What a directory has to allow.
-pub(crate) struct Demands {
-    pub hold: Option<Version>,
-    pub max_learners: usize,
-}
-
-impl Demands {
-    fn of(config: &BootConfig) -> Self {
-        Self { hold: config.hold, max_learners: config.max_learners }
-    }
-}
-
-/// Everything that makes a directory one that this release must not serve.
-pub(crate) fn check(
-    demands: &Demands,
-    paths: &Paths,
-    root: &bolt::Root,
-    scan: &Scan,
-    cluster: &Cluster,
-    log: &LogContent,
-) -> Result<(), BootError> {
-    if let Some(missing) =
-        Bucket::ALL.into_iter().find(|bucket| root.bucket(bucket.name().as_bytes()).is_none())
-    {
-        return Err(paths.bad_backend(format!("the backend has no bucket {}", missing.name())));
-    }
-    let level = types::ETCD_VERSION.level();
-    let storage = match scan.version(&scan.meta, backend::META_STORAGE_VERSION) {
-        Some(Err(reason)) => return Err(paths.inconsistent(format!("storage version: {reason}"))),
-        Some(Ok(version)) => Some(version),
-        None => None,
-    };
-    for (what, version) in [("storage", storage), ("cluster", cluster.version())] {
-        if let Some(version) = version.filter(|version| version.level() > level) {
-            return Err(paths.refused(format!("its {what} version {version} is above {level}; downgrade it with the etcd release that wrote it")));
-        }
-    }
-    if let (Some(hold), Some(version)) = (demands.hold, cluster.version())
-        && version > hold
-    {
-        let reason = format!(
-            "its cluster version is {version} already and cannot be held at {hold}; raise or remove --hold-cluster-version"
-        );
-        return Err(paths.refused(reason));
-    }
-    if cluster.is_removed(log.own()) {
-        return Err(paths.refused(format!(
-            "member {} was permanently removed from its cluster; add it again with an empty data directory",
-            log.own()
-        )));
-    }
-    check_log(paths, scan, log)?;
-    check_entries(demands, paths, scan, cluster, log)
-}
-
-fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootError> {
-    let consistent = scan.consistent().0;
-    let snapshot = log.snapshot.index;
-    let last = log.entries.last().map_or(snapshot, |entry| entry.index);
-    if consistent < snapshot {
-        // The first words are etcd's.
-        let reason = format!(
-            "failed to find database snapshot file (snap: snapshot file doesn't exist): backend consistent index \
-             {consistent} is older than the WAL's snapshot index {snapshot}; check --wal-dir, or replace the member"
-        );
-        // Unless it is another member's, it has lost writes, or was created empty in place of a lost one.
-        // A sole member stops on a sound older copy, as in etcd: its operator may have meant to go back to it.
-        let cluster = load_cluster(paths, scan)?;
-        let repairs = consistent == 0 || cluster.member(log.own()).is_some() && cluster.members().len() > 1;
-        return Err(if repairs { paths.bad_backend(reason) } else { paths.inconsistent(reason) });
-    }
-    if consistent > last {
-        let reason = format!(
-            "backend consistent index {consistent} is ahead of the last WAL index {last}; check --wal-dir, or {REMEDY}"
-        );
-        return Err(paths.inconsistent(reason));
-    }
-    Ok(())
-}
-
-/// Every entry that would be applied is one that this release can apply.
-fn check_entries(
-    demands: &Demands,
-    paths: &Paths,
-    scan: &Scan,
-    cluster: &Cluster,
-    log: &LogContent,
-) -> Result<(), BootError> {
-    let level = types::ETCD_VERSION.level();
-    let mut inspection = Inspection {
-        cluster: cluster.clone(),
-        version_max: demands.hold.map_or((level, "the supported version"), |hold| (hold, "the held version")),
-        max_learners: demands.max_learners,
-    };
-    let consistent = scan.consistent().0;
-    for entry in log.entries.iter().filter(|entry| entry.index > consistent) {
-        let inspected = apply::decode_payload(entry).and_then(|payload| inspection.take(&payload));
-        if let Err(reason) = inspected {
-            return Err(paths.refused(format!("WAL entry {} is {reason}", entry.index)));
-        }
-    }
-    Ok(())
 }
 
 /// Consensus as of the log and what the backend has applied of it.

@@ -29,7 +29,7 @@ pub(crate) fn force_new_cluster(
     consistent: u64,
 ) -> Option<(HardState, Vec<Entry>)> {
     let own = log.own();
-    let last = log.entries.last().map_or(log.snapshot.index, |entry| entry.index);
+    let last = log.last_index();
     let mut cluster = cluster.clone();
     for entry in log.entries.iter().filter(|entry| entry.index > consistent) {
         if let Ok(Payload::ConfChange(change)) = apply::decode_payload(entry)

@@ -37,6 +37,17 @@ impl Paths {
         self.inconsistent(format!("{BAD_BACKEND}{reason}"))
     }
 
+    /// Where the WAL is without `--wal-dir`.
+    pub fn default_wal(&self) -> PathBuf {
+        self.member.join("wal")
+    }
+
+    /// The `.snap` files, oldest first.
+    pub fn snapshots(&self, disk: &dyn Disk) -> vfs::Result<Vec<snap::SnapshotName>> {
+        let names = if disk.exists(&self.snap)? { disk.list(&self.snap)? } else { Vec::new() };
+        Ok(names.iter().filter_map(|name| snap::SnapshotName::parse(name)).collect())
+    }
+
     /// The directory that the log's lies in.
     pub fn above_wal(&self) -> &Path {
         parent(&self.wal)

@@ -2,16 +2,24 @@
 //!
 //! It keeps its identity and votes, but acknowledges no entries and never campaigns. It tries, in order: a snapshot from
 //! any oxetcd peer, its own complete WAL, and a snapshot from a leader that knows only Raft. The bad file stays in place
-//! until its replacement is durable, so after a crash the repair simply begins again.
+//! until its replacement is durable, so after a crash the repair simply begins again. A member without peers first tries to
+//! undo a change that has touched no data. On a full disk the repair waits for room.
 
+mod event;
+mod pacing;
 mod rebuild;
 mod sources;
+
+pub use event::RepairEvent;
 
 use crate::member::carry_over::CarryOver;
 use crate::member::io::Input;
 use crate::recovery::boot::{BootConfig, BootError, BootInfo, LogContent, read_log};
 use crate::recovery::lost_wal::{self, Fence};
 use crate::recovery::paths::{Paths, make_dirs};
+use crate::recovery::{checksums, foreign_wal};
+use event::Events;
+use pacing::Pacing;
 use prost::Message as _;
 use proto::raftpb::{
     ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Message, MessageType, Snapshot,
@@ -22,7 +30,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{ClusterId, LogIndex, MemberId, RequestIds, Term};
-use vfs::{Cx, Disk};
+use vfs::{Cx, Disk, ErrorKind, LockKind, OpenMode};
 use wal::Wal;
 
 /// The result of [`Repair::step`].
@@ -53,7 +61,11 @@ pub struct Repair {
     can_rebuild: bool,
     /// The database of the WAL's newest snapshot, if a crash has interrupted its install.
     received: Option<PathBuf>,
+    /// What to undo in the backend itself.
+    harmless: Option<bolt::Diagnosis>,
     tick_at: u64,
+    pacing: Pacing,
+    events: Events,
 }
 
 impl Repair {
@@ -76,15 +88,12 @@ impl Repair {
         let can_rebuild = rebuild::history(&*disk, &paths, &log.snapshot)?.is_some();
         let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
         let received = disk.exists(&received)?.then_some(received);
-        if is_alone && !can_rebuild && received.is_none() {
-            let cause = match cause {
-                BootError::Inconsistent { reason, .. } => reason.clone(),
-                cause => cause.to_string(),
-            };
-            return Err(paths.inconsistent(format!(
-                "{cause}; it cannot be repaired, because the member has no peer and its WAL does not hold the whole \
-                 history: restore a backup with etcdutl snapshot restore"
-            )));
+        if received.is_none() {
+            foreign_wal::check_without_backend(&*disk, &paths, &log)?;
+        }
+        let harmless = if is_alone { harmless_changes(&*disk, &paths) } else { None };
+        if is_alone && !can_rebuild && received.is_none() && harmless.is_none() {
+            return Err(no_source(&paths, cause));
         }
         let restored = raft::Restored {
             hard_state: log.hard_state,
@@ -100,8 +109,35 @@ impl Repair {
         let (wal, _) = Wal::open(cx, &disk, &paths.wal, &log.snapshot, options).await?;
         paths.sync_dirs(cx, &make_dirs(&*disk, &paths.snap)?).await?;
         snap::remove_temporaries(&*disk, &paths.snap)?;
+        if received.is_none() {
+            // No WAL record refers to them, and the next transfer needs their room.
+            snap::remove_databases_below(&*disk, &paths.snap, LogIndex(u64::MAX))?;
+        }
         let sources = Sources::new(log.own(), log.snapshot.index, election_ticks);
-        Ok(Self { disk, config, paths, log, wal, raft, sources, is_alone, can_rebuild, received, tick_at: 0 })
+        let pacing =
+            Pacing::new(disk.open(&paths.db, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0));
+        let (tick_at, events) = Default::default();
+        Ok(Self {
+            disk,
+            config,
+            paths,
+            log,
+            wal,
+            raft,
+            sources,
+            is_alone,
+            can_rebuild,
+            received,
+            harmless,
+            tick_at,
+            pacing,
+            events,
+        })
+    }
+
+    /// The next event for the server log. Call it after each step, also after the last.
+    pub fn poll_event(&mut self) -> Option<RepairEvent> {
+        self.events.pop()
     }
 
     /// What the WAL alone says about the member.
@@ -133,6 +169,10 @@ impl Repair {
             self.replace_backend(cx, received).await?;
             return Ok(RepairStep::Repaired { from: None });
         }
+        if let Some(diagnosis) = self.harmless.take() {
+            self.undo(cx, &diagnosis).await?;
+            return Ok(RepairStep::Repaired { from: None });
+        }
         let mut outgoing = Vec::new();
         match input {
             Input::Connections(peers) => self.sources.peers = peers.into_iter().map(|(id, _)| id).collect(),
@@ -146,20 +186,61 @@ impl Repair {
             _ => {}
         }
         if now >= self.tick_at {
-            self.tick_at = now + self.config.timing.tick_ns;
-            self.raft.tick();
-            let is_receiving =
-                self.disk.list(&self.paths.snap)?.iter().any(|name| name.starts_with("tmp-received"));
-            if !is_receiving {
-                outgoing.extend(self.sources.tick());
-            }
+            outgoing.extend(self.tick(now)?);
         }
-        if self.can_rebuild && (self.is_alone || self.sources.has_waited()) {
-            let rebuilt = rebuild::run(cx, &self.disk, &self.config, &self.paths, &self.log).await?;
-            self.replace_backend(cx, &rebuilt).await?;
+        let is_wanted = self.can_rebuild && (self.is_alone || self.sources.has_waited());
+        if is_wanted && self.pacing.may_rebuild(now) && self.rebuild(cx, now).await? {
             return Ok(RepairStep::Repaired { from: None });
         }
         Ok(RepairStep::Send(outgoing))
+    }
+
+    fn tick(&mut self, now: u64) -> Result<Option<Message>, BootError> {
+        self.tick_at = now + self.config.timing.tick_ns;
+        self.raft.tick();
+        if self.disk.list(&self.paths.snap)?.iter().any(|name| name.starts_with("tmp-received")) {
+            return Ok(None);
+        }
+        // A file system that does not tell counts as having room.
+        self.pacing.free_bytes = self.disk.free_bytes(&self.paths.snap).unwrap_or(u64::MAX);
+        self.sources.lacks_room = self.pacing.lacks_room();
+        self.events.extend(self.pacing.reminder(now, &self.paths.snap, self.sources.peers.len()));
+        Ok(self.sources.tick())
+    }
+
+    /// Returns false if the disk is full. No failure leaves a temporary file.
+    async fn rebuild(&mut self, cx: &Cx, now: u64) -> Result<bool, BootError> {
+        let path = self.paths.snap.join("db.tmp");
+        let mut result = rebuild::run(cx, &self.disk, &self.config, &self.paths, &self.log, &path).await;
+        if result.is_ok() {
+            result = self.replace_backend(cx, &path).await;
+        }
+        if result.is_err() {
+            // The first error is the one to report.
+            let _ = self.disk.remove_file(&path);
+        }
+        match result {
+            Ok(()) => Ok(true),
+            Err(BootError::Disk(error) | BootError::Backend(bolt::Error::Disk(error)))
+                if error.kind == ErrorKind::NoSpace =>
+            {
+                self.pacing.rebuild_failed(now);
+                self.events.extend([RepairEvent::RebuildFailed(error)]);
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Rewrites pages in place. Their data keeps its bytes, so a torn write loses nothing.
+    async fn undo(&mut self, cx: &Cx, diagnosis: &bolt::Diagnosis) -> Result<(), BootError> {
+        let file = self.disk.open(&self.paths.db, OpenMode::ReadWrite)?;
+        cx.lock(&file, LockKind::FlockExclusive).await?;
+        diagnosis.undo(&*file)?;
+        cx.sync_data(&file).await?;
+        let pages = diagnosis.mismatches.keys().map(|page| page.0).collect();
+        self.events.extend([RepairEvent::PagesRewritten { pages }]);
+        Ok(())
     }
 
     async fn take_message(&mut self, cx: &Cx, message: Message) -> Result<Vec<Message>, BootError> {
@@ -198,7 +279,14 @@ impl Repair {
             snap::remove_databases_below(&*self.disk, &self.paths.snap, LogIndex(self.log.snapshot.index))?;
             return Ok(false);
         }
-        snap::save(cx, &*self.disk, &self.paths.snap, snapshot).await?;
+        match snap::save(cx, &*self.disk, &self.paths.snap, snapshot).await {
+            Err(snap::Error::Disk(error)) if error.kind == ErrorKind::NoSpace => {
+                self.disk.remove_file(&received)?;
+                self.events.extend([RepairEvent::InstallFailed(error)]);
+                return Ok(false);
+            }
+            saved => saved?,
+        }
         if index > self.log.snapshot.index {
             let state = self.raft.hard_state_of_log();
             let vote = if term > state.term { 0 } else { state.vote };
@@ -225,6 +313,32 @@ impl Repair {
         cx.rename(new, &paths.db).await?;
         Ok(cx.sync_dir(&paths.snap).await?)
     }
+}
+
+/// The changed pages of the backend, if no data has changed in them. Any failure leaves the other sources.
+fn harmless_changes(disk: &dyn Disk, paths: &Paths) -> Option<bolt::Diagnosis> {
+    let file = disk.open(&paths.db, OpenMode::Read).ok()?;
+    let diagnosis = bolt::diagnose(disk, &*file, &checksums::path(paths), &mut |_| {}, &mut |_, _| {});
+    diagnosis.ok().filter(bolt::Diagnosis::is_harmless)
+}
+
+fn no_source(paths: &Paths, cause: &BootError) -> BootError {
+    let salvage = match cause {
+        BootError::Backend(bolt::Error::Corrupt { .. }) => format!(
+            "run `etcdutl salvage --data-dir {}`, which lists the affected keys and can keep the data under new checksums \
+             (member/db.checksums), or ",
+            paths.data.display()
+        ),
+        _ => String::new(),
+    };
+    let cause = match cause {
+        BootError::Inconsistent { reason, .. } => reason.clone(),
+        cause => cause.to_string(),
+    };
+    paths.inconsistent(format!(
+        "{cause}; it cannot be repaired, because the member has no peer and its WAL does not hold the whole history: \
+         {salvage}restore a backup with etcdutl snapshot restore"
+    ))
 }
 
 /// The members at the end of the WAL, if apply rejected none of its changes.

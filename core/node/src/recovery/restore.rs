@@ -165,6 +165,11 @@ impl Scan {
         LogIndex(number.and_then(|value| value.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes))
     }
 
+    /// The term of that entry, which etcd stores from 3.5 on.
+    pub fn term(&self) -> Option<u64> {
+        self.meta.get(backend::META_TERM)?.as_ref().try_into().ok().map(u64::from_be_bytes)
+    }
+
     /// The revision of a compaction key, if present and well formed.
     pub fn compaction(&self, key: &[u8]) -> Option<i64> {
         Revision::from_key(self.meta.get(key)?).map(|(revision, _)| revision.main)

@@ -35,17 +35,26 @@ pub fn verify_database(
     db: &Path,
     progress: &mut dyn FnMut(u64, u64),
 ) -> bolt::Result<VerifiedDatabase> {
-    let (file, scan) = read(disk, db, progress)?;
-    check_buckets(&file.root, &[Bucket::Key, Bucket::Meta])?;
+    verify_and_scan(disk, db, progress).map(|(verified, _)| verified)
+}
+
+/// [`verify_database`], with the records of all buckets but `key`.
+pub(crate) fn verify_and_scan(
+    disk: &dyn Disk,
+    db: &Path,
+    progress: &mut dyn FnMut(u64, u64),
+) -> bolt::Result<(VerifiedDatabase, Scan)> {
+    let (file, scan) = read(disk, db, &[Bucket::Key, Bucket::Meta], progress)?;
     let compacted =
         scan.compaction(backend::META_SCHEDULED_COMPACT).max(scan.compaction(backend::META_FINISHED_COMPACT));
-    Ok(VerifiedDatabase {
+    let verified = VerifiedDatabase {
         pages: file.pages,
         has_checksums: file.has_checksums,
         consistent_index: scan.consistent(),
         revision: scan.last_revision.max(compacted.unwrap_or(1)).max(1),
         invalid_meta: file.invalid_meta,
-    })
+    };
+    Ok((verified, scan))
 }
 
 /// Checks that a member can boot from the temporary file `path` as the snapshot at `index`. Then seals it, so that checksums
@@ -54,8 +63,7 @@ pub fn verify_database(
 /// # Errors
 /// As [`verify_database`]; [`bolt::Error::Unsupported`] for another index or a newer version.
 pub fn verify_received(disk: &dyn Disk, path: &Path, index: LogIndex) -> bolt::Result<()> {
-    let (file, scan) = read(disk, path, &mut |_, _| {})?;
-    check_buckets(&file.root, &Bucket::ALL)?;
+    let (file, scan) = read(disk, path, &Bucket::ALL, &mut |_, _| {})?;
     let unsupported = |what| Err(bolt::Error::Unsupported { path: path.to_owned(), what });
     if scan.consistent() != index {
         return unsupported(format!("consistent index {} in a snapshot at index {index}", scan.consistent()));
@@ -72,6 +80,7 @@ pub fn verify_received(disk: &dyn Disk, path: &Path, index: LogIndex) -> bolt::R
 fn read(
     disk: &dyn Disk,
     db: &Path,
+    required: &[Bucket],
     progress: &mut dyn FnMut(u64, u64),
 ) -> bolt::Result<(bolt::Verified, Scan)> {
     let (mut scan, mut recent, mut first_bad) = (Scan::default(), (Part::default(), 0), None);
@@ -89,14 +98,23 @@ fn read(
     if let Some(((bucket, key), what)) = first_bad.zip(scan.bad.take()) {
         return Err(file.root.report_bad_record(&bucket, &key, what));
     }
-    cluster(&file.root, &scan)?;
+    check_content(&file.root, &mut scan, required)?;
+    Ok((file, scan))
+}
+
+/// Checks the records that `scan` has collected from `root`, and takes those of the auth store.
+pub(crate) fn check_content(root: &Root, scan: &mut Scan, required: &[Bucket]) -> bolt::Result<()> {
+    if let Some(what) = scan.bad.take() {
+        return Err(corrupt(root, Bucket::Key, what));
+    }
+    cluster(root, scan)?;
     if scan.take_auth().is_none() {
-        return Err(corrupt(&file.root, Bucket::AuthUsers, "a user or a role is malformed"));
+        return Err(corrupt(root, Bucket::AuthUsers, "a user or a role is malformed"));
     }
     if let Some(Err(reason)) = scan.version(&scan.meta, backend::META_STORAGE_VERSION) {
-        return Err(corrupt(&file.root, Bucket::Meta, format!("storage version: {reason}")));
+        return Err(corrupt(root, Bucket::Meta, format!("storage version: {reason}")));
     }
-    Ok((file, scan))
+    check_buckets(root, required)
 }
 
 fn cluster(root: &Root, scan: &Scan) -> bolt::Result<Cluster> {

@@ -3,13 +3,10 @@
 use crate::drive::lifecycle::RunningNode;
 use crate::drive::raft_loop::RaftLoop;
 use crate::running::Ended;
-use node::{BootError, CarryOver, Failure, Input, Repair, RepairStep};
+use node::{BootError, CarryOver, Failure, Input, Repair, RepairEvent, RepairStep};
 use rafthttp::ToPeers;
 use std::time::{Duration, Instant};
 use vfs::Job;
-
-/// Between two log lines of a repair that has not ended.
-const REMINDER: Duration = Duration::from_secs(10);
 
 /// The error names file and page.
 pub(crate) fn log_corruption(error: &dyn std::fmt::Display) {
@@ -41,7 +38,7 @@ pub(crate) fn run(
 ) -> Result<RunningNode, Ended> {
     let (member, disk) = (raft_loop.driver.member.clone(), raft_loop.driver.factory.disk.clone());
     let tick = Duration::from_nanos(raft_loop.driver.factory.config.timing.tick_ns);
-    let (began, mut reminders) = (Instant::now(), 1);
+    let (began, mut own_source) = (Instant::now(), "WAL");
     let mut inputs = vec![Input::Connections(raft_loop.connections.clone())];
     let from = 'repair: loop {
         for input in inputs.drain(..).chain([Input::Wake]) {
@@ -52,6 +49,12 @@ pub(crate) fn run(
                 Job::new(async move |cx| (repair.step(&cx, input, os::clock::monotonic_ns()).await, repair));
             let step;
             (step, repair) = vfs::drive(&*disk, job);
+            while let Some(event) = repair.poll_event() {
+                if matches!(event, RepairEvent::PagesRewritten { .. }) {
+                    own_source = "checksums";
+                }
+                log_event(&event);
+            }
             match step.map_err(|error| Ended::Failed(error.to_string()))? {
                 RepairStep::Repaired { from } => break 'repair from,
                 RepairStep::Send(messages) if !messages.is_empty() => {
@@ -63,14 +66,6 @@ pub(crate) fn run(
         if raft_loop.is_stopping {
             return Err(Ended::Stopped);
         }
-        if began.elapsed() > reminders * REMINDER {
-            reminders += 1;
-            tracing::warn!(
-                took = ?began.elapsed(),
-                "connected-peers" = raft_loop.connections.len(),
-                "waiting for a snapshot to repair the backend; if none comes, run etcdctl member replace, or without a quorum restore a backup"
-            );
-        }
         // A failure is that of the old backend's writer, unless it is a panic.
         raft_loop.take_inputs(tick, |input| inputs.push(input));
         if let Some(panic) = unwind::Scope::current().failure() {
@@ -81,7 +76,36 @@ pub(crate) fn run(
     drop(repair);
     let node = raft_loop.driver.factory.renew(carry_over, &member).map_err(Ended::Failed)?;
     member.stats.repair.repaired.add(1);
-    let source = from.map_or_else(|| "WAL".to_owned(), |peer| format!("member {peer}"));
+    let source = from.map_or_else(|| own_source.to_owned(), |peer| format!("member {peer}"));
     tracing::info!(source, took = ?began.elapsed(), "repaired the backend");
     Ok(node)
+}
+
+fn log_event(event: &RepairEvent) {
+    match event {
+        RepairEvent::Waiting { took, peers } => tracing::warn!(
+            ?took,
+            "connected-peers" = peers,
+            "waiting for a snapshot to repair the backend; if none comes, run etcdctl member replace, or without a quorum restore a backup"
+        ),
+        RepairEvent::LacksRoom { dir, needed, free } => tracing::error!(
+            dir = %dir.display(),
+            "db-size-bytes" = needed,
+            "free-bytes" = free,
+            "the repair needs disk space for a second database; free some, such as member/corrupt, and it continues"
+        ),
+        RepairEvent::RebuildFailed(error) => {
+            tracing::warn!(%error, "failed to rebuild the backend from the WAL; will retry once disk space is freed")
+        }
+        RepairEvent::InstallFailed(error) => {
+            tracing::warn!(%error, "failed to install a received snapshot; free disk space, and the repair continues")
+        }
+        RepairEvent::PagesRewritten { pages } => {
+            tracing::warn!(
+                ?pages,
+                "rewrote backend pages that had changed outside their data; no key was affected"
+            )
+        }
+        _ => {}
+    }
 }

@@ -10,7 +10,7 @@ use backend::{Writer, WriterStep};
 use lease::Lessor;
 use proto::raftpb::{ConfState, Entry, EntryType};
 use proto::walpb;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use types::{LogIndex, Term};
 use vfs::{Cx, Disk, Effect};
@@ -38,20 +38,20 @@ pub(super) fn history(
     Ok(is_complete.then_some(entries))
 }
 
-/// Writes the backend as of the WAL's newest snapshot to a temporary file, durably. Boot replays the rest.
+/// Writes the backend as of the WAL's newest snapshot to `path`, durably. Boot replays the rest.
 pub(super) async fn run(
     cx: &Cx,
     disk: &Arc<dyn Disk>,
     config: &BootConfig,
     paths: &Paths,
     log: &LogContent,
-) -> Result<PathBuf, BootError> {
+    path: &Path,
+) -> Result<(), BootError> {
     let failed =
         |reason: String| paths.inconsistent(format!("cannot rebuild the backend from the WAL: {reason}"));
     let entries = history(&**disk, paths, &log.snapshot)?.ok_or_else(|| failed("it has changed".into()))?;
-    let path = paths.snap.join("db.tmp");
     let (mut db, mut scan) =
-        (bolt::Db::create(cx, disk, &path, bolt::Options::default()).await?, Scan::default());
+        (bolt::Db::create(cx, disk, path, bolt::Options::default()).await?, Scan::default());
     create_buckets(cx, &mut db, &mut scan).await?;
     let auth = scan.take_auth().expect("an empty auth store is valid");
     let restored = scan.into_state(auth, membership::Cluster::default(), Term(0), &db);
@@ -67,7 +67,10 @@ pub(super) async fn run(
         while stage.step_compaction(0) {}
         stage.cut_rest();
         stage.take_tasks(end.0).into_iter().for_each(|task| writer.submit(task));
-        drain(cx, &mut writer, &mut stage).await.map_err(|error| failed(error.to_string()))?;
+        drain(cx, &mut writer, &mut stage).await.map_err(|error| match error {
+            backend::Error::Bolt(error @ bolt::Error::Disk(_)) => error.into(),
+            error => failed(error.to_string()),
+        })?;
     }
     let sorted = |mut state: ConfState| {
         state.voters.sort_unstable();
@@ -83,7 +86,7 @@ pub(super) async fn run(
     {
         return Err(failed("it gives other members than its snapshot has; restart with the --max-learners that they were added under".into()));
     }
-    Ok(path)
+    Ok(())
 }
 
 async fn drain(cx: &Cx, writer: &mut Writer, stage: &mut ApplyStage) -> Result<(), backend::Error> {

@@ -10,9 +10,13 @@ use types::{MemberId, Term};
 /// Election timeouts that oxetcd peers get before another source is tried.
 const PATIENCE_ELECTIONS: u64 = 3;
 
+/// Election timeouts for which a member without room for a snapshot forces no election. Its need is only an estimate.
+const ROOM_ELECTIONS: u64 = 60;
+
 pub(super) struct Sources {
     /// The connected ones.
     pub peers: Vec<MemberId>,
+    pub lacks_room: bool,
     own: MemberId,
     index_min: u64,
     election_ticks: u64,
@@ -30,6 +34,7 @@ impl Sources {
     pub fn new(own: MemberId, index_min: u64, election_ticks: u64) -> Self {
         Self {
             peers: Vec::new(),
+            lacks_room: false,
             own,
             index_min,
             election_ticks,
@@ -85,6 +90,7 @@ impl Sources {
             MessageType::MsgApp if self.fresh_term == term && received.index > 0 => {
                 Some(Message { index: received.index, reject: true, ..response(MessageType::MsgAppResp) })
             }
+            _ if self.lacks_room && self.ticks < ROOM_ELECTIONS * self.election_ticks => None,
             MessageType::MsgHeartbeat if self.ticks >= self.transfer_at => {
                 let others: Vec<_> =
                     self.peers.iter().copied().filter(|peer| peer.0 != received.from).collect();

@@ -1,0 +1,11 @@
+//! Data directories that are not as a member left them: copied while it ran, restored next to an old WAL, corrupt, or on a
+//! full disk.
+#![allow(clippy::unwrap_used)]
+
+#[path = "../common/mod.rs"]
+mod common;
+mod corrupt_pages;
+mod file_backup;
+mod files;
+mod full_disk;
+mod restored;
