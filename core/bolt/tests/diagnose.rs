@@ -40,7 +40,7 @@ fn sealed(has_checksum_file: bool) -> (MemDisk, Arc<dyn File>, Vec<u8>) {
 
 fn diagnose(disk: &MemDisk, file: &dyn File) -> (Diagnosis, BTreeSet<Vec<u8>>) {
     let mut keys = BTreeSet::new();
-    let visit = &mut |record: bolt::Affected<'_>| drop(keys.insert(record.key.to_vec()));
+    let visit = &mut |record: bolt::Affected<'_>| keys.extend([record.key.to_vec()]);
     (bolt::diagnose(disk, file, Path::new(SUMS), visit, &mut |_, _| {}).unwrap(), keys)
 }
 

@@ -1,5 +1,7 @@
 //! Members that find their backend corrupt, stop serving it, and repair it.
 
+mod by_hand;
+
 use crate::clusters::{ask, check_hashes};
 use crate::monitoring::get;
 use interop::{Cluster, Place, Programs, contents, ours};

@@ -1,0 +1,143 @@
+//! Directories that an operator has copied, restored or salvaged, opened by oxetcd and then by Go etcd.
+
+use super::{VALUE, rot, save, value_at};
+use crate::clusters::ask;
+use interop::{Cluster, Place, Programs, contents, copy, ours};
+use std::fs;
+use std::path::Path;
+
+/// Replaces `dir` with its older copy.
+fn roll_back(dir: &Path, older: &Path) {
+    fs::remove_dir_all(dir).expect("it exists");
+    fs::rename(older, dir).expect("it exists");
+}
+
+fn put_some(programs: &Programs, endpoint: &str, last: &str) {
+    programs.probe(&["fill", "--endpoint", endpoint, "--ops=50"]);
+    ask(programs, endpoint, &["put", "rots", last]);
+}
+
+#[test]
+fn a_file_backup_of_a_sole_member_starts_whichever_directory_is_older() {
+    let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcd-3.5", "etcdctl-3.7", "probe"]) else {
+        return;
+    };
+    for (go, hold) in [("etcd-3.7", "--hold-cluster-version=3.7"), ("etcd-3.5", "--hold-cluster-version=3.5")]
+    {
+        for older in ["member/wal", "member/snap"] {
+            let (own, theirs, place) = (ours("etcd"), programs.path(go), Place::new("file-backup"));
+            let (endpoint, dir, kept) =
+                (place.endpoint(), place.data().join(older), place.path().join("kept"));
+            for value in ["early", "late"] {
+                let server = place.start(&theirs, &["--snapshot-count=20"]);
+                put_some(&programs, &endpoint, value);
+                server.stop();
+                if value == "early" {
+                    copy(&dir, &kept);
+                }
+            }
+            roll_back(&dir, &kept);
+            let mut last = "late";
+            for (program, flags, next) in
+                [(&own, &[hold][..], "a"), (&theirs, &[][..], "b"), (&own, &[hold][..], "c")]
+            {
+                let server = place.start(program, flags);
+                assert_eq!(value_at(&programs, &endpoint), last, "{go} {older}");
+                ask(&programs, &endpoint, &["put", "rots", next]);
+                server.stop();
+                last = next;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_file_backup_of_one_of_three_members_founds_a_new_cluster() {
+    let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7", "probe"]) else { return };
+    let own = ours("etcd");
+    let mut cluster = Cluster::start("file-backup-of-three", &[&own, &own, &own], &[]);
+    let (endpoint, wal) = (cluster.endpoint(0), cluster.data(0).join("member/wal"));
+    copy(&wal, &cluster.data(0).with_extension("kept"));
+    put_some(&programs, &endpoint, "late");
+    (0..3).for_each(|member| cluster.stop(member));
+    roll_back(&wal, &cluster.data(0).with_extension("kept"));
+    cluster.run(0, &own, &["--force-new-cluster"]);
+    assert_eq!(value_at(&programs, &endpoint), "late");
+    ask(&programs, &endpoint, &["put", "rots", "new"]);
+    cluster.stop(0);
+    cluster.run(0, &programs.path("etcd-3.7"), &[]);
+    assert_eq!(value_at(&programs, &endpoint), "new");
+    assert_eq!(ask(&programs, &endpoint, &["member", "list"]).lines().count(), 1);
+}
+
+fn restore(programs: &Programs, tool: &str, place: &Place) {
+    fs::remove_dir_all(place.data()).expect("it exists");
+    let (peer, backup) = (format!("http://{}", place.peer()), place.path().join("backup"));
+    let identity =
+        ["--name=m1", &format!("--initial-cluster=m1={peer}"), "--initial-advertise-peer-urls", &peer];
+    let data = place.data();
+    let restore = ["snapshot", "restore", &backup.to_string_lossy(), "--data-dir", &data.to_string_lossy()];
+    programs.run(tool, &[&restore[..], &identity].concat()).expect_success();
+}
+
+#[test]
+fn a_restore_by_go_is_not_undone_by_an_old_wal_dir() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", "etcdutl-3.7", "etcdutl-3.5", "probe"])
+    else {
+        return;
+    };
+    for (tool, snapshots) in
+        [("etcdutl-3.7", "--snapshot-count=20"), ("etcdutl-3.5", "--snapshot-count=9999")]
+    {
+        let (own, place) = (ours("etcd"), Place::new("old-wal-dir"));
+        let (endpoint, flags) = (place.endpoint(), ["--wal-dir=wal", snapshots]);
+        let server = place.start(&own, &flags);
+        put_some(&programs, &endpoint, "saved");
+        assert!(save(&programs, &endpoint, &place.path().join("backup")));
+        ask(&programs, &endpoint, &["del", "rots"]);
+        server.stop();
+        restore(&programs, tool, &place);
+        let files = contents(place.path());
+        let output = place.command(&own, &flags).output().expect("it runs");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("not from that restore"), "{output:?}");
+        assert!(contents(place.path()) == files, "the directories are unchanged");
+        let _server = place.start(&own, &[]);
+        assert_eq!(value_at(&programs, &endpoint), "saved");
+    }
+}
+
+#[test]
+fn salvage_names_the_key_and_needs_consent_to_keep_changed_data() {
+    let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7"]) else { return };
+    let (own, place) = (ours("etcd"), Place::new("salvage"));
+    let (endpoint, data) = (place.endpoint(), place.data());
+    let server = place.start(&own, &[]);
+    ask(&programs, &endpoint, &["put", "large", &"v".repeat(1500)]);
+    ask(&programs, &endpoint, &["put", "\x1b[2J", "v"]);
+    ask(&programs, &endpoint, &["put", "rots", VALUE]);
+    assert!(save(&programs, &endpoint, &place.path().join("backup")));
+    server.stop();
+    restore(&programs, "etcdutl", &place);
+    place.start(&own, &[]).stop();
+    let salvage = |flags: &[&str]| {
+        programs.run("etcdutl", &[&["salvage", "--data-dir", &data.to_string_lossy()], flags].concat())
+    };
+    assert!(salvage(&[]).expect_success().contains("nothing to salvage"));
+
+    rot(&data);
+    let (files, original) = (contents(&data), fs::read(data.join("member/snap/db")).expect("it exists"));
+    for flags in [&[][..], &["--dry-run", "--accept-changed-data"]] {
+        let listed = salvage(flags);
+        assert_eq!(listed.code(), 1);
+        assert!(listed.stdout.contains("key \"rots\" at revision 4\n"), "{}", listed.stdout);
+        assert!(listed.stdout.contains(r#"key "\x1b[2J""#), "{}", listed.stdout);
+        assert!(contents(&data) == files, "the directory is unchanged");
+    }
+    salvage(&["--accept-changed-data"]).expect_success();
+    assert!(fs::read(data.join("member/corrupt/db.original-1")).expect("it is kept") == original);
+    for program in [own, programs.path("etcd-3.7")] {
+        let server = place.start(&program, &[]);
+        assert_eq!(value_at(&programs, &endpoint), VALUE);
+        server.stop();
+    }
+}
