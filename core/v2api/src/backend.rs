@@ -1,5 +1,6 @@
 //! How the v2 API reaches a server: the Raft-replicated v2 store, or its emulation on v3.
 
+use bytes::Bytes;
 use std::pin::Pin;
 use std::sync::Arc;
 use v2store::{Error, Event, Request, Watcher};
@@ -37,6 +38,14 @@ pub trait Watch {
     fn start_index(&self) -> u64;
     /// The next event, or `None` when the server has closed the watch.
     fn next(&mut self) -> Pending<'_, Option<Arc<Event>>>;
+    /// The value at `path`, in a state no older than the last event. The watch's permission is checked with it before each
+    /// event; the default has no keys, and so no auth.
+    ///
+    /// # Errors
+    /// The store is unreadable.
+    fn value(&self, _path: &[u8]) -> Result<Option<Bytes>, Error> {
+        Ok(None)
+    }
 }
 
 impl Watch for Watcher {
@@ -46,6 +55,10 @@ impl Watch for Watcher {
 
     fn next(&mut self) -> Pending<'_, Option<Arc<Event>>> {
         Box::pin(std::future::poll_fn(|cx| self.poll_event(cx)))
+    }
+
+    fn value(&self, path: &[u8]) -> Result<Option<Bytes>, Error> {
+        Ok(Watcher::value(self, path))
     }
 }
 

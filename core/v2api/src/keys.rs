@@ -1,5 +1,6 @@
 //! `/v2/keys`.
 
+use crate::auth::Permit;
 use crate::backend::Watch;
 use crate::form::Form;
 use crate::message::{HttpRequest, HttpResponse, Outcome};
@@ -19,14 +20,17 @@ const PREFIX: &[u8] = b"/1";
 pub struct Events {
     watch: Option<Box<dyn Watch>>,
     stream: bool,
+    permit: Permit,
 }
 
 impl Events {
-    /// Waits for the next event; `None` ends the body.
+    /// Waits for the next event; `None` ends the body, also if the client has lost its permission.
     pub async fn next_line(&mut self) -> Option<String> {
-        let event = self.watch.as_mut()?.next().await?;
-        self.watch.take_if(|_| !self.stream);
-        Some(event.to_json(PREFIX) + "\n")
+        let watch = self.watch.as_mut()?;
+        let event = watch.next().await?;
+        let is_permitted = self.permit.holds(&**watch);
+        self.watch.take_if(|_| !self.stream || !is_permitted);
+        is_permitted.then(|| event.to_json(PREFIX) + "\n")
     }
 }
 
@@ -34,14 +38,15 @@ impl Exchange<'_> {
     pub(crate) async fn keys(&self, key: &[u8]) -> Outcome {
         let (request, no_value) = parse(&self.request, key)?;
         check_key(self.request.method, key)?;
-        if !self.may_access(key, request.recursive).await? {
+        let Some(principal) = self.authorize(key, request.recursive).await? else {
             return Err(Error::new(Code::Unauthorized, "Insufficient credentials", 0).into());
-        }
+        };
         let (response, index) = if request.wait && !request.quorum {
-            let stream = request.stream;
+            let (stream, permit) =
+                (request.stream, Permit { principal, key: key.to_vec(), recursive: request.recursive });
             let watch = self.backend.watch(request).await.map_err(without_prefix)?;
             let index = watch.start_index();
-            let events = Some(Events { watch: Some(watch), stream });
+            let events = Some(Events { watch: Some(watch), stream, permit });
             (HttpResponse { events, ..HttpResponse::json(200, String::new()) }, index)
         } else {
             let event = self.backend.execute(request).await.map_err(without_prefix)?;

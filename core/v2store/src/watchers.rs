@@ -194,6 +194,11 @@ impl Watcher {
         self.start_index
     }
 
+    /// The value at `path` in the last published store. It does not count as a read in the statistics.
+    pub fn value(&self, path: &[u8]) -> Option<Bytes> {
+        self.watchers.0.lock().store.tree.get(&clean_path(path))?.value.clone()
+    }
+
     /// The next event, or `None` once the watch is closed.
     pub fn poll_event(&mut self, cx: &Context<'_>) -> Poll<Option<Arc<Event>>> {
         let state = &mut *self.watchers.0.lock();

@@ -2,6 +2,7 @@
 
 use crate::Emulation;
 use crate::layout::{Layout, index};
+use bytes::Bytes;
 use proto::mvccpb::{self, KeyValue};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,6 +13,14 @@ use v2store::{Action, Error, Event, Request};
 pub trait Feed {
     /// The next events; `None` once the watch has ended.
     fn next(&mut self) -> Pending<'_, Option<Changes>>;
+
+    /// The value of a v3 key, as [`Watch::value`].
+    ///
+    /// # Errors
+    /// The store is unreadable.
+    fn value(&self, _key: &[u8]) -> Result<Option<Bytes>, Error> {
+        Ok(None)
+    }
 }
 
 /// v3 events in order.
@@ -114,5 +123,9 @@ impl Watch for Watcher {
             }
             self.ready.pop_front().map(Arc::new)
         })
+    }
+
+    fn value(&self, path: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.feed.value(&self.layout.file(&v2store::clean_path(path)))
     }
 }

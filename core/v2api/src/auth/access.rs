@@ -1,6 +1,6 @@
 //! Authenticates a request and checks its permissions.
 
-use super::GUEST;
+use super::permit::{Principal, roles_of};
 use super::records::User;
 use super::storage::Read;
 use crate::message::{HttpResponse, Outcome};
@@ -21,23 +21,28 @@ impl Exchange<'_> {
         if self.request.is_read() { Ok(()) } else { self.require_root().await }
     }
 
-    pub(crate) async fn may_access(&self, key: &[u8], recursive: bool) -> Outcome<bool> {
+    /// The request's sender, if it may access `key`.
+    pub(crate) async fn authorize(&self, key: &[u8], recursive: bool) -> Outcome<Option<Principal>> {
+        let passwordless = self
+            .request
+            .authorization
+            .is_empty()
+            .then(|| Principal::Passwordless(self.request.common_name.map(str::to_owned)));
         if !self.is_auth_enabled().await? {
-            return Ok(true);
+            return Ok(passwordless.or(Some(Principal::Unverified)));
         }
-        let (roles, recursive) = match self.authenticate().await? {
-            Some(user) => (user.roles().to_vec(), recursive),
-            // As in etcd, a guest's permission for a directory covers recursive requests.
-            None if self.request.authorization.is_empty() => (vec![GUEST.to_owned()], false),
-            None => return Ok(false),
+        let user = self.authenticate().await?;
+        let (roles, recursive) = roles_of(user.as_ref(), recursive);
+        let Some(principal) = passwordless.or(user.map(|user| Principal::Verified(user.name))) else {
+            return Ok(None);
         };
         for name in roles {
             let role = self.role(&name, Read::Local).await?;
             if role.is_some_and(|role| role.allows(key, !self.request.is_read(), recursive)) {
-                return Ok(true);
+                return Ok(Some(principal));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// The user of the `Authorization` header or, without one, of the client certificate.

@@ -2,8 +2,11 @@
 
 mod access;
 mod admin;
+mod permit;
 mod records;
 mod storage;
+
+pub(crate) use permit::Permit;
 
 use crate::message::HttpResponse;
 

@@ -7,7 +7,7 @@ use crate::routes::Exchange;
 use std::sync::atomic::Ordering::Relaxed;
 use v2store::{Code, Event, Request};
 
-const ENABLED: &str = "/2/enabled";
+pub(super) const ENABLED: &str = "/2/enabled";
 
 /// The consistency of a read.
 #[derive(Clone, Copy, PartialEq)]
@@ -22,6 +22,11 @@ fn put(path: &str, value: String, exists: bool) -> Request {
 
 fn path<R: Record>(name: &str) -> String {
     [R::DIRECTORY, name].concat()
+}
+
+/// Where to look a record up; `None` for a name that could point at a key that a client has written.
+pub(super) fn safe_path<R: Record>(name: &str) -> Option<String> {
+    name.split('/').all(|segment| segment != "..").then(|| path::<R>(name))
 }
 
 impl Exchange<'_> {
@@ -53,11 +58,8 @@ impl Exchange<'_> {
     }
 
     async fn load<R: Record>(&self, name: &str, read: Read) -> Outcome<Option<R>> {
-        // Otherwise a user name could point at a key that the client has written.
-        if name.split('/').any(|segment| segment == "..") {
-            return Ok(None);
-        }
-        let request = Request::new(if read == Read::Quorum { "QGET" } else { "GET" }, path::<R>(name));
+        let Some(stored_at) = safe_path::<R>(name) else { return Ok(None) };
+        let request = Request::new(if read == Read::Quorum { "QGET" } else { "GET" }, stored_at);
         let value = self.attempt(request, Code::KeyNotFound).await?.and_then(|event| event.node.value);
         let corrupt =
             || HttpResponse::internal(format!("{} is malformed; delete and recreate it", path::<R>(name)));
