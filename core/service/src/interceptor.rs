@@ -1,6 +1,6 @@
 //! Checks around every RPC: what a learner serves, and the `hasleader` metadata.
 
-use crate::wait::timeout;
+use crate::wait::{timeout, unless};
 use crate::{Error, Host, Result};
 use api::error;
 
@@ -36,6 +36,14 @@ pub async fn require_leader(host: &impl Host) -> Result<()> {
             .ok_or(error::NO_LEADER)?;
     }
     Ok(())
+}
+
+/// Runs a stream that requires a leader.
+///
+/// # Errors
+/// That of [`leader_lost`].
+pub async fn while_led<T>(host: &impl Host, stream: impl Future<Output = T>) -> Result<T> {
+    unless(stream, async { drop(leader_lost(host).await) }).await.ok_or_else(|| error::NO_LEADER.into())
 }
 
 /// Completes, with the error for streams that require a leader, when there has been none for too long.

@@ -28,6 +28,7 @@ pub mod lease;
 pub mod lock;
 pub mod maintenance;
 mod metered;
+pub mod observe;
 pub mod overload;
 pub mod peer;
 mod promote;
@@ -38,6 +39,7 @@ pub mod read;
 pub mod usage;
 pub mod v2;
 pub mod wait;
+pub mod watch;
 
 pub use caller::Caller;
 pub use credentials::Credentials;

@@ -125,6 +125,8 @@ pub struct RequestMemory {
 }
 
 /// What the watchers of one stream hold.
+///
+/// Invariant: each watcher is counted for its client, and has its memory, from its creation until its end.
 pub struct WatcherMemory {
     account: Rc<Account>,
     memory: Reservation,
@@ -149,10 +151,7 @@ impl WatcherMemory {
     /// # Errors
     /// `too many requests`.
     pub async fn reserve(&self, caller: &Caller<impl Host>, key_bytes: usize) -> Result<Reservation> {
-        let mut memory = Reservation::new(&self.account);
-        let bytes = WATCHER_BYTES + key_bytes.saturating_sub(SHORT_KEY_BYTES) as u64;
-        let added = memory.add(bytes, |pause| caller.sleep(pause)).await;
-        added.map(|()| memory).map_err(|rejection| caller.reject(rejection))
+        reserve_watcher(caller, &self.account, key_bytes).await
     }
 
     /// Keeps `memory` until the watcher is cancelled or the stream ends.
@@ -167,7 +166,8 @@ impl WatcherMemory {
     /// Gives back the memory of a watcher that was created.
     pub fn cancelled(&mut self, watch_id: i64) {
         let bytes = WATCHER_BYTES + self.long_keys.remove(&watch_id).unwrap_or(0);
-        self.memory.shrink_to(self.memory.bytes() - bytes);
+        assert!(self.watchers > 0, "a watcher ends once");
+        self.memory.shrink_to(self.memory.bytes().checked_sub(bytes).expect("a watcher has its memory"));
         self.count(-1);
     }
 
@@ -175,6 +175,18 @@ impl WatcherMemory {
         self.watchers += change;
         self.account.client().count_watchers(change);
     }
+}
+
+/// See [`WatcherMemory::reserve`].
+pub(crate) async fn reserve_watcher(
+    caller: &Caller<impl Host>,
+    account: &Rc<Account>,
+    key_bytes: usize,
+) -> Result<Reservation> {
+    let mut memory = Reservation::new(account);
+    let bytes = WATCHER_BYTES + key_bytes.saturating_sub(SHORT_KEY_BYTES) as u64;
+    let added = memory.add(bytes, |pause| caller.sleep(pause)).await;
+    added.map(|()| memory).map_err(|rejection| caller.reject(rejection))
 }
 
 impl Drop for WatcherMemory {

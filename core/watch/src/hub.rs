@@ -203,6 +203,11 @@ impl Hub {
         self.revision
     }
 
+    /// The view that events are read from; `None` after [`Hub::rest`].
+    pub fn view(&self) -> Option<&View> {
+        self.view.as_ref()
+    }
+
     /// Streams and watchers at this moment.
     pub fn counts(&self) -> Counts {
         let watchers = self.watchers.len();
@@ -232,6 +237,16 @@ impl Hub {
         if !self.shared.places.contains_key(&self.live) {
             self.live = self.revision + 1;
         }
+    }
+
+    /// Continues from `view` even if it is older than the last one, as after the member's state was replaced.
+    ///
+    /// # Panics
+    /// If there are watchers.
+    pub fn restart(&mut self, view: View) {
+        assert!(self.is_empty(), "watchers never go back");
+        (self.revision, self.live) = (view.revision(), view.revision() + 1);
+        self.view = Some(view);
     }
 
     /// Lets go of the view, whose pages cannot be used again as long as somebody has it. There must be a newer one

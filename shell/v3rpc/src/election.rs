@@ -3,21 +3,12 @@
 use crate::caller::Caller;
 use crate::handlers::messages;
 use crate::local::status;
-use crate::watches::Stream;
-use bytes::Bytes;
-use grpc::{Code, Replies, Requests, Status};
-use mvcc::KeyRange;
+use grpc::{Replies, Requests, Status};
 use prost::Message;
-use proto::etcdserverpb::{ResponseHeader, WatchResponse};
-use proto::mvccpb::KeyValue;
-use proto::mvccpb::event::EventType;
 use proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse, ProclaimRequest, ProclaimResponse,
     ResignRequest, ResignResponse,
 };
-use service::election::permit_read;
-use service::queue::{first, plain, prefix_end, prefix_of};
-use watch::Wants;
 
 messages! { election:
     proclaim(ProclaimRequest) -> ProclaimResponse;
@@ -40,73 +31,21 @@ async fn win(request: CampaignRequest, caller: Caller) -> Result<CampaignRespons
     service::election::campaign(&caller, request).await.map_err(status)
 }
 
-/// Tells what the leader proclaims, then what the next one does, and so on.
 pub(crate) async fn observe(
     mut requests: Requests<LeaderRequest>,
     replies: Replies,
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.next().await?.unwrap_or_default();
-    let prefix = prefix_of(&request.name);
-    loop {
-        let (header, kv) = match first(&caller, &prefix).await.map_err(plain).map_err(status)? {
-            (header, Some(kv)) => (header, kv),
-            (header, None) => match wait_for_put(&caller, &prefix, revision_of(header)).await? {
-                Some(kv) => (Some(caller.header().at(kv.mod_revision)), kv),
-                None => continue,
-            },
-        };
-        permit_read(&caller, &kv).await.map_err(status)?;
-        let (key, next) = (kv.key.clone(), revision_of(header) + 1);
-        replies.send(LeaderResponse { header, kv: Some(kv) })?;
-        follow(&caller, key, next, &replies).await?;
-    }
-}
-
-/// Sends every put of the leader's key from `revision` on, until it is deleted or its history is gone.
-async fn follow(caller: &Caller, key: Bytes, revision: i64, replies: &Replies) -> Result<(), Status> {
-    let stream = Stream::to_handler(caller)?;
-    stream.watch(KeyRange::Single(key), revision, Wants::default());
-    loop {
-        let Some((revision, changes)) = next_changes(&stream).await? else { return Ok(()) };
-        for (kind, kv) in changes {
-            if kind == EventType::Delete {
-                return Ok(());
-            }
-            replies.ready().await;
-            permit_read(caller, &kv).await.map_err(status)?;
-            replies.send(LeaderResponse { header: Some(caller.header().at(revision)), kv: Some(kv) })?;
-        }
-    }
-}
-
-/// The first pair that is put under `prefix` from `revision` on; `None` if that is compacted.
-async fn wait_for_put(caller: &Caller, prefix: &Bytes, revision: i64) -> Result<Option<KeyValue>, Status> {
-    let stream = Stream::to_handler(caller)?;
-    let range = KeyRange::Span { start: prefix.clone(), end: prefix_end(prefix) };
-    stream.watch(range, revision, Wants { no_deletes: true, ..Wants::default() });
-    let changes = next_changes(&stream).await?;
-    Ok(changes.and_then(|(_, changes)| changes.into_iter().next()).map(|(_, kv)| kv))
-}
-
-/// The next changes that a stream is told of, with the revision they go up to; `None` once history is gone.
-async fn next_changes(stream: &Stream) -> Result<Option<(i64, Vec<(EventType, KeyValue)>)>, Status> {
-    let message = stream.next().await.map_err(|error| Status { code: Code::Unknown, ..error })?;
-    let Some(events) = message.content.all_events().map_err(status)? else { return Ok(None) };
-    let response = WatchResponse::decode(events)
-        .map_err(|error| Status::new(Code::Internal, format!("etcdserver: {error}")))?;
-    let changes = response.events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?)));
-    Ok(Some((message.revision, changes.collect())))
-}
-
-fn revision_of(header: Option<ResponseHeader>) -> i64 {
-    header.map_or(0, |header| header.revision)
+    let (ready, send) = (async || replies.ready().await, |response| replies.send(response));
+    Err(service::observe::observe(&caller, &request, ready, send).await.unwrap_or_else(status))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::harness::Harness;
+    use grpc::Code;
     use proto::v3electionpb::LeaderKey;
     use std::pin::pin;
     use std::time::Duration;

@@ -5,7 +5,6 @@ use crate::events;
 use crate::local::Local;
 use crate::logins::TokenKind;
 use crate::member::ToNode;
-use crate::watches::Stream;
 use api::{Code, Identity, error};
 use apply::Answer;
 use base64::Engine;
@@ -14,7 +13,6 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method, Request};
 use lease::Lessor;
-use mvcc::KeyRange;
 use node::{Failure, PeerHash, View};
 use service::peer::{PeerError, PeerRequest, PeerResponse};
 use service::{Authenticator, Clock, Error, Event, Host, Settings, Submission};
@@ -23,7 +21,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use types::{MemberId, RequestId};
-use watch::Wants;
 
 /// A lease can have many keys.
 const PEER_RESPONSE_BYTES_MAX: usize = 100 << 20;
@@ -61,11 +58,8 @@ impl Host for Local {
         self.member().leader_change(known)
     }
 
-    async fn deletion(self: &Rc<Self>, key: Bytes, revision: i64) -> service::Result<()> {
-        let failed = |status: grpc::Status| Error::new(Code::Unknown, status.message);
-        let stream = Stream::to_handler(self).map_err(failed)?;
-        stream.watch(KeyRange::Single(key), revision, Wants { no_puts: true, ..Wants::default() });
-        stream.next().await.map(drop).map_err(failed)
+    fn deletion(self: &Rc<Self>, key: Bytes, revision: i64) -> impl Future<Output = service::Result<()>> {
+        service::watch::deletion(self, key, revision)
     }
 
     fn next_id(&self) -> RequestId {

@@ -36,8 +36,5 @@ pub(crate) async fn while_led(
     local: &Local,
     answering: impl Future<Output = Result<(), Status>>,
 ) -> Result<(), Status> {
-    tokio::select! {
-        ended = answering => ended,
-        error = service::interceptor::leader_lost(local) => Err(status(error)),
-    }
+    service::interceptor::while_led(local, answering).await.map_err(status)?
 }

@@ -28,7 +28,6 @@ mod local;
 mod lock;
 mod logins;
 mod long_range;
-mod long_watch;
 mod maintenance;
 mod member;
 #[cfg(test)]

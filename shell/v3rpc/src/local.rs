@@ -5,7 +5,7 @@ use crate::forward_limit::ForwardLimit;
 use crate::logins::TokenKind;
 use crate::member::Member;
 use crate::stats::{ThreadStats, WatchStats};
-use crate::watches::Watches;
+use crate::watch_responses::WatchReplies;
 use api::{Command, Header};
 use apply::Answer;
 use bytes::BytesMut;
@@ -16,6 +16,7 @@ use node::{Failure, View};
 use prost::Message;
 use rafthttp::Client;
 use service::kv::ReadKind;
+use service::watch::Sessions;
 use service::{Host, Settings, kv, maintenance, propose, read};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -36,7 +37,7 @@ pub struct Local {
     member: Arc<Member>,
     thread: usize,
     pub(crate) waiters: Waiters<Result<Answer, Failure>>,
-    watches: Rc<Watches>,
+    pub(crate) sessions: Sessions<WatchReplies>,
     stats: Arc<ThreadStats>,
     pub(crate) watch_stats: Arc<WatchStats>,
     pub(crate) meter: crate::usage::SharedMeter,
@@ -58,7 +59,7 @@ impl Local {
             member,
             thread,
             waiters: Waiters::new(),
-            watches: Rc::default(),
+            sessions: Sessions::default(),
             stats,
             watch_stats,
             client,
@@ -72,18 +73,13 @@ impl Local {
         match message {
             // A call that was cancelled or ran out of time does not wait any more.
             ToNet::Completed(ticket, result) => drop(self.waiters.complete(ticket, result)),
-            ToNet::View(view) => self.watches.show(&view, self),
+            ToNet::View(view) => self.sessions.show(self, &view),
         }
     }
 
     /// The number of the thread.
     pub(crate) fn thread(&self) -> usize {
         self.thread
-    }
-
-    /// The watchers of the thread.
-    pub(crate) fn watches(&self) -> &Rc<Watches> {
-        &self.watches
     }
 
     /// The counters of the thread.

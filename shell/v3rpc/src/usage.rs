@@ -78,10 +78,10 @@ impl Usage {
 pub(crate) fn serve_lags(local: &std::rc::Rc<Local>) {
     let (sender, mut requests) = mpsc::channel(1);
     local.member().usage.lag_requests.lock().push(sender);
-    let watches = local.watches().clone();
+    let local = local.clone();
     unwind::spawn_local(async move {
         while let Some(response) = requests.recv().await {
-            let _timed_out = response.send(watches.lagging().await);
+            let _timed_out = response.send(crate::watches::lagging(&local).await);
         }
     });
 }

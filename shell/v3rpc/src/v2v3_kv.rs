@@ -1,7 +1,6 @@
 //! The member's v3 store, for the emulated v2 API.
 
 use crate::local::Local;
-use crate::watches::Stream;
 use api::TxnMessage;
 use bytes::Bytes;
 use mvcc::KeyRange;
@@ -33,16 +32,13 @@ impl Kv for AnonymousKv<'_> {
 
     fn watch(&self, keys: Range<Bytes>, revision: i64) -> Result<(i64, Box<dyn Feed>), Error> {
         let slot = self.0.v2().watchers().watch(&Request::new("GET", "/v2v3"))?;
-        let failed = |status: grpc::Status| Error::internal(status.message.as_bytes());
-        let current = self.0.view().map_err(failed)?.state.store.revision();
-        let stream = Stream::to_handler(self.0).map_err(failed)?;
+        let failed = |error: service::Error| Error::internal(error.to_string());
+        let current = service::Host::view(&**self.0).map_err(failed)?.state.store.revision();
         let first = if revision == 0 { current + 1 } else { revision };
-        stream.watch(
-            KeyRange::new(&keys.start, &keys.end),
-            first,
-            Wants { previous: true, ..Wants::default() },
-        );
-        Ok((current, Box::new(HubFeed { local: self.0.clone(), stream, long: None, slot })))
+        let (range, wants) =
+            (KeyRange::new(&keys.start, &keys.end), Wants { previous: true, ..Wants::default() });
+        let stream = service::watch::Feed::anonymous(self.0, range, first, wants).map_err(failed)?;
+        Ok((current, Box::new(HubFeed { stream, long: None, slot })))
     }
 
     fn clocks(&self) -> (i64, u64) {
@@ -51,8 +47,7 @@ impl Kv for AnonymousKv<'_> {
 }
 
 struct HubFeed {
-    local: Rc<Local>,
-    stream: Stream,
+    stream: service::watch::Feed<Local>,
     /// The rest of a revision that is too large to read at once.
     long: Option<EventReader>,
     /// A v2 watcher of a path that never changes: it counts against the limit of watchers, and ends at shutdown.
@@ -64,7 +59,7 @@ impl HubFeed {
     async fn piece(&mut self) -> Option<Bytes> {
         if let Some(reader) = &mut self.long {
             tokio::task::yield_now().await;
-            let piece = reader.next_piece(&self.local.view().ok()?.state.store).ok()?;
+            let piece = self.stream.read(|store| reader.next_piece(store)).ok()?;
             self.long.take_if(|_| piece.is_none());
             return Some(piece.unwrap_or_default());
         }
@@ -86,8 +81,16 @@ impl Feed for HubFeed {
     fn next(&mut self) -> Pending<'_, Option<Changes>> {
         Box::pin(async {
             let events = WatchResponse::decode(self.piece().await?).ok()?.events;
-            let is_permitted = !self.local.view().ok()?.state.auth.is_enabled();
-            is_permitted.then_some(Changes { events, is_partial: self.long.is_some() })
+            Some(Changes { events, is_partial: self.long.is_some() })
         })
+    }
+
+    fn value(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        let value = self.stream.read(|store| {
+            let pair = store.find(key).map(|found| store.pair(&found)).transpose();
+            store.check_not_compacted(store.revision(), false)?;
+            Ok(pair?.map(|pair| pair.value))
+        });
+        value.map_err(|error| Error::internal(error.to_string()))
     }
 }

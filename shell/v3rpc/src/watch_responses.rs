@@ -1,16 +1,107 @@
 //! The hub's messages as `WatchResponse`s on a stream.
 
+use crate::accounting::count_sent;
+use crate::fail_points;
+use crate::local::{Local, status};
 use api::Header;
 use bytes::Bytes;
-use grpc::{Frame, Replies, Status};
+use grpc::{Frame, LongMessage, Replies, Status};
 use prost::Message as _;
 use proto::etcdserverpb::{ResponseHeader, WatchResponse};
+use service::watch::{LongResponse, Responses};
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::Duration;
 use watch::{Batch, Content, Message, StreamId};
+
+/// The sending half of a Watch RPC.
+pub struct WatchReplies {
+    local: Rc<Local>,
+    pub(crate) replies: Replies,
+    /// Larger messages are fragmented if their watcher accepts that.
+    message_bytes_max: usize,
+    /// Bytes of events that the usage report does not have yet.
+    uncounted: Cell<usize>,
+}
+
+impl WatchReplies {
+    pub(crate) fn new(local: &Rc<Local>, replies: Replies) -> Self {
+        let message_bytes_max = local.member().limits.request_bytes_max + MESSAGE_OVERHEAD_BYTES;
+        Self { local: local.clone(), replies, message_bytes_max, uncounted: Cell::new(0) }
+    }
+
+    /// Accounts for events, many at a time.
+    fn count_sent(&self, bytes: usize) {
+        self.uncounted.update(|uncounted| uncounted + bytes);
+        if self.uncounted.get() >= UNCOUNTED_BYTES_MAX {
+            count_sent(&self.local, self.replies.account(), "Watch", &[], self.uncounted.take());
+        }
+    }
+}
+
+impl Responses for WatchReplies {
+    type Error = Status;
+    type Batch = Coalescer;
+
+    fn send(&self, response: WatchResponse) {
+        let _gone = self.replies.send(response);
+    }
+
+    #[inline]
+    fn send_message(&self, coalescer: &mut Coalescer, stream: StreamId, message: Message, header: Header) {
+        if let Content::Events { batch, .. } = &message.content {
+            self.count_sent(batch.encoded_len());
+        }
+        let _gone = coalescer.send(stream, &self.replies, message, header, self.message_bytes_max);
+    }
+
+    async fn send_long(&self, response: LongResponse) -> Result<(), Status> {
+        let messages = match response.takes_fragments() {
+            true => fragments(&response.head(), response.batch(), self.message_bytes_max),
+            false => vec![(response.head(), 0..response.batch().encoded_len())],
+        };
+        let response = Rc::new(RefCell::new(response));
+        for (head, part) in messages {
+            let (length, mut left) = (head.encoded_len() + part.len(), part.len());
+            let (mut head, response) = (Some(Bytes::from(head.encode_to_vec())), response.clone());
+            let message = LongMessage::new(length, move || {
+                if let Some(head) = head.take() {
+                    return Ok(head);
+                }
+                let piece = response.borrow_mut().next_bytes(left).map_err(status)?;
+                left -= piece.len();
+                Ok(piece)
+            })?;
+            self.replies.send_long(message).await?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn is_ready(&self) -> bool {
+        self.replies.is_ready()
+    }
+
+    fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
+        self.replies.poll_ready(cx)
+    }
+
+    #[inline]
+    fn is_overrun(&self) -> bool {
+        self.replies.is_overrun()
+    }
+
+    #[inline]
+    fn delay(&self) -> Option<Duration> {
+        fail_points::delay_at("beforeSendWatchResponse")
+    }
+}
 
 /// Packs consecutive small responses to one stream into one DATA frame, which costs both ends less than a frame each.
 #[derive(Default)]
-pub(crate) struct Coalescer {
+pub struct Coalescer {
     /// Of the last message.
     stream: Option<StreamId>,
     held: Option<(Replies, Vec<Frame>)>,
@@ -19,7 +110,7 @@ pub(crate) struct Coalescer {
 
 impl Coalescer {
     /// As [`send`], but may hold the response until [`Coalescer::flush`].
-    pub fn send(
+    fn send(
         &mut self,
         stream: StreamId,
         replies: &Replies,
@@ -47,7 +138,7 @@ impl Coalescer {
     }
 
     /// Sends what is held.
-    pub fn flush(&mut self) {
+    fn flush(&mut self) {
         if let Some((replies, frames)) = self.held.take() {
             self.held_bytes = 0;
             // The stream's own task notices a client that is gone.
@@ -56,18 +147,19 @@ impl Coalescer {
     }
 }
 
+impl Drop for Coalescer {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}
+
 /// A response without its content.
-pub(crate) fn head(watch_id: i64, header: ResponseHeader) -> WatchResponse {
+fn head(watch_id: i64, header: ResponseHeader) -> WatchResponse {
     WatchResponse { header: Some(header), watch_id, ..WatchResponse::default() }
 }
 
 /// Sends a message of the hub, in fragments if it is too large and the watcher takes them.
-pub(crate) fn send(
-    replies: &Replies,
-    message: Message,
-    header: Header,
-    bytes_max: usize,
-) -> Result<(), Status> {
+fn send(replies: &Replies, message: Message, header: Header, bytes_max: usize) -> Result<(), Status> {
     let Message { watch_id, revision, content } = message;
     let response = head(watch_id, header.at(revision));
     match content {
@@ -90,12 +182,12 @@ pub(crate) fn send(
 }
 
 /// Whether `batch` can follow `response` in one message of less than `bytes_max` bytes.
-pub(crate) fn fits(response: &WatchResponse, batch: &Batch, bytes_max: usize) -> bool {
+fn fits(response: &WatchResponse, batch: &Batch, bytes_max: usize) -> bool {
     response.encoded_len() + batch.encoded_len() < bytes_max
 }
 
-/// The messages in which `batch` is sent if it does not fit: what stands before the events, and which of their bytes follow.
-pub(crate) fn fragments(
+/// The messages in which `batch` is sent if it does not fit: what precedes the events, and which of their bytes follow.
+fn fragments(
     response: &WatchResponse,
     batch: &Batch,
     bytes_max: usize,
@@ -108,7 +200,7 @@ pub(crate) fn fragments(
     parts.into_iter().enumerate().map(message).collect()
 }
 
-/// `response` with encoded events, which stand behind all its other fields. Many events are shared, few are copied.
+/// `response` with encoded events, which follow all its other fields. Many events are shared, few are copied.
 fn with_events(response: &WatchResponse, events: Bytes) -> Result<Frame, Status> {
     if events.len() > COPIED_BYTES_MAX {
         return Frame::of_parts(&response.encode_to_vec(), vec![events]);
@@ -119,6 +211,9 @@ fn with_events(response: &WatchResponse, events: Bytes) -> Result<Frame, Status>
     })
 }
 
+/// By how much a message may exceed the largest request, as in etcd.
+const MESSAGE_OVERHEAD_BYTES: usize = 512 << 10;
+const UNCOUNTED_BYTES_MAX: usize = 16 << 10;
 /// Bytes of events that are cheaper to copy than to send by themselves.
 const COPIED_BYTES_MAX: usize = 4096;
 /// With the prefixes and the last response, about one DATA frame of the default size.

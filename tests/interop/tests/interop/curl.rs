@@ -50,6 +50,11 @@ impl Stream {
     pub fn line(&mut self) -> String {
         self.1.next().expect("the stream continues").expect("it is text")
     }
+
+    /// The next line; `None` if the stream ends.
+    pub fn line_or_end(&mut self) -> Option<String> {
+        self.1.next().map(|line| line.expect("it is text"))
+    }
 }
 
 impl Drop for Stream {

@@ -125,3 +125,42 @@ fn a_directory_excludes_siblings_whose_name_it_begins() {
     assert!(watch.line().contains("\"delete\""));
     expect(&format!("{keys}/ab/x"), "200 ");
 }
+
+#[test]
+fn a_v2_watch_ends_when_it_loses_its_permission_in_either_store() {
+    let Some(programs) = Programs::find(&["etcd"]) else { return };
+    for (name, flags) in [("native", &[][..]), ("emulated", &["--experimental-enable-v2v3=/p"])] {
+        let place = Place::new(&format!("v2-revoked-{name}"));
+        let _server = place.start(&programs.path("etcd"), &[&QUICK_V2[..], flags].concat());
+        let v2 = format!("{}/v2", place.endpoint());
+        let succeed = |request: String| {
+            let response = curl::curl(&request);
+            assert!(response.starts_with("20"), "{request}: {response}");
+        };
+        let as_root = |path: &str, json: &str| {
+            succeed(format!("{v2}/{path} -XPUT -u root:pw -HContent-Type:application/json -d {json}"));
+        };
+        let read = r#"{"kv":{"read":["/k"]}}"#;
+        as_root("auth/users/root", r#"{"user":"root","password":"pw"}"#);
+        as_root("auth/roles/guest", &format!(r#"{{"role":"guest","permissions":{read}}}"#));
+        as_root("auth/roles/app", &format!(r#"{{"role":"app","permissions":{read}}}"#));
+        as_root("auth/users/alice", r#"{"user":"alice","password":"pw","roles":["app"]}"#);
+        let open = |user: &str, count: usize| {
+            let stream = Stream::open(&format!("http://{user}{v2}/keys/k?wait=true&stream=true"));
+            poll(&format!("{v2}/stats/store"), &format!("\"watchers\":{count}"));
+            stream
+        };
+        let (mut guest, mut unverified) = (open("", 1), open("root:wrong@", 2));
+        as_root("auth/enable", "{}");
+        let mut alice = open("alice:pw@", 3);
+        let put = || succeed(format!("{v2}/keys/k -XPUT -u root:pw"));
+        put();
+        assert!(guest.line_or_end().is_some() && alice.line_or_end().is_some(), "{name}");
+        // Permitted as a guest, but a request with a wrong password is no guest.
+        assert_eq!(unverified.line_or_end(), None, "{name}");
+        as_root("auth/users/alice", r#"{"user":"alice","revoke":["app"]}"#);
+        as_root("auth/roles/guest", &format!(r#"{{"role":"guest","revoke":{read}}}"#));
+        put();
+        assert_eq!((alice.line_or_end(), guest.line_or_end()), (None, None), "{name}");
+    }
+}

@@ -1,0 +1,94 @@
+//! Watch streams: creating, authorizing, revoking and cancelling watchers, progress, backpressure and the end of a stream.
+//!
+//! Each thread has one [`Sessions`], which receives the published views. A stream belongs to a client's RPC ([`serve`]) or to
+//! a handler on the same thread ([`Feed`]). The host moves bytes and keeps time ([`WatchHost`], [`Responses`]).
+//!
+//! Events are read only from a view in which the watcher's user may read its range (contract C17). `authorized.rs` owns the
+//! hub, so no other code can give it a view.
+
+mod authorized;
+mod delivery;
+mod feed;
+mod long;
+mod outlet;
+mod rpc;
+mod sessions;
+mod stream;
+
+pub use feed::{Feed, deletion};
+pub use long::LongResponse;
+pub use rpc::{StreamError, serve};
+pub use sessions::Sessions;
+
+use crate::Host;
+use api::Header;
+use proto::etcdserverpb::WatchResponse;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use watch::{Counts, Message, StreamId};
+
+/// What watch streams need beyond a [`Host`].
+pub trait WatchHost: Host {
+    /// The transport to a client.
+    type Responses: Responses;
+
+    /// The streams of this thread.
+    fn sessions(&self) -> &Sessions<Self::Responses>;
+
+    /// Starts or stops passing the published views to [`Sessions::show`], in order and beginning with the newest.
+    fn subscribe(&self, is_subscribed: bool);
+
+    /// Called once, before the thread's first stream opens.
+    fn prepare(self: &Rc<Self>) {}
+
+    /// Counts or logs.
+    fn observe(&self, activity: Activity<'_>);
+}
+
+/// The sending half of a Watch RPC. Sending never waits, and ignores a client that is gone: the transport ends the RPC then.
+pub trait Responses: 'static {
+    /// Why the transport ends an RPC.
+    type Error;
+    /// Lets the messages of one delivery step share frames. Dropping it sends what it holds.
+    type Batch: Default;
+
+    /// Sends a response without events.
+    fn send(&self, response: WatchResponse);
+
+    /// Sends a message of the hub, which is never [`watch::Content::LongEvents`].
+    fn send_message(&self, batch: &mut Self::Batch, stream: StreamId, message: Message, header: Header);
+
+    /// Sends a large revision as the client reads it.
+    fn send_long(&self, response: LongResponse) -> impl Future<Output = Result<(), Self::Error>>;
+
+    /// Whether the client has room for another message.
+    fn is_ready(&self) -> bool;
+
+    /// Ready once [`Responses::is_ready`] holds.
+    fn poll_ready(&self, cx: &Context<'_>) -> Poll<()>;
+
+    /// Whether the client's unread responses have used up its share of the memory budget.
+    fn is_overrun(&self) -> bool;
+
+    /// How long a failpoint delays the next message.
+    fn delay(&self) -> Option<Duration> {
+        None
+    }
+}
+
+/// What the streams of a thread report for metrics and the server log.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Activity<'a> {
+    /// The present numbers of streams and watchers.
+    Counts(Counts),
+    /// A delivery step has sent so many events, in so much time.
+    Delivered(u64, Duration),
+    /// A client's request took so long.
+    Request(Duration),
+    /// Scheduling a stream's periodic progress notifications took so long.
+    Tick(Duration),
+    /// The history is unreadable, so all streams end.
+    Unreadable(&'a mvcc::Error),
+}
