@@ -30,6 +30,20 @@ pub struct FoundRange {
     pub memory: Reservation,
 }
 
+impl FoundRange {
+    /// For a response that is too large to be built whole. Its header still needs [`FoundRange::revision`].
+    pub fn into_streamed(self, request: &RangeRequest) -> Streamed {
+        let view = self.view.state.store.clone();
+        let read_at = if request.revision > 0 { request.revision } else { view.revision() };
+        Streamed {
+            view,
+            body: ResponseBody::of_range(self.answer, read_at),
+            memory: self.memory,
+            is_write: false,
+        }
+    }
+}
+
 /// The response to a transaction or a deletion.
 pub enum Response {
     /// Apply has built it.
@@ -231,6 +245,8 @@ async fn write(
     let (answer, deferred) = caller.propose_deferring(command, request).await?;
     let Some(deferred) = deferred else { return Ok(Response::Whole(answer)) };
     let DeferredResponse { pending, view } = *deferred;
+    assert!(answer.body.is_empty(), "a response is either in the reply or deferred");
+    assert_eq!(view.revision(), answer.revision, "a deferred response is read at the revision of its write");
     let read = &mut Box::new(pending.deferring(copied_max));
     // The write is applied, so no error may invite a retry (contract C26).
     match Box::pin(metered::run_once(caller, &view, &mut **read, copied_max, &mut memory)).await {

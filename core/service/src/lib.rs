@@ -36,6 +36,7 @@ pub mod propose;
 pub mod queue;
 pub mod range_stream;
 pub mod read;
+pub mod streamed;
 pub mod usage;
 pub mod v2;
 pub mod wait;

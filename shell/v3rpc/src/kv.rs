@@ -4,26 +4,19 @@ use crate::caller::Caller;
 use crate::local::status;
 use crate::long_range;
 use api::TxnMessage;
-use apply::ResponseBody;
 use bytes::BytesMut;
 use grpc::{Frame, Reply, Status};
 use proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
-use service::kv::{self, FoundRange, Response, Streamed};
+use service::kv::{self, FoundRange, Response};
 
 /// Responses up to this size are built whole; larger ones as the client takes them.
 const WHOLE_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) async fn range(request: RangeRequest, caller: Caller) -> Result<Reply, Status> {
-    let FoundRange { view, revision, answer, memory } =
-        kv::range(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?;
+    let found = kv::range(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?;
+    let FoundRange { revision, ref answer, .. } = found;
     if answer.encoded_len() > WHOLE_BYTES_MAX {
-        let view = view.state.store.clone();
-        let body = ResponseBody::of_range(
-            answer,
-            if request.revision > 0 { request.revision } else { view.revision() },
-        );
-        return long_range::respond(&caller, revision, Streamed { view, body, memory, is_write: false })
-            .map(Reply::Long);
+        return long_range::respond(&caller, revision, found.into_streamed(&request)).map(Reply::Long);
     }
     let body = |out: &mut BytesMut| answer.encode_body(out);
     caller.respond_with(revision, answer.encoded_len(), body).map(Reply::Whole)
