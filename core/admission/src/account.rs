@@ -112,7 +112,7 @@ impl Account {
     #[inline]
     fn recharge(&self, from: u64, to: u64) {
         let before = self.charged.get();
-        let after = before - from + to;
+        let after = before.checked_sub(from).expect("a charge is part of its account") + to;
         self.charged.set(after);
         let (before, after) = (before / GRANULE_BYTES, after / GRANULE_BYTES);
         if after > before {

@@ -43,6 +43,8 @@ struct Table {
 }
 
 /// One user, certificate CN or IP address.
+///
+/// Invariant: it returns only the memory and watchers that it has taken, and the budget counts the same bytes.
 #[derive(Debug)]
 pub struct Client {
     pub(crate) id: u64,
@@ -120,6 +122,10 @@ impl Clients {
         table.clients.values().filter(|client| client.held_bytes() + client.watchers() > 0).cloned().collect()
     }
 
+    pub(crate) fn all(&self) -> Vec<Arc<Client>> {
+        self.table.lock().clients.values().cloned().collect()
+    }
+
     /// Admits a lease grant while the cluster has `leases`. A lease has no owner, so the last quarter of the limit is
     /// shared by grants: a client gets no more of it than it leaves.
     ///
@@ -182,7 +188,8 @@ impl Client {
 
     /// Counts watchers that were created, or that ended.
     pub fn count_watchers(&self, change: i64) {
-        self.watchers.fetch_add(change.cast_unsigned(), Relaxed);
+        let before = self.watchers.fetch_add(change.cast_unsigned(), Relaxed);
+        assert!(before.checked_add_signed(change).is_some(), "only a watcher that was counted ends");
     }
 
     pub(crate) fn has_room(&self, tier: Tier) -> bool {
@@ -205,7 +212,7 @@ impl Client {
     }
 
     pub(crate) fn give_back(&self, bytes: u64) {
-        self.held.fetch_sub(bytes, Relaxed);
+        assert!(self.held.fetch_sub(bytes, Relaxed) >= bytes, "a client returns only what it holds");
         self.budget.subtract(bytes);
     }
 }

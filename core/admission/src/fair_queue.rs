@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Start-time fair queueing: the client that has used the least time goes next, however many requests it has waiting.
 /// One client's requests take turns, and alternate with its [quick](FairQueue::push_quick) ones.
+///
+/// Invariant: `order` has exactly the clients with a waiting step, none of them before `virtual_ns`.
 #[derive(Debug)]
 pub struct FairQueue<T> {
     flows: BTreeMap<u64, Flow<T>>,
@@ -67,7 +69,9 @@ impl<T> FairQueue<T> {
     /// The next step, with its client.
     pub fn pop(&mut self) -> Option<(u64, T)> {
         let &(used_ns, client) = self.order.first()?;
-        let flow = self.flows.get_mut(&client)?;
+        let flow = self.flows.get_mut(&client).expect("a client that waits is not swept");
+        assert!(flow.len() > 0, "only a client with a step is in the order");
+        assert!(used_ns >= self.virtual_ns, "virtual time never goes back");
         self.virtual_ns = used_ns;
         if flow.len() == 1 {
             self.order.pop_first();

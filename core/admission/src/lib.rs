@@ -6,6 +6,7 @@
 //! already ([`Charge`]). Both count against the client's share, so a client that is charged much can reserve nothing.
 
 mod account;
+mod audit;
 mod clients;
 mod fair_queue;
 mod pool;
@@ -14,6 +15,7 @@ mod reservation;
 mod write_window;
 
 pub use account::{Account, Charge};
+pub use audit::Imbalance;
 pub use clients::{Client, Clients, Origin};
 pub use fair_queue::FairQueue;
 pub use pool::{BUDGET_BYTES_MIN, MemoryBudget};

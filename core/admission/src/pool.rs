@@ -109,6 +109,6 @@ impl MemoryBudget {
     }
 
     pub(crate) fn subtract(&self, bytes: u64) {
-        self.used.fetch_sub(bytes, Relaxed);
+        assert!(self.used.fetch_sub(bytes, Relaxed) >= bytes, "only memory in use is returned");
     }
 }

@@ -168,7 +168,8 @@ impl Incoming {
     pub fn try_set(&mut self, bytes: u64) -> Result<(), Rejection> {
         let client = self.account.client();
         if bytes < self.bytes {
-            client.incoming.fetch_sub(self.bytes - bytes, Relaxed);
+            let before = client.incoming.fetch_sub(self.bytes - bytes, Relaxed);
+            assert!(before >= self.bytes, "a request is part of its client's incoming bytes");
             client.give_back(self.bytes - bytes);
         } else if bytes > self.bytes {
             let (more, max) = (bytes - self.bytes, client.budget.incoming_bytes_max());

@@ -12,6 +12,12 @@ pub(crate) struct WriteQueue {
     last_ticket: u64,
 }
 
+impl WriteQueue {
+    pub fn len(&self) -> usize {
+        self.writes.len()
+    }
+}
+
 /// A write's place in its client's queue, until it is dropped.
 #[derive(Debug)]
 pub struct QueuedWrite {
@@ -40,7 +46,8 @@ impl QueuedWrite {
 
 impl Drop for QueuedWrite {
     fn drop(&mut self) {
-        self.account.client().writes.lock().writes.remove(&self.ticket);
+        let removed = self.account.client().writes.lock().writes.remove(&self.ticket);
+        assert!(removed.is_some(), "a write stays queued until it is dropped");
     }
 }
 

@@ -80,6 +80,9 @@ pub struct Settings {
 }
 
 /// Archives one member's log, and hands out the slow work as [`Chore`]s.
+///
+/// Invariants: a segment continues the head, holds consecutive applied entries, and has ascending marks up to its last entry;
+/// a base is uploaded only once the archived log has reached it; one chore runs at a time.
 pub struct Archiver {
     settings: Settings,
     store: Arc<dyn Store>,

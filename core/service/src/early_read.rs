@@ -31,6 +31,8 @@ pub(crate) async fn view_for(host: &impl Host, request: &RangeRequest) -> Result
             && let Some(view) = host.published()
             && let Some(revision) = outlook.revision_for(view.state.applied, request)
         {
+            assert!(revision > view.state.store.revision(), "an early read passes an entry that writes");
+            assert!(outlook.covered() > view.state.applied, "an outlook is ahead of its view");
             return Ok((view, revision));
         }
     }

@@ -8,6 +8,7 @@ use crate::log_reader::{LogReader, Seek};
 use crate::name::{BaseName, Link, Point, TimelineName};
 use crate::retention;
 use crate::store::{Store, StoreError, StoreResult};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use vfs::Disk;
@@ -114,17 +115,30 @@ impl Chore {
         let mut names = catalog::names(&*self.store)?;
         names.retain(|name| name.cluster == own.name.cluster && *name < own.name);
         let older = names.into_iter().map(|name| Timeline::list(&*self.store, name));
-        let expired =
-            retention::expired(&older.chain([Ok(own)]).collect::<StoreResult<Vec<_>>>()?, cutoff_us, now_us);
+        let timelines = older.chain([Ok(own.clone())]).collect::<StoreResult<Vec<_>>>()?;
+        let expired = retention::expired(&timelines, cutoff_us, now_us);
+        assert_keeps_newest_state(&own, &expired);
         expired.iter().filter(|names| !names.is_empty()).try_for_each(|names| self.store.delete(names))?;
         Ok((expired.iter().map(Vec::len).sum(), None))
     }
 }
 
+/// Pruning never takes the newest base of the timeline being written, or the log after it.
+fn assert_keeps_newest_state(own: &Timeline, [bases, segments]: &[Vec<String>; 2]) {
+    let newest = own.bases.last().expect("a timeline with a restorable range has a base");
+    assert!(!bases.contains(&newest.path(own.name)), "the newest base does not expire");
+    let needed: BTreeSet<_> =
+        own.after(newest.at.link.index).iter().map(|segment| segment.path(own.name)).collect();
+    assert!(
+        !segments.iter().any(|path| needed.contains(path)),
+        "the log after the newest base does not expire"
+    );
+}
+
 impl Archiver {
     /// Takes the result of the last chore.
     pub fn chore_done(&mut self, outcome: Outcome, host: &dyn Host) {
-        self.chores.is_running = false;
+        assert!(std::mem::take(&mut self.chores.is_running), "only a running chore ends");
         if let Done::Audit(result) = &outcome.0 {
             self.chores.audit_at = host.now() + (self.base_interval_ns() / 2).min(AUDIT_INTERVAL_NS);
             self.chores.unverified.take_if(|_| result.is_ok());

@@ -86,12 +86,18 @@ impl Archiver {
             let to =
                 Point { link, revision, time_us: marks.last().map_or(from.time_us, |last| last.time_us) };
             let min_lease_ttl = self.settings.min_lease_ttl;
-            let object = Segment { from: from.link, min_lease_ttl, entries, marks }.encode();
+            let segment = Segment { from: from.link, min_lease_ttl, entries, marks };
+            assert_restorable(&segment, link.index, until);
+            let object = segment.encode();
             let (crc, size) = (crc32c::crc32c(&object), object.len() as u64);
             let name =
                 SegmentName { to, from_index: from.link.index, from_revision: from.revision, crc, size };
             self.unsent.insert((name, object)).clone()
         };
+        assert_eq!(
+            name.from_index, from.link.index,
+            "a segment continues the archived log, also when it is resent"
+        );
         self.store.create(&name.path(head.name), name.size, &mut std::iter::once(Ok(object)))?;
         (self.unsent, self.is_writer) = (None, true);
         self.feed.count(|status| status.uploaded_bytes += name.size);
@@ -102,4 +108,13 @@ impl Archiver {
         self.note_success(host);
         Ok(true)
     }
+}
+
+/// What a restore relies on, for a segment that is named as ending at `last`, of a member that has applied `applied`.
+fn assert_restorable(Segment { from, entries, marks, .. }: &Segment, last: u64, applied: u64) {
+    assert!(entries.iter().map(|entry| entry.index).eq(from.index + 1..=last), "a segment has no gap");
+    assert!(entries.is_empty() || last <= applied, "only applied entries are archived");
+    let marked = || std::iter::once(from.index).chain(marks.iter().map(|mark| mark.index));
+    assert!(marked().is_sorted_by(|a, b| a < b), "marks ascend");
+    assert_eq!(marked().next_back(), Some(last), "the last entry has a mark");
 }
