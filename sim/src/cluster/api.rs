@@ -5,8 +5,10 @@
 //! expire and no read at a healthy member may time out. Then come all faults of [`crate::cluster`] at once, and at last
 //! none. Throughout: reads are linearizable, a revoked permission holds at once, locks exclude, no lease expires before
 //! its TTL, corruption checks raise no false alarm, and a write that failed with a retryable error is never applied.
+//! Watchers get each event once, and none after a revocation. Limits are drawn from the seed, and all memory is returned.
 
 mod bugs;
+mod bulk;
 mod client;
 mod driver;
 mod executor;
@@ -16,12 +18,16 @@ mod kv;
 mod leases;
 mod locks;
 mod operator;
+mod overload;
 mod peers;
 mod rbac;
 mod single_faults;
 #[cfg(test)]
 mod tests;
 mod v2;
+mod watch_host;
+mod watch_stream;
+mod watches;
 mod world;
 
 use crate::cluster::faults::Plan;
@@ -36,6 +42,8 @@ pub(super) use world::World;
 
 /// Faults in the phase in which they come one at a time.
 const SINGLE_FAULTS: usize = 3;
+/// Runs that end with a revision too large for a watcher's buffer.
+const LARGE_REVISION_ONE_IN: u64 = 5;
 
 /// What happened in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +53,8 @@ pub struct Summary {
     pub succeeded: BTreeMap<&'static str, u64>,
     /// Failed requests, by error message.
     pub failed: BTreeMap<String, u64>,
+    /// How often rare situations occurred, such as a full memory budget or an early read.
+    pub reached: BTreeMap<&'static str, u64>,
 }
 
 impl Summary {
@@ -55,13 +65,15 @@ impl Summary {
             .into_iter()
             .for_each(|(name, count)| *self.succeeded.entry(name).or_default() += count);
         other.failed.into_iter().for_each(|(name, count)| *self.failed.entry(name).or_default() += count);
+        other.reached.into_iter().for_each(|(name, count)| *self.reached.entry(name).or_default() += count);
     }
 }
 
 impl std::fmt::Display for Summary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (succeeded, failed): (u64, u64) = (self.succeeded.values().sum(), self.failed.values().sum());
-        write!(f, "{succeeded} requests of {} kinds succeeded, {failed} failed", self.succeeded.len())
+        write!(f, "{succeeded} requests of {} kinds succeeded, {failed} failed", self.succeeded.len())?;
+        self.reached.iter().try_for_each(|(name, count)| write!(f, "; {name}: {count}"))
     }
 }
 
@@ -98,6 +110,9 @@ impl Cluster {
         }
         world.executor.spawn(rbac::run(world.clone()));
         world.executor.spawn(v2::run(world.clone()));
+        world.executor.spawn(watches::follow(world.clone()));
+        world.executor.spawn(bulk::run(world.clone()));
+        world.executor.spawn(overload::flood(world.clone()));
         self.run_until(self.now + 2 * SECOND_NS)?;
         if faulty.members >= 3 {
             (0..SINGLE_FAULTS).try_for_each(|_| self.single_fault(world))?;
@@ -128,6 +143,12 @@ impl Cluster {
         world.has_stopped.set(true);
         self.run_until_done(self.now + 120 * SECOND_NS, |_| world.executor.is_idle())
             .map_err(|text| self.explain(text, "requests do not end"))?;
+        // Last, because its megabytes slow the checks down.
+        if world.below(LARGE_REVISION_ONE_IN) == 0 {
+            world.executor.spawn(watches::large_revision(world.clone()));
+            self.run_until_done(self.now + 60 * SECOND_NS, |_| world.executor.is_idle())
+                .map_err(|text| self.explain(text, "a large revision does not arrive"))?;
+        }
         world.executor.spawn(rbac::tear_down(world.clone()));
         self.run_until_done(self.now + 30 * SECOND_NS, |cluster| {
             world.executor.is_idle() && cluster.is_converged()
@@ -136,6 +157,12 @@ impl Cluster {
         for machine in self.members().flat_map(|node| &node.machine) {
             world.v2.borrow().verify(machine.member().applier().v2_store(), calm_since)?;
         }
+        world
+            .hosts
+            .borrow()
+            .values()
+            .chain(&*world.ended_hosts.borrow())
+            .try_for_each(|host| host.audit_idle())?;
         world.invariants.borrow().verify_retryable(&self.checker)?;
         Ok(world.history.borrow().verify(&self.agreed_state()?.view)?)
     }

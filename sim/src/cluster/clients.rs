@@ -107,6 +107,11 @@ impl Clients {
         self.floor
     }
 
+    /// The revisions and keys of the acknowledged puts after `revision`.
+    pub fn puts_after(&self, revision: i64) -> impl Iterator<Item = (i64, &Bytes)> {
+        self.puts.range(revision.saturating_add(1)..).map(|(revision, (key, _))| (*revision, key))
+    }
+
     /// What `client` waits for.
     pub fn unanswered(&self, client: usize) -> Option<(Bytes, Option<Bytes>)> {
         let pending = self.pending.values().find(|pending| pending.client == client)?;
@@ -180,10 +185,20 @@ impl Clients {
     /// # Errors
     /// In words: what does not agree with real time.
     pub fn read(&mut self, node: usize, id: RequestId, view: Option<&View>, now: u64) -> Result<(), String> {
+        self.read_as(node, id, view.map(|view| (view, view.state.store.revision())), now)
+    }
+
+    /// As [`Clients::read`], for a response that claims this revision.
+    pub fn read_as(
+        &mut self,
+        node: usize,
+        id: RequestId,
+        view: Option<(&View, i64)>,
+        now: u64,
+    ) -> Result<(), String> {
         let Some(pending) = self.pending.remove(&(node, id)) else { return Ok(()) };
         self.next_at[pending.client] = now + THINK_NS;
-        let view = view.ok_or("a read is ready before there is anything to read")?;
-        let revision = view.state.store.revision();
+        let (view, revision) = view.ok_or("a read is ready before there is anything to read")?;
         if revision < pending.floor {
             return Err(format!(
                 "a read that began when revision {} was known looks at revision {revision}",

@@ -1,9 +1,13 @@
 //! Faults of the request path, planted from outside by hosts that hide or alter what it sees.
 
 use super::World;
+use super::host::SimHost;
 use api::error;
+use node::View;
+use proto::etcdserverpb::watch_request::RequestUnion;
 use service::Error;
 use service::peer::{PeerError, Route};
+use std::sync::Arc;
 use types::MemberId;
 
 /// A bug that [`run`](super::run) must find.
@@ -22,6 +26,10 @@ pub enum Bug {
     HungMemberKeepsRenewals,
     /// A write with an unknown outcome fails with `leader changed`.
     LeaderChangedForWrite,
+    /// A progress request moves the watchers to the newest keys, but not to the newest permissions.
+    ProgressSkipsRevocation,
+    /// Memory is not returned when its client is gone.
+    MemoryLeaks,
 }
 
 impl Bug {
@@ -33,6 +41,8 @@ impl Bug {
         Self::ForwardOutlivesLeader,
         Self::HungMemberKeepsRenewals,
         Self::LeaderChangedForWrite,
+        Self::ProgressSkipsRevocation,
+        Self::MemoryLeaks,
     ];
 
     /// Its name on the command line.
@@ -44,6 +54,8 @@ impl Bug {
             Self::ForwardOutlivesLeader => "forward-outlives-leader",
             Self::HungMemberKeepsRenewals => "hung-member-keeps-renewals",
             Self::LeaderChangedForWrite => "leader-changed-for-write",
+            Self::ProgressSkipsRevocation => "progress-skips-revocation",
+            Self::MemoryLeaks => "memory-leaks",
         }
     }
 }
@@ -67,8 +79,36 @@ impl World {
         if is_dropped { Err(PeerError::NotSent) } else { Ok(()) }
     }
 
+    /// Drops `memory`, unless it is to leak.
+    pub(super) fn release<T>(&self, memory: T) {
+        if self.bug == Some(Bug::MemoryLeaks) {
+            std::mem::forget(memory);
+        }
+    }
+
     pub(super) fn spoil_error(&self, error: Error) -> Error {
         let is_spoilt = self.bug == Some(Bug::LeaderChangedForWrite) && error == error::TIMEOUT_LEADER_FAILED;
         if is_spoilt { error::LEADER_CHANGED.into() } else { error }
+    }
+}
+
+impl SimHost {
+    pub(super) fn note_watch_request(&self, request: &RequestUnion) {
+        if self.world.bug == Some(Bug::ProgressSkipsRevocation)
+            && matches!(request, RequestUnion::ProgressRequest(_))
+        {
+            self.watching.progress_task.set(Some(self.world.executor.current()));
+        }
+    }
+
+    /// The newest view as the running task sees it.
+    pub(super) fn spoil_view(&self, view: Arc<View>) -> Arc<View> {
+        let is_spoilt = self.watching.progress_task.get() == Some(self.world.executor.current());
+        let Some(auth) = is_spoilt.then(|| self.watching.shown_auth.borrow().clone()).flatten() else {
+            return view;
+        };
+        let mut view = View::clone(&view);
+        view.state.auth = auth;
+        Arc::new(view)
     }
 }

@@ -4,11 +4,12 @@ use super::World;
 use super::executor::Boxed;
 use super::host::SimHost;
 use super::world::{Phase, Rpc};
+use admission::Origin;
 use api::{ApiError, Code, error};
 use prost::Message;
 use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use service::wait::unless;
-use service::{Caller, Clock, Credentials, Error, Host, Result, interceptor};
+use service::{Caller, Clock, Credentials, Error, Host, Result, interceptor, overload};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -38,20 +39,25 @@ macro_rules! send {
 }
 pub(super) use send;
 
+#[derive(Clone)]
 pub struct Client {
     pub world: Rc<World>,
-    user: &'static str,
+    user: Rc<str>,
     /// `None` until the next login.
     credentials: Option<Credentials>,
 }
 
 impl Client {
-    pub fn with_password(world: &Rc<World>, user: &'static str) -> Self {
-        Self { world: world.clone(), user, credentials: None }
+    pub fn with_password(world: &Rc<World>, user: &str) -> Self {
+        Self { world: world.clone(), user: user.into(), credentials: None }
     }
 
-    pub fn with_certificate(world: &Rc<World>, user: &'static str) -> Self {
-        Self { world: world.clone(), user, credentials: Some(Credentials::Certificate(user.into())) }
+    pub fn with_certificate(world: &Rc<World>, user: &str) -> Self {
+        Self { credentials: Some(Credentials::Certificate(user.into())), ..Self::with_password(world, user) }
+    }
+
+    pub fn anonymous(world: &Rc<World>) -> Self {
+        Self { credentials: Some(Credentials::None), ..Self::with_password(world, "") }
     }
 
     /// Any member that accepts a connection.
@@ -83,10 +89,10 @@ impl Client {
         method: &'static str,
         handler: impl AsyncFnOnce(&Caller<SimHost>) -> Result<T>,
     ) -> Result<T> {
-        let caller = Caller::new(host, self.log_in().await?);
+        let caller = new_connection(host, self.log_in().await?);
         let mut response = None;
         let handler = async { handler(&caller).await.map(|value| response = Some(value)) };
-        self.send(host, method, Box::pin(handler)).await?;
+        self.send(&caller, method, Box::pin(handler)).await?;
         Ok(response.expect("a successful handler has a response"))
     }
 
@@ -94,30 +100,32 @@ impl Client {
         if let Some(credentials) = &self.credentials {
             return Ok(credentials.clone());
         }
-        let caller = Caller::new(&self.connect().await, Credentials::None);
-        let request = AuthenticateRequest { name: self.user.to_owned(), password: PASSWORD.to_owned() };
+        let caller = new_connection(&self.connect().await, Credentials::None);
+        let request = AuthenticateRequest { name: self.user.to_string(), password: PASSWORD.to_owned() };
         let mut token = String::new();
         let login = async {
             let answer = service::auth::authenticate(&caller, request).await?;
             token = AuthenticateResponse::decode(answer.body).map_err(Error::internal)?.token;
             Ok(())
         };
-        self.send(&caller.host, "Authenticate", Box::pin(login)).await?;
+        self.send(&caller, "Authenticate", Box::pin(login)).await?;
         Ok(self.credentials.insert(Credentials::Token(token.into())).clone())
     }
 
     async fn send(
         &mut self,
-        host: &SimHost,
+        caller: &Caller<SimHost>,
         method: &'static str,
         handler: Boxed<'_, Result<()>>,
     ) -> Result<()> {
-        let (world, id) = (&self.world, host.settings().id);
+        let (world, host, id) = (&self.world, caller.host(), caller.settings().id);
         let (task, began, phase) = (world.executor.current(), world.now(), world.phase());
         let at_follower = (host.leader() != Some(id)).then_some(id);
         world.rpcs.borrow_mut().insert(task, Rpc { method, at_follower, proposed: Vec::new() });
         let requires_leader = phase != Phase::SingleFaults && world.below(4) == 0;
         let served = host.run(Box::pin(async {
+            overload::admit(host, &caller.account, path_of(method), 0)?;
+            host.note_admitted(&caller.account, method);
             interceptor::admit(host, method)?;
             if requires_leader {
                 interceptor::require_leader(host).await?;
@@ -145,11 +153,14 @@ impl Client {
         }
         let must_respond = match phase {
             Phase::SingleFaults => SURVIVE_FAILOVER.contains(&method),
+            Phase::Calm if method.starts_with("large") => !world.limits.has_tight_views(),
             Phase::Calm => !is_blocking,
             Phase::Setup | Phase::Chaos | Phase::Recovery => false,
         };
         let is_healthy = world.phase() == phase && host.faulty_until.get() <= began;
-        let is_unavailable = matches!(error.code, Code::Unavailable | Code::DeadlineExceeded);
+        // A rejected Watch has this code too, so that Go's client resumes it.
+        let is_unavailable = matches!(error.code, Code::Unavailable | Code::DeadlineExceeded)
+            && error != error::TOO_MANY_REQUESTS;
         if must_respond && is_healthy && is_unavailable {
             world.violate(format!("{what}, although the member is healthy and a quorum exists"));
         } else if error.code == Code::Internal {
@@ -160,6 +171,22 @@ impl Client {
         }
         Err(error)
     }
+}
+
+/// A caller with an account, as the transport opens one for each connection.
+fn new_connection(host: &Rc<SimHost>, credentials: Credentials) -> Caller<SimHost> {
+    let user = credentials.known_user(&**host);
+    let common_name = if let Credentials::Certificate(name) = &credentials { Some(&**name) } else { None };
+    let origin = Origin { user: user.as_deref(), common_name, ..Origin::default() };
+    let account = host.overload().clients.open(origin, host.now());
+    Caller { host: host.clone(), credentials, address: None, account }
+}
+
+/// Empty for a check that is no RPC.
+fn path_of(method: &str) -> &'static str {
+    let paths =
+        proto::schema::Method::all().iter().map(|method| method.path).filter(|path| !path.contains("Health"));
+    paths.into_iter().find(|path| path.rsplit('/').next() == Some(method)).unwrap_or_default()
 }
 
 /// The client's deadline, or the keepalive of its transport.

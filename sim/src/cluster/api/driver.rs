@@ -7,6 +7,8 @@ use crate::machine::Seen;
 use apply::Answer;
 use std::rc::Rc;
 
+const APPLY_STEP_NS: u64 = 5_000_000;
+
 impl Cluster {
     pub(in crate::cluster) fn host(&self, place: usize) -> Option<Rc<SimHost>> {
         self.world.as_ref()?.hosts.borrow().get(&place).cloned()
@@ -16,7 +18,9 @@ impl Cluster {
     pub(in crate::cluster) fn show_host(&self, place: usize, seen: &Seen) -> Result<(), Text> {
         let node = &self.nodes[place];
         let (Some(world), Some(machine)) = (&self.world, &node.machine) else { return Ok(()) };
-        let new_host = || Rc::new(SimHost::new(world, node.id, self.cluster_id(), machine.member()));
+        world.executor.pass_to(self.now);
+        let buffer = &self.shape.flags.limits;
+        let new_host = || Rc::new(SimHost::new(world, node.id, self.cluster_id(), machine.member(), buffer));
         let host = world.hosts.borrow_mut().entry(place).or_insert_with(new_host).clone();
         match seen {
             Seen::View(view) => {
@@ -48,6 +52,7 @@ impl Cluster {
         (links.delay, links.lost) = (self.plan.delay, self.plan.lost);
         drop(links);
         world.executor.step(self.now);
+        world.hosts.borrow().values().try_for_each(|host| host.audit())?;
         self.follow_membership();
         Ok(world.check()?)
     }
@@ -65,13 +70,22 @@ impl Cluster {
                 && !host.queue.borrow().is_empty()
             {
                 machine.pass_to(self.now);
-                host.overload.attach(machine.member_mut());
+                if host.attached_boot.replace(node.life) != node.life {
+                    host.overload.attach(machine.member_mut());
+                }
                 host.queue.take().into_iter().for_each(|input| machine.tell(input));
                 self.poll(place)?;
             }
+            // A step of a long entry takes CPU time, during which reads may pass it.
+            let node = &mut self.nodes[place];
+            if node.machine.as_ref().is_some_and(|machine| machine.member().applier().is_amid_entry())
+                && node.paused_until <= self.now
+            {
+                node.paused_until = self.now + APPLY_STEP_NS;
+            }
             if self.nodes[place].machine.is_none() && !host.is_installing.get() {
                 host.kill();
-                host.world.hosts.borrow_mut().remove(&place);
+                host.world.ended_hosts.borrow_mut().extend(host.world.hosts.borrow_mut().remove(&place));
             }
         }
         Ok(())

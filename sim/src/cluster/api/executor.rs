@@ -5,26 +5,46 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 pub type TaskId = u64;
 pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
-/// Tasks are woken by their ID, not by wakers.
-#[derive(Default)]
+/// Tasks that are due at the same time run in the order of their IDs.
 pub struct Executor {
     now: Cell<u64>,
     current: Cell<TaskId>,
     spawned: Cell<TaskId>,
-    tasks: RefCell<BTreeMap<TaskId, Boxed<'static, ()>>>,
+    tasks: RefCell<BTreeMap<TaskId, (Boxed<'static, ()>, Waker)>>,
     due: RefCell<BTreeSet<(u64, TaskId)>>,
+    /// Tasks whose waker was used, and that are not in `due` yet.
+    woken: (Sender<TaskId>, Receiver<TaskId>),
+}
+
+struct TaskWaker(TaskId, Sender<TaskId>);
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        let _executor_is_gone = self.1.send(self.0);
+    }
+}
+
+impl Default for Executor {
+    fn default() -> Self {
+        let (now, current, spawned, tasks, due) = Default::default();
+        Self { now, current, spawned, tasks, due, woken: channel() }
+    }
 }
 
 impl Executor {
     pub fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         let id = self.spawned.replace(self.spawned.get() + 1);
-        self.tasks.borrow_mut().insert(id, Box::pin(task));
+        self.tasks
+            .borrow_mut()
+            .insert(id, (Box::pin(task), Arc::new(TaskWaker(id, self.woken.0.clone())).into()));
         self.wake_at(self.now(), id);
     }
 
@@ -38,6 +58,7 @@ impl Executor {
     }
 
     pub fn next_due(&self) -> Option<u64> {
+        self.woken.1.try_iter().for_each(|task| self.wake_at(self.now(), task));
         self.due.borrow().first().map(|(at, _)| *at)
     }
 
@@ -45,14 +66,19 @@ impl Executor {
         self.tasks.borrow().is_empty()
     }
 
+    /// Follows the cluster's clock.
+    pub fn pass_to(&self, now: u64) {
+        self.now.set(now);
+    }
+
     /// Polls the task that is due next.
     pub fn step(&self, now: u64) {
-        self.now.set(now);
+        self.pass_to(now);
         let Some((_, id)) = self.due.borrow_mut().pop_first() else { return };
-        let Some(mut task) = self.tasks.borrow_mut().remove(&id) else { return };
+        let Some((mut task, waker)) = self.tasks.borrow_mut().remove(&id) else { return };
         self.current.set(id);
-        if task.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            self.tasks.borrow_mut().insert(id, task);
+        if task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+            self.tasks.borrow_mut().insert(id, (task, waker));
         }
     }
 

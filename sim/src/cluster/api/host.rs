@@ -1,6 +1,8 @@
 //! The network threads of one simulated process.
 
 use super::executor::{Boxed, TaskId};
+use super::overload::Admitted;
+use super::watch_host::Watching;
 use super::{Bug, World};
 use api::Identity;
 use apply::Answer;
@@ -8,7 +10,6 @@ use auth::Tokens;
 use bytes::Bytes;
 use lease::Lessor;
 use node::{Failure, Input, PeerHash, View};
-use proto::etcdserverpb::RangeRequest;
 use service::peer::{PeerError, PeerRequest, PeerResponse};
 use service::{Authenticator, Clock, Error, Event, Host, Result, Settings, Submission};
 use std::cell::{Cell, RefCell};
@@ -31,6 +32,10 @@ pub struct SimHost {
     pub world: Rc<World>,
     settings: Settings,
     pub overload: service::overload::Overload,
+    /// The boot of the member that shares `overload`.
+    pub attached_boot: Cell<u64>,
+    pub admitted: Admitted,
+    pub watching: Watching,
     view: RefCell<Option<Arc<View>>>,
     memory: RefCell<(Arc<Lessor>, Arc<Tokens>)>,
     pub v2: RefCell<Arc<apply::v2::Shared>>,
@@ -52,7 +57,13 @@ pub struct SimHost {
 }
 
 impl SimHost {
-    pub fn new(world: &Rc<World>, id: MemberId, cluster: ClusterId, member: &node::Member) -> Self {
+    pub fn new(
+        world: &Rc<World>,
+        id: MemberId,
+        cluster: ClusterId,
+        member: &node::Member,
+        buffer: &backend::Limits,
+    ) -> Self {
         let settings = Settings {
             id,
             cluster,
@@ -60,7 +71,7 @@ impl SimHost {
             txn_ops_max: 128,
             request_timeout: Duration::from_secs(7),
             election_timeout: Duration::from_nanos(crate::cluster::ELECTION_NS),
-            view: mvcc::ViewBudget::default(),
+            view: world.limits.view,
             quota: apply::Quota::from_flag(QUOTA_BYTES as i64),
             tokens: world.tokens,
             has_certificate_users: true,
@@ -68,7 +79,10 @@ impl SimHost {
         Self {
             world: world.clone(),
             settings,
-            overload: service::overload::Overload::default(),
+            overload: service::overload::Overload::new(world.limits.clients(), buffer),
+            attached_boot: Cell::default(),
+            admitted: Admitted::default(),
+            watching: Watching::default(),
             view: RefCell::default(),
             memory: RefCell::new((member.lessor().clone(), member.tokens().clone())),
             v2: RefCell::new(member.applier().v2_shared().clone()),
@@ -85,14 +99,16 @@ impl SimHost {
         }
     }
 
-    pub fn publish(&self, view: &View, member: &node::Member) {
+    pub fn publish(self: &Rc<Self>, view: &View, member: &node::Member) {
         if self.is_installing.take() {
             self.v2.replace(member.applier().v2_shared().clone());
             self.memory.replace((member.lessor().clone(), member.tokens().clone()));
         }
-        if self.view.replace(Some(Arc::new(view.clone()))).and_then(|old| old.leader) != view.leader {
+        let view = Arc::new(view.clone());
+        if self.view.replace(Some(view.clone())).and_then(|old| old.leader) != view.leader {
             self.wake();
         }
+        self.queue_view(view);
     }
 
     /// The first reply counts.
@@ -168,7 +184,7 @@ impl Host for SimHost {
     }
 
     fn published(&self) -> Option<Arc<View>> {
-        self.view.borrow().clone()
+        self.view.borrow().clone().map(|view| self.spoil_view(view))
     }
 
     fn leader(&self) -> Option<MemberId> {
@@ -182,11 +198,7 @@ impl Host for SimHost {
     }
 
     async fn deletion(self: &Rc<Self>, key: Bytes, revision: i64) -> Result<()> {
-        let request = RangeRequest { key, max_create_revision: revision, ..RangeRequest::default() };
-        while !crate::state::range(&*self.view()?, &request).map_err(Error::internal)?.kvs.is_empty() {
-            self.sleep(Duration::from_millis(50)).await;
-        }
-        Ok(())
+        service::watch::deletion(self, key, revision).await
     }
 
     fn next_id(&self) -> RequestId {
@@ -254,7 +266,14 @@ impl Host for SimHost {
         self.now() / crate::cluster::SECOND_NS
     }
 
-    fn record(&self, _: Event<'_>) {}
+    fn record(&self, event: Event<'_>) {
+        match event {
+            Event::ProposalPending => self.admitted.proposals.update(|pending| pending + 1),
+            Event::ProposalDone => self.admitted.proposals.update(|pending| pending - 1),
+            Event::Rejected(client, rejection) => self.note_rejected(client, rejection),
+            _ => {}
+        }
+    }
 }
 
 /// Without cryptography: a password is its own hash, and a JWT its claims.

@@ -18,6 +18,8 @@ use types::RequestId;
 
 /// Clients of each kind.
 pub const CLIENTS: usize = 3;
+const LONG_ONE_IN: u64 = 100;
+const EARLY_READERS: u64 = 12;
 
 pub async fn run(world: Rc<World>, number: usize) {
     let mut client = Client::with_password(&world, "app");
@@ -27,25 +29,57 @@ pub async fn run(world: Rc<World>, number: usize) {
             other(&mut client, key).await;
             continue;
         }
-        let id = RequestId(world.serial());
-        world.history.borrow_mut().begin(0, id, (key.clone(), value.clone()), (world.now(), number));
-        let judged = match value {
-            Some(value) => put(&mut client, id, PutRequest { key, value, ..PutRequest::default() }).await,
-            None => match client
-                .call("Range", async |caller| kv::range(caller, &get(key), usize::MAX).await)
-                .await
-            {
-                Ok(found) => world.history.borrow_mut().read(0, id, Some(&found.view), world.now()),
-                Err(_) => Ok(()),
-            },
-        };
-        world.history.borrow_mut().lost(0, id, world.now());
-        judged.unwrap_or_else(|what| world.violate(what));
+        // A long entry, which reads of other keys pass (contract C30).
+        let is_long = value.is_some() && world.below(LONG_ONE_IN) == 0;
+        for reader in 0..if is_long { EARLY_READERS } else { 0 } {
+            let (mut client, key) =
+                (client.clone(), world.history.borrow_mut().draw(&mut world.rng.borrow_mut()).0);
+            world.executor.spawn(async move {
+                client.world.think(1 + 10 * reader).await;
+                request(&mut client, number, (key, None), false).await;
+            });
+        }
+        request(&mut client, number, (key, value), is_long).await;
     }
 }
 
-async fn put(client: &mut Client, id: RequestId, request: PutRequest) -> Result<(), String> {
-    let result = if client.world.below(3) == 0 {
+/// A put or a get that goes into the history.
+async fn request(client: &mut Client, number: usize, (key, value): (Bytes, Option<Bytes>), is_long: bool) {
+    let (world, id) = (client.world.clone(), RequestId(client.world.serial()));
+    world.history.borrow_mut().begin(0, id, (key.clone(), value.clone()), (world.now(), number));
+    let judged = match value {
+        Some(value) => put(client, id, PutRequest { key, value, ..PutRequest::default() }, is_long).await,
+        None => match client
+            .call("Range", async |caller| kv::range(caller, &get(key), usize::MAX).await)
+            .await
+        {
+            Ok(found) => {
+                if found.revision > found.view.state.store.revision() {
+                    world.reach("early read");
+                }
+                world.history.borrow_mut().read_as(0, id, Some((&found.view, found.revision)), world.now())
+            }
+            Err(_) => Ok(()),
+        },
+    };
+    world.history.borrow_mut().lost(0, id, world.now());
+    judged.unwrap_or_else(|what| world.violate(what));
+}
+
+/// A put, then enough empty transactions for several steps of apply.
+fn long_txn(put: PutRequest) -> TxnMessage {
+    let nested = |success| RequestOp {
+        request: Some(Request::RequestTxn(TxnRequest { success, ..TxnRequest::default() })),
+    };
+    let mut success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
+    success.resize(64, nested(vec![nested(Vec::new()); 64]));
+    TxnRequest { success, ..TxnRequest::default() }.into()
+}
+
+async fn put(client: &mut Client, id: RequestId, request: PutRequest, is_long: bool) -> Result<(), String> {
+    let result = if is_long {
+        client.call("Txn", async |caller| kv::txn(caller, &long_txn(request)).await).await
+    } else if client.world.below(3) == 0 {
         client.call("Txn", async |caller| put_and_read(caller, request).await).await
     } else {
         client.call("Put", async |caller| kv::put(caller, &request).await).await

@@ -3,6 +3,7 @@
 use super::World;
 use super::client::{Client, PASSWORD, send};
 use super::kv::get;
+use super::watches;
 use super::world::Phase;
 use api::error;
 use bytes::Bytes;
@@ -19,10 +20,10 @@ pub async fn set_up(world: Rc<World>) {
             add_user_with_role(&mut root, name).await?;
         }
         grant(&mut root, "app", "k".into(), "m".into()).await?;
-        send!(root, "AuthEnable", auth::enable, pb::AuthEnableRequest {})
+        watches::enable_auth(&mut root).await
     };
     match steps.await {
-        Ok(_) => world.enter(Phase::SingleFaults),
+        Ok(()) => world.enter(Phase::SingleFaults),
         Err(error) => world.violate(format!("the setup fails: {error}")),
     }
 }
@@ -40,6 +41,7 @@ pub async fn run(world: Rc<World>) {
         let name = format!("secret{}", world.serial());
         let _ = match world.below(5) {
             0 => user_lifecycle(&mut root, &name).await,
+            1 | 2 => watches::revocation(&mut root, &name).await,
             _ => grant_and_revoke(&mut root, &mut guest, name.into()).await,
         };
     }
@@ -54,7 +56,6 @@ async fn grant_and_revoke(root: &mut Client, guest: &mut Client, key: Bytes) -> 
     if touch(guest, &key).await.is_err_and(|error| error == error::PERMISSION_DENIED) {
         root.world.violate(format!("access to {key:?} is denied after the grant"));
     }
-    let _ = guest.call("Watch", async |caller| caller.permit_watch(&watch).await).await;
     let request = pb::AuthRoleRevokePermissionRequest {
         role: "guest".into(),
         key: key.clone(),
@@ -101,7 +102,7 @@ async fn user_lifecycle(root: &mut Client, name: &str) -> Result<()> {
     send!(root, "UserDelete", auth::user_delete, pb::AuthUserDeleteRequest { name: name() }).map(drop)
 }
 
-async fn add_user_with_role(root: &mut Client, name: &str) -> Result<()> {
+pub async fn add_user_with_role(root: &mut Client, name: &str) -> Result<()> {
     let name = || name.to_owned();
     let user = pb::AuthUserAddRequest {
         name: name(),
@@ -119,7 +120,7 @@ async fn add_user_with_role(root: &mut Client, name: &str) -> Result<()> {
     .map(drop)
 }
 
-async fn grant(root: &mut Client, role: &str, key: Bytes, range_end: Bytes) -> Result<()> {
+pub async fn grant(root: &mut Client, role: &str, key: Bytes, range_end: Bytes) -> Result<()> {
     let perm = Some(Permission { perm_type: Type::Readwrite as i32, key, range_end });
     let request = pb::AuthRoleGrantPermissionRequest { name: role.to_owned(), perm };
     send!(root, "RoleGrantPermission", auth::role_grant_permission, request).map(drop)

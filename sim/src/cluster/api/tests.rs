@@ -2,6 +2,24 @@ use super::{Bug, Summary, run};
 use api::error;
 
 const SEEDS: u64 = 30;
+const SITUATIONS: [&str; 16] = [
+    "full budget",
+    "memory rejection",
+    "rate rejection",
+    "lease rejection",
+    "streamed range",
+    "deferred response",
+    "early read",
+    "watch event",
+    "progress notification",
+    "full watch stream",
+    "long watch response",
+    "revoked watcher",
+    "watch stream without leader",
+    "watch stream reset",
+    "proclamation",
+    "revoked observer",
+];
 
 fn check(seed: u64) -> Summary {
     run(seed, None).unwrap_or_else(|what| panic!("{what}\nagain: cargo xtask sim --api --seed {seed}"))
@@ -11,14 +29,17 @@ fn check(seed: u64) -> Summary {
 fn every_kind_of_request_keeps_its_promises() {
     let mut total = Summary::default();
     (1..=SEEDS).for_each(|seed| total.add(check(seed)));
-    // Observe is a watch on a network thread, and Health decides nothing.
+    // Health decides nothing.
     let methods = proto::schema::Method::all().iter().filter(|method| !method.path.contains("Health"));
-    let names = methods.filter_map(|method| method.path.rsplit('/').next()).filter(|name| *name != "Observe");
+    let names = methods.filter_map(|method| method.path.rsplit('/').next());
     for name in names.chain(["corruption check", "join check", "quota alarm", "v2 request"]) {
         assert!(total.succeeded.contains_key(name), "{name} never succeeds: {total:#?}");
     }
     for error in [error::TIMEOUT, error::TIMEOUT_LEADER_FAILED, error::NO_LEADER, error::PERMISSION_DENIED] {
         assert!(total.failed.contains_key(error.text), "{} never occurs: {total:#?}", error.text);
+    }
+    for situation in SITUATIONS {
+        assert!(total.reached.contains_key(situation), "{situation} is never reached: {total:#?}");
     }
 }
 
@@ -36,6 +57,8 @@ fn planted_bugs_are_found_by_their_symptom() {
             Bug::PromoteAtNewLeader => "MemberPromote at",
             Bug::ForwardOutlivesLeader => "although the member is healthy",
             Bug::LeaderChangedForWrite => "which is retryable, but was committed",
+            Bug::ProgressSkipsRevocation => "after its permission was revoked",
+            Bug::MemoryLeaks => "still holds",
         };
         // These seeds are clean without the bug, as the first test shows.
         let is_found = (1..=SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|what| what.contains(symptom)));

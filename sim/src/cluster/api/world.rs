@@ -3,6 +3,7 @@
 use super::executor::{Executor, TaskId};
 use super::host::SimHost;
 use super::invariants::Invariants;
+use super::overload::Limits;
 use super::{Bug, Summary, kv};
 use crate::cluster::clients::Clients;
 use crate::cluster::faults::Plan;
@@ -47,9 +48,12 @@ pub struct World {
     pub executor: Executor,
     pub bug: Option<Bug>,
     pub tokens: TokenKind,
+    pub limits: Limits,
     pub rng: RefCell<Prng>,
     /// The running processes, by their place in the cluster.
     pub hosts: RefCell<BTreeMap<usize, Rc<SimHost>>>,
+    /// Those that have ended, for the final audit.
+    pub ended_hosts: RefCell<Vec<Rc<SimHost>>>,
     pub links: RefCell<Links>,
     pub rpcs: RefCell<BTreeMap<TaskId, Rpc>>,
     pub history: RefCell<Clients>,
@@ -70,7 +74,9 @@ impl World {
             executor: Executor::default(),
             bug,
             tokens: if rng.chance(1, 3) { TokenKind::Jwt } else { TokenKind::Simple },
+            limits: Limits::draw(&mut rng),
             rng: RefCell::new(rng),
+            ended_hosts: RefCell::default(),
             hosts: RefCell::default(),
             links: RefCell::new(Links { cut: Vec::new(), delay: Plan::good_network(), lost: 0 }),
             rpcs: RefCell::default(),
@@ -118,6 +124,11 @@ impl World {
         !self.has_stopped.get()
     }
 
+    /// Counts a situation that runs must reach.
+    pub fn reach(&self, what: &'static str) {
+        *self.summary.borrow_mut().reached.entry(what).or_default() += 1;
+    }
+
     /// Ends the run at its next step.
     pub fn violate(&self, what: String) {
         self.violation.borrow_mut().get_or_insert(what);
@@ -131,5 +142,6 @@ impl World {
     pub fn shut_down(&self) {
         self.executor.clear();
         self.hosts.take();
+        self.ended_hosts.take();
     }
 }

@@ -1,0 +1,149 @@
+//! The limits of a run, a client that fills the memory budget, and what must hold of both (contract C29).
+
+use super::World;
+use super::host::SimHost;
+use admission::{BUDGET_BYTES_MIN, Charge, Clients, Origin, Rejection, Reservation};
+use service::watch::WatchHost;
+use service::{Clock, Host};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use stdx::prng::Prng;
+
+/// The only user with a rate limit.
+const LIMITED: &str = "user:app";
+/// RPCs that no limit rejects on a connection that holds little.
+const ESSENTIAL: [&str; 2] = ["LeaseKeepAlive", "Status"];
+
+/// The flags that all members of a run have.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    budget_bytes: Option<u64>,
+    rate: Option<u32>,
+    leases_max: Option<u64>,
+    /// Larger responses are streamed.
+    pub whole_bytes_max: usize,
+    pub view: mvcc::ViewBudget,
+}
+
+impl Limits {
+    pub fn draw(rng: &mut Prng) -> Self {
+        let growth_bytes = if rng.chance(1, 4) { 16 << 10 } else { mvcc::ViewBudget::default().growth_bytes };
+        Self {
+            budget_bytes: rng.chance(3, 4).then_some(BUDGET_BYTES_MIN),
+            rate: rng.chance(1, 3).then(|| 6 + u32::try_from(rng.below(10)).expect("it is small")),
+            leases_max: rng.chance(1, 4).then_some(64),
+            whole_bytes_max: if rng.chance(3, 4) { 1 << 10 } else { 256 << 10 },
+            view: mvcc::ViewBudget { growth_bytes, ..mvcc::ViewBudget::default() },
+        }
+    }
+
+    /// Whether a large response may outlive its view.
+    pub fn has_tight_views(&self) -> bool {
+        self.view != mvcc::ViewBudget::default()
+    }
+
+    pub fn clients(&self) -> Clients {
+        let rates = self.rate.map(|rate| format!("{LIMITED}={rate}")).unwrap_or_default();
+        Clients::new(self.budget_bytes, rates.parse().expect("it is well-formed"), self.leases_max)
+    }
+}
+
+/// What a host has admitted.
+#[derive(Default)]
+pub struct Admitted {
+    pub proposals: Cell<i64>,
+    /// The times of the last RPCs of each client with a rate limit.
+    times: RefCell<BTreeMap<u64, VecDeque<u64>>>,
+}
+
+impl SimHost {
+    /// A burst of one second and then the rate: at most twice the rate in any second.
+    pub fn note_admitted(&self, account: &admission::Account, method: &str) {
+        let Some(rate) = self.world.limits.rate else { return };
+        if &**account.client().name() != LIMITED || ESSENTIAL.contains(&method) {
+            return;
+        }
+        let mut times = self.admitted.times.borrow_mut();
+        let times = times.entry(account.client_id()).or_default();
+        times.push_back(self.now());
+        times.retain(|at| self.now() - at < crate::cluster::SECOND_NS);
+        if times.len() > 2 * rate as usize {
+            self.world
+                .violate(format!("{} RPCs are admitted within a second at a limit of {rate}", times.len()));
+        }
+    }
+
+    pub fn note_rejected(&self, client: &str, rejection: Rejection) {
+        let (world, limits) = (&self.world, self.world.limits);
+        let (name, has_limit) = match rejection {
+            Rejection::Memory | Rejection::TooLarge { .. } => {
+                ("memory rejection", limits.budget_bytes.is_some())
+            }
+            Rejection::Rate => ("rate rejection", limits.rate.is_some() && client.ends_with(":app")),
+            Rejection::Leases { .. } => ("lease rejection", limits.leases_max.is_some()),
+        };
+        world.reach(name);
+        let method = world.rpcs.borrow().get(&world.executor.current()).map(|rpc| rpc.method);
+        if !has_limit || method.is_some_and(|method| ESSENTIAL.contains(&method)) {
+            world.violate(format!("{method:?} of {client} is rejected with {rejection:?} under {limits:?}"));
+        }
+    }
+
+    /// Holds between any two steps of tasks.
+    pub fn audit(&self) -> Result<(), String> {
+        let clients = &self.overload().clients;
+        clients.audit().map_err(|imbalance| imbalance.to_string())?;
+        let counted: u64 = clients.holders().iter().map(|client| client.watchers()).sum();
+        match self.watching.watchers.get() as u64 {
+            watchers if watchers < counted => {
+                Err(format!("clients are charged for {counted} of {watchers} watchers"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Holds once all clients are gone, also for a process that has crashed.
+    pub fn audit_idle(&self) -> Result<(), String> {
+        self.overload().clients.audit_idle().map_err(|imbalance| format!("without clients {imbalance}"))?;
+        match (self.admitted.proposals.get(), self.watching.watchers.get(), self.sessions().is_empty()) {
+            (0, 0, true) => Ok(()),
+            left => Err(format!(
+                "without clients the pending proposals, watchers and lack of streams are {left:?}"
+            )),
+        }
+    }
+}
+
+/// From time to time, clients that read nothing fill the budget of every member.
+pub async fn flood(world: Rc<World>) {
+    while world.limits.budget_bytes.is_some() && world.think(12_000).await {
+        let hosts: Vec<_> = world.hosts.borrow().values().cloned().collect();
+        let held: Vec<_> = hosts.iter().map(|host| fill(host)).collect();
+        world.think(4000).await;
+        world.release(held);
+    }
+}
+
+fn fill(host: &SimHost) -> (Vec<Reservation>, Option<Charge>) {
+    let (clients, mut reserved) = (&host.overload().clients, Vec::new());
+    let open = |user: &str| clients.open(Origin { user: Some(user), ..Origin::default() }, host.now());
+    for number in 0..1 + host.world.below(8) {
+        let mut memory = Reservation::new(&open(&format!("flood{number}")));
+        for bytes in [1 << 20, 32 << 10, 1 << 10] {
+            while memory.try_add(bytes).is_ok() {}
+        }
+        reserved.push(memory);
+    }
+    let budget = clients.budget();
+    let for_clients = budget.bytes().unwrap_or(0) / 4 * 3;
+    if reserved.iter().map(Reservation::bytes).sum::<u64>() > for_clients {
+        host.world.violate(format!("reservations exceed the {for_clients} bytes that clients may hold"));
+    }
+    // Unread responses are charged whether or not there is room.
+    let unread = (host.world.below(2) == 0).then(|| Charge::new(open("flood0"), 8 << 20));
+    if budget.used_bytes() + (16 << 10) > for_clients {
+        host.world.reach("full budget");
+    }
+    (reserved, unread)
+}

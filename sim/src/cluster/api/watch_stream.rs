@@ -1,0 +1,290 @@
+//! The transport of a simulated Watch RPC, which judges every response that the member sends.
+
+use super::World;
+use super::client::Client;
+use super::host::SimHost;
+use admission::{Account, Charge};
+use api::Header;
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
+use proto::etcdserverpb::watch_request::RequestUnion;
+use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use proto::mvccpb::KeyValue;
+use service::wait::unless;
+use service::watch::{LongResponse, Responses, serve};
+use service::{Caller, Clock, Error, Result, interceptor};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use watch::{Content, Message, StreamId};
+
+/// Begins every value that is written after the revocation of all permissions to watch it.
+pub const FORBIDDEN: &str = "forbidden";
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(700);
+
+/// The client's end. Dropping it cancels the RPC.
+pub struct WatchStream(Rc<Pipe>);
+
+/// The member's end.
+pub struct SimResponses(Rc<Pipe>);
+
+struct Pipe {
+    world: Rc<World>,
+    account: Rc<Account>,
+    requests: RefCell<VecDeque<RequestUnion>>,
+    /// Charged to the client, as by the server's transport.
+    unread: RefCell<VecDeque<(WatchResponse, Charge)>>,
+    /// Unread responses at which the client has no room.
+    window: usize,
+    watchers: RefCell<BTreeMap<i64, Watcher>>,
+    /// The create requests without a response.
+    creating: RefCell<VecDeque<WatchCreateRequest>>,
+    is_closed: Cell<bool>,
+    /// Of the member's task.
+    waker: Cell<Option<Waker>>,
+}
+
+struct Watcher {
+    range: mvcc::KeyRange,
+    /// It has all events up to this revision.
+    revision: i64,
+}
+
+impl WatchStream {
+    /// Opens a stream to any member.
+    pub async fn open(client: &mut Client, window: usize) -> Result<Self> {
+        let caller = client.call("Watch", async |caller| Ok(caller.clone())).await?;
+        let pipe = Rc::new(Pipe {
+            world: client.world.clone(),
+            account: caller.account.clone(),
+            requests: RefCell::default(),
+            unread: RefCell::default(),
+            window,
+            watchers: RefCell::default(),
+            creating: RefCell::default(),
+            is_closed: Cell::default(),
+            waker: Cell::default(),
+        });
+        client.world.executor.spawn(run(caller, pipe.clone()));
+        Ok(Self(pipe))
+    }
+
+    pub fn send(&self, request: RequestUnion) {
+        if let RequestUnion::CreateRequest(create) = &request {
+            self.0.creating.borrow_mut().push_back(create.clone());
+        }
+        self.0.requests.borrow_mut().push_back(request);
+        self.0.wake();
+    }
+
+    /// The next response, if one has arrived.
+    pub fn try_next(&self) -> Option<WatchResponse> {
+        let (response, _charge) = self.0.unread.borrow_mut().pop_front()?;
+        self.0.wake();
+        Some(response)
+    }
+
+    /// Reads up to the first response that `is_awaited`, for at most about two seconds.
+    pub async fn await_response(&self, is_awaited: impl Fn(&WatchResponse) -> bool) -> Option<WatchResponse> {
+        for pause_ms in 1..64 {
+            let found = std::iter::from_fn(|| self.try_next()).find(&is_awaited);
+            if found.is_some() || self.is_closed() {
+                return found;
+            }
+            self.0.world.executor.sleep(Duration::from_millis(pause_ms)).await;
+        }
+        None
+    }
+
+    /// Creates a watcher; `None` if that is rejected or takes long.
+    pub async fn create(&self, request: WatchCreateRequest) -> Option<i64> {
+        self.send(RequestUnion::CreateRequest(request));
+        let created = self.await_response(|response| response.created).await?;
+        (!created.canceled).then_some(created.watch_id)
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed.get()
+    }
+}
+
+impl Drop for WatchStream {
+    fn drop(&mut self) {
+        self.0.is_closed.set(true);
+        self.0.wake();
+    }
+}
+
+/// The member's task for one RPC.
+async fn run(caller: Caller<SimHost>, pipe: Rc<Pipe>) {
+    let next_request = async || {
+        let request = pipe.until(|| pipe.requests.borrow_mut().pop_front()).await;
+        caller.note_watch_request(&request);
+        Ok(Some(WatchRequest { request_union: Some(request) }))
+    };
+    let stream = async {
+        let Err(end) = serve(&caller, SimResponses(pipe.clone()), PROGRESS_INTERVAL, next_request).await;
+        end.into_error(|error| error)
+    };
+    let requires_leader = pipe.world.below(2) == 0;
+    let served = caller.run(Box::pin(async {
+        match requires_leader {
+            true => interceptor::while_led(caller.host(), stream).await.unwrap_or_else(|error| error),
+            false => stream.await,
+        }
+    }));
+    if let Some(Some(error)) = unless(served, pipe.until(|| pipe.is_closed.get().then_some(()))).await {
+        if error.code == api::Code::Internal {
+            pipe.world.violate(format!("a watch stream ended with \"{error}\""));
+        }
+        pipe.world.reach(if error == api::error::NO_LEADER {
+            "watch stream without leader"
+        } else {
+            "watch stream reset"
+        });
+    }
+    pipe.is_closed.set(true);
+}
+
+impl Pipe {
+    fn wake(&self) {
+        self.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    async fn until<T>(&self, ready: impl Fn() -> Option<T>) -> T {
+        poll_fn(|cx| {
+            self.waker.set(Some(cx.waker().clone()));
+            ready().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
+    fn push(&self, response: WatchResponse) {
+        self.judge(&response).unwrap_or_else(|what| self.world.violate(what));
+        let charge = Charge::new(self.account.clone(), response.encoded_len() as u64);
+        self.unread.borrow_mut().push_back((response, charge));
+    }
+
+    fn push_events(&self, head: WatchResponse, events: Bytes) {
+        match WatchResponse::decode(events) {
+            Ok(WatchResponse { events, .. }) => self.push(WatchResponse { events, ..head }),
+            Err(error) => self.world.violate(format!("events do not decode: {error}")),
+        }
+    }
+
+    /// Contract C17, for each watcher: nothing before its creation or after its end, no event twice, none missing.
+    fn judge(&self, response: &WatchResponse) -> std::result::Result<(), String> {
+        let (id, revision) = (response.watch_id, response.header.unwrap_or_default().revision);
+        let mut watchers = self.watchers.borrow_mut();
+        let events: Vec<&KeyValue> = response.events.iter().flat_map(|event| &event.kv).collect();
+        events.iter().try_for_each(|kv| check_permitted(kv))?;
+        if response.created {
+            let request = self.creating.borrow_mut().pop_front().ok_or("a watcher is created unasked")?;
+            let revision = if request.start_revision > 0 { request.start_revision - 1 } else { revision };
+            let watcher = Watcher { range: mvcc::KeyRange::new(&request.key, &request.range_end), revision };
+            watchers.extend((!response.canceled).then_some((id, watcher)));
+            return Ok(());
+        }
+        if id == -1 {
+            self.world.reach("progress notification");
+            return watchers.values_mut().try_for_each(|watcher| self.advance(watcher, revision, &[]));
+        }
+        let watcher =
+            watchers.get_mut(&id).ok_or_else(|| format!("watcher {id} has ended, and gets {response:?}"))?;
+        match response.canceled {
+            // After a compaction it keeps its ID, and so may be cancelled again.
+            true if response.compact_revision > 0 => watcher.revision = i64::MAX,
+            true => drop(watchers.remove(&id)),
+            false if watcher.revision == i64::MAX => {
+                return Err(format!("watcher {id} gets more after a compaction"));
+            }
+            false => self.advance(watcher, revision, &events)?,
+        }
+        Ok(())
+    }
+
+    fn advance(
+        &self,
+        watcher: &mut Watcher,
+        revision: i64,
+        events: &[&KeyValue],
+    ) -> std::result::Result<(), String> {
+        let (last, got) = (watcher.revision, BTreeSet::from_iter(events.iter().map(|kv| kv.mod_revision)));
+        if got.iter().any(|event| *event <= last || *event > revision) {
+            return Err(format!(
+                "a watcher at revision {last} gets the events {got:?} with revision {revision}"
+            ));
+        }
+        let history = self.world.history.borrow();
+        let mut puts = history.puts_after(last).take_while(|(at, _)| *at <= revision);
+        if let Some((at, key)) = puts.find(|(at, key)| watcher.range.contains(key) && !got.contains(at)) {
+            return Err(format!("a watcher reaches revision {revision} without the put of {key:?} at {at}"));
+        }
+        watcher.revision = last.max(revision);
+        Ok(())
+    }
+}
+
+/// No event after a revocation.
+pub fn check_permitted(kv: &KeyValue) -> std::result::Result<(), String> {
+    match kv.value.starts_with(FORBIDDEN.as_bytes()) {
+        true => {
+            Err(format!("a client receives a write of {:?} made after its permission was revoked", kv.key))
+        }
+        false => Ok(()),
+    }
+}
+
+impl Responses for SimResponses {
+    type Error = Error;
+    type Batch = ();
+
+    fn send(&self, response: WatchResponse) {
+        self.0.push(response);
+    }
+
+    fn send_message(&self, (): &mut (), _: StreamId, message: Message, header: Header) {
+        let Message { watch_id, revision, content } = message;
+        let head = WatchResponse { header: Some(header.at(revision)), watch_id, ..WatchResponse::default() };
+        match content {
+            Content::Events { batch, .. } => {
+                self.0.push_events(head, batch.bytes().cloned().unwrap_or_default())
+            }
+            Content::Progress => self.0.push(head),
+            Content::Compacted { compact_revision } => {
+                self.0.push(WatchResponse { canceled: true, compact_revision, ..head });
+            }
+            Content::LongEvents { .. } => unreachable!("they go to send_long"),
+        }
+        if !self.is_ready() {
+            self.0.world.reach("full watch stream");
+        }
+    }
+
+    async fn send_long(&self, mut response: LongResponse) -> Result<()> {
+        let (mut events, length) = (BytesMut::new(), response.batch().encoded_len());
+        while events.len() < length {
+            self.0.world.executor.sleep(Duration::from_millis(60)).await;
+            events.extend_from_slice(&response.next_bytes(length - events.len())?);
+        }
+        self.0.world.reach("long watch response");
+        self.0.push_events(response.head(), events.freeze());
+        Ok(())
+    }
+
+    fn is_ready(&self) -> bool {
+        self.0.unread.borrow().len() < self.0.window
+    }
+
+    fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
+        self.0.waker.set(Some(cx.waker().clone()));
+        if self.is_ready() { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    fn is_overrun(&self) -> bool {
+        self.0.account.is_exhausted()
+    }
+}
