@@ -66,6 +66,8 @@ pub(crate) struct Log {
     applying_bytes: u64,
     applying_bytes_max: u64,
     is_applying_paused: bool,
+    /// `applying_bytes_max` limits each batch, not their sum.
+    pub looks_ahead: bool,
     /// Apply may pass `durable` while `cached_bytes` is below this.
     ahead_bytes_max: u64,
 }
@@ -101,6 +103,7 @@ impl Log {
             applying_bytes: 0,
             applying_bytes_max,
             is_applying_paused: false,
+            looks_ahead: false,
             ahead_bytes_max: 0,
         };
         for entry in entries {
@@ -513,7 +516,13 @@ impl Log {
     }
 
     pub fn has_committed_to_apply(&self) -> bool {
-        !self.is_applying_paused && self.incoming.is_none() && self.applying < self.appliable()
+        let has_room = self.looks_ahead || !self.is_applying_paused;
+        has_room && self.incoming.is_none() && self.applying < self.appliable()
+    }
+
+    /// The size limit of the next batch for apply.
+    fn batch_bytes_max(&self) -> u64 {
+        self.applying_bytes_max - if self.looks_ahead { 0 } else { self.applying_bytes }
     }
 
     /// Hands out committed entries, each once; [`Slice::OnDisk`] if the next one was evicted.
@@ -521,8 +530,7 @@ impl Log {
         if !self.has_committed_to_apply() {
             return Slice::Here(Vec::new());
         }
-        let bytes_max = self.applying_bytes_max - self.applying_bytes;
-        let slice = self.slice(self.applying + 1, self.appliable(), bytes_max);
+        let slice = self.slice(self.applying + 1, self.appliable(), self.batch_bytes_max());
         if let Slice::Here(entries) = &slice {
             self.hand_to_apply(entries);
         }
@@ -534,8 +542,7 @@ impl Log {
         if !self.has_committed_to_apply() {
             return Vec::new();
         }
-        let bytes_max = self.applying_bytes_max - self.applying_bytes;
-        let entries = self.join(disk, (self.applying + 1, self.appliable()), bytes_max);
+        let entries = self.join(disk, (self.applying + 1, self.appliable()), self.batch_bytes_max());
         self.hand_to_apply(&entries);
         entries
     }

@@ -45,6 +45,12 @@ impl Raft {
         self.log.apply_ahead(self.config.cache_bytes_max.saturating_mul(2));
     }
 
+    /// While enabled, [`Raft::take_committed`] returns further batches although earlier ones are not applied. The caller
+    /// must bound what it holds.
+    pub fn look_ahead(&mut self, is_enabled: bool) {
+        self.log.looks_ahead = is_enabled;
+    }
+
     /// Lowers [`crate::Config::cache_bytes_max`].
     pub fn limit_cache(&mut self, bytes_max: u64) {
         self.config.cache_bytes_max = self.config.cache_bytes_max.min(bytes_max);
