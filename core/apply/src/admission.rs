@@ -57,8 +57,8 @@ impl Applier {
         Ok([&data[..], &guards.encode_to_vec()].concat().into())
     }
 
-    /// Checks the requests that etcd 3.5 applies without a permission check while an alarm is active.
-    fn authorize_what_alarms_allow(
+    /// Checks the requests that etcd up to 3.5.35 applies without a permission check while an alarm is enforced.
+    pub(crate) fn authorize_what_alarms_allow(
         &self,
         who: &Identity,
         request: &InternalRaftRequest,

@@ -1,8 +1,8 @@
 //! What the active alarms mean for the entries that follow.
 //!
 //! From etcd 3.6 on every active alarm is enforced. Up to 3.5 only the last change counts: raising the first alarm of a
-//! type enforces that type alone *and turns permission checks off*; clearing the last alarm of a type enforces nothing and
-//! turns them on again, even if the other type is still active.
+//! type enforces that type alone, and clearing the last alarm of a type enforces nothing, even if the other type is still
+//! active. Up to 3.5.35 *permissions are not checked* while an alarm is enforced.
 //!
 //! A Go member forgets this when it restarts, and then disagrees with those that keep running. Here it is replicated state:
 //! where it does not follow from the active alarms, the backend has a record of it.
@@ -11,6 +11,7 @@ use crate::access::{Access, authorise};
 use crate::alarm::{Alarm, AlarmKind, is_active};
 use crate::answer::Refusal;
 use crate::applier::Applier;
+use crate::rules::Rule;
 use auth::Identity;
 use backend::{Bucket, FileState};
 use bytes::Bytes;
@@ -68,7 +69,10 @@ fn strictest(alarms: &BTreeSet<Alarm>) -> Option<AlarmKind> {
 impl Applier {
     pub(crate) fn alarm_gate(&self) -> AlarmGate {
         let enforced = self.enforcement.kind;
-        AlarmGate { enforced, checks_auth: enforced.is_none() || !self.dialect().applies_as_before(6) }
+        AlarmGate {
+            enforced,
+            checks_auth: enforced.is_none() || self.follows(Rule::CHECKS_PERMISSIONS_UNDER_ALARM),
+        }
     }
 
     /// Checks a write against the alarms, then against the user's permissions.
@@ -92,7 +96,7 @@ impl Applier {
     /// Brings the enforced type and its record in line with the alarms and the cluster version.
     pub(crate) fn align_enforcement(&mut self) {
         let strictest = strictest(&self.alarms);
-        let kind = if self.dialect().applies_as_before(6) { self.enforcement.kind } else { strictest };
+        let kind = if self.follows(Rule::ENFORCES_ALL_ALARMS) { strictest } else { self.enforcement.kind };
         let has_record = kind != strictest;
         if has_record {
             self.buffer.put(Bucket::Meta, RECORD_KEY, record(kind, &self.alarms));

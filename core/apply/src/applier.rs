@@ -12,6 +12,7 @@ use crate::flat_txn::FlatTxn;
 use crate::lease::Leases;
 use crate::quota::Quota;
 use crate::range_guard;
+use crate::release_marker::Markers;
 use crate::steps::InProgress;
 use crate::{Error, Result};
 use auth::{Auth, Identity};
@@ -133,6 +134,7 @@ pub struct Applier {
     pub(crate) leases: Leases,
     pub(crate) alarms: BTreeSet<Alarm>,
     pub(crate) enforcement: Enforcement,
+    pub(crate) markers: Markers,
     pub(crate) auth: Arc<Auth>,
     pub(crate) cluster: Cluster,
     pub(crate) storage_version: Option<Version>,
@@ -178,6 +180,7 @@ impl Applier {
             data,
             leases,
             enforcement: Enforcement::restore(&file, &alarms),
+            markers: Markers::default(),
             alarms,
             auth: Arc::new(auth),
             cluster,

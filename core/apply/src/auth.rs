@@ -3,6 +3,7 @@
 use crate::answer::{Answer, Refusal, put_bytes};
 use crate::applier::{Applier, Effect};
 use crate::auth_event::AuthEvent;
+use crate::rules::Rule;
 use crate::steps::STEP_KEYS;
 use auth::{Auth, Identity};
 use proto::etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest};
@@ -50,7 +51,7 @@ impl Applier {
         })?;
         // Members of etcd remember the token with a number behind it, and know no other: 3.4 takes this entry's index, later
         // ones that of the entry before.
-        let number = if self.dialect().applies_as_before(5) { index.0 } else { index.0 - 1 };
+        let number = if self.follows(Rule::TOKEN_HAS_PREVIOUS_INDEX) { index.0 - 1 } else { index.0 };
         let token = format!("{}.{number}", login.simple_token);
         let mut body = Vec::new();
         put_bytes(2, token.as_bytes(), &mut body);

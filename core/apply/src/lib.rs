@@ -1,6 +1,6 @@
 //! The replicated state machine: takes committed entries in order, changes the state, answers.
 //!
-//! Layer: above `mvcc` and `membership`. One file per kind of request. What an entry does depends on the entry and on
+//! Layer: above `mvcc` and `membership`. One file per kind of request. What an entry does depends on the Raft log and on
 //! replicated state alone; the few exceptions are named where they occur (contract C23): the quota check, whose result
 //! changes an answer and never the state.
 //!
@@ -34,8 +34,10 @@ mod pending_response;
 mod quota;
 mod range_guard;
 mod read_txn;
+mod release_marker;
 mod response;
 mod response_body;
+mod rules;
 mod steps;
 mod summary;
 mod txn;
@@ -57,6 +59,7 @@ pub use outlook::Outlook;
 pub use pending_response::PendingResponse;
 pub use quota::{LEASE_GRANT_COST, Quota, put_cost, txn_cost};
 pub use read_txn::{ReadTxn, read_txn};
+pub use release_marker::release_marker;
 pub use response_body::ResponseBody;
 pub use summary::{summarize, summarize_range, summarize_txn};
 pub use v2::writes_v2_key;

@@ -11,6 +11,7 @@ use crate::flat_txn::{FlatTxn, Op};
 use crate::kv::{put_body, to_put};
 use crate::read_txn::{Turn, compare_on};
 use crate::response::{Gap, Shape, put_operation};
+use crate::rules::Rule;
 use crate::steps::{Outcome, Step, Work};
 use auth::{Identity, Kind};
 use mvcc::{KeyRange, RangeRead, View};
@@ -73,7 +74,7 @@ impl Applier {
         gate.admit(txn.cost)?;
         let checks_auth = gate.checks_auth && self.auth.is_enabled();
         let pass = if checks_auth { Pass::Authorize(identity) } else { Pass::CHOOSE };
-        let ignores_outer_ranges = !is_guarded && self.dialect().applies_as_before(7);
+        let ignores_outer_ranges = !is_guarded && !self.follows(Rule::OUTER_RANGES_REJECT);
         let verdict = Verdict { ignores_outer_ranges, outcome: Ok(()), is_rejected: false };
         self.begin(id, RequestKind::Txn, txn.cost, Work::Txn(Txn { ops: txn.ops, at: 0, pass, verdict }));
         Ok(())

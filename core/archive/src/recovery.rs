@@ -7,6 +7,7 @@ use crate::segment::{self, Segment};
 use crate::select::{self, Target};
 use crate::store::{Store, StoreError};
 use node::{Replay, ReplayError};
+use proto::raftpb::Entry;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -39,7 +40,10 @@ pub struct Recovery<'a> {
 /// A replay and how far it has come.
 struct Walk {
     replay: Replay,
+    base: BaseName,
     at: Point,
+    /// Consecutive entries that were read in search of a release marker.
+    ahead: Vec<Entry>,
     /// It stopped before changes whose time is not known exactly.
     is_uncertain: bool,
 }
@@ -93,8 +97,9 @@ impl<'a> Recovery<'a> {
             self.report.warn(&text);
         }
         self.seen.clear();
-        let mut walk = self.open_newest(timeline, target, timelines)?;
-        let (walked, last) = (self.walk(timeline, &mut walk, target)?, self.last_point(walk.at));
+        let walk = self.open_newest(timeline, target, timelines)?;
+        let (mut walk, walked) = self.walk(timeline, walk, target)?;
+        let last = self.last_point(walk.at);
         match (walked, target) {
             (Ok(true), Target::Time(_)) if walk.is_uncertain => {
                 let text = "were archived after a restart and may be older than the target; --to-revision includes them";
@@ -129,7 +134,7 @@ impl<'a> Recovery<'a> {
         let mut problems = Vec::new();
         self.seen.clear();
         for (position, base) in timeline.bases.iter().enumerate() {
-            let mut walk = match self.open(timeline, base)? {
+            let walk = match self.open(timeline, base)? {
                 Ok(walk) => walk,
                 Err(problem) => {
                     problems.push(problem);
@@ -138,7 +143,8 @@ impl<'a> Recovery<'a> {
             };
             let next = timeline.bases.get(position + 1);
             let target = next.map_or(Target::Latest, |next| Target::Index(next.at.link.index));
-            if let Err(problem) = self.walk(timeline, &mut walk, target)? {
+            let (walk, walked) = self.walk(timeline, walk, target)?;
+            if let Err(problem) = walked {
                 problems.push(format!("{problem}; {}", self.last_point(walk.at)));
             } else if let Some(next) = next
                 && (next.at.revision != walk.at.revision || next.at.link.conflicts_with(walk.at.link))
@@ -217,7 +223,7 @@ impl<'a> Recovery<'a> {
         }
         Ok(match Replay::open(self.disk.clone(), self.scratch) {
             Ok(replay) if (replay.index(), replay.revision()) == (base.at.link.index, base.at.revision) => {
-                Ok(Walk { replay, at: base.at, is_uncertain: false })
+                Ok(Walk { replay, base: *base, at: base.at, ahead: Vec::new(), is_uncertain: false })
             }
             Ok(_) => Err(format!("{path} is corrupt: it holds another state than its name says")),
             Err(ReplayError::Invalid(reason)) => Err(format!("{path} is corrupt: {reason}")),
@@ -225,8 +231,35 @@ impl<'a> Recovery<'a> {
         })
     }
 
+    /// As [`Self::replay_log`]. oxetcd 0.2.0 wrote no release markers, so a replay that fails after an unmarked entry is
+    /// repeated by the rules of that release.
+    fn walk(
+        &mut self,
+        timeline: &Timeline,
+        mut walk: Walk,
+        target: Target,
+    ) -> Result<(Walk, Result<bool, String>), String> {
+        let mut walked = self.replay_log(timeline, &mut walk, target);
+        if let Some(index) = walk.replay.first_unmarked() {
+            let mut outcome = "rejected";
+            if walked.is_err() {
+                let base = walk.base;
+                // It holds the scratch file.
+                drop(walk);
+                walk = self.open(timeline, &base)??;
+                walk.replay.apply_unmarked_as_0_2();
+                (walked, outcome) = (self.replay_log(timeline, &mut walk, target), "applied");
+            }
+            self.report.warn(&format!(
+                "entry {index} is a request without permission during an alarm, which etcd applies up to 3.5.35; \
+                 the archive does not name the release, and the request was {outcome}"
+            ));
+        }
+        Ok((walk, walked?))
+    }
+
     /// Replays towards `target`. Returns true if it is reached and committed, false at the end of the log.
-    fn walk(&mut self, timeline: &Timeline, walk: &mut Walk, target: Target) -> Checked<bool> {
+    fn replay_log(&mut self, timeline: &Timeline, walk: &mut Walk, target: Target) -> Checked<bool> {
         let needed =
             timeline.after(walk.at.link.index).iter().take_while(|name| target.is_at_or_after(name.to));
         let (total, mut done) = (catalog::size_of(needed), 0);
@@ -263,7 +296,7 @@ impl<'a> Recovery<'a> {
                 }
                 let last = self.last_point(walk.at);
                 if walk
-                    .apply(segment, target)
+                    .apply(segment, target, |index| self.entries_after(timeline, index))
                     .map_err(|error| format!("cannot replay {path}: {error}; {last}"))?
                 {
                     return Ok(Ok(true));
@@ -272,6 +305,24 @@ impl<'a> Recovery<'a> {
                 self.report.progress("replaying the log", done, total);
             }
         }
+    }
+
+    /// The entries after `index` in the first sound segment that has them; none at a gap or the end of the log.
+    fn entries_after(&self, timeline: &Timeline, index: u64) -> Result<Vec<Entry>, ReplayError> {
+        let covering = timeline.after(index).iter().filter(|name| name.from_index <= index);
+        let mut problem = None;
+        for name in covering {
+            let fetched = self.fetch(timeline, &mut [name].into_iter()).map_err(ReplayError::Invalid)?;
+            for (name, object) in fetched {
+                match object.and_then(|object| Segment::decode_named(&name, &object)) {
+                    Ok(mut segment) => {
+                        return Ok(segment.entries.split_off((index - name.from_index) as usize));
+                    }
+                    Err(what) => problem = Some(format!("{} {what}", name.path(timeline.name))),
+                }
+            }
+        }
+        problem.map_or(Ok(Vec::new()), |problem| Err(ReplayError::Invalid(problem)))
     }
 
     /// Reads a batch of `names`. If none of several can be read, the store has failed.
@@ -343,9 +394,17 @@ impl<'a> Recovery<'a> {
 
 impl Walk {
     /// Applies what is new in `segment`. Returns true if `target` ends before it does; the file is then at the target.
-    fn apply(&mut self, segment: Segment, target: Target) -> Result<bool, ReplayError> {
-        let known = self.at.link.index;
-        for entry in segment.entries.into_iter().filter(|entry| entry.index > known) {
+    /// `read_after` returns entries of later segments.
+    fn apply(
+        &mut self,
+        segment: Segment,
+        target: Target,
+        read_after: impl Fn(u64) -> Result<Vec<Entry>, ReplayError>,
+    ) -> Result<bool, ReplayError> {
+        let (known, end) = (self.at.link.index, segment.from.index + segment.entries.len() as u64);
+        self.ahead.retain(|entry| entry.index > end);
+        let mut entries = segment.entries.into_iter();
+        while let Some(entry) = entries.find(|entry| entry.index > known) {
             let marks = &segment.marks[segment.marks.partition_point(|mark| mark.index < entry.index)..];
             let mark = marks[0];
             let time_us = mark.time_us.max(self.at.time_us);
@@ -355,7 +414,9 @@ impl Walk {
                 self.replay.commit()?;
             }
             if target.is_at_or_after(next) {
-                let applied = self.replay.apply(entry, segment.min_lease_ttl);
+                let applied = self
+                    .find_marker(&entry, entries.as_slice(), &read_after)
+                    .and_then(|()| self.replay.apply(entry, segment.min_lease_ttl));
                 if matches!(applied, Err(ReplayError::Invalid(_)))
                     && target == Target::Revision(next.revision)
                 {
@@ -378,6 +439,24 @@ impl Walk {
             self.at = next;
         }
         Ok(false)
+    }
+
+    /// If `entry` needs a release marker, looks for it in the `rest` of its segment and in later segments, also beyond
+    /// the target.
+    fn find_marker(
+        &mut self,
+        entry: &Entry,
+        rest: &[Entry],
+        read_after: impl Fn(u64) -> Result<Vec<Entry>, ReplayError>,
+    ) -> Result<(), ReplayError> {
+        while !self.replay.prepare(entry, rest.iter().chain(&self.ahead)) {
+            let more = read_after(self.ahead.last().or(rest.last()).unwrap_or(entry).index)?;
+            if more.is_empty() {
+                break;
+            }
+            self.ahead.extend(more);
+        }
+        Ok(())
     }
 }
 

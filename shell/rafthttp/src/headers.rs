@@ -7,11 +7,11 @@ use types::{ClusterId, MemberId, Version};
 
 /// The cluster, in requests and answers.
 pub const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
-const FROM: HeaderName = HeaderName::from_static("x-server-from");
+pub(crate) const FROM: HeaderName = HeaderName::from_static("x-server-from");
 const TO: HeaderName = HeaderName::from_static("x-raft-to");
-const VERSION: HeaderName = HeaderName::from_static("x-server-version");
+pub(crate) const VERSION: HeaderName = HeaderName::from_static("x-server-version");
 /// Ours alone: members of Go etcd of the same release say everything else too.
-const OWN_VERSION: HeaderName = HeaderName::from_static("x-oxetcd-version");
+pub(crate) const OWN_VERSION: HeaderName = HeaderName::from_static("x-oxetcd-version");
 const CLUSTER_VERSION_MIN: HeaderName = HeaderName::from_static("x-min-cluster-version");
 const PEER_URLS: HeaderName = HeaderName::from_static("x-peerurls");
 

@@ -4,5 +4,6 @@
 mod archiving;
 #[path = "../../../node/tests/common/mod.rs"]
 mod common;
+mod release_markers;
 mod restoring;
 mod world;

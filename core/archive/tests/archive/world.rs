@@ -259,7 +259,7 @@ impl World {
         self.applied();
     }
 
-    fn applied(&mut self) {
+    pub fn applied(&mut self) {
         *self.node.now.get_mut() += 1000;
         self.history.insert(self.revision(), self.content());
         for driver in &self.archivers {

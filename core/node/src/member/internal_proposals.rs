@@ -1,11 +1,12 @@
-//! What a member proposes by itself: its own attributes and alarms, and as leader the cluster's version, compactions
-//! and the ends of leases, which carry the term they were decided in (contract C15).
+//! What a member proposes by itself: its own attributes, alarms and release markers, and as leader the cluster's version,
+//! compactions and the ends of leases, which carry the term they were decided in (contract C15).
 
 use crate::member::alarms::{self, OrphanedAlarms};
 use crate::member::auto_compaction::AutoCompaction;
 use crate::member::event::Event;
 use crate::member::io::{Failure, Note, Output, Policy, Reply};
 use crate::member::leases::PrimaryLessor;
+use crate::member::release_markers::ReleaseMarkers;
 use crate::member::replica::Replica;
 use apply::Refusal;
 use membership::V2Request;
@@ -59,6 +60,7 @@ pub(crate) struct InternalProposals {
     pub auto_compaction: Option<AutoCompaction>,
     own_compaction: Option<OwnCompaction>,
     pub orphaned_alarms: OrphanedAlarms,
+    pub markers: ReleaseMarkers,
 }
 
 impl InternalProposals {
@@ -78,11 +80,15 @@ impl InternalProposals {
             Some(own) => Some(own.began_at + REQUEST_NS),
             None => self.auto_compaction.as_ref().and_then(AutoCompaction::look_at),
         };
-        self.publish_again_at().into_iter().chain(compaction).chain(self.lower_at).min()
+        [self.publish_again_at(), compaction, self.lower_at, self.markers.wake_at()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Proposes what is due, through the log as everything.
     pub fn propose_due(&mut self, replica: &mut Replica, lessor: &mut PrimaryLessor, now: u64) {
+        self.markers.propose_due(replica, now);
         let status = replica.raft.status();
         if replica.is_stopping() {
             return;

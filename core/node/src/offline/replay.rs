@@ -7,10 +7,11 @@ use crate::recovery::restore::Scan;
 use apply::{Applier, Quota};
 use backend::{Bucket, Writer, WriterStep};
 use lease::Lessor;
+use membership::PeerRelease;
 use proto::raftpb::Entry;
 use std::path::Path;
 use std::sync::Arc;
-use types::{LogIndex, MemberId, Revision, Term};
+use types::{LogIndex, MemberId, Revision, Term, Version};
 use vfs::{Disk, Job, drive};
 
 /// The consistent index and the revision of a committed state.
@@ -95,6 +96,22 @@ impl Replay {
         self.stage.applier().revision()
     }
 
+    /// Looks for the release marker of `entry`, the one after [`Replay::index`], among the entries `following` it. Returns
+    /// false if it needs one and more entries must be seen; [`Replay::apply`] then takes it as unmarked.
+    pub fn prepare<'a>(&mut self, entry: &Entry, following: impl IntoIterator<Item = &'a Entry>) -> bool {
+        self.stage.applier_mut().prepare(entry, following)
+    }
+
+    /// The first entry that needed a release marker and had none.
+    pub fn first_unmarked(&self) -> Option<u64> {
+        self.stage.applier().first_unmarked().map(|index| index.0)
+    }
+
+    /// Applies entries without a release marker as oxetcd 0.2.0 did, which wrote none.
+    pub fn apply_unmarked_as_0_2(&mut self) {
+        self.stage.applier_mut().apply_unmarked_as(PeerRelease::Oxetcd(Version::new(0, 2, 0)));
+    }
+
     /// Applies the entry after [`Replay::index`], as a member with this minimum lease TTL did. It reaches the file no
     /// earlier than with the next call, so dropping the replay undoes it.
     pub fn apply(&mut self, entry: Entry, min_lease_ttl: i64) -> Result<(), ReplayError> {
@@ -103,6 +120,7 @@ impl Replay {
         self.stage.take(vec![entry]);
         while self.stage.has_entries() {
             self.stage.run(0).map_err(invalid)?;
+            self.stage.applier_mut().end_marker_search();
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ mod long_entries;
 mod maintenance;
 mod old_releases;
 mod poison;
+mod release_markers;
 mod requests;
 mod scrub;
 mod v2;

@@ -3,6 +3,7 @@
 use crate::common::Machine;
 use crate::requests::*;
 use apply::Refusal;
+use membership::PeerRelease;
 use prost::Message;
 use proto::etcdserverpb::AlarmType::{Corrupt, Nospace};
 use proto::etcdserverpb::alarm_request::AlarmAction::{self, Activate, Deactivate};
@@ -31,7 +32,7 @@ fn put_and_read(key: &'static str, revision: i64) -> TxnRequest {
 }
 
 #[test]
-fn an_alarm_turns_permission_checks_off_at_3_5_but_not_for_clients_of_this_member() {
+fn an_alarm_turns_permission_checks_off_beside_3_5_33_but_not_for_clients_of_this_member() {
     let delete = DeleteRangeRequest { key: "secret".into(), ..Default::default() };
     for request in [
         request!(delete_range: delete.clone()),
@@ -41,6 +42,7 @@ fn an_alarm_turns_permission_checks_off_at_3_5_but_not_for_clients_of_this_membe
     ] {
         for minor in [5, 6] {
             let mut machine = member(minor);
+            machine.add_peers(&[PeerRelease::Etcd(types::Version::new(3, minor, 33))]);
             machine.forwarded("root", alarm(Activate, Nospace));
             let state =
                 |machine: &Machine| (machine.get("secret"), machine.member.applier().auth().revision());

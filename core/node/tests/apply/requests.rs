@@ -2,13 +2,14 @@
 
 use crate::common::{Machine, config};
 use apply::{Answer, Refusal};
+use membership::{Change, Member, PeerRelease};
 use node::{BootConfig, Failure, Input};
 use prost::Message;
 use proto::authpb::{Permission, permission};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::*;
 use proto::raftpb::{self, Entry, EntryType, MessageType};
-use types::Version;
+use types::{MemberId, Version};
 use vfs::mem::MemDisk;
 
 /// An `InternalRaftRequest` with one field.
@@ -47,6 +48,11 @@ pub fn grant_role(user: &str, role: &str) -> InternalRaftRequest {
     request!(auth_user_grant_role: AuthUserGrantRoleRequest { user: user.into(), role: role.into() })
 }
 
+pub fn add_learner(id: MemberId) -> Change {
+    let peer_urls = vec![format!("http://peer-{id}:2380")];
+    Change::Add(Member { id, peer_urls, is_learner: true, ..Default::default() })
+}
+
 /// Adds root and `user`, who may read and write the key `own`, and enables auth.
 pub fn enable_auth(user: &str) -> Vec<InternalRaftRequest> {
     let perm_type = permission::Type::Readwrite.into();
@@ -83,19 +89,31 @@ impl Machine {
         self.commit(vec![Entry { data: Some(data.into()), ..Default::default() }]);
     }
 
-    pub fn commit_change(&mut self, change: &membership::Change) {
+    /// Adds a learner for each of `releases`, with IDs from 1 on.
+    pub fn add_peers(&mut self, releases: &[PeerRelease]) {
+        let peers: Vec<_> = (1..).map(MemberId).zip(releases.iter().copied()).collect();
+        peers.iter().for_each(|(id, _)| self.commit_change(&add_learner(*id)));
+        self.member.set_peer_releases(&peers);
+    }
+
+    pub fn commit_change(&mut self, change: &Change) {
         let data = Some(change.to_conf_change(None).encode_to_vec().into());
         self.commit(vec![Entry { r#type: EntryType::EntryConfChange.into(), data, ..Default::default() }]);
     }
 
     /// Commits and applies entries that pass no check before their proposal.
     pub fn commit(&mut self, entries: Vec<Entry>) {
+        let last = self.member.status().last.0 + entries.len() as u64;
+        self.append(entries);
+        assert!(self.member.applier().applied().0.0 >= last);
+    }
+
+    /// As [`Self::commit`], but apply may wait.
+    pub fn append(&mut self, entries: Vec<Entry>) {
         let status = self.member.status();
-        let last = status.last.0 + entries.len() as u64;
         let (r#type, to) = (MessageType::MsgProp.into(), status.leader.unwrap().0);
         let proposal = raftpb::Message { r#type, from: 7, to, entries, ..Default::default() };
         self.member.handle(Input::Message(Box::new(proposal)));
         self.run();
-        assert_eq!(self.member.applier().applied().0.0, last);
     }
 }

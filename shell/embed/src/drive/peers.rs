@@ -6,7 +6,7 @@ use grpc::{
     HttpConnection, HttpRequest, HttpResponse, Listener, Mailbox, NetPool, Server, Services, mailbox,
 };
 use node::{Input, View};
-use rafthttp::{Identity, Settings, ToPeers, Transport, lowest_release_with};
+use rafthttp::{Identity, PeerReleases, Settings, ToPeers, Transport, lowest_release_with};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
 use std::rc::Rc;
@@ -25,11 +25,17 @@ const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
 thread_local! {
     static TRANSPORT: RefCell<Option<Rc<Transport>>> = const { RefCell::new(None) };
+    static RELEASES: RefCell<PeerReleases> = RefCell::default();
 }
 
 /// The transport; only on the Raft thread.
 pub(crate) fn transport() -> Rc<Transport> {
     TRANSPORT.with_borrow(Clone::clone).expect("it is there before anything is served")
+}
+
+/// Tells `node` the releases that its peers have named; only on the Raft thread.
+pub(crate) fn tell_releases(node: &mut node::Member) {
+    RELEASES.with_borrow(|releases| node.set_peer_releases(releases.as_slice()));
 }
 
 /// The thread with everything about other members.
@@ -101,6 +107,7 @@ impl Peers {
 
 async fn answer(request: HttpRequest, connection: Rc<HttpConnection>, local: Rc<Local>) -> HttpResponse {
     if rafthttp::serves(request.uri().path()) {
+        RELEASES.with_borrow_mut(|releases| releases.record(&transport(), request.headers()));
         transport().answer(request, &connection).await
     } else {
         transport().limit_writes(&connection);

@@ -1,0 +1,144 @@
+//! Release markers: how the Raft log decides an entry on which patch releases of Go etcd disagree.
+//!
+//! Such an entry waits for a marker, a later entry that names the peers' releases. A marker before the entry would have to
+//! be remembered, and neither a snapshot from Go etcd nor a directory that Go etcd has used would have it. The entries
+//! after it are available to every member that applies it (contract C23).
+//!
+//! Format: `docs/internals/formats/raft-entries.md 2.4`.
+
+use crate::applier::Applier;
+use crate::entry::{Payload, decode_for_apply};
+use crate::rules::{self, Rule};
+use auth::Identity;
+use membership::PeerRelease;
+use prost::Message;
+use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
+use proto::raftpb::{Entry, EntryType};
+use std::collections::BTreeSet;
+use types::{LogIndex, Version};
+
+/// The request that marks the entries from `first` on as applied alongside `peers`. It is a range, which no release of Go
+/// etcd or oxetcd executes for another member.
+pub fn release_marker(first: LogIndex, peers: impl IntoIterator<Item = PeerRelease>) -> InternalRaftRequest {
+    let releases: BTreeSet<Version> = peers.into_iter().filter_map(rules::applies_as).collect();
+    let names: Vec<String> = releases.iter().map(Version::to_string).collect();
+    let range = RangeRequest {
+        key: KEY.into(),
+        range_end: names.join(",").into(),
+        revision: first.0.cast_signed(),
+        ..RangeRequest::default()
+    };
+    InternalRaftRequest { range: Some(range), ..InternalRaftRequest::default() }
+}
+
+/// The search for the marker of one entry.
+#[derive(Debug, Default)]
+pub(crate) struct Markers {
+    /// The last entry that needed a marker.
+    entry: LogIndex,
+    /// The releases that it is applied by; `None` while the search is open.
+    releases: Option<Vec<Version>>,
+    /// What an entry without a marker is applied as.
+    fallback: Option<Version>,
+    first_unmarked: Option<LogIndex>,
+}
+
+impl Markers {
+    /// The releases for the entry at `index`; empty if none are known.
+    pub fn releases_of(&self, index: LogIndex) -> &[Version] {
+        self.releases.as_deref().filter(|_| self.entry == index).unwrap_or_default()
+    }
+}
+
+impl Applier {
+    /// Looks for the release marker of `entry`, the next to apply, among the committed entries `following` it. Returns
+    /// false if it needs one and more entries must be seen. Without this call, `entry` is applied as if it had none.
+    pub fn prepare<'a>(&mut self, entry: &Entry, following: impl IntoIterator<Item = &'a Entry>) -> bool {
+        if self.markers.entry.0 != entry.index {
+            if !self.depends_on_release(entry) {
+                return true;
+            }
+            (self.markers.entry, self.markers.releases) = (LogIndex(entry.index), None);
+        }
+        if self.markers.releases.is_some() {
+            return true;
+        }
+        let mut bytes = 0;
+        for later in following {
+            if let Some(releases) = read_marker(later, entry.index) {
+                self.markers.releases = Some(releases);
+                return true;
+            }
+            bytes += ENTRY_OVERHEAD_BYTES + later.data.as_ref().map_or(0, |data| data.len());
+            // Raft elects no leader while a configuration change is unapplied, so a marker might never be committed.
+            if later.r#type() != EntryType::EntryNormal || bytes >= SEARCH_BYTES_MAX {
+                self.end_marker_search();
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The entry for which [`Applier::prepare`] has returned false, until it is decided.
+    pub fn awaits_marker(&self) -> Option<LogIndex> {
+        (self.markers.releases.is_none() && self.markers.entry > self.begun.0).then_some(self.markers.entry)
+    }
+
+    /// Decides that the entry which awaits a marker, if any, has none. For a replay that has seen the end of its log.
+    pub fn end_marker_search(&mut self) {
+        if let Some(index) = self.awaits_marker() {
+            self.markers.releases = Some(self.markers.fallback.into_iter().collect());
+            self.markers.first_unmarked.get_or_insert(index);
+        }
+    }
+
+    /// The first entry that needed a marker and had none.
+    pub fn first_unmarked(&self) -> Option<LogIndex> {
+        self.markers.first_unmarked
+    }
+
+    /// Applies entries without a marker as `release` does, for a replay of what that release has applied.
+    pub fn apply_unmarked_as(&mut self, release: PeerRelease) {
+        self.markers.fallback = rules::applies_as(release);
+    }
+
+    /// Whether a backported rule may change what `entry` does to the present state.
+    fn depends_on_release(&self, entry: &Entry) -> bool {
+        let gate = self.alarm_gate();
+        if gate.enforced.is_none()
+            || !self.auth.is_enabled()
+            || self.all_follow(Rule::CHECKS_PERMISSIONS_UNDER_ALARM)
+        {
+            return false;
+        }
+        match decode_for_apply(entry) {
+            // Too deep or malformed for the check below. A needless marker changes nothing.
+            Ok((_, Some(txn))) => txn.cost == 0,
+            Ok((Payload::Request(request), None)) => {
+                let who = request.header.as_ref().map(Identity::from).unwrap_or_default();
+                self.authorize_what_alarms_allow(&who, &request).is_err()
+            }
+            _ => false,
+        }
+    }
+}
+
+/// The releases in `entry`, if it is a marker that covers the entry at `index`.
+fn read_marker(entry: &Entry, index: u64) -> Option<Vec<Version>> {
+    let is_normal = entry.r#type() == EntryType::EntryNormal;
+    let data = entry.data.as_ref().filter(|data| is_normal && data.first() == Some(&RANGE_TAG))?;
+    let range = InternalRaftRequest::decode(data.clone()).ok()?.range?;
+    let names = String::from_utf8_lossy(&range.range_end);
+    (range.key == KEY && range.revision.cast_unsigned() <= index)
+        .then(|| names.split(',').filter_map(|name| name.parse().ok()).collect())
+}
+
+const KEY: &[u8] = b"\0oxetcd-releases";
+/// The first byte of a marker.
+const RANGE_TAG: u8 = 3 << 3 | 2;
+
+/// How far after an entry its marker may be, which bounds the entries held in memory. This value and the next are part
+/// of the format: all members must end a search at the same entry.
+const SEARCH_BYTES_MAX: usize = 32 << 20;
+/// What each entry counts in addition to its data.
+const ENTRY_OVERHEAD_BYTES: usize = 512;

@@ -1,0 +1,71 @@
+//! Proposes the release marker that apply waits for (`docs/internals/formats/raft-entries.md 2.4`).
+
+use crate::member::Member;
+use crate::member::replica::Replica;
+use membership::PeerRelease;
+use types::{LogIndex, MemberId};
+
+/// Nanoseconds from the first known leader until a marker no longer waits for peers that have not named their release.
+/// A running peer connects within 100 ms.
+const PEERS_TIMEOUT_NS: u64 = 1_000_000_000;
+/// Nanoseconds after which a marker that is not committed is proposed again.
+const RETRY_NS: u64 = 500_000_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct ReleaseMarkers {
+    /// The last known release of each peer, also of one that is down.
+    peers: Vec<(MemberId, PeerRelease)>,
+    first_leader_at: Option<u64>,
+    /// The entry that waited at the last check.
+    awaited: Option<LogIndex>,
+    /// When its marker is proposed again.
+    retry_at: Option<u64>,
+}
+
+impl Member {
+    /// Tells the member what its peers run. Call it after each boot and whenever that changes.
+    pub fn set_peer_releases(&mut self, peers: &[(MemberId, PeerRelease)]) {
+        peers.clone_into(&mut self.internal.markers.peers);
+    }
+}
+
+impl ReleaseMarkers {
+    pub fn wake_at(&self) -> Option<u64> {
+        self.retry_at
+    }
+
+    /// Whether apply waits for a marker, and [`Self::propose_due`] has seen that.
+    pub fn holds_up_apply(&self, replica: &Replica) -> bool {
+        self.awaited.is_some() && self.awaited == replica.apply.applier().awaits_marker()
+    }
+
+    /// If apply waits for a marker, lets it see all committed entries, and proposes one if they have none.
+    pub fn propose_due(&mut self, replica: &mut Replica, now: u64) {
+        let (status, awaited) = (replica.raft.status(), replica.apply.applier().awaits_marker());
+        if std::mem::replace(&mut self.awaited, awaited) != awaited {
+            self.retry_at = None;
+            replica.raft.look_ahead(awaited.is_some());
+        }
+        if status.leader.is_none() {
+            return;
+        }
+        let timeout_at = *self.first_leader_at.get_or_insert(now) + PEERS_TIMEOUT_NS;
+        let Some(first) = awaited else { return };
+        let has_seen_all = first.0 + replica.apply.waiting().count() as u64 > status.commit.0;
+        if !has_seen_all || replica.ignores_peers() || self.retry_at.is_some_and(|at| now < at) {
+            return;
+        }
+        let others = replica.cluster().members().filter(|member| member.id != replica.settings.own);
+        let releases: Vec<_> = others.map(|member| self.release_of(member.id)).collect();
+        // With peers there are ticks, so the timeout needs no timer.
+        if !releases.contains(&None) || now >= timeout_at {
+            // A proposal that fails is retried like one that is lost.
+            let _ = replica.propose_own(apply::release_marker(first, releases.into_iter().flatten()));
+            self.retry_at = Some(now + RETRY_NS);
+        }
+    }
+
+    fn release_of(&self, id: MemberId) -> Option<PeerRelease> {
+        self.peers.iter().find(|(peer, _)| *peer == id).map(|(_, release)| *release)
+    }
+}
