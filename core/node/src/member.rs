@@ -25,6 +25,7 @@ pub(crate) mod proposals;
 pub(crate) mod publisher;
 pub(crate) mod quarantine;
 pub(crate) mod reads;
+pub(crate) mod release_markers;
 pub(crate) mod replica;
 pub(crate) mod scrub;
 pub(crate) mod shutdown;
@@ -480,7 +481,8 @@ impl Member {
         replica.apply.tick(now);
         self.transfers.send_snapshots(replica, now);
         // One step between two inputs: they must not wait for a whole compaction, nor for a very large entry.
-        let has_more = replica.apply.has_entries() && !replica.apply.is_held_up();
+        let is_held_up = replica.apply.is_held_up() || self.internal.markers.holds_up_apply(replica);
+        let has_more = replica.apply.has_entries() && !is_held_up;
         if !replica.outbox.has_yielded() && (replica.apply.step_compaction(now) || has_more) {
             replica.outbox.yield_to_inputs();
         }
@@ -545,6 +547,8 @@ impl Member {
         let is_complete = status.last == status.commit || !self.replica.raft.is_sole_voter();
         let is_applied =
             is_complete && status.commit == self.replica.applied() && !self.proposals.has_parked();
+        // The next boot applies an entry that waits for its release marker.
+        let is_applied = is_applied || self.internal.markers.holds_up_apply(&self.replica);
         is_applied && self.replica.apply.is_settled() && self.persistence.is_idle()
     }
 }

@@ -154,7 +154,7 @@ impl ApplyStage {
         let mut replies = Vec::with_capacity(self.waiting.len());
         let mut operations = 0;
         self.lease_keys.clear();
-        while !self.is_held_up() && operations < STEP_OPERATIONS {
+        while !self.is_held_up() && operations < STEP_OPERATIONS && self.prepare_next(&[]) {
             let before = self.applier.buffered_operations();
             let is_resumed = self.applier.is_amid_entry();
             let Some(entry) = self.unfinished.take().or_else(|| self.waiting.pop_front()) else { break };
@@ -187,6 +187,18 @@ impl ApplyStage {
             }
         }
         Ok(replies)
+    }
+
+    /// Returns false if the next entry needs a release marker that is neither among the waiting entries nor in `later`,
+    /// which follows them.
+    pub fn prepare_next(&mut self, later: &[Entry]) -> bool {
+        let next = self.waiting.front().filter(|_| !self.applier.is_amid_entry());
+        next.is_none_or(|next| self.applier.prepare(next, self.waiting.iter().skip(1).chain(later)))
+    }
+
+    /// For a replay outside a member.
+    pub fn applier_mut(&mut self) -> &mut Applier {
+        &mut self.applier
     }
 
     #[cold]

@@ -1,7 +1,7 @@
 //! The task that drives the member. It shares a thread with the peer sockets, and leaves fsyncs to the WAL thread (contract C12).
 
 use crate::drive::lifecycle::{NodeFactory, RunningNode};
-use crate::drive::peers::transport;
+use crate::drive::peers::{self, transport};
 use crate::drive::wal_thread::WalQueue;
 use crate::fail_points::{self, reach};
 use crate::report::apply_metrics::ApplyMetrics;
@@ -285,6 +285,7 @@ impl RaftLoop {
 
     /// Hands over what waits in the queue.
     fn take_messages(&mut self, running_node: &mut RunningNode) -> Result<(), String> {
+        peers::tell_releases(&mut running_node.node);
         let failure = self.take_inputs(Duration::ZERO, |input| running_node.node.handle(input));
         // A writer that has met corruption fails too, but that is repaired.
         failure.filter(|_| running_node.node.corruption().is_none()).map_or(Ok(()), Err)

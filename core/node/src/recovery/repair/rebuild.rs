@@ -63,6 +63,12 @@ pub(super) async fn run(
     let mut writer = Writer::new(disk.clone(), db);
     stage.take(entries);
     while stage.has_entries() {
+        // The release marker of an entry may follow the snapshot.
+        if !stage.prepare_next(&[])
+            && !stage.prepare_next(&wal::read_only(&**disk, &paths.wal, &log.snapshot)?.entries)
+        {
+            stage.applier_mut().end_marker_search();
+        }
         stage.run(0).map_err(|error| failed(error.to_string()))?;
         while stage.step_compaction(0) {}
         stage.cut_rest();
@@ -71,6 +77,12 @@ pub(super) async fn run(
             backend::Error::Bolt(error @ bolt::Error::Disk(_)) => error.into(),
             error => failed(error.to_string()),
         })?;
+    }
+    let has_peers = !config.forces_new_cluster && stage.applier().cluster().members().len() > 1;
+    if let Some(index) = stage.applier().first_unmarked().filter(|_| has_peers) {
+        return Err(failed(format!(
+            "the effect of entry {index} depends on the etcd release that applied it; replace this member"
+        )));
     }
     let sorted = |mut state: ConfState| {
         state.voters.sort_unstable();
