@@ -59,6 +59,17 @@ pub fn restores(count: u64, seed: u64) -> anyhow::Result<()> {
     process::run(test.env("CI", "true").args(["--", "backup::acceptance::", "--nocapture"]))
 }
 
+/// Runs mixed clusters with the patch releases of Go etcd that CI does not build.
+///
+/// # Errors
+/// As [`run`], and when the machine cannot run the test.
+pub fn releases() -> anyhow::Result<()> {
+    let mut test = prepare()?;
+    // With CI set, a skip is a failure.
+    test.env("OXETCD_RELEASES", tools::patch_releases()?.join(" ")).env("CI", "true");
+    process::run(test.args(["--", "releases::"]))
+}
+
 fn tests() -> Command {
     process::cargo(&["test", "--workspace", "--profile", process::PROFILE, "--test=interop"])
 }

@@ -82,6 +82,8 @@ enum Task {
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
+    /// Runs mixed clusters with the patch releases of Go etcd that CI does not build.
+    Releases,
     /// Flips bits in stopped members, and kills members and alternates them with Go etcd; no wrong response or false alarm is allowed.
     BitFlips(bit_flips::Options),
     /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
@@ -171,6 +173,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Soak { minutes } => interop::soak(minutes),
         Task::LeaderLosses { losses } => interop::leader_losses(losses),
         Task::Restores { count, seed } => interop::restores(count, seed),
+        Task::Releases => interop::releases(),
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Patroni => patroni::run(),
         Task::Kubernetes { from } => kubernetes::run(&from),

@@ -66,6 +66,20 @@ const BENCHMARK_PROGRAMS: &[GoProgram] = &[
 const BIT_FLIPS: GoProgram =
     GoProgram { name: "bitflips", module: "interop/go/v3.7", package: "./cmd/bitflips" };
 
+/// Further patch releases for `cargo xtask releases`, built on demand.
+const PATCH_RELEASES: &[GoProgram] =
+    &[GoProgram { name: "etcd-3.5.37", module: "interop/go/v3.5.37", package: "go.etcd.io/etcd/server/v3" }];
+
+/// Builds the patch releases of Go etcd that CI does not test, and returns their names.
+///
+/// # Errors
+/// When a build fails.
+pub fn patch_releases() -> anyhow::Result<Vec<&'static str>> {
+    let bin = directory().join("bin");
+    std::fs::create_dir_all(&bin)?;
+    PATCH_RELEASES.iter().map(|program| build_once(program, &bin).map(|()| program.name)).collect()
+}
+
 /// Builds one Go program and returns its path.
 ///
 /// # Errors

@@ -45,6 +45,7 @@ mod promises;
 mod protocols;
 mod refusals;
 mod rejoin;
+mod releases;
 mod repair;
 mod scrub;
 mod session;

@@ -79,6 +79,20 @@ fn promise_an_archive_of_format_1_restores_whole() {
     }
 }
 
+/// `tests/compat/record_mixed_archive.sh` made the fixture.
+#[test]
+fn promise_an_archive_without_release_markers_restores_whole() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
+    let (place, recorded) = (Place::new("promise"), root().join("tests/compat/testdata/archive-1-mixed"));
+    let run =
+        |command: &mut Command| programs.run_command(command.current_dir(place.path())).expect_success();
+    run(Command::new("tar").arg("-xf").arg(recorded.join("files.tar.gz")));
+    let url = format!("file://{}/archive", place.path().display());
+    programs.run("etcdutl", &["backup", "verify", &url]).expect_success();
+    run(Command::new(programs.path("etcdutl")).args(["backup", "restore", &url, "--data-dir=restored"]));
+    assert_serves(&programs, &place, "restored", &recorded.join("newest.txt"));
+}
+
 /// `cargo xtask interop` compiles the examples. If one stops compiling, repair the API and leave the example alone.
 #[test]
 fn promise_the_released_examples_compile_unchanged() {
