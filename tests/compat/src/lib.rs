@@ -1,6 +1,6 @@
-//! Compiles only while the crates of commit 5a6fe8d export the names that they exported then. Remove none.
+//! Compiles only while the crates of 0.1.0 export the names that they exported then. Remove none.
 //!
-//! The tests of that commit's data and examples are in `tests/interop` (`promises.rs`).
+//! The tests of each release's data and examples are in `tests/interop` (`promises.rs`).
 
 #![allow(unused_imports, deprecated)]
 

@@ -1,21 +1,25 @@
-//! The data and the examples of commit 5a6fe8d keep working. `tests/compat/record.sh` made the fixture with its programs.
+//! The data and the examples of earlier releases keep working. `tests/compat/record.sh` made the fixtures with their programs.
 
 use interop::{Place, Programs};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn fixture(name: &str) -> PathBuf {
-    root().join("tests/compat/testdata/5a6fe8d").join(name)
+fn fixture(release: &str, name: &str) -> PathBuf {
+    root().join("tests/compat/testdata").join(release).join(name)
 }
 
-fn unpack(programs: &Programs) -> Place {
+fn unpack(programs: &Programs, release: &str) -> Place {
     let place = Place::new("promise");
     programs
-        .run_command(Command::new("tar").current_dir(place.path()).arg("-xf").arg(fixture("files.tar.gz")))
+        .run_command(
+            Command::new("tar").current_dir(place.path()).arg("-xf").arg(fixture(release, "files.tar.gz")),
+        )
         .expect_success();
     place
 }
@@ -40,24 +44,28 @@ fn assert_serves(programs: &Programs, place: &Place, directory: &str, recorded: 
 #[test]
 fn promise_a_released_data_directory_opens_whole() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
-    let place = unpack(&programs);
-    let backend_has_tail = || {
-        let backend = std::fs::read(place.path().join("data/member/snap/db")).unwrap();
-        String::from_utf8_lossy(&backend).contains("only-in-the-wal")
-    };
-    assert!(!backend_has_tail());
-    assert_serves(&programs, &place, "data", &fixture("data.txt"));
-    assert!(backend_has_tail());
+    for release in RELEASES {
+        let place = unpack(&programs, release);
+        let backend_has_tail = || {
+            let backend = std::fs::read(place.path().join("data/member/snap/db")).unwrap();
+            String::from_utf8_lossy(&backend).contains("only-in-the-wal")
+        };
+        assert!(!backend_has_tail());
+        assert_serves(&programs, &place, "data", &fixture(release, "data.txt"));
+        assert!(backend_has_tail());
+    }
 }
 
 #[test]
 fn promise_a_released_snapshot_restores_whole() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
-    let place = unpack(&programs);
-    let mut restore = Command::new(programs.path("etcdutl"));
-    restore.current_dir(place.path()).args(["snapshot", "restore", "snapshot.db", "--data-dir=restored"]);
-    programs.run_command(&mut restore).expect_success();
-    assert_serves(&programs, &place, "restored", &fixture("snapshot.txt"));
+    for release in RELEASES {
+        let place = unpack(&programs, release);
+        let mut restore = Command::new(programs.path("etcdutl"));
+        restore.current_dir(place.path()).args(["snapshot", "restore", "snapshot.db", "--data-dir=restored"]);
+        programs.run_command(&mut restore).expect_success();
+        assert_serves(&programs, &place, "restored", &fixture(release, "snapshot.txt"));
+    }
 }
 
 /// `tests/compat/record_archive.sh` made the fixture.
@@ -96,7 +104,8 @@ fn promise_an_archive_without_release_markers_restores_whole() {
 /// `cargo xtask interop` compiles the examples. If one stops compiling, repair the API and leave the example alone.
 #[test]
 fn promise_the_released_examples_compile_unchanged() {
-    let hashes = fixture("examples.sha256");
+    // 0.2.0 has the same examples.
+    let hashes = fixture("0.1.0", "examples.sha256");
     let listed = std::fs::read_to_string(&hashes).unwrap();
     let built: Vec<_> =
         listed.lines().map(|line| line[line.find("examples/").unwrap()..].trim_end_matches(".rs")).collect();
