@@ -155,9 +155,10 @@ fn a_member_that_awaits_a_marker_can_stop() {
     machine.append(delete_then(&machine, []));
     machine.member.handle(Input::Stop);
     machine.run();
-    machine.member.handle(Input::Flush(RequestId(1)));
+    let id = machine.member.request_ids().next_id();
+    machine.member.handle(Input::Flush(id));
     machine.run();
-    assert!(machine.take_reply(RequestId(1)).is_none(), "only a member that has stopped ignores it");
+    assert!(machine.take_reply(id).is_none(), "only a member that has stopped ignores it");
 }
 
 fn rebuild(disk: MemDisk) -> Result<Machine, BootError> {
@@ -169,6 +170,7 @@ fn rebuild(disk: MemDisk) -> Result<Machine, BootError> {
         let mut repair = Repair::open(&cx, shared, held(), &cause).await?;
         while let RepairStep::Send(_) = repair.step(&cx, Input::Wake, now).await? {
             now += SECOND;
+            assert!(now < 100 * SECOND, "the WAL is not used");
         }
         Ok::<_, BootError>(())
     });
@@ -184,7 +186,7 @@ fn a_rebuild_from_the_wal_finds_a_marker_after_the_snapshot() {
     };
     let mut machine = member(BootConfig { snapshot_count: 2, ..held() }, &[OLD]);
     // Every third entry is followed by a snapshot.
-    while machine.member.status().last.0 != newest_snapshot(&machine) + 2 {
+    for _ in machine.member.status().last.0..newest_snapshot(&machine) + 2 {
         machine.commit(vec![Entry::default()]);
     }
     machine.commit(delete_then(&machine, []));
@@ -194,8 +196,9 @@ fn a_rebuild_from_the_wal_finds_a_marker_after_the_snapshot() {
 
 #[test]
 fn a_rebuild_from_the_wal_does_not_guess_what_peers_have_applied() {
-    let mut machine = member(BootConfig { snapshot_count: 0, ..held() }, &[OLD]);
+    let mut machine = member(BootConfig { snapshot_count: 2, ..held() }, &[OLD]);
     machine.commit(delete_then(&machine, [add_third_learner()]));
+    machine.commit(vec![Entry::default(); 3]);
     let error = rebuild(machine.stop()).err().unwrap().to_string();
     assert!(error.contains("depends on the etcd release"), "{error}");
 }
