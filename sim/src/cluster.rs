@@ -12,9 +12,13 @@ mod checker;
 mod clients;
 mod disaster;
 mod faults;
+mod features;
+pub mod history;
 mod leases;
 mod network;
+mod recovery;
 pub mod rot;
+mod runtime;
 mod sim_node;
 mod users;
 mod watchers;
@@ -34,7 +38,6 @@ use raft::Role;
 use sim_node::SimNode;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 use stdx::prng::Prng;
 use types::MemberId;
 use vfs::mem::MemDisk;
@@ -209,8 +212,6 @@ struct Cluster {
     plan: Plan,
     shape: Shape,
     pace: Pace,
-    /// Long in some runs, as simulated clients are too slow for batching otherwise.
-    batch_interval: Duration,
     now: u64,
     nodes: Vec<SimNode>,
     /// Messages under way, by the time they arrive.
@@ -230,14 +231,16 @@ struct Cluster {
     change: Option<faults::ChangeUnderWay>,
     /// The clients and network threads of [`api`], in its runs.
     world: Option<Rc<api::World>>,
-    rot: rot::State,
+    /// The client and the checks of [`history`], once it has rolled the cluster back.
+    rolled_back: Option<history::Oracle>,
+    counts: rot::Counts,
     summary: Summary,
 }
 
 impl Cluster {
     fn new(seed: u64, bug: Option<Bug>) -> Self {
         let mut rng = Prng::new(seed);
-        let plan = Plan::draw(&mut rng);
+        let plan = Plan { features: features::Drawn::draw(seed), ..Plan::draw(&mut rng) };
         Self::with_plan(seed, rng, plan, bug)
     }
 
@@ -247,7 +250,9 @@ impl Cluster {
         let names: Vec<String> = (1..=plan.members).map(|number| format!("m{number}")).collect();
         let founders: Vec<(String, Vec<String>)> =
             names.iter().map(|name| (name.clone(), vec![format!("http://{name}:2380")])).collect();
-        let nodes = names.iter().map(|name| SimNode::new(name, &founders, None).with_plan(&plan)).collect();
+        let mut nodes: Vec<_> =
+            names.iter().map(|name| SimNode::new(name, &founders, None).with_plan(&plan)).collect();
+        nodes[0].is_silent = plan.features.has_silent_member;
         Self {
             clients: Clients::new(plan.clients),
             holders: Holders::new(plan.clients, seed),
@@ -258,7 +263,6 @@ impl Cluster {
             old_image: None,
             shape,
             pace: plan.pace,
-            batch_interval: Duration::from_millis(if seed.is_multiple_of(3) { 25 } else { 3 }),
             plan,
             now: 0,
             nodes,
@@ -269,7 +273,8 @@ impl Cluster {
             told: watchers::Told::new(),
             change: None,
             world: None,
-            rot: rot::State::default(),
+            rolled_back: None,
+            counts: rot::Counts::new(),
             summary: Summary::default(),
         }
     }
@@ -358,7 +363,13 @@ impl Cluster {
         let mut lines = if text.is_empty() { what.to_owned() } else { text };
         for node in &self.nodes {
             let status = node.machine.as_ref().map(|machine| machine.member().raft().describe().to_string());
-            lines += &format!("; {} {}: {}", node.name, node.id, status.unwrap_or("down".into()));
+            lines += &format!(
+                "; {} {} {:?}: {}",
+                node.name,
+                node.id,
+                node.standing,
+                status.unwrap_or("down".into())
+            );
         }
         Text(lines)
     }
@@ -410,6 +421,7 @@ impl Cluster {
     fn act(&mut self, event: Event) -> Result<(), Text> {
         match event {
             Event::Deliver => self.deliver(),
+            Event::Node(place) if self.nodes[place].recovering.is_some() => self.recover(place),
             Event::Node(place) => {
                 self.note_late_leader(place);
                 if let Some(machine) = &mut self.nodes[place].machine {
@@ -432,12 +444,16 @@ impl Cluster {
     fn poll(&mut self, place: usize) -> Result<(), Text> {
         loop {
             let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
-            let Some(seen) = machine.poll() else { break };
+            let seen = machine.poll();
+            self.observe(place)?;
+            let Some(seen) = seen else { break };
             self.take(place, seen)?;
         }
-        self.checker.look(&mut self.nodes[place])?;
-        if self.world.is_none() {
-            self.look_at_leases(place)?;
+        if self.rolled_back.is_none() {
+            self.checker.look(&mut self.nodes[place])?;
+            if self.world.is_none() {
+                self.look_at_leases(place)?;
+            }
         }
         self.revoke_late(place);
         let end = self.nodes[place].machine.as_ref().and_then(|machine| machine.end().cloned());
@@ -447,6 +463,11 @@ impl Cluster {
     fn take(&mut self, place: usize, seen: Seen) -> Result<(), Text> {
         self.show_host(place, &seen)?;
         match seen {
+            Seen::View(_) | Seen::Replies(_) | Seen::ReadsReady(_) | Seen::Ready
+                if self.rolled_back.is_some() =>
+            {
+                self.judge_after_rollback(place, seen)?;
+            }
             Seen::View(view) => {
                 self.checker.compare(self.nodes[place].id, &view)?;
                 self.nodes[place].view = Some(view);
@@ -465,7 +486,8 @@ impl Cluster {
             }
             Seen::SentSnapshot(snapshot) => self.send_snapshot(place, &snapshot)?,
             Seen::Sent(messages) => messages.into_iter().for_each(|message| self.send(place, message)),
-            Seen::Ready | Seen::OwnEntries { .. } => {}
+            Seen::Ready => self.check_ready(place)?,
+            Seen::OwnEntries { .. } => {}
         }
         Ok(())
     }
@@ -487,20 +509,7 @@ impl Cluster {
         let was_removed = self.is_removed(self.nodes[place].id);
         let node = &mut self.nodes[place];
         match end {
-            End::Restarts if !node.is_stopping => {
-                let disk = node.disk.kill();
-                // Clients stay connected.
-                let watcher = node.watcher.take();
-                node.end(disk, Some(self.now));
-                node.watcher = watcher;
-                self.repeat_events(place);
-                if let Some(host) = self.host(place) {
-                    host.begin_install();
-                }
-                self.summary.installs += 1;
-                self.clients.node_ended(place, self.now);
-                Ok(())
-            }
+            End::Restarts => self.begin_recovery(place),
             End::Halted(reason) if node.has_faults && is_one_line(reason) => {
                 self.summary.halts += 1;
                 self.crash(place);
@@ -524,8 +533,11 @@ impl Cluster {
     fn start(&mut self, place: usize) -> Result<(), Text> {
         let node = &mut self.nodes[place];
         self.summary.recoveries += u64::from(node.disk.op_count() > 0 || !node.disk.files().is_empty());
-        let planted = self.bug.and_then(Bug::of_member);
-        let driving = Driving { pace: self.pace, planted, rng: Prng::new(self.rng.next_u64()) };
+        node.must_reach = Some(if node.forces_new_cluster { 0 } else { self.checker.last_committed() });
+        self.lose_history_file(place)?;
+        self.limit_clients(place);
+        let driving = self.driving();
+        let node = &mut self.nodes[place];
         if let Err(reason) = node.start(self.now, &self.shape, driving) {
             // Nobody who was removed starts again: its own directory says so.
             if reason.contains("removed from its cluster") {
@@ -534,8 +546,7 @@ impl Cluster {
             }
             return Err(reason.into());
         }
-        if let Some(machine) = &mut node.machine {
-            machine.member_mut().set_batch_interval(self.batch_interval);
+        if let Some(machine) = &node.machine {
             let applied = machine.member().applier().applied().0;
             if applied < node.stopped_at {
                 let stopped_at = node.stopped_at;
@@ -545,6 +556,18 @@ impl Cluster {
             }
         }
         self.poll(place)
+    }
+
+    fn driving(&mut self) -> Driving {
+        Driving {
+            pace: self.pace,
+            planted: self.bug.and_then(Bug::of_member),
+            rng: Prng::new(self.rng.next_u64()),
+        }
+    }
+
+    fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
     }
 
     fn let_client_act(&mut self, client: usize) -> Result<(), Text> {
@@ -671,7 +694,7 @@ impl Cluster {
         leaders.max().map(|(_, place)| place)
     }
 
-    /// Whether everything committed is applied everywhere.
+    /// Whether every member serves, and has applied everything that is committed.
     fn is_converged(&self) -> bool {
         let Some(leader) = self.leader().and_then(|place| self.nodes[place].machine.as_ref()) else {
             return false;
@@ -684,6 +707,7 @@ impl Cluster {
                     && status.commit == goal.last
                     && machine.member().applier().applied().0 == goal.last
                     && node.view.as_ref().is_some_and(|view| view.state.applied == goal.last)
+                    && node.serves()
             })
         })
     }

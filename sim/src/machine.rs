@@ -5,13 +5,15 @@
 //! writer's news come late, and requests arrive in between. Nothing here waits: time jumps to what is due next.
 
 mod planted;
+mod scrub;
 
 pub use planted::Planted;
 
 use backend::{Event, FileState, Task, Writer, WriterStep};
 use node::{
-    BackendEvent, BootConfig, BootError, BootInfo, Booted, Input, Member, OutgoingSnapshot, Output, Reply,
-    View, boot,
+    Action, BackendEvent, BootConfig, BootError, BootInfo, Completion, Event as MemberEvent, Features,
+    HashRequest, HistoryEvent, Input, Member, OutgoingSnapshot, Output, Reply, Runtime, RuntimeEvent,
+    Scrubber, Standing, View,
 };
 use proto::raftpb::Message;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -116,10 +118,27 @@ pub enum End {
     Stopped,
     /// It was removed from its cluster.
     Removed,
-    /// To be started again, on a snapshot that it has received.
+    /// Its runtime has to recover: install a snapshot, repair the backend or write a fence.
     Restarts,
     /// By itself; why.
     Halted(String),
+}
+
+impl End {
+    pub(crate) fn of(end: node::End) -> Self {
+        match end {
+            node::End::Stopped => Self::Stopped,
+            node::End::Removed => Self::Removed,
+            node::End::Failed(reason) => Self::Halted(reason),
+            end => Self::Halted(format!("{end:?}")),
+        }
+    }
+}
+
+/// Starts a process on `disk`.
+pub(crate) fn open(disk: &MemDisk, config: BootConfig, features: Features) -> Result<Runtime, BootError> {
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    drive(disk, Job::new(async move |cx| Runtime::open(&cx, shared, config, features).await))
 }
 
 /// A sync under way, or why it could not begin.
@@ -137,13 +156,27 @@ enum Due {
     FileReplaced,
     WriterFailed(String),
     Wake,
+    Continue,
+    Scrub,
+}
+
+/// What the runtime has said besides its outputs, until the cluster takes it.
+#[derive(Default)]
+pub(crate) struct Observed {
+    pub standing: Option<Standing>,
+    pub hash_requests: Vec<HashRequest>,
+    pub history: Vec<HistoryEvent>,
+    /// The names of rare things that have happened.
+    pub counts: Vec<&'static str>,
 }
 
 /// The loop.
 pub struct Machine {
     disk: MemDisk,
-    member: Member,
     writer: Writer,
+    scrubber: Option<Scrubber>,
+    runtime: Runtime,
+    pub(crate) observed: Observed,
     writer_syncs: bool,
     /// See [`Machine::slow_wal`].
     slow_wal: (u64, u64),
@@ -171,15 +204,32 @@ impl Machine {
     /// # Errors
     /// As [`node::boot()`].
     pub fn boot(disk: &MemDisk, config: BootConfig, driving: Driving) -> Result<(Self, BootInfo), BootError> {
-        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-        let job = Job::new(move |cx| async move { boot(&cx, shared, config).await });
-        let Booted { member, writer, info } = drive(disk, job)?;
-        let corrected = &info.corrected_members;
+        let mut runtime = open(disk, config, Features::default())?;
+        if let Some((cause, _)) = runtime.obstacle() {
+            return Err(cause.clone());
+        }
+        let Some(Action::Booted(writer, info)) = runtime.poll(0) else {
+            panic!("a boot is the first action")
+        };
+        Ok((Self::drive(disk, runtime, (*writer, &info), driving, 0), info))
+    }
+
+    /// Drives the member that `runtime` has `booted` at `now`.
+    pub(crate) fn drive(
+        disk: &MemDisk,
+        runtime: Runtime,
+        booted: (Writer, &BootInfo),
+        driving: Driving,
+        now: u64,
+    ) -> Self {
+        let (writer, corrected) = (booted.0, &booted.1.corrected_members);
         assert!(corrected.is_empty(), "the database has wrong records of members {corrected:?}");
-        let machine = Self {
+        let mut machine = Self {
             disk: disk.clone(),
-            member,
             writer,
+            scrubber: None,
+            runtime,
+            observed: Observed::default(),
             writer_syncs: false,
             slow_wal: (0, 0),
             commits: VecDeque::new(),
@@ -188,13 +238,23 @@ impl Machine {
             file: None,
             deletions: BTreeSet::new(),
             driving,
-            now: 0,
+            now,
             due: BTreeMap::new(),
             due_count: 0,
             seen: VecDeque::new(),
             end: None,
         };
-        Ok((machine, info))
+        machine.start_scrub();
+        machine
+    }
+
+    /// Stops the writer and the scrub, as a driver does before a recovery.
+    pub(crate) fn into_runtime(self) -> Runtime {
+        self.runtime
+    }
+
+    pub(crate) fn complete(&mut self, completion: Completion) {
+        self.runtime.complete(completion);
     }
 
     /// The disk it runs on.
@@ -225,28 +285,28 @@ impl Machine {
 
     /// The member, for looking at.
     pub fn member(&self) -> &Member {
-        &self.member
+        self.runtime.member().expect("a machine ends before its member is closed")
     }
 
     /// The last entry in the log, durable or not.
     pub fn last_index(&self) -> LogIndex {
-        self.member.status().last
+        self.member().status().last
     }
 
     /// Proposes `request`; returns its identity, and its place in the log unless it was refused. The member does not
     /// begin to work on it before [`Machine::poll`].
     pub fn propose(&mut self, request: &Request) -> (RequestId, Option<LogIndex>) {
-        let id = self.member.request_ids().next_id();
+        let id = self.member_mut().request_ids().next_id();
         let before = self.last_index();
-        self.member.handle(Input::Propose { id, data: request.encode(id) });
+        self.runtime.handle(Input::Propose { id, data: request.encode(id) });
         let after = self.last_index();
         (id, (after > before).then_some(after))
     }
 
     /// Asks for a linearizable read.
     pub fn read_index(&mut self) -> RequestId {
-        let id = self.member.request_ids().next_id();
-        self.member.handle(Input::ReadIndex(id));
+        let id = self.member_mut().request_ids().next_id();
+        self.runtime.handle(Input::ReadIndex(id));
         id
     }
 
@@ -260,24 +320,23 @@ impl Machine {
         self.slow_wal = (extra_ns, until);
     }
 
-    /// For settings that are made after a boot.
     pub(crate) fn member_mut(&mut self) -> &mut Member {
-        &mut self.member
+        self.runtime.member_mut().expect("a machine ends before its member is closed")
     }
 
     /// An identity for a request of another kind.
     pub fn request_id(&mut self) -> RequestId {
-        self.member.request_ids().next_id()
+        self.member_mut().request_ids().next_id()
     }
 
     /// Hands the member any other input.
     pub fn tell(&mut self, input: Input) {
-        self.member.handle(input);
+        self.runtime.handle(input);
     }
 
     /// Asks the member to stop.
     pub fn stop(&mut self) {
-        self.member.handle(Input::Stop);
+        self.runtime.handle(Input::Stop);
     }
 
     /// Lets the member work and begins what it asks for, up to the next thing that clients can notice. Call it until
@@ -285,16 +344,42 @@ impl Machine {
     pub fn poll(&mut self) -> Option<Seen> {
         while self.seen.is_empty() && self.end.is_none() {
             let (before, op) = (self.last_index(), self.disk.op_count());
-            let output = self.member.poll_output(self.now);
+            let action = self.runtime.poll(self.now);
+            self.observe_events();
             let last = self.last_index();
             if last > before {
                 self.seen.push_back(Seen::OwnEntries { first: before.next(), last, op });
             }
-            let Some(output) = output else { break };
-            let seen = self.take(output);
+            let Some(action) = action else {
+                self.assert_no_lost_wake_up();
+                break;
+            };
+            let seen = self.act(action);
             self.seen.extend(seen);
         }
         self.seen.pop_front()
+    }
+
+    /// An idle member finishes every request: entries that it could apply wait for I/O, never for a timer or the next request.
+    fn assert_no_lost_wake_up(&self) {
+        let (commit, applied) = (self.member().status().commit, self.member().applier().applied().0);
+        let is_busy = || self.due.values().any(|due| !matches!(due, Due::Wake | Due::Scrub));
+        assert!(
+            commit == applied || is_busy() || self.member().corruption().is_some(),
+            "the member sleeps at entry {applied}, although {commit} is committed"
+        );
+    }
+
+    fn observe_events(&mut self) {
+        while let Some(event) = self.runtime.poll_event() {
+            match event {
+                RuntimeEvent::Member(MemberEvent::History(event)) => self.observed.history.push(event),
+                RuntimeEvent::Member(MemberEvent::AutoDefragStarted { .. }) => {
+                    self.observed.counts.push("automatic defragmentations");
+                }
+                _ => {}
+            }
+        }
     }
 
     /// Does the next thing that is due; false if nothing will ever be due again. [`Machine::poll`] comes next.
@@ -306,7 +391,7 @@ impl Machine {
         self.now = self.now.max(at);
         match due {
             Due::LogSynced(pending) => self.log_synced(pending),
-            Due::LogToldEarly => self.member.handle(Input::LogPerformed(Ok(()))),
+            Due::LogToldEarly => self.complete(Completion::Wal(Ok(()))),
             Due::LogSyncedUnheard(pending) => drop(pending.and_then(Pending::finish)),
             Due::WriterSynced(pending) => {
                 self.writer_syncs = false;
@@ -316,8 +401,9 @@ impl Machine {
             Due::WriterRested => self.rouse_writer(),
             Due::News(event) => self.hear(event),
             Due::FileReplaced => self.replace_file(),
-            Due::WriterFailed(reason) => self.end = Some(End::Halted(reason)),
-            Due::Wake => self.member.handle(Input::Wake),
+            Due::WriterFailed(reason) => self.complete(Completion::WriterFailed(reason)),
+            Due::Wake | Due::Continue => self.runtime.handle(Input::Wake),
+            Due::Scrub => self.scrub(),
         }
         true
     }
@@ -328,11 +414,10 @@ impl Machine {
         let is_of_log =
             matches!(&result, Err(error) if error.path.extension().is_some_and(|end| end == "wal"));
         let is_in_doubt = is_sync && is_of_log;
-        self.member.handle(Input::LogPerformed(result));
+        self.complete(Completion::Wal(result));
         if is_in_doubt {
-            let output = self.member.poll_output(self.now);
-            let Some(Output::Halt(reason)) = output else {
-                panic!("a member whose log is in doubt stops at once, and not with {output:?}");
+            let Some(Action::End(node::End::Failed(reason))) = self.runtime.poll(self.now) else {
+                panic!("a member whose WAL is in doubt stops at once");
             };
             self.end = Some(End::Halted(reason));
         }
@@ -361,6 +446,18 @@ impl Machine {
         }
     }
 
+    fn act(&mut self, action: Action) -> Option<Seen> {
+        match action {
+            Action::Output(output) => return self.take(output),
+            Action::Standing(standing) => self.observed.standing = Some(standing),
+            Action::CompareHashes(request) => self.observed.hash_requests.push(request),
+            Action::Recover(_) => self.end = Some(End::Restarts),
+            Action::End(end) => self.end = Some(End::of(end)),
+            _ => panic!("a member boots only in a recovery"),
+        }
+        None
+    }
+
     fn take(&mut self, output: Output) -> Option<Seen> {
         match output {
             Output::PerformLog(target) => self.sync_log(&target),
@@ -375,18 +472,17 @@ impl Machine {
             Output::Send(messages) => return Some(Seen::Sent(messages)),
             Output::SendSnapshot(snapshot) => return Some(Seen::SentSnapshot(snapshot)),
             Output::Note(_) => {}
-            Output::Restart => self.end = Some(End::Restarts),
             Output::WakeAt(at) => {
                 let late = self.draw(|pace| pace.wake);
                 self.push(at.max(self.now) + late, Due::Wake);
             }
             Output::Continue => {
                 let late = self.draw(|pace| pace.wake);
-                self.push(self.now + late, Due::Wake);
+                self.push(self.now + late, Due::Continue);
             }
-            Output::Halt(reason) => self.end = Some(End::Halted(reason)),
-            Output::Stopped => self.end = Some(End::Stopped),
-            Output::Removed => self.end = Some(End::Removed),
+            Output::Restart | Output::Halt(_) | Output::Stopped | Output::Removed => {
+                panic!("the runtime turns these into actions");
+            }
         }
         None
     }
@@ -453,7 +549,7 @@ impl Machine {
 
     fn hear(&mut self, event: Event) {
         if !self.is_kept_back(&event) {
-            self.member.handle(Input::Backend(BackendEvent(event)));
+            self.runtime.handle(Input::Backend(BackendEvent(event)));
         }
     }
 

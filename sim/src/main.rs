@@ -45,6 +45,9 @@ struct Arguments {
     /// Runs clusters whose backends rot and are repaired.
     #[arg(long, group = "mode", conflicts_with = "plant")]
     rot: bool,
+    /// Runs clusters whose members are restored to copies of different ages.
+    #[arg(long, group = "mode", conflicts_with = "plant")]
+    history: bool,
     /// Requests of the workload.
     #[arg(long, default_value_t = 300)]
     requests: u64,
@@ -101,7 +104,9 @@ fn main() -> ExitCode {
     let outcome = if arguments.crash_points || arguments.faults {
         enumerations(&arguments, &mut progress)
     } else if arguments.rot {
-        rotting_clusters(&arguments, &mut progress)
+        counting_clusters(&arguments, &mut progress, "rot", sim::cluster::rot::run)
+    } else if arguments.history {
+        counting_clusters(&arguments, &mut progress, "history", sim::cluster::history::run)
     } else if arguments.api {
         api_clusters(&arguments, &mut progress)
     } else if arguments.cluster {
@@ -185,11 +190,16 @@ fn clusters(arguments: &Arguments, progress: &mut Progress) -> Result<String, Fo
     Ok(format!("{count} clusters: {total}"))
 }
 
-fn rotting_clusters(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {
+fn counting_clusters(
+    arguments: &Arguments,
+    progress: &mut Progress,
+    mode: &str,
+    run: fn(u64) -> Result<sim::cluster::rot::Counts, String>,
+) -> Result<String, Found> {
     let mut total = sim::cluster::rot::Counts::new();
     for seed in seeds(arguments) {
-        let counts = sim::cluster::rot::run(seed)
-            .map_err(|what| Found { what, replay: format!("cargo xtask sim --rot --seed {seed}") })?;
+        let counts = run(seed)
+            .map_err(|what| Found { what, replay: format!("cargo xtask sim --{mode} --seed {seed}") })?;
         counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
         progress.show(|| format!("seed {seed}"));
     }

@@ -13,9 +13,11 @@
 //! [`Output::Publish`] shows it and [`Output::Replies`] answers, in this order (contract C5).
 
 mod backoff;
+mod deprecated;
 mod member;
 mod offline;
 mod recovery;
+mod runtime;
 
 pub use backoff::Backoff;
 pub use member::Member;
@@ -24,6 +26,8 @@ pub use member::carry_over::{CarryOver, CarryOver as Heritage};
 pub use member::corruption::{Contradiction, PeerHash, minority};
 pub use member::early_reads::EarlyReads;
 pub use member::event::{Event, SnapshotInstall};
+pub use member::features::Features;
+pub use member::history::{Difference, HashRequest, HashResults, HistoryEvent};
 pub use member::io::{
     BackendEvent, Failure, Input, Note, OutgoingSnapshot, Output, Policy, Reply, Settings, Timing, View,
 };
@@ -49,3 +53,4 @@ pub use recovery::lost_wal;
 pub use recovery::repair::{Repair, RepairEvent, RepairStep};
 pub use recovery::v2_keys::V2Keys;
 pub use recovery::verify_database::{VerifiedDatabase, verify_database, verify_received};
+pub use runtime::{Action, Completion, End, Recovery, RepairSource, Runtime, RuntimeEvent, Standing};

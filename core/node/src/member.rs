@@ -8,13 +8,16 @@ pub(crate) mod auto_compaction;
 pub(crate) mod auto_maintenance;
 pub(crate) mod batching;
 pub(crate) mod carry_over;
+pub(crate) mod catch_up;
 pub(crate) mod changes;
 pub(crate) mod commit_updates;
 pub(crate) mod corruption;
 pub(crate) mod early_reads;
 pub(crate) mod event;
 pub(crate) mod failover;
+pub(crate) mod features;
 pub(crate) mod forwarded;
+pub(crate) mod history;
 pub(crate) mod internal_proposals;
 pub(crate) mod io;
 pub(crate) mod leases;
@@ -40,11 +43,14 @@ use crate::member::alarms::OrphanedAlarms;
 use crate::member::apply_stage::ApplyStage;
 use crate::member::auto_maintenance::AutoMaintenance;
 use crate::member::carry_over::CarryOver;
+use crate::member::catch_up::CatchUp;
 use crate::member::changes::ConfChanges;
 use crate::member::commit_updates::CommitPacer;
-use crate::member::early_reads::{EarlyReads, Lookahead};
+use crate::member::early_reads::Lookahead;
 use crate::member::event::Event;
 use crate::member::failover::FastFailover;
+use crate::member::features::Features;
+use crate::member::history::{HashRequest, HashResults, History};
 use crate::member::internal_proposals::InternalProposals;
 use crate::member::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings};
 use crate::member::leases::PrimaryLessor;
@@ -54,7 +60,7 @@ use crate::member::proposals::Proposals;
 use crate::member::publisher::Publisher;
 use crate::member::quarantine::Quarantine;
 use crate::member::reads::Reads;
-use crate::member::replica::{Phase, Replica};
+use crate::member::replica::{Bar, Phase, Replica};
 use crate::member::scrub::{ScrubPace, Scrubber};
 use crate::member::shutdown::Shutdown;
 use crate::member::slow_disk::SlowDisk;
@@ -66,7 +72,6 @@ use lease::Lessor;
 use proto::raftpb::{Entry, MessageType};
 use raft::{Raft, Role, Status};
 use std::sync::Arc;
-use std::time::Duration;
 use types::{LogIndex, MemberId, RequestId, RequestIds};
 
 /// Bytes proposed and not yet applied at which proposals are rejected (contract C7).
@@ -86,6 +91,8 @@ pub struct Member {
     internal: InternalProposals,
     maintenance: Option<AutoMaintenance>,
     reads: Reads,
+    catch_up: CatchUp,
+    history: History,
     lookahead: Option<Lookahead>,
     primary_lessor: PrimaryLessor,
     transfers: Transfers,
@@ -105,6 +112,7 @@ impl Member {
         log: LogStage,
         apply: ApplyStage,
         orphaned_alarms: OrphanedAlarms,
+        history: History,
     ) -> Self {
         raft.enable_pipelining();
         let mut internal = InternalProposals::new(&settings.policy);
@@ -119,6 +127,8 @@ impl Member {
             changes: ConfChanges::default(),
             maintenance: None,
             reads: Reads::default(),
+            catch_up: CatchUp::default(),
+            history,
             lookahead: None,
             primary_lessor: PrimaryLessor::default(),
             transfers: Transfers::default(),
@@ -131,43 +141,47 @@ impl Member {
         }
     }
 
-    /// Makes the member ignore [`Input::Gone`] and wait for the election timeout, as Go etcd does
-    /// (`--fast-failover=false`). Call it after each boot.
-    pub fn disable_fast_failover(&mut self) {
-        self.failover.is_disabled = true;
+    /// Applies the settings that differ from the default.
+    pub(crate) fn enable(&mut self, features: &Features) {
+        self.failover.is_disabled |= !features.fast_failover;
+        self.slow_disk.is_disabled |= !features.slow_disk_transfer;
+        self.history.leaves_state_to_alarm |= features.has_corruption_checks;
+        if features.auto_maintenance {
+            let (disk, dir) = (self.persistence.disk(), self.persistence.files().snap_dir.clone());
+            self.maintenance = Some(AutoMaintenance::new(disk, dir, &self.replica));
+        }
+        if let Some(interval) = features.batch_interval {
+            let tick_ns = self.replica.settings.timing.tick_ns;
+            let interval_ns = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).min(tick_ns);
+            self.write_batch.batcher.interval_ns = interval_ns;
+            self.reads.batcher.interval_ns = interval_ns;
+        }
+        if let Some(bytes_max) = features.raft_cache_bytes_max {
+            self.replica.raft.limit_cache(bytes_max);
+        }
+        if let Some((responses, reads)) = features.offload.clone() {
+            self.replica.apply.defer_responses(responses);
+            self.lookahead = Some(Lookahead::new(reads));
+        }
     }
 
-    /// Makes a leader with a slow disk keep its leadership (`--slow-disk-transfer=false`). Call it after each boot.
-    pub fn disable_slow_disk_transfer(&mut self) {
-        self.slow_disk.is_disabled = true;
+    /// Tells the member that its driver performs [`HashRequest`]s. At the start of the process it also screens its peers.
+    pub(crate) fn compare_histories(&mut self, is_first_boot: bool) {
+        self.history.can_hash = true;
+        self.history.screens_peers = is_first_boot && self.replica.applied() > LogIndex(0);
     }
 
-    /// Makes the member defragment, warn of its quota and disarm its NOSPACE alarm (`--auto-maintenance`). Call it after
-    /// each boot.
-    pub fn enable_auto_maintenance(&mut self) {
-        let (disk, dir) = (self.persistence.disk(), self.persistence.files().snap_dir.clone());
-        self.maintenance = Some(AutoMaintenance::new(disk, dir, &self.replica));
+    pub(crate) fn take_hash_request(&mut self) -> Option<HashRequest> {
+        self.history.take_request()
     }
 
-    /// Sets how long concurrent requests may wait to share a Raft round (`--batch-interval`), up to one tick. Call it
-    /// after each boot.
-    pub fn set_batch_interval(&mut self, interval: Duration) {
-        let interval_ns =
-            u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).min(self.replica.settings.timing.tick_ns);
-        self.write_batch.batcher.interval_ns = interval_ns;
-        self.reads.batcher.interval_ns = interval_ns;
+    pub(crate) fn take_hash_results(&mut self, results: HashResults) {
+        self.history.take_results(results);
     }
 
-    /// Keeps at most so many bytes of applied entries in memory (contract C16). Call it after each boot.
-    pub fn limit_raft_cache(&mut self, bytes_max: u64) {
-        self.replica.raft.limit_cache(bytes_max);
-    }
-
-    /// Lets the request path take work off apply: large responses of writes, and reads during a long entry. Call it after
-    /// each boot.
-    pub fn share(&mut self, responses: Arc<apply::DeferredResponses>, reads: Arc<EarlyReads>) {
-        self.replica.apply.defer_responses(responses);
-        self.lookahead = Some(Lookahead::new(reads));
+    /// Whether no quorum agrees with its history, so that it must not serve its state.
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.history.is_suspended()
     }
 
     /// Takes an input. Several inputs may be handed over before the outputs are polled: they become one batch.
@@ -191,6 +205,11 @@ impl Member {
             Input::Wake => {}
             Input::Message(_) | Input::Snapshot(_) | Input::Propose { .. } | Input::Gone(_)
                 if self.quarantine.as_ref().is_some_and(Quarantine::is_closing) => {}
+            Input::Message(_) | Input::Snapshot(_) if replica.is_over() => {}
+            Input::Message(message)
+                if transfer::is_repair_request(&message) && self.history.is_suspended() => {}
+            Input::Message(message) | Input::Snapshot(message)
+                if !replica.ignores_peers() && !self.history.screen(replica, &message) => {}
             Input::Message(message) if transfer::is_repair_request(&message) => {
                 self.transfers.take_repair_request(replica, &message)
             }
@@ -216,6 +235,7 @@ impl Member {
             Input::Connections(connections) => {
                 replica.connections = connections;
                 self.ticker.connections_changed(replica);
+                self.history.connections_changed();
             }
             Input::Removed => self.shutdown.was_removed(),
             Input::SnapshotSent { to, is_delivered } => {
@@ -300,9 +320,9 @@ impl Member {
             .corruption())
     }
 
-    /// Whether it halts because its WAL lacks acknowledged entries. The driver must then [fence](crate::recovery::lost_wal::fence) it.
-    pub fn has_lost_wal(&self) -> bool {
-        self.replica.has_lost_wal
+    /// Why it halts and must not vote under its ID again.
+    pub(crate) fn bar(&self) -> Option<&Bar> {
+        self.replica.bar.as_ref()
     }
 
     pub(crate) fn id(&self) -> MemberId {
@@ -349,11 +369,6 @@ impl Member {
         CarryOver::take(self.replica, self.internal, self.publisher)
     }
 
-    /// Alias of [`Self::into_carry_over`].
-    pub fn into_heritage(self) -> CarryOver {
-        self.into_carry_over()
-    }
-
     pub(crate) fn apply_stage(&self) -> &ApplyStage {
         &self.replica.apply
     }
@@ -375,12 +390,20 @@ impl Member {
             if !self.replica.outbox.is_empty() && self.replica.apply.has_entries() {
                 return;
             }
+            let before = self.replica.applied();
             let applied = self.run_apply(now);
+            // Raft hands out more entries once earlier ones are applied.
+            let has_news = has_news || self.replica.applied() > before;
             if self.corruption().is_some() {
                 continue;
             }
             if let Err(reason) = applied {
                 return self.replica.outbox.halt(reason);
+            }
+            let caught_up = self.catch_up.reached(&self.replica);
+            self.history.advance(&mut self.replica, caught_up, now);
+            if self.replica.is_over() {
+                return;
             }
             self.shutdown.transfer_leadership(&mut self.replica, now);
             self.finish_pass(now);
@@ -433,7 +456,12 @@ impl Member {
         if let Some(maintenance) = &mut self.maintenance {
             maintenance.check_if_due(replica, now);
         }
+        if self.history.is_suspended() {
+            self.reads.take_all().into_iter().for_each(|id| replica.outbox.fail(id, Failure::NoLeader));
+        }
         self.reads.request_index(replica, now);
+        self.catch_up.ask(replica, now);
+        self.history.recheck().into_iter().for_each(|recheck| recheck.ask(replica, now));
         self.slow_disk.transfer_if_slow(replica, self.persistence.waited_ns(now), now);
         self.commit_pacer.flush(&mut replica.raft, now, self.write_batch.batcher.interval_ns);
     }
@@ -447,19 +475,29 @@ impl Member {
         }
         let mut has_news = !messages.is_empty();
         self.transfers.send(replica, messages);
-        has_news |= self.persistence.take_from_raft(replica, &mut self.transfers);
-        for state in replica.raft.take_reads() {
-            has_news = true;
-            if let Some(begun_at) = self.reads.answered(&state) {
-                self.primary_lessor.reads_confirmed(replica, begun_at);
-            } else {
-                replica.events.push(Event::ReadIndexOutdated(reads::id_of(&state.context)));
-            }
-        }
+        // Before the WAL's turn: Raft may find that it must read the entries back.
         let committed = replica.raft.take_committed();
         has_news |= !committed.is_empty();
         replica.apply.take(committed);
+        has_news |= self.persistence.take_from_raft(replica, &mut self.transfers);
+        for state in self.replica.raft.take_reads() {
+            has_news = true;
+            self.take_read_index(&state);
+        }
         has_news
+    }
+
+    fn take_read_index(&mut self, state: &raft::ReadState) {
+        let replica = &mut self.replica;
+        let floor = self.reads.floor_of(state).or_else(|| self.catch_up.floor_of(state));
+        if floor.is_some_and(|floor| !self.history.accepts_read_index(replica, state, floor)) {
+            return;
+        }
+        if let Some(begun_at) = self.reads.answered(state) {
+            self.primary_lessor.reads_confirmed(replica, begun_at);
+        } else if !self.catch_up.take(state) && !self.history.recheck().is_some_and(|it| it.take(state)) {
+            replica.events.push(Event::ReadIndexOutdated(reads::id_of(&state.context)));
+        }
     }
 
     fn run_apply(&mut self, now: u64) -> Result<(), String> {
@@ -497,6 +535,7 @@ impl Member {
             hard_state.commit = hard_state.commit.max(snapshot.metadata.index);
             let until = self.transfers.superfluous_until(replica, LogIndex(snapshot.metadata.index), now);
             replica.apply.wal_budget.released(until, now);
+            self.history.save(replica);
             self.persistence.submit(LogTask::Snapshot { hard_state, snapshot: Box::new(snapshot), until });
         }
         Ok(())
@@ -517,7 +556,11 @@ impl Member {
         if let Some(lookahead) = &mut self.lookahead {
             lookahead.update(&replica.apply, &self.reads);
         }
-        if replica.phase() == Phase::Starting && self.internal.is_published(replica) {
+        if replica.phase() == Phase::Starting
+            && self.catch_up.reached(replica).is_some()
+            && self.history.permits_ready()
+            && self.internal.is_published(replica)
+        {
             replica.enter(Phase::Running);
             replica.outbox.push(Output::Ready);
         }

@@ -4,8 +4,10 @@
 
 pub mod boot;
 pub(crate) mod checksums;
+pub(crate) mod fence_review;
 pub(crate) mod force_new_cluster;
 pub(crate) mod foreign_wal;
+pub(crate) mod history;
 pub(crate) mod inspect;
 pub mod lost_wal;
 pub(crate) mod membership_repair;

@@ -389,6 +389,7 @@ fn a_leader_whose_process_has_ended_is_followed_by_another_one_at_once() {
 #[test]
 fn without_fast_failover_a_member_waits_for_the_election_timeout() {
     let mut one = One::boot();
+    #[allow(deprecated, reason = "the test drives a bare member")]
     one.member.disable_fast_failover();
     one.member.handle(Input::Message(Box::new(heartbeat())));
     for _ in 0..10 {

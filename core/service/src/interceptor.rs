@@ -6,6 +6,9 @@ use api::error;
 
 /// What a learner serves; of the ranges only serializable ones.
 const FOR_LEARNERS: [&str; 3] = ["Status", "Range", "Snapshot"];
+/// What a suspended member serves: what finds, reports and replaces it. None of these returns its keys.
+const WHILE_SUSPENDED: [&str; 7] =
+    ["Status", "Hash", "HashKV", "Alarm", "Compact", "MemberList", "MemberRemove"];
 /// Election timeouts without a leader after which a stream that requires one ends, as in etcd.
 const LEADERLESS_CHECKS_MAX: u32 = 3;
 
@@ -15,6 +18,22 @@ const LEADERLESS_CHECKS_MAX: u32 = 3;
 /// It is a learner.
 pub fn admit(host: &impl Host, method: &str) -> Result<()> {
     if FOR_LEARNERS.contains(&method) { Ok(()) } else { reject_learner(host) }
+}
+
+/// Checks that a member in `standing` serves `method` (contract C31).
+///
+/// # Errors
+/// [`suspended`].
+pub fn admit_in(standing: node::Standing, method: &str) -> Result<()> {
+    if standing == node::Standing::Suspended && !WHILE_SUSPENDED.contains(&method) {
+        return Err(suspended());
+    }
+    Ok(())
+}
+
+/// UNAVAILABLE, on which clients retry reads and resume watches on another member.
+pub fn suspended() -> Error {
+    Error::new(api::Code::Unavailable, "etcdserver: no quorum agrees with this member's history")
 }
 
 pub(crate) fn reject_learner(host: &impl Host) -> Result<()> {

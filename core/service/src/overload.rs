@@ -28,9 +28,9 @@ impl Overload {
         Self { clients, buffer_bytes, ..Self::default() }
     }
 
-    /// To be called after each boot of the member.
-    pub fn attach(&self, member: &mut node::Member) {
-        member.share(self.responses.clone(), self.early_reads.clone());
+    /// For [`node::Features::offload`].
+    pub fn offload(&self) -> (Arc<DeferredResponses>, Arc<EarlyReads>) {
+        (self.responses.clone(), self.early_reads.clone())
     }
 }
 

@@ -7,3 +7,4 @@ pub(crate) mod from_config;
 pub(crate) mod options;
 pub(crate) mod overload;
 pub(crate) mod security;
+pub(crate) mod settings;

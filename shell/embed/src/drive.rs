@@ -6,6 +6,6 @@ pub(crate) mod lifecycle;
 pub(crate) mod measured_disk;
 pub(crate) mod peers;
 pub(crate) mod raft_loop;
-pub(crate) mod repair;
+pub(crate) mod recovery;
 pub(crate) mod scrub_thread;
 pub(crate) mod wal_thread;

@@ -1,6 +1,7 @@
 //! A member as a part of another program, with pages and services of that program beside etcd's.
 
 use crate::configure::from_config::options;
+use crate::configure::settings::Settings;
 use crate::running::{Ended, Running, StartError, start};
 use config::{Action, Config};
 use etcdhttp::Pages;
@@ -35,54 +36,14 @@ type Extension = Arc<dyn Fn(&mut Services) + Send + Sync>;
 #[derive(Clone, Default)]
 pub struct Extensions {
     services: Vec<Extension>,
-    /// `--auto-rejoin`.
-    pub(crate) rejoin: Option<crate::bootstrap::rejoin::Rejoin>,
-    /// The identity that it has obtained.
+    pub(crate) settings: Settings,
+    /// The identity that `--auto-rejoin` has obtained.
     pub(crate) introduction: Option<crate::bootstrap::joining::Introduction>,
-    /// `--backup-url` and its companions.
-    pub(crate) backup: Option<crate::tasks::backup::BackupFlags>,
-    /// `--discovery`.
-    pub(crate) url_discovery: Option<v2discovery::Discovery>,
-    /// `--fast-failover=false`.
-    pub(crate) disables_fast_failover: bool,
-    /// `--scrub-interval` and `--scrub-bytes-per-second`.
-    pub(crate) scrub: Option<node::ScrubPace>,
-    /// `--auto-maintenance`.
-    pub(crate) enables_auto_maintenance: bool,
-    /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
-    pub(crate) client_limits: crate::configure::overload::ClientLimits,
-    /// `--batch-interval`.
-    pub(crate) batch_interval: Option<Duration>,
-    /// `--slow-disk-transfer=false`.
-    pub(crate) disables_slow_disk_transfer: bool,
-    /// `--enable-dashboard`.
-    pub(crate) enables_dashboard: bool,
-    /// `--enable-v2` on the v2 store.
-    pub(crate) enables_v2: bool,
-    /// `--enable-v2` on the v3 store, with the prefix of `--experimental-enable-v2v3`.
-    pub(crate) v2v3_prefix: Option<Vec<u8>>,
 }
 
 impl Extensions {
     pub(crate) fn of(config: &Config) -> Result<Self, String> {
-        let serves_v2 = config.settings.bool("enable-v2");
-        let prefix = gostd::arg::to_path(config.settings.text("experimental-enable-v2v3")).into_os_string();
-        Ok(Self {
-            services: Vec::new(),
-            backup: crate::tasks::backup::BackupFlags::of(config)?,
-            rejoin: crate::bootstrap::rejoin::Rejoin::of(config),
-            introduction: None,
-            url_discovery: v2discovery::Discovery::of(config),
-            disables_fast_failover: !config.settings.bool("fast-failover"),
-            scrub: crate::drive::scrub_thread::pace(config),
-            enables_auto_maintenance: config.settings.bool("auto-maintenance"),
-            client_limits: crate::configure::overload::ClientLimits::of(config)?,
-            batch_interval: Some(config.settings.duration("batch-interval").as_duration()),
-            disables_slow_disk_transfer: !config.settings.bool("slow-disk-transfer"),
-            enables_dashboard: config.settings.bool("enable-dashboard"),
-            enables_v2: serves_v2 && prefix.is_empty(),
-            v2v3_prefix: (serves_v2 && !prefix.is_empty()).then(|| prefix.into_encoded_bytes()),
-        })
+        Ok(Self { settings: Settings::of(config)?, ..Self::default() })
     }
 
     pub(crate) fn register(&self, services: &mut Services) {

@@ -8,4 +8,5 @@ pub(crate) mod event_log;
 pub(crate) mod heartbeats;
 pub(crate) mod maintenance_log;
 pub(crate) mod node_log;
+pub(crate) mod runtime_log;
 pub(crate) mod startup_log;

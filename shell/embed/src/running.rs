@@ -3,7 +3,8 @@
 use crate::bootstrap::joining;
 use crate::configure::descriptors;
 use crate::configure::options::{Address, Options};
-use crate::drive::lifecycle::NodeFactory;
+use crate::configure::settings::{Settings, V2Api};
+use crate::drive::lifecycle::{self, WorkerSettings};
 use crate::drive::measured_disk::MeasuredDisk;
 use crate::drive::peers::Peers;
 use crate::drive::raft_loop::{Driver, Notice};
@@ -137,7 +138,7 @@ fn halt_on_panic(member: &Arc<Member>) {
 }
 
 fn assemble(mut options: Options) -> Result<Running, StartError> {
-    let backup = options.extensions.backup.as_ref().map(|flags| flags.open(&options.boot));
+    let backup = options.extensions.settings.backup.as_ref().map(|flags| flags.open(&options.boot));
     let backup = backup.transpose().map_err(StartError::Flags)?;
     if let Some(discovery) = options.discovery.take().filter(|_| joining::is_new(&options.boot)) {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
@@ -154,19 +155,18 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let peer_listeners =
         listen(&options.peer_addresses, options.security.peers.as_ref(), &budget.peers, &options)?;
     let listeners = [&clients, &http_clients, &monitoring, &peer_listeners].into_iter().flatten();
-    let socket_files = listeners.filter_map(Listener::socket_file).collect();
+    let socket_files: Vec<_> = listeners.filter_map(Listener::socket_file).collect();
     let disk = if options.never_sync { RealDisk::without_syncs() } else { RealDisk::new() };
     let disk = if options.locks_pages { disk.with_locked_pages() } else { disk };
     let log_stats = Arc::new(LogStats::default());
     let disk = Arc::new(MeasuredDisk::new(Arc::new(disk.with_path_checks()), log_stats.clone()));
-    let factory = NodeFactory {
-        config: node::BootConfig { joining: introduction.joining, ..options.boot.clone() },
-        disk: disk.clone(),
-        compaction_pause: options.compaction_pause,
-        extensions: options.extensions.clone(),
-    };
-    let opened = factory.open()?;
-    let (info, memory) = opened.info_and_memory();
+    let overload = options.extensions.settings.client_limits.start(&options.boot.limits);
+    let runtime = lifecycle::open(&options, introduction.joining, disk.clone(), &overload)?;
+    let (info, memory) = (runtime.info().clone(), lifecycle::memory(&runtime));
+    let fenced_with =
+        runtime.fence().map(|fence| fence.members.iter().filter(|member| member.id != info.member));
+    let acquaintances = fenced_with
+        .map_or(introduction.members, |peers| peers.map(|it| (it.id, it.peer_urls.clone())).collect());
     let ids = RequestIds::for_clients(info.member, os::clock::wall_ms());
     let mut key = [0; 32];
     os::entropy::fill(&mut key)?;
@@ -179,7 +179,8 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         (memory, os::clock::monotonic_ns),
     );
     member.backup = backup.as_ref().map(|backup| backup.feed.clone());
-    member.overload = options.extensions.client_limits.start(&options.boot.limits);
+    member.overload = overload;
+    member.set_standing(node::Standing::Starting);
     crate::drive::heap_thread::spawn(member.overload.clients.budget())?;
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
@@ -187,7 +188,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let member = Arc::new(member);
     halt_on_panic(&member);
     let net = NetPool::start(options.net_threads, "net")?;
-    let peers = Peers::start(&options, &member, disk, introduction.members)?;
+    let peers = Peers::start(&options, &member, disk.clone(), acquaintances)?;
     let (notices, received) = channel();
     let mut mailboxes = open_mailboxes(&net, &member, 0);
     mailboxes.extend(open_mailboxes(&peers.pool, &member, net.threads()));
@@ -195,17 +196,25 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let limits = client_limits(&options);
     let spans = options.tracing.map(spans::Exporter::start).transpose()?;
     let driver = Driver {
-        history_kept: factory.config.policy.auto_compaction,
-        factory,
+        config: options.boot.clone(),
+        workers: WorkerSettings { disk, compaction_pause: options.compaction_pause },
+        hashes: compare_hashes(&net),
         member: member.clone(),
         peers: peers.orders,
         mailboxes,
         notices,
     };
-    let thread = crate::drive::wal_thread::spawn(driver, opened, &peers.pool)?;
-    let (data_dir, enables_v2) = (options.boot.data_dir, options.extensions.enables_v2);
+    let is_fenced = runtime.fence().is_some();
+    let thread = crate::drive::wal_thread::spawn(driver, runtime, &peers.pool)?;
+    if is_fenced && let Err(error) = await_fence_review(&received) {
+        // A panic was printed by its thread.
+        let _ = thread.join();
+        socket_files.iter().for_each(grpc::SocketFile::remove);
+        return Err(error);
+    }
+    let (data_dir, enables_v2) = (options.boot.data_dir, options.extensions.settings.v2 == V2Api::V2Store);
     peers.pool.run_on(0, move || crate::tasks::v2_tasks::spawn(local(), &data_dir, enables_v2));
-    let site = site(options.site, &options.extensions, &member);
+    let site = site(options.site, &options.extensions.settings, &member);
     serve_monitoring(&net, monitoring, &site)?;
     Ok(Running {
         member,
@@ -236,6 +245,21 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     })
 }
 
+fn await_fence_review(notices: &Receiver<Notice>) -> Result<(), StartError> {
+    match notices.recv() {
+        Ok(Notice::Fence(outcome)) => Ok(outcome?),
+        Ok(Notice::Ended(Ended::Failed(reason))) => Err(StartError::Failed(reason)),
+        _ => Err(StartError::Stopped),
+    }
+}
+
+/// Has the first network thread perform the runtime's comparisons of hashes.
+fn compare_hashes(net: &NetPool) -> Mailbox<node::HashRequest> {
+    let (requests, received) = mailbox();
+    net.run_on(0, move || drop(unwind::spawn_local(crate::tasks::history::serve(local(), received))));
+    requests
+}
+
 fn client_limits(options: &Options) -> grpc::Limits {
     let (keepalive_interval, keepalive_timeout) =
         options.keepalive.unwrap_or((NEVER, grpc::Limits::default().keepalive_timeout));
@@ -254,14 +278,14 @@ fn client_limits(options: &Options) -> grpc::Limits {
     }
 }
 
-fn site(settings: etcdhttp::SiteSettings, extensions: &Extensions, member: &Member) -> Arc<Site> {
-    let mut site = Site::new(settings);
-    if let Some(prefix) = &extensions.v2v3_prefix {
-        site.serve_v2v3(prefix.clone());
-    } else if extensions.enables_v2 {
-        site.serve_v2(member.logins.are_by_certificate());
+fn site(site: etcdhttp::SiteSettings, settings: &Settings, member: &Member) -> Arc<Site> {
+    let mut site = Site::new(site);
+    match &settings.v2 {
+        V2Api::V3Store(prefix) => site.serve_v2v3(prefix.clone()),
+        V2Api::V2Store => site.serve_v2(member.logins.are_by_certificate()),
+        V2Api::Off => {}
     }
-    if extensions.enables_dashboard {
+    if settings.enables_dashboard {
         site.serve_dashboard();
     }
     Arc::new(site)
@@ -283,7 +307,7 @@ impl Running {
         &self.client_addresses
     }
 
-    /// Waits until the member leads, knows itself and its cluster's version.
+    /// Waits until the member has caught up, agrees with its peers' history, and knows itself and its cluster's version.
     ///
     /// # Errors
     /// [`StartError::Failed`], [`StartError::Stopped`] if it ends before; [`Running::wait_ended`] sees that too.
@@ -292,7 +316,7 @@ impl Running {
         let ended = match notice {
             Ok(Notice::Ready) => return Ok(()),
             Ok(Notice::Ended(ended)) => ended,
-            Err(_) => Ended::Failed("the WAL thread exited unexpectedly".into()),
+            Ok(Notice::Fence(_)) | Err(_) => Ended::Failed("the WAL thread exited unexpectedly".into()),
         };
         *self.ended.lock() = Some(ended.clone());
         match ended {
@@ -309,7 +333,7 @@ impl Running {
     pub fn serve_clients(&self) -> Result<(), StartError> {
         let Some(pending) = self.pending.lock().take() else { return Ok(()) };
         let (site, extensions, times_calls) = (pending.site, pending.extensions, pending.times_calls);
-        let (traces, rejoin) = (pending.traces, extensions.rejoin.clone());
+        let (traces, rejoin) = (pending.traces, extensions.settings.rejoin.clone());
         let services = move |_: usize| {
             let local = local();
             let mut services = Services::new();
@@ -410,7 +434,7 @@ impl Running {
             }
             match self.notices.lock().recv() {
                 Ok(Notice::Ended(ended)) => break ended,
-                Ok(Notice::Ready) => {}
+                Ok(Notice::Ready | Notice::Fence(_)) => {}
                 Err(_) => break Ended::Failed("the WAL thread exited unexpectedly".into()),
             }
         };

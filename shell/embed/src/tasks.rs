@@ -3,4 +3,5 @@
 pub(crate) mod backup;
 pub(crate) mod corruption;
 pub(crate) mod defragment;
+pub(crate) mod history;
 pub(crate) mod v2_tasks;

@@ -44,6 +44,11 @@ pub async fn handle(
         page(request).await
     } else if settings.has_gateway && gateway::serves(path) {
         gateway::handle(request, connection).await
+    } else if site.v2.is_some()
+        && v2http::serves(path)
+        && local.member().standing() == node::Standing::Suspended
+    {
+        text_error(503, crate::health::SUSPENDED)
     } else if let Some(api) = site.v2.as_ref().filter(|_| v2http::serves(path)) {
         Box::pin(crate::v2::handle(request, &connection, api, site.v2v3_prefix.as_ref(), &local)).await
     } else {

@@ -6,6 +6,7 @@ use crate::site::Site;
 use http::HeaderValue;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use net::{HttpResponse, text_error};
+use node::Standing;
 use proto::etcdserverpb::AlarmType;
 use std::time::Duration;
 use stdx::json::push_string;
@@ -38,6 +39,9 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
     if local.member().is_repairing() {
         // The serializable form is the liveness probe of etcd 3.5.
         return during_repair(local, asks_this_member);
+    }
+    if !asks_this_member && local.member().standing() == Standing::Suspended {
+        return Err(SUSPENDED.to_owned());
     }
     let no_leader = || "RAFT NO LEADER".to_owned();
     // A view holds pages of the file: it must not outlive the look at it.
@@ -144,7 +148,15 @@ impl Check {
 /// looks at the disk too.
 async fn read(local: &Local, kind: ReadKind) -> Result<(), String> {
     check_disk(local)?;
-    local.try_read(kind).await.map_err(|status| status.message.into_owned())
+    let standing = || Some(local.member().standing()).filter(|_| matches!(kind, ReadKind::Linearizable));
+    if standing() == Some(Standing::Suspended) {
+        return Err(SUSPENDED.to_owned());
+    }
+    local.try_read(kind).await.map_err(|status| status.message.into_owned())?;
+    if standing() == Some(Standing::Starting) {
+        return Err("the member has not yet caught up and compared its history with its peers".to_owned());
+    }
+    Ok(())
 }
 
 fn check_disk(local: &Local) -> Result<(), String> {
@@ -156,6 +168,7 @@ fn check_disk(local: &Local) -> Result<(), String> {
     Ok(())
 }
 
+pub(crate) const SUSPENDED: &str = "no quorum agrees with this member's history; see its server log";
 pub(crate) const REPAIRING: &str = "the backend is corrupt and is being repaired";
 
 /// A member under repair is not ready, but it is live: a restart would only begin the repair again.

@@ -106,6 +106,7 @@ impl Harness {
             (Memory::of(&node), virtual_ns),
         );
         member.overload = service::overload::Overload::new(clients, &BufferLimits::default());
+        #[allow(deprecated, reason = "the harness drives a bare member")]
         member.overload.attach(&mut node);
         let member = Arc::new(member);
         let mut harness = Self {

@@ -48,7 +48,7 @@ impl Host for Local {
         let view = self.member().view()?;
         if view.state.store.data().file().root.corruption().is_some() {
             // An idle sole member has no tick that would notice.
-            self.member().proposer.push(ToNode::FromPeers(node::Input::Wake, None));
+            self.member().proposer.complete(node::Completion::CorruptionFound);
             return None;
         }
         Some(view)

@@ -8,8 +8,9 @@ use grpc::{Context, Status};
 /// Checks whether this member answers `method`, and the metadata of the call.
 ///
 /// # Errors
-/// A learner answers little, or the version of the client's API is no text.
+/// A learner or a suspended member serves few methods, or the version of the client's API is no text.
 pub(crate) fn pass(context: &Context, local: &Local, kind: CallKind, method: &str) -> Result<(), Status> {
+    service::interceptor::admit_in(local.member().standing(), method).map_err(status)?;
     service::interceptor::admit(local, method).map_err(status)?;
     let first = |name: &str| context.header(name).map(|value| value.as_bytes());
     let version = first("client-api-version").map(str::from_utf8).transpose();

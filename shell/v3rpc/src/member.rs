@@ -8,10 +8,10 @@ use bytes::Bytes;
 use grpc::Ticket;
 use lease::Lessor;
 use membership::Change;
-use node::View;
-use parking_lot::{Condvar, Mutex};
+use node::{Completion, Standing, View};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
@@ -135,11 +135,18 @@ pub struct Proposer {
 #[derive(Debug, Default)]
 struct Queue {
     messages: Vec<ToNode>,
+    completions: Vec<Completion>,
     sleeps: bool,
     /// The task in [`Proposer::poll_ready`].
     waker: Option<Waker>,
     /// Whether it has asked other members about reads and will be woken by their answer.
     is_asking: bool,
+}
+
+impl Queue {
+    fn is_empty(&self) -> bool {
+        self.messages.is_empty() && self.completions.is_empty()
+    }
 }
 
 impl Proposer {
@@ -148,7 +155,20 @@ impl Proposer {
         let mut queue = self.queue.lock();
         let can_wait = queue.is_asking && matches!(message, ToNode::ReadIndex { .. });
         queue.messages.push(message);
-        if !can_wait && std::mem::take(&mut queue.sleeps) {
+        if !can_wait {
+            self.wake(queue);
+        }
+    }
+
+    /// Reports the result of work that another thread has done for the member.
+    pub fn complete(&self, completion: Completion) {
+        let mut queue = self.queue.lock();
+        queue.completions.push(completion);
+        self.wake(queue);
+    }
+
+    fn wake(&self, mut queue: MutexGuard<'_, Queue>) {
+        if std::mem::take(&mut queue.sleeps) {
             let waker = queue.waker.take();
             drop(queue);
             match waker {
@@ -158,10 +178,15 @@ impl Proposer {
         }
     }
 
+    /// Moves the completions into `taken`. They end [`Proposer::wait`] and [`Proposer::poll_ready`] as messages do.
+    pub fn take_completions(&self, taken: &mut Vec<Completion>) {
+        taken.append(&mut self.queue.lock().completions);
+    }
+
     /// Ready once the queue is not empty: the sleep of [`Proposer::wait`] for a driver that is a task.
     pub fn poll_ready(&self, cx: &Context<'_>, is_asking: bool) -> Poll<()> {
         let mut queue = self.queue.lock();
-        if !queue.messages.is_empty() {
+        if !queue.is_empty() {
             return Poll::Ready(());
         }
         (queue.sleeps, queue.is_asking, queue.waker) = (true, is_asking, Some(cx.waker().clone()));
@@ -173,7 +198,7 @@ impl Proposer {
     /// these reads go with its next question. For the thread that drives the member.
     pub fn wait(&self, timeout: Option<Duration>, is_asking: bool, taken: &mut Vec<ToNode>) {
         let mut queue = self.queue.lock();
-        if queue.messages.is_empty() && timeout != Some(Duration::ZERO) {
+        if queue.is_empty() && timeout != Some(Duration::ZERO) {
             (queue.sleeps, queue.is_asking) = (true, is_asking);
             match timeout {
                 Some(timeout) => drop(self.wakeup.wait_for(&mut queue, timeout)),
@@ -247,6 +272,10 @@ pub struct Member {
     started_at: u64,
     leader_changed_at: AtomicU64,
     view: ArcSwapOption<View>,
+    /// Its [`Standing`], for the checks of each request.
+    is_starting: AtomicBool,
+    is_suspended: AtomicBool,
+    was_quarantined: AtomicBool,
     leader_changed: Notify,
     ids: Mutex<RequestIds>,
     memory: ArcSwap<Memory>,
@@ -279,6 +308,9 @@ impl Member {
             started_at: memory.1(),
             leader_changed_at: AtomicU64::new(memory.1()),
             view: ArcSwapOption::empty(),
+            is_starting: AtomicBool::new(false),
+            is_suspended: AtomicBool::new(false),
+            was_quarantined: AtomicBool::new(false),
             leader_changed: Notify::new(),
             ids: Mutex::new(ids),
             memory: ArcSwap::from_pointee(memory.0),
@@ -301,19 +333,43 @@ impl Member {
         view
     }
 
+    /// Treats clients as the runtime says.
+    pub fn set_standing(&self, standing: Standing) {
+        self.is_starting.store(standing == Standing::Starting, Ordering::SeqCst);
+        self.is_suspended.store(standing == Standing::Suspended, Ordering::SeqCst);
+        match standing {
+            Standing::Repairing => self.quarantine(),
+            _ => self.leader_changed.notify_waiters(),
+        }
+    }
+
+    /// Whether it serves clients, and if not, why.
+    pub fn standing(&self) -> Standing {
+        if self.is_repairing() {
+            Standing::Repairing
+        } else if self.is_suspended.load(Ordering::SeqCst) {
+            Standing::Suspended
+        } else if self.is_starting.load(Ordering::SeqCst) {
+            Standing::Starting
+        } else {
+            Standing::Serving
+        }
+    }
+
     /// Counts a corrupt backend, and serves nothing until the next [`Member::publish`].
     pub fn quarantine(&self) {
         self.stats.repair.detected.add(1);
+        self.was_quarantined.store(true, Ordering::SeqCst);
         self.view.store(None);
         self.leader_changed_at.store(self.now(), Ordering::Relaxed);
         self.leader_changed.notify_waiters();
     }
 
-    /// Completes at the next [`Member::quarantine`].
+    /// Completes when the member stops serving, for a repair or a suspension.
     pub(crate) async fn quarantined(&self) {
         loop {
             self.leader_changed.notified().await;
-            if self.is_repairing() {
+            if matches!(self.standing(), Standing::Repairing | Standing::Suspended) {
                 return;
             }
         }
@@ -321,7 +377,7 @@ impl Member {
 
     /// Whether the member has found its backend corrupt, and does not serve from a new one yet.
     pub fn is_repairing(&self) -> bool {
-        self.stats.repair.detected.get() > 0 && self.view.load().is_none()
+        self.was_quarantined.load(Ordering::SeqCst) && self.view.load().is_none()
     }
 
     /// The time since the member started.

@@ -65,6 +65,8 @@ pub struct RepairStats {
     pub detected: Counter,
     /// Times that it was replaced.
     pub repaired: Counter,
+    /// Times that a peer was found to have another history.
+    pub history_mismatches: Counter,
 }
 
 /// Counters of automatic maintenance.

@@ -27,7 +27,11 @@ impl WatchHost for Local {
         unwind::spawn_local(async move {
             loop {
                 local.member().quarantined().await;
-                local.sessions.end_for_repair();
+                if local.member().is_repairing() {
+                    local.sessions.end_for_repair();
+                } else {
+                    local.sessions.end_for_suspension();
+                }
             }
         });
     }

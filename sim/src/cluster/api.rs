@@ -84,7 +84,11 @@ impl std::fmt::Display for Summary {
 pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
     let mut rng = Prng::new(seed);
     // The clients that talk to `node` directly have no users.
-    let plan = Plan { clients: 0, ..Plan::draw(&mut rng) };
+    let plan = Plan {
+        clients: 0,
+        features: super::features::Drawn::draw(seed).with_failover(),
+        ..Plan::draw(&mut rng)
+    };
     let mut cluster = Cluster::with_plan(seed, rng, plan.clone(), None);
     let world = Rc::new(World::new(seed, bug));
     cluster.world = Some(world.clone());

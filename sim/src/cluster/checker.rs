@@ -119,11 +119,12 @@ impl Checker {
     /// # Errors
     /// In words: what differs.
     pub fn compare(&mut self, id: MemberId, view: &View) -> Result<(), String> {
-        let applied = view.state.applied.0;
-        if !applied.is_multiple_of(STATE_EVERY) {
-            return Ok(());
-        }
-        let hash = hash_of(view)?;
+        if view.state.applied.0.is_multiple_of(STATE_EVERY) { self.compare_always(id, view) } else { Ok(()) }
+    }
+
+    /// The same at whichever entry the view shows.
+    pub fn compare_always(&mut self, id: MemberId, view: &View) -> Result<(), String> {
+        let (applied, hash) = (view.state.applied.0, hash_of(view)?);
         let (known, other) = *self.states.entry(applied).or_insert((hash, id));
         if known == hash {
             return Ok(());

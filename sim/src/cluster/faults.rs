@@ -1,5 +1,6 @@
 //! What goes wrong in a cluster, and what its operators do meanwhile.
 
+use crate::cluster::features::Drawn;
 use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, SECOND_NS, Text};
 use crate::machine::{Delay, Pace};
@@ -35,6 +36,7 @@ pub struct Plan {
     pub has_false_alarms: bool,
     /// Whether changes of the membership that could cost the quorum are refused; few pass then.
     pub checks_reconfiguration: bool,
+    pub features: Drawn,
 }
 
 impl Plan {
@@ -54,6 +56,7 @@ impl Plan {
             disturbance: pick(rng, &[millis(100, 1000), millis(500, 4000)]),
             has_false_alarms: true,
             checks_reconfiguration: rng.chance(1, 4),
+            features: Drawn::default(),
         }
     }
 
@@ -179,8 +182,9 @@ impl Cluster {
     }
 
     pub(super) fn tell(&mut self, place: usize, input: Input) -> Result<(), Text> {
-        if self.nodes[place].repair.is_some() {
-            return self.step_repair(place, input);
+        if let Some(runtime) = &mut self.nodes[place].recovering {
+            runtime.handle(input);
+            return self.recover(place);
         }
         let now = self.now;
         let node = &mut self.nodes[place];

@@ -3,7 +3,7 @@
 
 use crate::cluster::bugs::Bug;
 use crate::cluster::{Cluster, SECOND_NS, Text};
-use node::{Input, OutgoingSnapshot};
+use node::{HashRequest, Input, OutgoingSnapshot};
 use proto::raftpb::{Message, MessageType};
 use types::{ETCD_VERSION, MemberId};
 
@@ -27,10 +27,12 @@ pub enum Parcel {
     Snapshot { message: Message, image: Vec<u8>, from: Process },
     /// Word of a member's own transport.
     Word(Process, Input),
+    /// The HashKV requests of a member arrive.
+    Hashes(Process, HashRequest),
 }
 
 impl Cluster {
-    fn process(&self, place: usize) -> Process {
+    pub(super) fn process(&self, place: usize) -> Process {
         Process { place, life: self.nodes[place].life }
     }
 
@@ -39,6 +41,10 @@ impl Cluster {
         match parcel {
             Parcel::Message(message, from) => self.deliver_message(message, from),
             Parcel::Snapshot { message, image, from } => self.deliver_snapshot(message, &image, from),
+            Parcel::Hashes(of, request) if self.nodes[of.place].life == of.life => {
+                self.fetch_hashes(of.place, request)
+            }
+            Parcel::Hashes(..) => Ok(()),
             Parcel::Word(to, input) => {
                 let node = &self.nodes[to.place];
                 if node.life != to.life {
@@ -82,11 +88,11 @@ impl Cluster {
     }
 
     /// Where a member runs, if `from` reaches it.
-    fn place_of(&self, from: MemberId, to: MemberId) -> Option<usize> {
+    pub(super) fn place_of(&self, from: MemberId, to: MemberId) -> Option<usize> {
         let place = self
             .nodes
             .iter()
-            .position(|node| node.id == to && (node.machine.is_some() || node.repair.is_some()));
+            .position(|node| node.id == to && (node.machine.is_some() || node.recovering.is_some()));
         place.filter(|_| !self.cut.contains(&(from, to)))
     }
 
@@ -147,6 +153,9 @@ impl Cluster {
     }
 
     pub(super) fn send(&mut self, place: usize, mut message: Message) {
+        if self.is_unheard(place, &message) {
+            return;
+        }
         self.spoil_sent(&mut message);
         let (kind, from) = (message.r#type(), self.process(place));
         if self.rng.chance(self.plan.lost, 1000) {
@@ -166,6 +175,12 @@ impl Cluster {
         self.connections_at = self.now + self.rng.below(CONNECTIONS_PAUSE_NS);
         for place in 0..self.nodes.len() {
             let node = &self.nodes[place];
+            if node.recovering.is_some() {
+                let reached = self.nodes.iter().map(|other| other.id).filter(|id| *id != node.id);
+                let reached = reached.filter(|id| self.place_of(node.id, *id).is_some()).map(|id| (id, 0));
+                self.tell(place, Input::Connections(reached.collect()))?;
+                continue;
+            }
             let (Some(machine), false) = (&node.machine, node.paused_until > self.now) else { continue };
             let (own, cluster) = (node.id, machine.member().applier().cluster());
             let others: Vec<MemberId> =

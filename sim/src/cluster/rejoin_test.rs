@@ -78,19 +78,13 @@ impl Cluster {
         let node = &mut self.nodes[place];
         node.end(inflict(loss, node.disk.kill(), earlier).map_err(text)?, None);
         if loss == Loss::AllRolledBack {
+            node.is_rolled_back = true;
             self.start(place)?;
-            let halt = self.run_until(self.now + SECOND_NS);
+            self.run_until(self.now + 2 * SECOND_NS)?;
             let node = &mut self.nodes[place];
-            let Some(machine) = node.machine.as_ref().filter(|machine| machine.member().has_lost_wal())
-            else {
-                return halt.and(Err(text("the rollback is not found")));
-            };
-            let (fence, disk) = (Fence::of(machine.member()), node.disk.clone());
-            let job =
-                Job::new(
-                    move |cx| async move { lost_wal::fence(&cx, &disk, Path::new(DATA_DIR), &fence).await },
-                );
-            vfs::drive(&node.disk, job).map_err(text)?;
+            if !node.is_fenced {
+                return Err(text("the rollback is not found"));
+            }
             node.end(node.disk.crash(Damage::LoseAll, &mut self.rng), None);
             self.clients.node_ended(place, self.now);
         }

@@ -6,27 +6,17 @@
 use super::{Cluster, Plan, SECOND_NS, Text};
 use crate::crash::guarded;
 use crate::shape::DATA_DIR;
-use node::{BootConfig, BootError, Input, Repair, RepairStep};
-use proto::raftpb::MessageType;
+use node::Input;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use stdx::prng::Prng;
-use vfs::mem::MemDisk;
-use vfs::{Disk, Job, OpenMode, drive};
+use vfs::{Disk, OpenMode};
 
 const ROUNDS: u64 = 12;
 const PAGE_BYTES: usize = 4096;
 
 /// How often each fault and each kind of repair happened.
 pub type Counts = BTreeMap<&'static str, u64>;
-
-#[derive(Default)]
-pub(super) struct State {
-    counts: Counts,
-    /// Peers ignore repair requests, as Go members do.
-    has_go_peers: bool,
-}
 
 /// Runs the cluster of `seed`.
 ///
@@ -35,10 +25,17 @@ pub(super) struct State {
 pub fn run(seed: u64) -> Result<Counts, String> {
     let mut rng = Prng::new(seed);
     let members = [3, 3, 1, 3, 2, 3, 5, 3][(seed % 8) as usize];
-    let plan =
-        Plan { members, clients: 2, snapshots: (40, 10), has_false_alarms: false, ..Plan::draw(&mut rng) };
+    let plan = Plan {
+        members,
+        clients: 2,
+        features: super::features::Drawn::draw(seed),
+        snapshots: (40, 10),
+        has_false_alarms: false,
+        ..Plan::draw(&mut rng)
+    };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
-    cluster.rot.has_go_peers = seed.is_multiple_of(5);
+    // Go members ignore repair requests.
+    cluster.nodes.iter_mut().for_each(|node| node.is_silent = seed.is_multiple_of(5));
     // Only its complete WAL can save a sole member.
     cluster.shape.flags.retention.wals = usize::from(members > 1);
     cluster.heal();
@@ -48,20 +45,10 @@ pub fn run(seed: u64) -> Result<Counts, String> {
     });
     // A lost write of the newest meta page leaves a sound older copy, on which a sole member has to stop.
     if members == 1 && matches!(&outcome, Err(Text(what)) if what.contains("older than the WAL's snapshot")) {
-        return Ok(cluster.rot.counts);
+        return Ok(cluster.counts);
     }
     outcome.map_err(|Text(what)| format!("rot seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
-    Ok(cluster.rot.counts)
-}
-
-pub(super) fn open_repair(
-    disk: &MemDisk,
-    config: BootConfig,
-    cause: BootError,
-) -> Result<Box<Repair>, String> {
-    let shared = Arc::new(disk.clone());
-    let opened = drive(disk, Job::new(async move |cx| Repair::open(&cx, shared, config, &cause).await));
-    opened.map(Box::new).map_err(|error| format!("the repair does not begin: {error}"))
+    Ok(cluster.counts)
 }
 
 fn backend_path() -> PathBuf {
@@ -75,10 +62,6 @@ impl From<vfs::Error> for Text {
 }
 
 impl Cluster {
-    fn count(&mut self, what: &'static str) {
-        *self.rot.counts.entry(what).or_default() += 1;
-    }
-
     fn backend_of(&self, place: usize) -> Result<bolt::Root, Text> {
         let machine = self.nodes[place].machine.as_ref().ok_or_else(|| "a member is down".to_owned())?;
         Ok(machine.member().applier().file().root.clone())
@@ -117,7 +100,7 @@ impl Cluster {
         Ok(file.write_at(offset, &[byte[0] ^ 1 << self.rng.below(8)])?)
     }
 
-    /// A backup reads the page before any client does.
+    /// A backup or the scrub reads the page before any client does.
     fn rot_while_running(&mut self, place: usize) -> Result<(), Text> {
         let root = self.backend_of(place)?;
         let file = self.nodes[place].disk.open(&backend_path(), OpenMode::ReadWrite)?;
@@ -130,8 +113,6 @@ impl Cluster {
         }
         file.sync_data()?;
         self.count("corruptions found while running");
-        // The simulator's restart has no carry-over, which would keep views from going back.
-        self.nodes[place].watcher = None;
         self.tell(place, Input::Wake)
     }
 
@@ -159,13 +140,11 @@ impl Cluster {
         for _ in 0..900 {
             self.run_until(self.now + SECOND_NS / 10)?;
             let node = &mut self.nodes[place];
-            if node.repair.is_some() {
+            if node.recovering.is_some() {
                 if crashes > 0 && !std::mem::replace(&mut node.has_faults, true) {
                     crashes -= 1;
                     node.disk.crash_after(node.disk.op_count() + self.rng.below(60));
                 }
-                let running = self.nodes.iter().filter(|node| node.machine.is_some());
-                self.tell(place, Input::Connections(running.map(|node| (node.id, 0)).collect()))?;
             } else if node.machine.as_ref().is_some_and(|machine| machine.member().corruption().is_none()) {
                 self.clients.have_stopped = true;
                 if self.is_converged() {
@@ -174,47 +153,5 @@ impl Cluster {
             }
         }
         Err(self.explain(String::new().into(), "the member does not heal"))
-    }
-
-    pub(super) fn step_repair(&mut self, place: usize, input: Input) -> Result<(), Text> {
-        let (now, node) = (self.now, &mut self.nodes[place]);
-        let Some(mut repair) = node.repair.take() else { return Ok(()) };
-        match drive(&node.disk, Job::new(async move |cx| (repair.step(&cx, input, now).await, repair))) {
-            (Ok(RepairStep::Send(mut messages)), repair) => {
-                node.repair = Some(repair);
-                messages.retain(|message| {
-                    !self.rot.has_go_peers || message.r#type() != MessageType::MsgSnapStatus
-                });
-                messages.into_iter().for_each(|message| self.send(place, message));
-            }
-            (Ok(RepairStep::Repaired { from }), _) => {
-                // The repair is durable: this boot must succeed even after a power loss.
-                node.is_damaged = false;
-                self.crash(place);
-                self.nodes[place].starts_at = Some(now);
-                self.count(match from {
-                    None => "repairs from the WAL",
-                    Some(_) if self.rot.has_go_peers => "repairs through Raft alone",
-                    Some(_) => "repairs from a peer",
-                });
-            }
-            (Err(_), _) if node.has_faults => {
-                self.crash(place);
-                self.nodes[place].starts_at = Some(now);
-                self.count("crashes during repair");
-            }
-            (other, _) => return Err(format!("the repair fails: {other:?}").into()),
-        }
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn every_kind_of_rot_heals_from_every_source() {
-        let counts = (1..=10).flat_map(|seed| super::run(seed).unwrap_or_else(|what| panic!("{what}")));
-        let kinds: super::Counts = counts.collect();
-        assert_eq!(kinds.len(), 10, "six faults, three sources, and crashes: {kinds:?}");
     }
 }

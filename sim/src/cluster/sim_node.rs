@@ -2,9 +2,9 @@
 
 use crate::cluster::faults::Plan;
 use crate::cluster::watchers::Watcher;
-use crate::machine::{Driving, Machine};
+use crate::machine::{self, Driving, Machine};
 use crate::shape::{DATA_DIR, Shape};
-use node::{BootConfig, Joining, Timing, View};
+use node::{Action, BootConfig, Features, Joining, Runtime, Standing, Timing, View};
 use std::collections::BTreeSet;
 use std::path::Path;
 use types::{LeaseId, LogIndex, MemberId, Term};
@@ -30,8 +30,22 @@ pub struct SimNode {
     pub machine: Option<Machine>,
     /// Its backend was damaged, so a boot may find that.
     pub is_damaged: bool,
-    /// What runs in place of the member while its backend is repaired.
-    pub repair: Option<Box<node::Repair>>,
+    /// The runtime, while it has no member: it installs, repairs or is fenced.
+    pub recovering: Option<Box<Runtime>>,
+    /// When that wants to be polled.
+    pub recovers_at: Option<u64>,
+    pub features: Features,
+    /// Until the host of an API run takes it.
+    pub overload: std::cell::Cell<Option<service::overload::Overload>>,
+    pub standing: Standing,
+    /// Until the process is ready: the last entry that was committed anywhere when it started.
+    pub must_reach: Option<u64>,
+    /// Its directory is an old copy, so that it may be fenced.
+    pub is_rolled_back: bool,
+    /// Its directory has a fence.
+    pub is_fenced: bool,
+    /// As Go etcd, it neither sends nor takes history reports.
+    pub is_silent: bool,
     pub view: Option<Box<View>>,
     pub watcher: Option<Watcher>,
     pub seen: Progress,
@@ -77,7 +91,15 @@ impl SimNode {
             disk: MemDisk::new(),
             machine: None,
             is_damaged: false,
-            repair: None,
+            recovering: None,
+            recovers_at: None,
+            features: Features::default(),
+            overload: None.into(),
+            standing: Standing::Starting,
+            must_reach: None,
+            is_rolled_back: false,
+            is_fenced: false,
+            is_silent: false,
             view: None,
             watcher: None,
             seen: Progress::default(),
@@ -118,10 +140,20 @@ impl SimNode {
         Err(format!("{} shows voters and learners {shown:x?}, and counts {counted:x?}", self.name))
     }
 
+    /// Whether a client gets responses from it.
+    pub fn serves(&self) -> bool {
+        self.machine.is_some() && self.view.is_some() && self.standing == Standing::Serving
+    }
+
+    /// The wall clock at `now`, in milliseconds.
+    pub fn wall_ms(&self, shape: &Shape, now: u64) -> u64 {
+        shape.config(self.life).now_ms + now / 1_000_000
+    }
+
     /// When the next thing happens in it by itself.
     pub fn next_due(&self) -> Option<u64> {
-        let machine = self.machine.as_ref()?;
-        Some(machine.next_due()?.max(self.paused_until))
+        let due = self.machine.as_ref().map_or(self.recovers_at, Machine::next_due);
+        Some(due?.max(self.paused_until))
     }
 
     fn config(&self, shape: &Shape) -> BootConfig {
@@ -154,18 +186,24 @@ impl SimNode {
     /// In words, if it does not start.
     pub fn start(&mut self, now: u64, shape: &Shape, driving: Driving) -> Result<(), String> {
         self.life += 1;
-        let booted = Machine::boot(&self.disk, self.config(shape), driving);
-        if let Err(cause) = &booted
-            && self.is_damaged
-            && cause.is_backend_corrupt()
-        {
-            (self.repair, self.starts_at) =
-                (Some(super::rot::open_repair(&self.disk, self.config(shape), cause.clone())?), None);
+        let runtime = machine::open(&self.disk, self.config(shape), self.features.clone());
+        if self.is_fenced && runtime.as_ref().is_err_and(node::BootError::is_lost_wal) {
+            self.starts_at = None;
             return Ok(());
         }
-        let (mut machine, _) = booted.map_err(|error| format!("{} does not start: {error}", self.name))?;
-        machine.pass_to(now);
-        self.machine = Some(machine);
+        let mut runtime = runtime.map_err(|error| format!("{} does not start: {error}", self.name))?;
+        match runtime.obstacle() {
+            Some((cause, _)) if cause.is_backend_corrupt() && self.is_damaged || self.is_fenced => {
+                (self.recovering, self.recovers_at) = (Some(Box::new(runtime)), Some(now));
+            }
+            Some((cause, _)) => return Err(format!("{} does not start: {cause}", self.name)),
+            None => {
+                let Some(Action::Booted(writer, info)) = runtime.poll(now) else {
+                    panic!("a boot is the first action")
+                };
+                self.machine = Some(Machine::drive(&self.disk, runtime, (*writer, &info), driving, now));
+            }
+        }
         self.seen = Progress::default();
         self.starts_at = None;
         self.paused_until = 0;
@@ -175,6 +213,7 @@ impl SimNode {
     /// With the flags that all members of the cluster have.
     pub fn with_plan(mut self, plan: &Plan) -> Self {
         self.catch_up_entries = plan.snapshots.1;
+        self.features = plan.features.of_node();
         self.policy.checks_reconfiguration = plan.checks_reconfiguration;
         self
     }
@@ -197,7 +236,7 @@ impl SimNode {
     /// Ends the process without a word; `disk` is what it leaves.
     pub fn end(&mut self, disk: MemDisk, starts_at: Option<u64>) {
         self.machine = None;
-        self.repair = None;
+        (self.recovering, self.recovers_at, self.standing) = (None, None, Standing::Starting);
         self.view = None;
         self.watcher = None;
         self.has_faults = false;

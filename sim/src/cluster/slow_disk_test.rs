@@ -1,5 +1,6 @@
 //! Latency and leadership under slow disks, in virtual time.
 
+use super::features::Drawn;
 use super::{Cluster, Plan, SECOND_NS};
 use crate::machine::{Delay, Pace};
 use stdx::prng::Prng;
@@ -9,10 +10,15 @@ const MS: u64 = 1_000_000;
 
 /// Three healthy members with three clients, and the leader's place.
 fn calm() -> (Cluster, usize) {
+    calm_with(Drawn::default())
+}
+
+fn calm_with(features: Drawn) -> (Cluster, usize) {
     let mut rng = Prng::new(1);
     let plan = Plan {
         members: 3,
         clients: 3,
+        features,
         has_false_alarms: false,
         snapshots: (1_000_000, 0),
         ..Plan::draw(&mut rng)
@@ -81,8 +87,7 @@ fn with_all_disks_slow_the_leader_stays_and_reads_do_not_wait() {
 
 #[test]
 fn with_transfers_off_only_a_hung_disk_ends_the_leadership() {
-    let (mut cluster, leader) = calm();
-    cluster.nodes[leader].machine.as_mut().unwrap().member_mut().disable_slow_disk_transfer();
+    let (mut cluster, leader) = calm_with(Drawn::default().without_slow_disk_transfer());
     slow(&mut cluster, leader, 300 * MS);
     run(&mut cluster, 8);
     assert_eq!(cluster.leader(), Some(leader));

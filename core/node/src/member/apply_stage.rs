@@ -1,6 +1,7 @@
 //! The apply stage: committed entries into the state machine, and when to cut, commit, compact and snapshot.
 
 use crate::member::event::{Event, Events};
+use crate::member::history::digest::{Digest, Lineage, Point};
 use crate::member::io::{Failure, Reply, Settings};
 use crate::member::wal_budget::WalBudget;
 use apply::{Answer, Applier, Effect, Refusal, TokensOf};
@@ -73,6 +74,8 @@ pub struct ApplyStage {
     /// Forces a snapshot, even at the index of the last one.
     pub(crate) is_snapshot_requested: bool,
     pub(crate) wal_budget: WalBudget,
+    /// Of the applied entries. Boot replaces it by one that peers can compare.
+    pub(crate) digest: Digest,
     wants_no_space_alarm: bool,
     changes: Vec<ConfChange>,
     lessor: Arc<Lessor>,
@@ -97,7 +100,9 @@ impl ApplyStage {
             lessor.grant(LeaseId(lease.id), ttl, lease.remaining_ttl, 0);
         }
         let tokens = Arc::new(Tokens::new(settings.policy.token_life_ns));
+        let ((LogIndex(index), Term(term)), revision) = (applier.applied(), applier.revision());
         Self {
+            digest: Digest::new(Lineage::default(), Point { index, term, digest: 0, revision }),
             applier,
             settings,
             waiting: VecDeque::new(),
@@ -215,6 +220,7 @@ impl ApplyStage {
             self.events.push(Event::Auth(*event));
         }
         self.wal_budget.applied(&entry);
+        self.digest.push(&entry, self.applier.revision());
         let cost = (effort, entry.data.as_ref().map_or(0, |data| data.len()));
         if self.costliest.as_ref().is_none_or(|(most, _)| cost > *most) {
             self.costliest = Some((cost, entry));

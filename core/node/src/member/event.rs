@@ -1,6 +1,7 @@
 //! What a member reports for the server log and metrics. No decision depends on an event, and a successful put or get
 //! records none.
 
+use crate::member::history::HistoryEvent;
 use crate::member::io::Failure;
 use apply::{AuthEvent, Refusal};
 use membership::Change;
@@ -26,6 +27,8 @@ pub enum Event {
     ChecksumsRebuilt { path: PathBuf, reason: bolt::Rebuild },
     /// Boot could not write the checksum file; each commit retries.
     ChecksumsNotSaved(vfs::Error),
+    /// The comparison with the peers' histories has found something.
+    History(HistoryEvent),
     /// A change of the auth store.
     Auth(AuthEvent),
     /// Apply rejected a committed request, given as by [`apply::summarize`].

@@ -22,6 +22,8 @@ struct Round {
     names: Vec<Bytes>,
     reads: Vec<RequestId>,
     begun_at: u64,
+    /// The commit index then.
+    floor: LogIndex,
     asked_at: u64,
 }
 
@@ -82,7 +84,7 @@ impl Reads {
             if let Some(round) = &self.round {
                 round.record_retry(replica, now);
             }
-            let context = self.ask(now, replica.ids.next_id());
+            let context = self.ask(now, replica.ids.next_id(), replica.raft.status().commit);
             replica.raft.read_index(context);
         }
     }
@@ -121,18 +123,30 @@ impl Reads {
     }
 
     /// Begins a round with all reads that wait, or names the one under way anew. Returns what to ask consensus for.
-    fn ask(&mut self, now: u64, name: RequestId) -> Bytes {
+    fn ask(&mut self, now: u64, name: RequestId, floor: LogIndex) -> Bytes {
         let name = Bytes::copy_from_slice(&name.0.to_be_bytes());
         let waiting = &mut self.waiting;
         let round = self.round.get_or_insert_with(|| Round {
             names: Vec::new(),
             reads: std::mem::take(waiting),
             begun_at: now,
+            floor,
             asked_at: now,
         });
         round.names.push(name.clone());
         round.asked_at = now;
         name
+    }
+
+    /// If `state` is a response to the round in flight: the commit index when that began.
+    pub fn floor_of(&self, state: &ReadState) -> Option<LogIndex> {
+        self.round.as_ref().filter(|round| round.names.contains(&state.context)).map(|round| round.floor)
+    }
+
+    /// Takes every read that has not been let go.
+    pub fn take_all(&mut self) -> Vec<RequestId> {
+        let rounds = self.round.take().into_iter().chain(self.confirmed.drain(..).map(|(_, round)| round));
+        rounds.flat_map(|round| round.reads).chain(self.waiting.drain(..)).collect()
     }
 
     /// Takes an answer of consensus; returns when its round was begun, if that was still under way.
@@ -176,7 +190,7 @@ mod tests {
         reads.push(RequestId(1));
         reads.push(RequestId(2));
         assert!(reads.wants_to_ask(0));
-        let first = reads.ask(0, RequestId(10));
+        let first = reads.ask(0, RequestId(10), LogIndex(0));
         reads.push(RequestId(3));
         assert!(!reads.wants_to_ask(RETRY_NS - 1));
         assert_eq!(reads.answered(&state(7, &first)), Some(0));
@@ -189,7 +203,7 @@ mod tests {
     fn reads_without_a_leader_are_not_kept_for_ever() {
         let mut reads = Reads::default();
         reads.push(RequestId(1));
-        reads.ask(5, RequestId(10));
+        reads.ask(5, RequestId(10), LogIndex(0));
         reads.push(RequestId(2));
         assert_eq!(reads.give_up(PATIENCE_NS + 8, 1), []);
         assert_eq!(reads.give_up(PATIENCE_NS + 9, 1), [RequestId(1), RequestId(2)]);
@@ -200,7 +214,7 @@ mod tests {
     fn reads_behind_a_stuck_apply_are_not_kept_for_ever() {
         let mut reads = Reads::default();
         reads.push(RequestId(1));
-        let name = reads.ask(0, RequestId(10));
+        let name = reads.ask(0, RequestId(10), LogIndex(0));
         reads.answered(&state(7, &name));
         assert_eq!(reads.give_up(PATIENCE_NS, 1), []);
         assert_eq!(reads.give_up(PATIENCE_NS + 4, 1), [RequestId(1)]);
@@ -210,9 +224,9 @@ mod tests {
     fn a_round_is_asked_for_again_and_any_answer_counts() {
         let mut reads = Reads::default();
         reads.push(RequestId(1));
-        let first = reads.ask(0, RequestId(10));
+        let first = reads.ask(0, RequestId(10), LogIndex(0));
         assert!(reads.wants_to_ask(RETRY_NS));
-        let second = reads.ask(RETRY_NS, RequestId(11));
+        let second = reads.ask(RETRY_NS, RequestId(11), LogIndex(0));
         assert_ne!(first, second);
         assert_eq!(reads.answered(&state(4, &Bytes::from_static(b"other"))), None);
         assert_eq!(reads.take_ready(LogIndex(9)), []);

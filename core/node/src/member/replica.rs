@@ -8,6 +8,7 @@ use bytes::Bytes;
 use membership::Cluster;
 use prost::Message;
 use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
+use proto::raftpb::MessageType;
 use raft::{Raft, Role, Status};
 use types::{LogIndex, MemberId, RequestId, RequestIds};
 
@@ -28,6 +29,34 @@ pub(crate) enum Phase {
     Ended,
 }
 
+/// Why a member halts and must not vote under its ID again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Bar {
+    /// The WAL lacks entries which the member had acknowledged, as a leader's heartbeat may have shown.
+    LostEntries(Option<LostEntry>),
+    /// Its history differs from the quorum's; the finding in words.
+    Diverged(String),
+}
+
+impl Bar {
+    pub const DIVERGED_REMEDY: &str = "the data directory is kept; replace the member (etcdctl member replace, or \
+        --auto-rejoin), or continue from this member's data with --force-new-cluster and replace the others";
+
+    /// What a broken Raft log means, if `message` has shown it.
+    pub fn lost_entries(message: &proto::raftpb::Message) -> Self {
+        let entry = LostEntry { leader: MemberId(message.from), term: message.term, index: message.commit };
+        Self::LostEntries((message.r#type() == MessageType::MsgHeartbeat).then_some(entry))
+    }
+}
+
+/// `leader` had committed entry `index` by `term`, and knew that this member had it too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LostEntry {
+    pub leader: MemberId,
+    pub term: u64,
+    pub index: u64,
+}
+
 /// Invariant: consistent index ≤ applied index ≤ commit index ≤ last index.
 pub(crate) struct Replica {
     pub settings: Settings,
@@ -38,8 +67,7 @@ pub(crate) struct Replica {
     pub events: Events,
     /// The connected peers, and since when.
     pub connections: Vec<(MemberId, u64)>,
-    /// A leader has shown that the WAL lacks entries which this member had acknowledged.
-    pub has_lost_wal: bool,
+    pub bar: Option<Bar>,
     phase: Phase,
 }
 
@@ -54,7 +82,7 @@ impl Replica {
             outbox,
             events: Events::default(),
             connections,
-            has_lost_wal: false,
+            bar: None,
             phase: Phase::Starting,
         }
     }
@@ -96,10 +124,13 @@ impl Replica {
 
     /// Hands a peer's message to Raft. An invalid message is dropped, unless it shows that the Raft log is corrupt.
     pub fn step(&mut self, message: proto::raftpb::Message) {
+        let bar = Bar::lost_entries(&message);
         if let Err(error) = self.raft.step(message)
             && error.is_fatal()
         {
-            self.has_lost_wal |= matches!(error, raft::Error::BrokenLog(_));
+            if matches!(error, raft::Error::BrokenLog(_)) {
+                self.bar.get_or_insert(bar);
+            }
             self.outbox.halt(error.to_string());
         }
     }

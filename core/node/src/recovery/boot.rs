@@ -14,6 +14,7 @@ use crate::member::{Member, UNAPPLIED_BYTES_MAX};
 use crate::recovery::checksums;
 use crate::recovery::force_new_cluster::{force_new_cluster, is_go_backup};
 use crate::recovery::foreign_wal;
+use crate::recovery::history;
 use crate::recovery::inspect::{Demands, check};
 use crate::recovery::lost_wal::{self, REMEDY};
 use crate::recovery::membership_repair;
@@ -404,6 +405,11 @@ async fn restart(
 
     // From here on the backend counts as durable at its index: a snapshot may be recorded there (contract C2).
     db.settle(cx).await?;
+    let is_foreign =
+        matches!(db.checksum_rebuild(), Some(bolt::Rebuild::ForeignCommit | bolt::Rebuild::Accepted));
+    if is_foreign || config.forces_new_cluster || gap.is_some() {
+        history::forget(&*disk, paths)?;
+    }
     let rebuilt = checksums::rebuild(cx, &mut db, paths).await?;
     // A new member's first checksums are not worth a log line.
     let rebuilt = rebuilt.filter(|event| consistent.0 > 0 || matches!(event, Event::ChecksumsNotSaved(_)));
@@ -687,6 +693,7 @@ fn assemble(
         // Interrupted: its index part is redone as well, which changes nothing that is done already.
         stage.start_compaction(compacted, None);
     }
+    let history = history::restore(&disk, paths, &log, &mut stage, config.now_ms)?;
     let log_stage = LogStage::new(disk.clone(), paths.snap.clone(), config.retention, wal, &log.snapshot);
     let info = BootInfo {
         member: own,
@@ -701,7 +708,7 @@ fn assemble(
     };
     let ids = RequestIds::new(own, config.now_ms);
     Ok(Booted {
-        member: Member::new(settings, ids, raft, log_stage, stage, orphaned_alarms),
+        member: Member::new(settings, ids, raft, log_stage, stage, orphaned_alarms, history),
         writer: Writer::new(disk, db),
         info,
     })

@@ -1,9 +1,10 @@
 //! The data directory of a member whose WAL is lost, corrupt or rolled back. Such a member may have forgotten votes and
 //! acknowledged entries, so it must not vote under its ID again.
 //!
-//! A rolled-back directory is consistent in itself, and only the leader that knew it can tell. The file `member/fenced` keeps
-//! that finding. Go etcd ignores the file.
+//! A directory that is rolled back, or holds another history, is consistent in itself: only its peers can tell. The file
+//! `member/fenced` keeps their finding. Go etcd ignores the file.
 
+use crate::member::replica::{Bar, LostEntry};
 use crate::recovery::boot::BootError;
 use crate::recovery::paths::{Paths, make_dirs};
 use membership::Member;
@@ -44,15 +45,41 @@ impl Fence {
     /// # Errors
     /// Those of the disk.
     pub fn read(disk: &dyn Disk, data_dir: &Path) -> vfs::Result<Option<Self>> {
-        let path = Paths::new(data_dir, None).member.join(FENCE);
-        if !disk.exists(&path)? {
-            return Ok(None);
-        }
-        let mut bytes = vec![0; FENCE_BYTES_MAX];
-        let length = disk.open(&path, OpenMode::Read)?.read_at(0, &mut bytes)?;
-        let mut lines = bytes[..length].split(|byte| *byte == b'\n');
+        let Some(bytes) = content(disk, &Paths::new(data_dir, None))? else { return Ok(None) };
+        let mut lines = bytes.split(|byte| *byte == b'\n');
         let own = lines.next().and_then(|line| membership::parse_member_id(line).ok());
         Ok(Some(Self { own, members: lines.filter_map(|line| Member::from_json(line).ok()).collect() }))
+    }
+}
+
+fn content(disk: &dyn Disk, paths: &Paths) -> vfs::Result<Option<Vec<u8>>> {
+    let path = paths.member.join(FENCE);
+    if !disk.exists(&path)? {
+        return Ok(None);
+    }
+    let mut bytes = vec![0; FENCE_BYTES_MAX];
+    let length = disk.open(&path, OpenMode::Read)?.read_at(0, &mut bytes)?;
+    bytes.truncate(length);
+    Ok(Some(bytes))
+}
+
+/// The reason that a fence gives in its second line; oxetcd 0.2.0 wrote none.
+pub(crate) fn reason(disk: &dyn Disk, paths: &Paths) -> Option<Bar> {
+    let bytes = content(disk, paths).ok()??;
+    let line = str::from_utf8(bytes.split(|byte| *byte == b'\n').nth(1)?).ok()?;
+    if let Some(finding) = line.strip_prefix("diverged: ") {
+        return Some(Bar::Diverged(finding.replace(char::is_control, "?")));
+    }
+    let mut fields = line.strip_prefix("lost: ")?.split(' ');
+    let leader = membership::parse_member_id(fields.next()?.as_bytes()).ok()?;
+    let (term, index) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    Some(Bar::LostEntries(Some(LostEntry { leader, term, index })))
+}
+
+fn reason_line(bar: &Bar) -> Option<String> {
+    match bar {
+        Bar::LostEntries(entry) => entry.map(|it| format!("lost: {} {} {}", it.leader, it.term, it.index)),
+        Bar::Diverged(finding) => Some(format!("diverged: {finding}")),
     }
 }
 
@@ -72,8 +99,13 @@ impl BootError {
 pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
     let path = paths.member.join(FENCE);
     if disk.exists(&path)? {
-        let path = path.display();
-        return Err(paths.refused(format!("{path} records that its WAL was lost or rolled back; {REMEDY}")));
+        let finding = match reason(disk, paths) {
+            Some(Bar::Diverged(finding)) => {
+                format!("{finding}; to keep this history instead use --force-new-cluster")
+            }
+            _ => "its WAL was lost or rolled back".to_owned(),
+        };
+        return Err(paths.refused(format!("{} records that {finding}; {REMEDY}", path.display())));
     }
     Ok(())
 }
@@ -83,15 +115,35 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
 /// # Errors
 /// Those of the disk.
 pub async fn fence(cx: &Cx, disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> vfs::Result<()> {
+    fence_for(cx, disk, data_dir, fence, &Bar::LostEntries(None)).await
+}
+
+/// [`fence`] with its reason.
+pub(crate) async fn fence_for(
+    cx: &Cx,
+    disk: &dyn Disk,
+    data_dir: &Path,
+    fence: &Fence,
+    bar: &Bar,
+) -> vfs::Result<()> {
     let dir = Paths::new(data_dir, None).member;
     if !disk.exists(&dir.join(FENCE))? {
         let own = fence.own.map(|own| own.to_string()).unwrap_or_default();
-        let lines: Vec<String> = [own].into_iter().chain(fence.members.iter().map(Member::to_json)).collect();
+        let lines: Vec<String> = [own]
+            .into_iter()
+            .chain(reason_line(bar))
+            .chain(fence.members.iter().map(Member::to_json))
+            .collect();
         let file = disk.open(&dir.join(FENCE), OpenMode::Create { mode: 0o600 })?;
         file.write_at(0, lines.join("\n").as_bytes())?;
         cx.sync_data(&file).await?;
     }
     cx.sync_dir(&dir).await
+}
+
+/// Whether the directory has a fence that [`crate::Runtime`] lifts if the peers were rolled back too.
+pub fn may_be_lifted(disk: &dyn Disk, config: &crate::BootConfig) -> bool {
+    super::fence_review::FenceReview::begin(disk, config).is_some()
 }
 
 /// Removes the fence, if any, of a member that founds a new cluster, where its old votes mean nothing.

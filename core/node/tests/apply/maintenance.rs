@@ -21,6 +21,7 @@ fn maintained(auto_compaction: Option<HistoryKept>) -> Machine {
     let policy = Policy { auto_compaction, ..Policy::default() };
     let config = BootConfig { quota_bytes: QUOTA as i64, policy, ..config() };
     let mut machine = Machine::boot(MemDisk::new(), config).unwrap();
+    #[allow(deprecated, reason = "the test drives a bare member")]
     machine.member.enable_auto_maintenance();
     machine
 }

@@ -59,6 +59,11 @@ impl<R: Responses> Sessions<R> {
         self.end_all(&repairing());
     }
 
+    /// The same for a member that no quorum agrees with.
+    pub fn end_for_suspension(&self) {
+        self.end_all(&crate::interceptor::suspended());
+    }
+
     /// One step of [`watch::Hub::lagging`], over the streams to clients.
     pub fn lagging(
         &self,

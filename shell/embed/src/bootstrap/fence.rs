@@ -1,29 +1,12 @@
-//! Writes and lifts the fence of a data directory; see [`node::lost_wal`].
+//! Lifts the fence of a directory that was restored or bootstrapped before its peers; see [`node::lost_wal`].
 
 use crate::bootstrap::joining;
-use crate::drive::lifecycle::NodeFactory;
-use crate::{Ended, Options, StartError};
+use crate::{Options, StartError};
 use membership::replace::awaits_first_start;
 use node::BootError;
 use node::lost_wal::{self, Fence};
 use os::RealDisk;
 use vfs::Job;
-
-/// Fences the directory of a member that has ended, if its WAL proved to be lost.
-pub(crate) fn write_if_lost(node: &node::Member, ended: &Ended, factory: &NodeFactory) {
-    let fence = Fence::of(node);
-    // Wiped while no peer responded, it has bootstrapped under an ID that an earlier rejoin removed.
-    let is_stale_founder =
-        *ended == Ended::Removed && factory.extensions.rejoin.is_some() && fence.unpublished().is_some();
-    if !node.has_lost_wal() && !is_stale_founder {
-        return;
-    }
-    let (disk, dir) = (factory.disk.clone(), factory.config.data_dir.clone());
-    let job = Job::new(move |cx| async move { lost_wal::fence(&cx, &*disk, &dir, &fence).await });
-    if let Err(error) = vfs::drive(&*factory.disk, job) {
-        tracing::error!(%error, "failed to fence the data directory; do not start the member on it again");
-    }
-}
 
 /// Returns the fence, unless it can be lifted. When a cluster is restored or bootstrapped again one member at a time, the IDs
 /// repeat, and the old leader fences the first new directories. They are valid once the peers are new too.

@@ -47,7 +47,7 @@ pub(crate) fn start(
         return assemble(options);
     }
     fence::review(&options)?;
-    let Some(rejoin) = options.extensions.rejoin.clone() else { return assemble(options) };
+    let Some(rejoin) = options.extensions.settings.rejoin.clone() else { return assemble(options) };
     // A wrong path must show now, not on the day of a disk failure.
     rejoin.client_config().map_err(StartError::Flags)?;
     if rejoin.listed_urls(false).is_empty() {
@@ -57,13 +57,16 @@ pub(crate) fn start(
     if joining::is_new(&options.boot) {
         options.extensions.introduction = rejoin.replace(&options, true)?;
     }
-    match assemble(options.clone()) {
-        Err(StartError::Boot(error)) if error.is_lost_wal() => {
-            tracing::warn!(%error, "the WAL is unusable; rejoining under a new ID");
-            options.extensions.introduction = rejoin.replace(&options, false)?;
-            assemble(options)
+    let mut is_replaced = false;
+    loop {
+        match assemble(options.clone()) {
+            Err(StartError::Boot(error)) if error.is_lost_wal() && !is_replaced => {
+                tracing::warn!(%error, "the WAL is unusable; rejoining under a new ID");
+                options.extensions.introduction = rejoin.replace(&options, false)?;
+                is_replaced = options.extensions.introduction.is_some();
+            }
+            result => return result,
         }
-        result => result,
     }
 }
 
@@ -82,7 +85,8 @@ impl Rejoin {
             .collect()
     }
 
-    /// Waits until the member has the identity of a new learner and an empty directory. `None` if it turns out to need none.
+    /// Waits until the member has the identity of a new learner and an empty directory. `None` if it may
+    /// need none.
     fn replace(&self, options: &Options, is_empty: bool) -> Result<Option<Introduction>, StartError> {
         let mut may_bootstrap = !options.joins_existing;
         let mut fenced = fence::review(options)?;
@@ -122,7 +126,11 @@ impl Rejoin {
                 }
             }
             std::thread::sleep(RETRY_INTERVAL);
-            if std::mem::replace(&mut fenced, fence::review(options)?).is_some() && fenced.is_none() {
+            // Without a quorum the peers may have been rolled back too, which the runtime finds out.
+            let is_under_review = lost_wal::may_be_lifted(&disk, boot);
+            if std::mem::replace(&mut fenced, fence::review(options)?).is_some() && fenced.is_none()
+                || is_under_review
+            {
                 return Ok(None);
             }
         }

@@ -5,7 +5,8 @@ use crate::{JoinError, Options, dry_run};
 
 /// Replaces the initial cluster of a new member that has a discovery URL.
 pub(crate) fn complete(options: &mut Options) -> Result<(), JoinError> {
-    let Some(discovery) = options.extensions.url_discovery.take().filter(|_| joining::is_new(&options.boot))
+    let Some(discovery) =
+        options.extensions.settings.url_discovery.take().filter(|_| joining::is_new(&options.boot))
     else {
         return Ok(());
     };

@@ -54,8 +54,8 @@ impl ClientLimits {
         backend::Limits { bytes_hard, bytes_soft: default.bytes_soft.min(bytes_hard / 2), ..default }
     }
 
-    pub fn limit_raft_cache(&self, member: &mut node::Member) {
-        self.budget_bytes.into_iter().for_each(|bytes| member.limit_raft_cache(bytes / 16));
+    pub fn raft_cache_bytes_max(&self) -> Option<u64> {
+        self.budget_bytes.map(|bytes| bytes / 16)
     }
 }
 

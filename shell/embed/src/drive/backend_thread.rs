@@ -90,7 +90,7 @@ pub(crate) fn spawn(
                 WriterStep::Pause => queue.wait(Some(pause), &mut writer, &mut times),
                 WriterStep::Idle => queue.wait(None, &mut writer, &mut times),
                 WriterStep::Failed(error) => {
-                    member.proposer.push(ToNode::BackendFailed(error.to_string()));
+                    member.proposer.complete(node::Completion::WriterFailed(error.to_string()));
                     false
                 }
             };

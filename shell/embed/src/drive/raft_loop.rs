@@ -1,7 +1,8 @@
 //! The task that drives the member. It shares a thread with the peer sockets, and leaves fsyncs to the WAL thread (contract C12).
 
-use crate::drive::lifecycle::{NodeFactory, RunningNode};
+use crate::drive::lifecycle::{WorkerSettings, Workers};
 use crate::drive::peers::{self, transport};
+use crate::drive::recovery::ended;
 use crate::drive::wal_thread::WalQueue;
 use crate::fail_points::{self, reach};
 use crate::report::apply_metrics::ApplyMetrics;
@@ -9,11 +10,15 @@ use crate::report::changes::Changes;
 use crate::report::event_log;
 use crate::report::heartbeats::Heartbeats;
 use crate::report::node_log;
+use crate::report::runtime_log;
 use crate::running::Ended;
 use apply::Answer;
 use grpc::{Mailbox, Ticket};
 use membership::Cluster;
-use node::{Event, Failure, HistoryKept, Input, Output, Reply, SnapshotInstall, View};
+use node::{
+    Action, BootConfig, BootError, Completion, Event, Failure, HashRequest, Input, Output, Reply, Runtime,
+    RuntimeEvent, SnapshotInstall, Standing, View,
+};
 use rafthttp::ToPeers;
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -31,20 +36,22 @@ use v3rpc::{Member, ToNet, ToNode};
 pub(crate) enum Notice {
     /// Clients may come.
     Ready,
+    /// The fence that the directory had at the start is lifted, or it stays.
+    Fence(Result<(), BootError>),
     /// It has ended.
     Ended(Ended),
 }
 
 /// What the thread works with, besides the member itself.
 pub(crate) struct Driver {
-    pub factory: NodeFactory,
+    pub config: BootConfig,
+    pub workers: WorkerSettings,
     pub member: Arc<Member>,
     /// For a repair, which does not run on the Raft thread.
     pub peers: Mailbox<ToPeers>,
     pub mailboxes: Vec<Mailbox<ToNet>>,
     pub notices: Sender<Notice>,
-    /// What compactions of the member's own keep.
-    pub history_kept: Option<HistoryKept>,
+    pub hashes: Mailbox<HashRequest>,
 }
 
 pub(crate) struct RaftLoop {
@@ -52,6 +59,7 @@ pub(crate) struct RaftLoop {
     /// Who waits for a request, by its identity.
     waiting: HashMap<RequestId, (usize, Ticket)>,
     taken: Vec<ToNode>,
+    completions: Vec<Completion>,
     changes: Changes,
     apply_metrics: ApplyMetrics,
     heartbeats: Heartbeats,
@@ -63,21 +71,14 @@ pub(crate) struct RaftLoop {
     /// A view that these threads have not been sent yet: it goes with the replies, so that they are woken once.
     unshown: Option<Arc<View>>,
     /// The last snapshot from the leader.
-    install: SnapshotInstall,
-    /// A member that ends for a snapshot ignores inputs, so its successor is told again.
-    pub is_stopping: bool,
-    /// The last [`Input::Connections`].
-    pub connections: Vec<(types::MemberId, u64)>,
-    /// The corruption of this boot has been reported.
-    is_quarantined: bool,
+    pub install: SnapshotInstall,
 }
 
-/// How one life of the member ends.
-pub(crate) enum End {
-    /// For good.
+/// Why the Raft thread gives the runtime back.
+pub(crate) enum Pause {
     Ended(Ended),
-    /// A snapshot takes its place.
-    Renewed,
+    /// It has blocking work to do before its next boot.
+    Recover,
 }
 
 impl RaftLoop {
@@ -85,6 +86,7 @@ impl RaftLoop {
         Self {
             waiting: HashMap::new(),
             taken: Vec::new(),
+            completions: Vec::new(),
             changes: Changes::new(driver.member.id, driver.member.cluster, cluster),
             apply_metrics: ApplyMetrics::default(),
             heartbeats: Heartbeats::default(),
@@ -93,147 +95,150 @@ impl RaftLoop {
             shows_views: vec![false; driver.mailboxes.len()],
             unshown: None,
             install: SnapshotInstall::default(),
-            is_stopping: false,
-            connections: Vec::new(),
-            is_quarantined: false,
             driver,
         }
     }
 
-    /// Drops what belongs to a boot that has ended.
-    pub fn forget_boot(&mut self) {
+    /// Drops what belongs to a boot whose threads have stopped.
+    pub fn forget_boot(&mut self, runtime: &mut Runtime) {
         // Whether they were done is not known here any more.
         self.refuse_all(&Failure::LeaderChanged);
         self.wake_at = None;
         self.apply_metrics.renew();
-        self.is_quarantined = false;
+        let proposer = &self.driver.member.proposer;
+        drop(proposer.take_if(|message| matches!(message, ToNode::Backend(_))));
+        proposer.take_completions(&mut self.completions);
+        self.completions.drain(..).for_each(|completion| runtime.complete(completion));
     }
 
-    /// Stops serving from a corrupt backend.
-    pub fn quarantine(&mut self, cause: &dyn std::fmt::Display) {
-        if !std::mem::replace(&mut self.is_quarantined, true) {
-            crate::drive::repair::log_corruption(cause);
-            self.unshown = None;
-            self.driver.member.quarantine();
-        }
-    }
-
-    /// Boots the member again on a received snapshot. It blocks, so it is not for the Raft thread.
-    pub fn install_snapshot(&mut self, running_node: RunningNode) -> Result<RunningNode, String> {
-        self.forget_boot();
-        node_log::snapshot_install(&self.install, "applying snapshot");
-        reach("raftAfterSaveSnap");
-        reach("raftBeforeApplySnap");
-        let snapshots_applied = &self.driver.member.stats.member.snapshots_in_progress;
-        snapshots_applied.set(1);
-        let began = Instant::now();
-        let renewed = self.driver.factory.renew(running_node.end(), &self.driver.member);
-        snapshots_applied.set(0);
-        let renewed = renewed?;
-        node_log::snapshot_install(&self.install, "applied snapshot");
-        if began.elapsed() >= self.driver.member.limits.request_timeout {
-            self.refuse_queued();
-        }
-        reach("raftAfterApplySnap");
-        reach("raftAfterWALRelease");
-        Ok(renewed)
+    pub fn set_standing(&mut self, standing: Standing) {
+        self.unshown.take_if(|_| matches!(standing, Standing::Repairing | Standing::Suspended));
+        self.driver.member.set_standing(standing);
     }
 
     /// Drives one boot of the member.
-    pub async fn run(&mut self, running_node: &mut RunningNode, wal: &WalQueue) -> Result<End, String> {
-        if self.is_stopping {
-            running_node.node.handle(Input::Stop);
-        }
+    pub async fn run(
+        &mut self,
+        runtime: &mut Runtime,
+        workers: &Workers,
+        wal: &WalQueue,
+    ) -> Result<Pause, String> {
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
-            self.take_messages(running_node)?;
+            self.take_messages(runtime)?;
             let mut began = Instant::now();
             let mut polled_at = began;
-            while let Some(output) = running_node.node.poll_output(os::clock::monotonic_ns()) {
-                self.log_events(&mut running_node.node, began);
-                match output {
-                    Output::PerformLog(target) => {
-                        self.show_view();
-                        let is_alone = running_node.node.raft().progress().len() == 1;
-                        if wal.submit(target, is_alone) {
-                            // What queued meanwhile goes into the next batch.
-                            run_other_tasks().await;
-                            self.take_messages(running_node)?;
-                            began = Instant::now();
-                        }
-                    }
-                    Output::Backend(task) => running_node.backend.push(task),
-                    Output::Publish(view) => {
-                        self.changes.look(&view.state);
-                        let (member, now) = (&self.driver.member, Instant::now());
-                        self.apply_metrics.look(&view, now - began, &mut running_node.node, member);
-                        if let Some(feed) = &member.backup {
-                            feed.record(&running_node.node, os::clock::monotonic_ns(), os::clock::wall_ns());
-                        }
-                        began = now;
-                        self.publish(view);
-                    }
-                    Output::Replies(replies) => self.deliver(replies),
-                    Output::ReadsReady(ids) => self.let_read(ids),
-                    Output::Send(messages) => {
-                        fail_points::sends(&messages);
-                        let interval = Duration::from_nanos(self.driver.factory.config.timing.tick_ns);
-                        let stats = &self.driver.member.stats.member;
-                        self.heartbeats.look(&messages, Instant::now(), interval, stats);
-                        transport().obey(ToPeers::Send(messages));
-                        // The sockets are written before apply or a WAL write can delay them.
-                        run_other_tasks().await;
-                        // As in etcd also when there is nothing to save: a leader that sleeps there has to fall silent.
-                        reach("raftBeforeSave");
-                    }
-                    Output::SendSnapshot(snapshot) => transport().obey(ToPeers::Snapshot(snapshot)),
-                    Output::Note(note) => event_log::write(note, self.driver.history_kept),
-                    // The one who started the member may have gone away.
-                    Output::Ready => drop(self.driver.notices.send(Notice::Ready)),
-                    Output::WakeAt(at) => self.wake_at = Some(at),
-                    Output::Continue => {
-                        let (applier, shown) = (running_node.node.applier(), self.driver.member.view());
-                        if applier.is_amid_entry()
-                            || shown.is_some_and(|view| view.state.applied < applier.applied().0)
-                        {
-                            self.apply_metrics.paused(began.elapsed());
-                        }
-                        // Others have their turn between two parts of long work, and consensus its tick behind their messages.
-                        self.show_view();
-                        tokio::task::yield_now().await;
-                        self.take_messages(running_node)?;
-                        running_node.node.handle(Input::Wake);
-                        began = Instant::now();
-                    }
-                    Output::Restart => return Ok(End::Renewed),
-                    Output::Halt(reason) => return Err(reason),
-                    Output::Stopped => return Ok(End::Ended(Ended::Stopped)),
-                    Output::Removed => return Ok(End::Ended(Ended::Removed)),
+            while let Some(action) = runtime.poll(os::clock::monotonic_ns()) {
+                self.log_events(runtime, began);
+                match action {
+                    Action::Output(Output::Backend(task)) => workers.backend().push(task),
+                    Action::Output(output) => self.perform(output, runtime, wal, &mut began).await?,
+                    Action::Standing(standing) => self.set_standing(standing),
+                    // That thread is gone only when the member ends.
+                    Action::CompareHashes(request) => drop(self.driver.hashes.push(request)),
+                    Action::Recover(_) => return Ok(Pause::Recover),
+                    Action::End(end) => return Ok(Pause::Ended(ended(end))),
+                    _ => unreachable!("a member boots on the WAL thread"),
                 }
                 if began > polled_at + BUSY_MAX {
                     tokio::task::yield_now().await;
-                    self.take_messages(running_node)?;
+                    self.take_messages(runtime)?;
                     began = Instant::now();
                     polled_at = began;
                 }
             }
             self.show_view();
-            self.log_events(&mut running_node.node, began);
-            self.sleep(timer.as_mut(), running_node.node.is_asking_for_reads()).await;
+            self.log_events(runtime, began);
+            self.sleep(timer.as_mut(), node_of(runtime).is_asking_for_reads()).await;
         }
     }
 
+    /// Performs an output of the pass that `began` then, and notes when the next one does.
+    async fn perform(
+        &mut self,
+        output: Output,
+        runtime: &mut Runtime,
+        wal: &WalQueue,
+        began: &mut Instant,
+    ) -> Result<(), String> {
+        match output {
+            Output::PerformLog(target) => {
+                self.show_view();
+                let is_alone = node_of(runtime).raft().progress().len() == 1;
+                if wal.submit(target, is_alone) {
+                    // What queued meanwhile goes into the next batch.
+                    run_other_tasks().await;
+                    self.take_messages(runtime)?;
+                    *began = Instant::now();
+                }
+            }
+            Output::Publish(view) => {
+                self.changes.look(&view.state);
+                let (member, now) = (&self.driver.member, Instant::now());
+                self.apply_metrics.look(&view, now - *began, node_of(runtime), member);
+                if let Some(feed) = &member.backup {
+                    feed.record(node_of(runtime), os::clock::monotonic_ns(), os::clock::wall_ns());
+                }
+                *began = now;
+                self.publish(view);
+            }
+            Output::Replies(replies) => self.deliver(replies),
+            Output::ReadsReady(ids) => self.let_read(ids),
+            Output::Send(messages) => {
+                fail_points::sends(&messages);
+                let interval = Duration::from_nanos(self.driver.config.timing.tick_ns);
+                let stats = &self.driver.member.stats.member;
+                self.heartbeats.look(&messages, Instant::now(), interval, stats);
+                transport().obey(ToPeers::Send(messages));
+                // The sockets are written before apply or a WAL write can delay them.
+                run_other_tasks().await;
+                // As in etcd also when there is nothing to save: a leader that sleeps there has to fall silent.
+                reach("raftBeforeSave");
+            }
+            Output::SendSnapshot(snapshot) => transport().obey(ToPeers::Snapshot(snapshot)),
+            Output::Note(note) => event_log::write(note, self.driver.config.policy.auto_compaction),
+            // The caller that started the member may have gone away.
+            Output::Ready => drop(self.driver.notices.send(Notice::Ready)),
+            Output::WakeAt(at) => self.wake_at = Some(at),
+            Output::Continue => {
+                let (applier, shown) = (node_of(runtime).applier(), self.driver.member.view());
+                if applier.is_amid_entry()
+                    || shown.is_some_and(|view| view.state.applied < applier.applied().0)
+                {
+                    self.apply_metrics.paused(began.elapsed());
+                }
+                // Other tasks run between two parts of long work, and Raft ticks after their messages.
+                self.show_view();
+                tokio::task::yield_now().await;
+                self.take_messages(runtime)?;
+                runtime.handle(Input::Wake);
+                *began = Instant::now();
+            }
+            Output::Backend(_) | Output::Restart | Output::Halt(_) | Output::Stopped | Output::Removed => {
+                unreachable!("these are actions of their own")
+            }
+        }
+        Ok(())
+    }
+
     /// Logs what happened in the pass that `began` then.
-    fn log_events(&mut self, node: &mut node::Member, began: Instant) {
-        while let Some(event) = node.poll_event() {
-            if let Event::BackendCorrupt(cause) = &event {
-                self.quarantine(cause);
-                continue;
+    pub fn log_events(&mut self, runtime: &mut Runtime, began: Instant) {
+        while let Some(event) = runtime.poll_event() {
+            let Driver { member, config, notices, .. } = &self.driver;
+            match event {
+                RuntimeEvent::Member(event) => {
+                    if let Event::SnapshotReceived(install) = event {
+                        self.install = install;
+                    }
+                    node_log::write(event, began.elapsed(), member, config);
+                }
+                event => {
+                    if matches!(event, RuntimeEvent::FenceLifted) {
+                        drop(notices.send(Notice::Fence(Ok(()))));
+                    }
+                    runtime_log::write(&event, member);
+                }
             }
-            if let Event::SnapshotReceived(install) = event {
-                self.install = install;
-            }
-            node_log::write(event, began.elapsed(), &self.driver.member, &self.driver.factory.config);
         }
     }
 
@@ -284,17 +289,23 @@ impl RaftLoop {
     }
 
     /// Hands over what waits in the queue.
-    fn take_messages(&mut self, running_node: &mut RunningNode) -> Result<(), String> {
-        peers::tell_releases(&mut running_node.node);
-        let failure = self.take_inputs(Duration::ZERO, |input| running_node.node.handle(input));
-        // A writer that has met corruption fails too, but that is repaired.
-        failure.filter(|_| running_node.node.corruption().is_none()).map_or(Ok(()), Err)
+    fn take_messages(&mut self, runtime: &mut Runtime) -> Result<(), String> {
+        peers::tell_releases(node_of(runtime));
+        self.take_inputs(Duration::ZERO, runtime).map_or(Ok(()), Err)
     }
 
-    /// Passes on the queue, after waiting up to `timeout` if it is empty. Returns the failure of another thread.
-    pub fn take_inputs(&mut self, timeout: Duration, mut handle: impl FnMut(Input)) -> Option<String> {
-        let Self { driver, waiting, taken, shows_views, is_stopping, connections, .. } = self;
+    /// Passes on the queue, after waiting up to `timeout` if it is empty. Returns the panic of another thread.
+    pub fn take_inputs(&mut self, timeout: Duration, runtime: &mut Runtime) -> Option<String> {
+        let Self { driver, waiting, taken, completions, shows_views, .. } = self;
         driver.member.proposer.wait(Some(timeout), false, taken);
+        driver.member.proposer.take_completions(completions);
+        for completion in completions.drain(..) {
+            if matches!(completion, Completion::Wal(_)) {
+                reach("raftAfterSave");
+                reach("raftBeforeAdvance");
+            }
+            runtime.complete(completion);
+        }
         let mut failure = None;
         for message in taken.drain(..) {
             let input = match message {
@@ -330,11 +341,6 @@ impl RaftLoop {
                     waiting.insert(id, (thread, ticket));
                     Input::Defragment(id)
                 }
-                ToNode::FromPeers(input @ Input::LogPerformed(_), _) => {
-                    reach("raftAfterSave");
-                    reach("raftBeforeAdvance");
-                    input
-                }
                 ToNode::FromPeers(input, _taken) if fail_points::loses(&input) => continue,
                 ToNode::FromPeers(input, _taken) => input,
                 ToNode::TransferLeader(to) => Input::TransferLeader(to),
@@ -343,21 +349,15 @@ impl RaftLoop {
                     failure.get_or_insert(reason);
                     continue;
                 }
-                ToNode::Stop => {
-                    *is_stopping = true;
-                    Input::Stop
-                }
+                ToNode::Stop => Input::Stop,
             };
-            if let Input::Connections(peers) = &input {
-                connections.clone_from(peers);
-            }
-            handle(input);
+            runtime.handle(input);
         }
         failure
     }
 
     /// Completes waiting handlers: one batch and one wake-up for each net thread (contract C12).
-    fn deliver(&mut self, replies: Vec<Reply>) {
+    pub fn deliver(&mut self, replies: Vec<Reply>) {
         let view = self.unshown.take();
         let first = |shows: &bool| view.clone().filter(|_| *shows).map(ToNet::View).into_iter().collect();
         let mut batches: Vec<Vec<ToNet>> = self.shows_views.iter().map(first).collect();
@@ -378,7 +378,7 @@ impl RaftLoop {
     }
 
     /// Refuses the changes in the queue: whoever has asked for them may have given up, and gone on to others.
-    fn refuse_queued(&mut self) {
+    pub fn refuse_queued(&mut self) {
         let is_change = |message: &ToNode| matches!(message, ToNode::Propose { .. } | ToNode::Change { .. });
         for message in self.driver.member.proposer.take_if(is_change) {
             if let ToNode::Propose { thread, ticket, id, .. } | ToNode::Change { thread, ticket, id, .. } =
@@ -395,6 +395,10 @@ impl RaftLoop {
         let ids: Vec<RequestId> = self.waiting.keys().copied().collect();
         self.deliver(ids.into_iter().map(|id| Reply { id, result: Err(why.clone()) }).collect());
     }
+}
+
+fn node_of(runtime: &mut Runtime) -> &mut node::Member {
+    runtime.member_mut().expect("the Raft thread has the runtime only while it has a member")
 }
 
 /// How long a backlog may keep the sockets from being polled.

@@ -1,25 +1,18 @@
 //! The low-priority thread that drives the background scrub.
 
-use node::{Input, ScrubPace, ScrubProgress};
+use node::{Completion, ScrubPace, ScrubProgress};
 use os::clock::{monotonic_ns, wall_ms};
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use v3rpc::Member;
 use v3rpc::stats::ScrubStats;
-use v3rpc::{Member, ToNode};
 use vfs::Disk;
 
 /// Keeps a tiny `--scrub-interval` from spinning.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
-
-/// `None` if the scrub is off.
-pub(crate) fn pace(config: &config::Config) -> Option<ScrubPace> {
-    let interval_ns = v3rpc::stats::nanoseconds(config.settings.duration("scrub-interval").as_duration());
-    let bytes_per_second = config.settings.uint("scrub-bytes-per-second");
-    (interval_ns > 0).then_some(ScrubPace { interval_ns, bytes_per_second })
-}
 
 /// Stops the thread when dropped, before the next boot changes the files.
 pub(crate) struct ScrubThread(Option<(Sender<()>, JoinHandle<()>)>);
@@ -67,7 +60,7 @@ fn report(progress: Option<ScrubProgress>, stats: &ScrubStats, member: &Member) 
         stats.completed_at.set(wall_ms() / 1000);
     }
     if progress.has_found_corruption {
-        member.proposer.push(ToNode::FromPeers(Input::Wake, None));
+        member.proposer.complete(Completion::CorruptionFound);
     }
     if let Some(error) = progress.error {
         tracing::warn!(error, "failed to scrub; retrying at the next pass");

@@ -2,12 +2,12 @@
 //!
 //! It lends each boot of the member to the Raft thread, and performs its fsyncs until it gets it back.
 
-use crate::drive::lifecycle::{Opened, RunningNode};
-use crate::drive::raft_loop::{Driver, End, Notice, RaftLoop};
-use crate::drive::repair;
+use crate::drive::lifecycle::Workers;
+use crate::drive::raft_loop::{Driver, Notice, Pause, RaftLoop};
+use crate::drive::recovery;
 use crate::running::Ended;
 use grpc::{Mailbox, NetPool, Received, mailbox};
-use node::{Failure, Input};
+use node::{Completion, Failure, Runtime};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use std::task::Poll;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use unwind::Scope;
-use v3rpc::{Member, ToNode};
+use v3rpc::Member;
 use vfs::{Disk, Effect};
 
 /// Above this the two thread hops of an fsync do not matter.
 const FAST_FSYNC: Duration = Duration::from_millis(2);
 
 /// Starts the thread, and its task on the thread of `raft`.
-pub(crate) fn spawn(driver: Driver, opened: Opened, raft: &NetPool) -> std::io::Result<JoinHandle<()>> {
+pub(crate) fn spawn(driver: Driver, runtime: Runtime, raft: &NetPool) -> std::io::Result<JoinHandle<()>> {
     let (loans, mut received) = mailbox::<Loan>();
     raft.run_on(0, move || {
         unwind::spawn_local(async move {
@@ -35,44 +35,25 @@ pub(crate) fn spawn(driver: Driver, opened: Opened, raft: &NetPool) -> std::io::
     unwind::spawn_thread("wal", move || {
         let notices = driver.notices.clone();
         let ended =
-            Scope::current().catch(|| supervise(driver, opened, &loans)).unwrap_or_else(Ended::Failed);
+            Scope::current().catch(|| supervise(driver, runtime, &loans)).unwrap_or_else(Ended::Failed);
         // Nobody listens any more if the process is exiting.
         let _ = notices.send(Notice::Ended(ended));
     })
 }
 
-fn supervise(driver: Driver, opened: Opened, loans: &Mailbox<Loan>) -> Ended {
-    let mut raft_loop;
-    let mut next = match opened {
-        Opened::Sound(booted) => {
-            let cluster = booted.member.applier().cluster().clone();
-            let begun = driver.factory.begin(*booted, &driver.member);
-            raft_loop = RaftLoop::new(driver, &cluster);
-            begun.map_err(|error| Ended::Failed(format!("cannot start a thread: {error}")))
-        }
-        Opened::Corrupt(carry_over, repair) => {
-            driver.member.quarantine();
-            raft_loop = RaftLoop::new(driver, &membership::Cluster::default());
-            repair::run(&mut raft_loop, repair, *carry_over)
-        }
-    };
+fn supervise(driver: Driver, runtime: Runtime, loans: &Mailbox<Loan>) -> Ended {
+    let cluster = runtime.member().map(|member| member.applier().cluster().clone());
+    let (mut raft_loop, mut runtime) = (RaftLoop::new(driver, &cluster.unwrap_or_default()), runtime);
     let ended = loop {
-        let boot = match next {
-            Ok(node) => lend(Boot { raft_loop, node, end: None }, loans),
+        let boot = match recovery::until_booted(&mut raft_loop, runtime) {
+            Ok((runtime, workers)) => lend(Boot { raft_loop, workers, runtime, pause: None }, loans),
             Err(ended) => break ended,
         };
-        raft_loop = boot.raft_loop;
-        match boot.end {
-            Some(End::Renewed) => {
-                next = match boot.node.node.corruption().cloned() {
-                    Some(cause) => repair::replace(&mut raft_loop, boot.node, cause.into()),
-                    None => raft_loop.install_snapshot(boot.node).map_err(Ended::Failed),
-                }
-            }
-            Some(End::Ended(ended)) => {
-                crate::bootstrap::fence::write_if_lost(&boot.node.node, &ended, &raft_loop.driver.factory);
-                break ended;
-            }
+        drop(boot.workers);
+        (raft_loop, runtime) = (boot.raft_loop, boot.runtime);
+        match boot.pause {
+            Some(Pause::Recover) => raft_loop.forget_boot(&mut runtime),
+            Some(Pause::Ended(ended)) => break ended,
             None => {
                 let panic = Scope::current().failure();
                 break Ended::Failed(panic.unwrap_or_else(|| "the Raft thread has exited".into()));
@@ -85,8 +66,8 @@ fn supervise(driver: Driver, opened: Opened, loans: &Mailbox<Loan>) -> Ended {
 
 /// Has the Raft thread run `boot` to its end.
 fn lend(boot: Boot, loans: &Mailbox<Loan>) -> Boot {
-    let Driver { member, factory, .. } = &boot.raft_loop.driver;
-    let disk = Arc::new(WalDisk { disk: factory.disk.clone(), member: member.clone(), is_fast: true.into() });
+    let Driver { member, workers, .. } = &boot.raft_loop.driver;
+    let disk = Arc::new(WalDisk { disk: workers.disk.clone(), member: member.clone(), is_fast: true.into() });
     let (jobs, mut received) = mailbox();
     // If that thread is gone the loan is dropped, which returns it.
     drop(loans.push(Loan { boot: Some(Box::new(boot)), queue: WalQueue { jobs, disk: disk.clone() } }));
@@ -101,11 +82,13 @@ fn lend(boot: Boot, loans: &Mailbox<Loan>) -> Boot {
     }
 }
 
-/// A member from one boot to its `end`.
+/// A member from one boot to its `pause`.
 struct Boot {
     raft_loop: RaftLoop,
-    node: RunningNode,
-    end: Option<End>,
+    /// Dropped before the runtime.
+    workers: Workers,
+    runtime: Runtime,
+    pause: Option<Pause>,
 }
 
 enum Job {
@@ -121,13 +104,13 @@ struct Loan {
 
 impl Loan {
     async fn run(mut self) {
-        let Some(Boot { raft_loop, node, end }) = self.boot.as_deref_mut() else { return };
-        let (scope, mut run) = (Scope::current(), pin!(raft_loop.run(node, &self.queue)));
+        let Some(Boot { raft_loop, workers, runtime, pause }) = self.boot.as_deref_mut() else { return };
+        let (scope, mut run) = (Scope::current(), pin!(raft_loop.run(runtime, workers, &self.queue)));
         // Caught here, so that a panic is on record before the member is returned.
         let result = poll_fn(|cx| {
             scope.catch(|| run.as_mut().poll(cx)).unwrap_or_else(|panic| Poll::Ready(Err(panic)))
         });
-        *end = Some(result.await.unwrap_or_else(|reason| End::Ended(Ended::Failed(reason))));
+        *pause = Some(result.await.unwrap_or_else(|reason| Pause::Ended(Ended::Failed(reason))));
     }
 }
 
@@ -171,6 +154,6 @@ impl WalDisk {
         // It holds the file open, and with it a lock that the job may take again.
         drop(effect);
         self.is_fast.store(began.elapsed() < FAST_FSYNC, Ordering::Relaxed);
-        self.member.proposer.push(ToNode::FromPeers(Input::LogPerformed(result), None));
+        self.member.proposer.complete(Completion::Wal(result));
     }
 }

@@ -20,6 +20,7 @@ pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &Boot
     match event {
         Event::Raft(event) if event.is_warning() => warn!(target: "logger:raft", "{event}"),
         Event::Raft(event) => info!(target: "logger:raft", "{event}"),
+        Event::History(event) => super::runtime_log::history(&event, member),
         Event::Auth(event) => auth_log::write(event),
         Event::ApplyFailed { .. } if !FAILED_REQUESTS.admits() => {}
         Event::ApplyFailed { request, refusal } => {

@@ -99,6 +99,13 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
         "Whether the member serves nothing because of a corrupt backend.",
     )
     .value(u64::from(sources.member.is_repairing()));
+    page.counter("oxetcd_history_mismatches_total", "Times a peer was found to have another history.")
+        .value(repair.history_mismatches.get());
+    page.gauge(
+        "oxetcd_history_suspended",
+        "Whether the member serves nothing because no quorum agrees with its history.",
+    )
+    .value(u64::from(sources.member.standing() == node::Standing::Suspended));
 }
 
 fn requests(page: &mut Page, sources: &Sources<'_>) {

@@ -14,13 +14,23 @@ impl Cluster {
         self.world.as_ref()?.hosts.borrow().get(&place).cloned()
     }
 
+    /// Gives a process that is about to start its limits, which its member and its host share.
+    pub(in crate::cluster) fn limit_clients(&mut self, place: usize) {
+        let Some(world) = &self.world else { return };
+        let overload = service::overload::Overload::new(world.limits.clients(), &self.shape.flags.limits);
+        self.nodes[place].features.offload = Some(overload.offload());
+        self.nodes[place].overload.set(Some(overload));
+    }
+
     /// Hands an output of a member to its host.
     pub(in crate::cluster) fn show_host(&self, place: usize, seen: &Seen) -> Result<(), Text> {
         let node = &self.nodes[place];
         let (Some(world), Some(machine)) = (&self.world, &node.machine) else { return Ok(()) };
         world.executor.pass_to(self.now);
-        let buffer = &self.shape.flags.limits;
-        let new_host = || Rc::new(SimHost::new(world, node.id, self.cluster_id(), machine.member(), buffer));
+        let new_host = || {
+            let overload = node.overload.take().expect("the process began with one");
+            Rc::new(SimHost::new(world, node.id, self.cluster_id(), machine.member(), overload))
+        };
         let host = world.hosts.borrow_mut().entry(place).or_insert_with(new_host).clone();
         match seen {
             Seen::View(view) => {
@@ -70,9 +80,6 @@ impl Cluster {
                 && !host.queue.borrow().is_empty()
             {
                 machine.pass_to(self.now);
-                if host.attached_boot.replace(node.life) != node.life {
-                    host.overload.attach(machine.member_mut());
-                }
                 host.queue.take().into_iter().for_each(|input| machine.tell(input));
                 self.poll(place)?;
             }
@@ -83,7 +90,7 @@ impl Cluster {
             {
                 node.paused_until = self.now + APPLY_STEP_NS;
             }
-            if self.nodes[place].machine.is_none() && !host.is_installing.get() {
+            if self.nodes[place].machine.is_none() && self.nodes[place].recovering.is_none() {
                 host.kill();
                 host.world.ended_hosts.borrow_mut().extend(host.world.hosts.borrow_mut().remove(&place));
             }

@@ -32,8 +32,6 @@ pub struct SimHost {
     pub world: Rc<World>,
     settings: Settings,
     pub overload: service::overload::Overload,
-    /// The boot of the member that shares `overload`.
-    pub attached_boot: Cell<u64>,
     pub admitted: Admitted,
     pub watching: Watching,
     view: RefCell<Option<Arc<View>>>,
@@ -62,7 +60,7 @@ impl SimHost {
         id: MemberId,
         cluster: ClusterId,
         member: &node::Member,
-        buffer: &backend::Limits,
+        overload: service::overload::Overload,
     ) -> Self {
         let settings = Settings {
             id,
@@ -79,8 +77,7 @@ impl SimHost {
         Self {
             world: world.clone(),
             settings,
-            overload: service::overload::Overload::new(world.limits.clients(), buffer),
-            attached_boot: Cell::default(),
+            overload,
             admitted: Admitted::default(),
             watching: Watching::default(),
             view: RefCell::default(),

@@ -27,6 +27,7 @@ mod go_client;
 mod go_values;
 mod grpc_proxy;
 mod hanging_disk;
+mod history;
 mod hops;
 mod kill;
 mod large_answers;

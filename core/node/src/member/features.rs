@@ -1,0 +1,46 @@
+//! What an oxetcd member does beyond etcd, as one value that every boot is given.
+
+use crate::member::early_reads::EarlyReads;
+use crate::member::scrub::ScrubPace;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The settings of [`crate::Runtime`] that etcd has no flag for. Change the fields of the default.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Features {
+    /// Campaign at once when the leader's process has exited (`--fast-failover`).
+    pub fast_failover: bool,
+    /// Transfer the leadership away from a slow disk (`--slow-disk-transfer`).
+    pub slow_disk_transfer: bool,
+    /// Defragment, warn of the quota and disarm the own NOSPACE alarm (`--auto-maintenance`).
+    pub auto_maintenance: bool,
+    /// How long concurrent requests may wait to share a Raft round, up to one tick (`--batch-interval`).
+    pub batch_interval: Option<Duration>,
+    /// Bytes of applied entries that stay in memory (contract C16).
+    pub raft_cache_bytes_max: Option<u64>,
+    /// The background scrub (`--scrub-interval`), which the driver runs.
+    pub scrub: Option<ScrubPace>,
+    /// Lets the request path take work off apply: large responses of writes, and reads during a long entry.
+    pub offload: Option<(Arc<apply::DeferredResponses>, Arc<EarlyReads>)>,
+    /// The member replaces itself when it is fenced (`--auto-rejoin`).
+    pub auto_rejoin: bool,
+    /// The leader runs one of etcd's periodic corruption checks (`--corrupt-check-time`, gate `CompactHashCheck`).
+    pub has_corruption_checks: bool,
+}
+
+impl Default for Features {
+    fn default() -> Self {
+        Self {
+            fast_failover: true,
+            slow_disk_transfer: true,
+            auto_maintenance: false,
+            batch_interval: None,
+            raft_cache_bytes_max: None,
+            scrub: None,
+            offload: None,
+            auto_rejoin: false,
+            has_corruption_checks: false,
+        }
+    }
+}

@@ -1,0 +1,397 @@
+//! One history (contract C31): a member compares its history with its peers' before it serves and while it does.
+//!
+//! Three sources show a difference: [Raft messages](evidence) from any peer, the [reports](report) of oxetcd peers with
+//! their [digests](digest), and [HashKV](hashes) where digests are not comparable. [`quorum`] decides who is wrong.
+
+mod difference;
+pub(crate) mod digest;
+pub(crate) mod evidence;
+pub(crate) mod file;
+mod hashes;
+mod peer;
+mod quorum;
+pub(crate) mod report;
+mod screen;
+
+pub use difference::{Difference, HistoryEvent};
+pub use hashes::{HashRequest, HashResults};
+
+use crate::member::catch_up::CatchUp;
+use crate::member::event::Event;
+use crate::member::io::Output;
+use crate::member::replica::{Bar, Phase, Replica};
+use digest::Point;
+use file::HistoryFile;
+use hashes::Round;
+use peer::{Admission, Peer, Relation};
+use quorum::{Electorate, Verdict};
+use raft::ReadState;
+use report::{Agreement, Report};
+use std::collections::BTreeMap;
+use types::{LogIndex, MemberId};
+
+/// Election timeouts for which a relation outlasts the peer's connection.
+const LAPSE_ELECTIONS: u64 = 2;
+
+/// The comparisons of one boot.
+pub(crate) struct History {
+    /// Whether the driver performs [`HashRequest`]s.
+    pub can_hash: bool,
+    /// etcd's periodic corruption checks are on: they need a member with a wrong state to keep running.
+    pub leaves_state_to_alarm: bool,
+    /// Whether a peer's Raft messages wait for its report. They do on the first boot of a member that has entries.
+    pub screens_peers: bool,
+    file: HistoryFile,
+    is_saved: bool,
+    /// The peers that have sent reports, as far as the file knows.
+    reporters: Vec<u64>,
+    boot: u64,
+    peers: BTreeMap<MemberId, Peer>,
+    /// The time of the last pass, and of the next one that has to check timers.
+    now: u64,
+    check_at: u64,
+    /// The read index that the member has applied since its boot.
+    caught_up: Option<LogIndex>,
+    /// Whether it has compared with enough peers to serve.
+    is_verified: bool,
+    disputed_since: Option<u64>,
+    is_suspended: bool,
+    awaits_alarm: bool,
+    round: Option<Round>,
+    request: Option<HashRequest>,
+    results: Option<HashResults>,
+    /// The head of a while ago, which peers have probably applied too, and its successor.
+    settled: [Point; 2],
+    /// Shows whether a peer with a higher revision is merely faster.
+    recheck: Option<CatchUp>,
+}
+
+impl History {
+    /// `reporters` comes from the file; without them the file is written at once.
+    pub fn new(file: HistoryFile, reporters: Option<Vec<u64>>, boot: u64, head: Point) -> Self {
+        Self {
+            can_hash: false,
+            leaves_state_to_alarm: false,
+            screens_peers: false,
+            file,
+            is_saved: reporters.is_some(),
+            reporters: reporters.unwrap_or_default(),
+            boot,
+            peers: BTreeMap::new(),
+            now: 0,
+            check_at: 0,
+            caught_up: None,
+            is_verified: false,
+            disputed_since: None,
+            is_suspended: false,
+            awaits_alarm: false,
+            round: None,
+            request: None,
+            results: None,
+            settled: [head; 2],
+            recheck: None,
+        }
+    }
+
+    /// Whether clients may come, as far as history is concerned.
+    pub fn permits_ready(&self) -> bool {
+        self.is_verified && !self.is_suspended || self.awaits_alarm
+    }
+
+    /// Whether the member must not serve its state.
+    pub fn is_suspended(&self) -> bool {
+        self.is_suspended
+    }
+
+    pub fn take_request(&mut self) -> Option<HashRequest> {
+        self.request.take()
+    }
+
+    pub fn take_results(&mut self, results: HashResults) {
+        if self.round.as_ref().is_some_and(|round| round.is_ended_by(&results)) {
+            (self.results, self.check_at) = (Some(results), 0);
+        }
+    }
+
+    /// Writes the file. A boot needs a checkpoint at or after the WAL's newest snapshot.
+    pub fn save(&mut self, replica: &Replica) {
+        self.is_saved = true;
+        // A failure costs the next boot a comparison of hashes.
+        let _ = self.file.save(&replica.apply.digest, self.reporters.clone());
+    }
+
+    pub fn connections_changed(&mut self) {
+        self.check_at = 0;
+    }
+
+    /// Checks a read index against `floor`, the commit index when it was requested. A lower one comes from a leader whose
+    /// quorum lacks entries that are committed here. Returns whether reads may use it.
+    pub fn accepts_read_index(&mut self, replica: &mut Replica, state: &ReadState, floor: LogIndex) -> bool {
+        if state.index < floor {
+            let leader = replica.raft.status().leader.into_iter().collect::<Vec<_>>();
+            self.outvoted(replica, &leader, Difference::Log { index: state.index });
+        }
+        state.index >= floor
+    }
+
+    pub fn recheck(&mut self) -> Option<&mut CatchUp> {
+        self.recheck.as_mut()
+    }
+
+    /// Does what is due. `caught_up` is the read index that the member has applied since its boot, if any.
+    pub fn advance(&mut self, replica: &mut Replica, caught_up: Option<LogIndex>, now: u64) {
+        self.now = now;
+        if caught_up != std::mem::replace(&mut self.caught_up, caught_up) {
+            self.hurry();
+        }
+        // The ticks of Raft wake the member.
+        if now < self.check_at && self.recheck.is_none() || replica.is_stopping() {
+            return;
+        }
+        let timing = replica.settings.timing;
+        self.check_at = now + timing.tick_ns / 2;
+        self.follow_members(replica);
+        self.end_round(replica);
+        self.recheck_revisions(replica);
+        self.decide(replica);
+        self.begin_round(replica);
+        self.send_reports(replica);
+        if !self.is_saved {
+            self.save(replica);
+        }
+    }
+
+    /// Makes the next pass report to every peer.
+    fn hurry(&mut self) {
+        self.check_at = 0;
+        self.peers.values_mut().for_each(|peer| peer.report_at = 0);
+    }
+
+    fn follow_members(&mut self, replica: &mut Replica) {
+        let (cluster, now) = (replica.apply.applier().cluster(), self.now);
+        self.peers.retain(|id, _| cluster.member(*id).is_some());
+        self.reporters.retain(|id| !cluster.is_removed(MemberId(*id)));
+        for id in cluster.members().map(|member| member.id).filter(|id| *id != replica.settings.own) {
+            let peer = self.peers.entry(id).or_default();
+            let since = replica.connections.iter().find(|(other, _)| *other == id).map(|(_, since)| *since);
+            let previous = std::mem::replace(&mut peer.connected_since, since);
+            if previous != since {
+                peer.report_at = 0;
+                if previous.is_some() {
+                    peer.lapses_at = Some(now + LAPSE_ELECTIONS * replica.settings.timing.election_ns());
+                }
+            }
+            if peer.lapses_at.is_some_and(|at| at <= now) {
+                peer.forget();
+            }
+            peer.compare_pending(&replica.apply.digest);
+            if let Some(difference) = peer.difference()
+                && !std::mem::replace(&mut peer.is_logged, true)
+            {
+                replica.events.push(Event::History(HistoryEvent::PeerDiffers(id, difference)));
+            }
+        }
+    }
+
+    fn electorate(&self, replica: &Replica) -> Electorate<'_> {
+        let status = replica.raft.status();
+        let leader =
+            status.leader.filter(|id| self.peers.get(id).is_none_or(|peer| peer.difference().is_none()));
+        Electorate {
+            own: replica.settings.own,
+            voters: replica.cluster().voters().map(|member| member.id).collect(),
+            is_led: leader.is_some() && replica.raft.term_of(status.commit) == Some(status.term),
+            peers: &self.peers,
+        }
+    }
+
+    fn decide(&mut self, replica: &mut Replica) {
+        let (electorate, now) = (self.electorate(replica), self.now);
+        let verdict = electorate.verdict();
+        if let Some(LogIndex(index)) =
+            self.caught_up.filter(|_| !self.is_verified && verdict == Verdict::Clear)
+        {
+            let is_checked = |peer: &Peer| {
+                let is_exempt = peer.hashes.is_hopeless() && !peer.shares_lineage(&replica.apply.digest);
+                peer.agrees_at(index) || is_exempt && peer.difference().is_none()
+            };
+            // The leader has compared itself with a quorum, which this member may not reach.
+            let leader = replica.raft.status().leader.and_then(|id| self.peers.get(&id));
+            self.is_verified = electorate.has_quorum_with(is_checked) || leader.is_some_and(is_checked);
+        }
+        match verdict {
+            Verdict::Clear => {
+                self.disputed_since = None;
+                self.awaits_alarm = false;
+                if std::mem::take(&mut self.is_suspended) {
+                    replica.events.push(Event::History(HistoryEvent::Resumed));
+                }
+            }
+            Verdict::Disputed => {
+                if self.disputed_since.is_none() {
+                    self.hurry();
+                    self.peers.values_mut().for_each(|peer| peer.hashes.hurry());
+                    self.disputed_since = Some(now);
+                    return;
+                }
+                // A member that was right a moment ago first hears the other voters.
+                let grace_ns = replica.settings.timing.election_ns();
+                let has_waited = self.disputed_since.is_some_and(|since| now >= since + grace_ns);
+                if has_waited && self.round.is_none() && !std::mem::replace(&mut self.is_suspended, true) {
+                    replica.events.push(Event::History(HistoryEvent::Suspended));
+                }
+            }
+            Verdict::Outvoted(voters, difference) => self.outvoted(replica, &voters, difference),
+        }
+        if self.is_suspended {
+            replica.raft.step_down();
+        }
+    }
+
+    fn outvoted(&mut self, replica: &mut Replica, by: &[MemberId], difference: Difference) {
+        let names: Vec<_> = by.iter().map(MemberId::to_string).collect();
+        let finding =
+            format!("its history differs from the quorum's (member {}): {difference}", names.join(", "));
+        self.is_suspended = true;
+        if difference.is_of_log() || !self.leaves_state_to_alarm {
+            // The first words are etcd's.
+            let (own, remedy) = (replica.settings.own, Bar::DIVERGED_REMEDY);
+            replica.outbox.halt(format!("{own} found data inconsistency with peers: {finding}; {remedy}"));
+            replica.bar.get_or_insert(Bar::Diverged(finding));
+        } else if !std::mem::replace(&mut self.awaits_alarm, true) {
+            replica.events.push(Event::History(HistoryEvent::AwaitsAlarm(finding)));
+        }
+    }
+
+    fn begin_round(&mut self, replica: &mut Replica) {
+        let (digest, now) = (&replica.apply.digest, self.now);
+        let disputed = self.disputed_since.and_then(|_| self.electorate(replica).disputed_index());
+        let Some(needed) = self.caught_up.map(|index| index.0).max(disputed).filter(|_| self.round.is_none())
+        else {
+            return;
+        };
+        let (is_urgent, leader) = (!self.is_verified || disputed.is_some(), replica.raft.status().leader);
+        let due = self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, peer)| {
+            (peer.connected_since.is_some() || leader == Some(*id))
+                && peer.hashes.is_due(now)
+                && !peer.shares_lineage(digest)
+        });
+        // One equal peer of a lower lineage suffices, as the others have adopted that too.
+        let linkable =
+            due.clone().filter(|(_, peer)| peer.difference().is_none()).filter_map(|(id, peer)| {
+                let link = peer.link.filter(|link| link.index >= needed)?;
+                (is_urgent || link.lineage < digest.lineage()).then_some((link, id, peer))
+            });
+        let linked = linkable.min_by_key(|(link, id, _)| (link.lineage, leader == Some(*id)));
+        let compacted = replica.apply.applier().compact_revision();
+        let older = if is_urgent { digest.at(needed) } else { Some(self.settled[0]) };
+        let point = match linked {
+            Some((link, ..)) => Point { index: link.index, revision: link.revision, ..Point::default() },
+            None => older
+                .filter(|it| it.index >= needed && it.revision > compacted.max(0))
+                .unwrap_or(digest.head()),
+        };
+        let is_voter = |id| replica.cluster().member(id).is_some_and(|member| !member.is_learner);
+        let is_news = |peer: &Peer| {
+            is_urgent || peer.hashes.last.is_none_or(|last| last.hash_revision < point.revision)
+        };
+        let silent = due.filter(|(id, peer)| peer.report.is_none() && is_voter(*id) && is_news(peer));
+        let chosen: Vec<_> = silent.chain(linked.map(|(_, id, peer)| (id, peer))).collect();
+        if chosen.is_empty() {
+            return;
+        }
+        let round = Round::new(replica.ids.next_id().0, point, compacted, digest, &chosen, now);
+        if self.can_hash {
+            self.request = Some(round.request.clone());
+        } else {
+            self.results = Some(round.request.results(None, Vec::new()));
+        }
+        self.round = Some(round);
+    }
+
+    fn end_round(&mut self, replica: &mut Replica) {
+        let Some(results) = self.results.take() else { return };
+        let round = self.round.take().expect("results are taken only for the round in flight");
+        let (digest, tick_ns) = (&mut replica.apply.digest, replica.settings.timing.tick_ns);
+        let lineage = digest.lineage();
+        for peer in round.end(&results, &mut self.peers, digest, self.now, tick_ns) {
+            replica.events.push(Event::History(HistoryEvent::PeerUnverified(peer)));
+        }
+        if digest.lineage() != lineage {
+            // Their offsets are those of the old lineage.
+            self.peers.values_mut().for_each(|peer| peer.link = None);
+            self.is_saved = false;
+            self.hurry();
+            replica.events.push(Event::History(HistoryEvent::Linked));
+        }
+        self.recheck = self.peers.values().any(|peer| peer.hashes.ahead.is_some()).then(CatchUp::default);
+    }
+
+    /// Equal hashes at one revision do not show that this member has all revisions that a peer has.
+    fn recheck_revisions(&mut self, replica: &mut Replica) {
+        let Some(recheck) = &mut self.recheck else { return };
+        let (is_caught_up, head) = (recheck.reached(replica).is_some(), replica.apply.digest.head());
+        for peer in self.peers.values_mut() {
+            let ahead = peer.hashes.ahead.take_if(|ahead| is_caught_up || *ahead <= head.revision);
+            if let Some(ahead) = ahead.filter(|ahead| *ahead > head.revision) {
+                peer.differ(Difference::Revision {
+                    index: LogIndex(head.index),
+                    own: head.revision,
+                    peer: ahead,
+                });
+            }
+        }
+        if self.peers.values().all(|peer| peer.hashes.ahead.is_none()) {
+            self.recheck = None;
+        }
+    }
+
+    fn send_reports(&mut self, replica: &mut Replica) {
+        let (timing, leader, now) = (replica.settings.timing, replica.raft.status().leader, self.now);
+        let is_urgent = self.caught_up.is_some() && !self.is_verified || self.disputed_since.is_some();
+        let mut due = Vec::new();
+        for (id, peer) in &mut self.peers {
+            let is_awaited = matches!(peer.admission, Admission::Waits(_));
+            let is_present = peer.connected_since.is_some() || leader == Some(*id) || is_awaited;
+            if is_present && now >= peer.report_at {
+                let is_frequent = is_awaited || is_urgent && !self.is_suspended;
+                peer.report_at = now + if is_frequent { timing.tick_ns / 2 } else { timing.election_ns() };
+                due.push(*id);
+            }
+        }
+        if !due.is_empty() {
+            let head = replica.apply.digest.head();
+            self.settled = [self.settled[1], head];
+            let report = Report { asks_for: Some(head.index), ..self.report(replica, None) };
+            let messages = due.into_iter().map(|to| report.to_message(replica.settings.own, to));
+            replica.outbox.push(Output::Send(messages.collect()));
+        }
+    }
+
+    /// This member's report, with its point at `asked` if it keeps that.
+    fn report(&self, replica: &Replica, asked: Option<u64>) -> Report {
+        let digest = &replica.apply.digest;
+        let agreement = |(id, peer): (&MemberId, &Peer)| match peer.relation {
+            Relation::Agrees(index) => Some(Agreement { member: id.0, index }),
+            _ => None,
+        };
+        Report {
+            boot: self.boot,
+            lineage: digest.lineage(),
+            head: Some(digest.head()),
+            points: digest
+                .marks()
+                .next_back()
+                .into_iter()
+                .chain(asked.and_then(|at| digest.at(at)))
+                .collect(),
+            asks_for: None,
+            agreements: self.peers.iter().filter_map(agreement).collect(),
+            last_index: replica.raft.status().last.0,
+        }
+    }
+
+    fn is_starting(replica: &Replica) -> bool {
+        replica.phase() == Phase::Starting
+    }
+}

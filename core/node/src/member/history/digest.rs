@@ -1,0 +1,204 @@
+//! The digest of a member's history: a start value plus a hash of each applied entry.
+//!
+//! It is a sum, so a member can subtract entries again, and can shift all its values to continue a peer's digest.
+
+use crate::member::alarms::FIRST_TERM;
+use proto::raftpb::Entry;
+use std::collections::VecDeque;
+
+/// The newest entries, for each of which the digest is kept.
+const RECENT_MAX: usize = 16_384;
+/// Older points that are kept.
+const MARKS_MAX: usize = 256;
+
+/// A member's history after one entry.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Point {
+    #[prost(uint64, tag = 1)]
+    pub index: u64,
+    #[prost(uint64, tag = 2)]
+    pub term: u64,
+    #[prost(fixed64, tag = 3)]
+    pub digest: u64,
+    /// The store revision; 0 if the entry was applied before this boot.
+    #[prost(int64, tag = 4)]
+    pub revision: i64,
+}
+
+/// Where a digest began. Only digests of one lineage are comparable; of two, members adopt the lower.
+///
+/// The default is the origin of the cluster: its bootstrap, or its restore from a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub(crate) struct Lineage {
+    #[prost(uint64, tag = 1)]
+    pub index: u64,
+    /// Distinguishes digests that began at the same index.
+    #[prost(fixed64, tag = 2)]
+    pub salt: u64,
+}
+
+/// Invariants: `recent` ends at `head`; `marks` is not empty, ascends, and has the first entry of each term after its first.
+#[derive(Debug)]
+pub(crate) struct Digest {
+    lineage: Lineage,
+    head: Point,
+    /// Digest and revision.
+    recent: VecDeque<(u64, i64)>,
+    /// The first entry of each term, and those 1, 2, 4, 8... entries later: histories part at an election.
+    marks: VecDeque<Point>,
+    term_start: Option<u64>,
+}
+
+impl Digest {
+    pub fn new(lineage: Lineage, head: Point) -> Self {
+        Self::with_marks(lineage, head, &[])
+    }
+
+    /// Continues at `head`. Marks after it are dropped.
+    pub fn with_marks(lineage: Lineage, head: Point, marks: &[Point]) -> Self {
+        let mut marks: VecDeque<_> = marks.iter().copied().filter(|mark| mark.index <= head.index).collect();
+        if marks.is_empty() {
+            marks.push_back(head);
+        }
+        let first_of_term = marks.iter().position(|mark| mark.term == head.term);
+        let term_start = first_of_term.filter(|first| *first > 0).map(|first| marks[first].index);
+        Self { lineage, head, recent: [(head.digest, head.revision)].into(), marks, term_start }
+    }
+
+    pub fn lineage(&self) -> Lineage {
+        self.lineage
+    }
+
+    pub fn head(&self) -> Point {
+        self.head
+    }
+
+    pub fn marks(&self) -> impl DoubleEndedIterator<Item = Point> {
+        self.marks.iter().copied()
+    }
+
+    /// Adds the next entry, after which the store is at `revision`.
+    pub fn push(&mut self, entry: &Entry, revision: i64) {
+        assert_eq!(entry.index, self.head.index + 1, "the digest covers every entry");
+        if entry.term != self.head.term {
+            self.term_start = Some(entry.index);
+        }
+        let digest = self.head.digest.wrapping_add(hash_of(entry));
+        self.head = Point { index: entry.index, term: entry.term, digest, revision };
+        push_bounded(&mut self.recent, (digest, revision), RECENT_MAX);
+        let offset = self.term_start.map(|start| entry.index - start);
+        if offset.is_some_and(|offset| offset == 0 || offset.is_power_of_two()) {
+            push_bounded(&mut self.marks, self.head, MARKS_MAX);
+        }
+    }
+
+    /// Supplies the revision of the head, which a digest rebuilt from the WAL lacks.
+    pub fn set_revision(&mut self, revision: i64) {
+        self.head.revision = revision;
+        self.recent.pop_back();
+        self.recent.push_back((self.head.digest, revision));
+    }
+
+    /// Continues a peer's digest, which is this one plus `offset`.
+    pub fn adopt(&mut self, lineage: Lineage, offset: u64) {
+        self.lineage = lineage;
+        let marks = self.marks.iter_mut().chain([&mut self.head]).map(|point| &mut point.digest);
+        for digest in marks.chain(self.recent.iter_mut().map(|(digest, _)| digest)) {
+            *digest = digest.wrapping_add(offset);
+        }
+    }
+
+    /// The point at `index`, if it is kept.
+    pub fn at(&self, index: u64) -> Option<Point> {
+        let age = usize::try_from(self.head.index.checked_sub(index)?).ok()?;
+        let mark = self.mark_before(index)?;
+        match self.recent.iter().nth_back(age) {
+            Some(&(digest, revision)) => Some(Point { index, term: mark.term, digest, revision }),
+            None => (mark.index == index).then_some(mark),
+        }
+    }
+
+    /// Whether a log with the applied entries can have an entry of `term` at `index`. Terms only rise along a log.
+    pub fn admits(&self, index: u64, term: u64) -> bool {
+        if index > self.head.index {
+            return term >= self.head.term;
+        }
+        self.mark_before(index).map_or(term <= self.marks[0].term, |mark| mark.term == term)
+    }
+
+    fn mark_before(&self, index: u64) -> Option<Point> {
+        let after = self.marks.partition_point(|mark| mark.index <= index);
+        after.checked_sub(1).map(|position| self.marks[position])
+    }
+}
+
+/// What `entry` adds to a digest. Bootstrap entries add nothing: each founder encodes its own, and a restore has none.
+pub(crate) fn hash_of(entry: &Entry) -> u64 {
+    if entry.term <= FIRST_TERM {
+        return 0;
+    }
+    let data = entry.data.as_deref().unwrap_or_default();
+    let content = u64::from(crc32c::crc32c(data)) | (data.len() as u64) << 32;
+    [entry.index, entry.term, content].into_iter().fold(0, mix)
+}
+
+/// Folds `value` into `hash` with SplitMix64's finalizer. It is part of the file format and the protocol.
+pub(crate) fn mix(hash: u64, value: u64) -> u64 {
+    let mixed = (hash ^ value).wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    mixed ^ mixed >> 31
+}
+
+fn push_bounded<T>(queue: &mut VecDeque<T>, item: T, len_max: usize) {
+    if queue.len() >= len_max {
+        queue.pop_front();
+    }
+    queue.push_back(item);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stdx::prng::Prng;
+
+    fn entry(index: u64, term: u64, data: &'static str) -> Entry {
+        Entry { index, term, data: Some(data.into()), ..Entry::default() }
+    }
+
+    #[test]
+    fn what_a_digest_remembers_equals_the_full_history() {
+        for seed in 0..4 {
+            let mut rng = Prng::new(seed);
+            let mut digest = Digest::new(Lineage::default(), Point::default());
+            let (mut all, mut term) = (vec![Point::default()], 2);
+            for index in 1..40_000 {
+                term += u64::from(rng.chance(1, 10u64.pow(1 + seed as u32)));
+                digest.push(&entry(index, term, "x"), index.cast_signed());
+                all.push(digest.head());
+            }
+            for point in &all {
+                assert!(digest.admits(point.index, point.term), "seed {seed}: {point:?}");
+                assert!(digest.at(point.index).is_none_or(|kept| kept == *point), "seed {seed}: {point:?}");
+            }
+            for point in &all[all.len() - 100..] {
+                assert_eq!(digest.at(point.index), Some(*point));
+                assert!(
+                    !digest.admits(point.index, point.term + 1)
+                        && !digest.admits(point.index, point.term - 1)
+                );
+            }
+            assert!(!digest.admits(50_000, term - 1) && !digest.admits(1, term + 1));
+        }
+    }
+
+    #[test]
+    fn the_hash_of_an_entry_is_stable_and_covers_its_place_and_bytes() {
+        let hashes =
+            [(7, 2, "a"), (8, 2, "a"), (7, 3, "a"), (7, 2, "b")].map(|(i, t, d)| hash_of(&entry(i, t, d)));
+        assert_eq!(std::collections::BTreeSet::from(hashes).len(), 4);
+        assert_eq!(hashes[0], 0x5aea_6eed_78b5_5141);
+        assert_eq!(hash_of(&entry(1, 1, "a")), 0);
+        assert_eq!(hash_of(&entry(5, 2, "")), hash_of(&Entry { data: None, ..entry(5, 2, "") }));
+    }
+}

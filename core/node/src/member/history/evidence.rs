@@ -1,0 +1,61 @@
+//! Raft messages that no member of the same history can send. They show a fork also if the sender is Go etcd.
+
+use super::Difference;
+use super::digest::Digest;
+use proto::raftpb::{Message, MessageType};
+use raft::{Raft, Role};
+use types::LogIndex;
+
+/// What `message` proves about its sender, before Raft sees it.
+pub(super) fn contradiction(raft: &Raft, digest: &Digest, message: &Message) -> Option<Difference> {
+    let status = raft.status();
+    let index = match message.r#type() {
+        // A follower acknowledges its commit index unchecked, if an append begins below that.
+        MessageType::MsgAppResp => {
+            let is_current = status.role == Role::Leader && message.term == status.term.0;
+            (is_current && !message.reject && message.index > status.last.0).then_some(status.last.0)?
+        }
+        MessageType::MsgApp | MessageType::MsgSnap => {
+            // A leader of this term or a later one has all entries that are committed here; any leader has its own.
+            let is_binding = |index: u64| message.term >= status.term.0 || index <= message.commit;
+            // Terms only rise, so the first entry after the commit index speaks for the rest.
+            let entries = entries_of(message).take_while(|(index, _)| *index <= status.commit.0 + 1);
+            let mut entries = entries_of(message).take(1).chain(entries);
+            let (index, _) = entries.find(|&(index, term)| {
+                index > 0 && is_binding(index) && !admits(raft, digest, index, term)
+            })?;
+            index.min(status.commit.0)
+        }
+        _ => return None,
+    };
+    Some(Difference::Log { index: LogIndex(index) })
+}
+
+/// Whether a log with the entries that are committed here can have an entry of `term` at `index`.
+pub(super) fn admits(raft: &Raft, digest: &Digest, index: u64, term: u64) -> bool {
+    let commit = raft.status().commit;
+    if index > commit.0 {
+        return raft.term_of(commit).is_none_or(|own| term >= own.0);
+    }
+    raft.term_of(LogIndex(index)).map_or_else(|| digest.admits(index, term), |own| own.0 == term)
+}
+
+/// Index and term of the entries that an append or a snapshot shows its sender to have, in order.
+pub(crate) fn entries_of(message: &Message) -> impl Iterator<Item = (u64, u64)> {
+    let first = match &message.snapshot {
+        Some(snapshot) if message.r#type() == MessageType::MsgSnap => {
+            (snapshot.metadata.index, snapshot.metadata.term)
+        }
+        _ => (message.index, message.log_term),
+    };
+    [first].into_iter().chain(message.entries.iter().map(|entry| (entry.index, entry.term)))
+}
+
+/// Whether the sender leads a term older than an entry that is committed here. In one history it has lost its quorum.
+pub(super) fn is_from_superseded_leader(raft: &Raft, message: &Message) -> bool {
+    is_from_leader(message) && raft.term_of(raft.status().commit).is_some_and(|term| message.term < term.0)
+}
+
+pub(super) fn is_from_leader(message: &Message) -> bool {
+    matches!(message.r#type(), MessageType::MsgApp | MessageType::MsgHeartbeat)
+}

@@ -1,0 +1,164 @@
+//! What a member knows about the history of one peer.
+
+use super::digest::{Digest, Lineage, Point};
+use super::report::{Agreement, Report};
+use super::{Difference, hashes};
+use types::LogIndex;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Relation {
+    #[default]
+    Unknown,
+    /// Up to this index.
+    Agrees(u64),
+    /// It holds until the peer's state may have been replaced.
+    Differs(Difference),
+}
+
+/// How the digests of two lineages relate, if the states at `revision` prove equal.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Link {
+    pub index: u64,
+    pub revision: i64,
+    /// The peer's.
+    pub lineage: Lineage,
+    pub offset: u64,
+}
+
+/// Whether a started member takes the peer's Raft messages yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Admission {
+    #[default]
+    NoContact,
+    /// For the peer's response to a report, at most until this time.
+    Waits(u64),
+    Admitted,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    pub relation: Relation,
+    /// The peer may have been replaced: the relation lapses then, unless it is found again.
+    pub lapses_at: Option<u64>,
+    /// The difference is in the server log.
+    pub is_logged: bool,
+    pub admission: Admission,
+    pub connected_since: Option<u64>,
+    /// Its last report; Go etcd and oxetcd 0.2.0 send none.
+    pub report: Option<Report>,
+    pub reported_at: u64,
+    /// When the next report goes to it.
+    pub report_at: u64,
+    /// A point of it that this member has yet to reach.
+    pending: Option<Point>,
+    pub link: Option<Link>,
+    pub hashes: hashes::Schedule,
+    /// The ReadIndex request that asks it, as a leader of another history, whether it has a quorum.
+    pub challenge: Option<Challenge>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Challenge {
+    pub context: u64,
+    pub term: u64,
+    pub sent_at: u64,
+}
+
+impl Peer {
+    pub fn difference(&self) -> Option<Difference> {
+        match self.relation {
+            Relation::Differs(difference) => Some(difference),
+            _ => None,
+        }
+    }
+
+    pub fn agrees_at(&self, index: u64) -> bool {
+        matches!(self.relation, Relation::Agrees(agreed) if agreed >= index) && self.hashes.ahead.is_none()
+    }
+
+    pub fn agreements(&self) -> &[Agreement] {
+        self.report.as_ref().map_or(&[], |report| &report.agreements)
+    }
+
+    pub fn boot(&self) -> Option<u64> {
+        self.report.as_ref().map(|report| report.boot)
+    }
+
+    pub fn head(&self) -> Option<Point> {
+        self.report.as_ref()?.head
+    }
+
+    /// Whether the digests of the two members are comparable.
+    pub fn shares_lineage(&self, digest: &Digest) -> bool {
+        self.report.as_ref().is_some_and(|report| report.head.is_some() && report.lineage == digest.lineage())
+    }
+
+    pub fn agree(&mut self, index: u64) {
+        match self.relation {
+            Relation::Unknown => self.relation = Relation::Agrees(index),
+            Relation::Agrees(known) => self.relation = Relation::Agrees(known.max(index)),
+            Relation::Differs(_) => {}
+        }
+    }
+
+    /// A difference of the Raft logs outranks one of the states.
+    pub fn differ(&mut self, difference: Difference) {
+        self.lapses_at = None;
+        if self.difference().is_none_or(|known| !known.is_of_log() && difference.is_of_log()) {
+            self.relation = Relation::Differs(difference);
+        }
+    }
+
+    /// Forgets what concerned a process that may be gone.
+    pub fn forget(&mut self) {
+        let Self { admission, connected_since, .. } = *self;
+        *self = Self { admission, connected_since, ..Self::default() };
+    }
+
+    pub fn take_report(&mut self, digest: &Digest, report: Report, now: u64) {
+        match &self.report {
+            Some(last) if last.boot != report.boot => self.forget(),
+            Some(last) if last.lineage != report.lineage => (self.pending, self.link) = (None, None),
+            _ => {}
+        }
+        let (head, points) = (report.head, report.points.clone());
+        // The same process is still there.
+        self.lapses_at = self.lapses_at.filter(|_| self.report.is_none());
+        (self.report, self.reported_at) = (Some(report), now);
+        points.into_iter().chain(head).for_each(|point| self.compare(digest, point));
+        self.pending = self.pending.or(head.filter(|head| head.index > digest.head().index));
+    }
+
+    /// Compares the pending point once this member has applied its entry.
+    pub fn compare_pending(&mut self, digest: &Digest) {
+        if let Some(point) = self.pending.take_if(|point| point.index <= digest.head().index) {
+            self.compare(digest, point);
+        }
+    }
+
+    fn compare(&mut self, digest: &Digest, point: Point) {
+        let Some(lineage) = self.report.as_ref().map(|report| report.lineage) else { return };
+        let index = LogIndex(point.index.min(digest.head().index));
+        if !digest.admits(point.index, point.term) {
+            return self.differ(Difference::Log { index });
+        }
+        let Some(own) = digest.at(point.index) else { return };
+        let has_revisions = own.revision != 0 && point.revision != 0;
+        // A member that joins has no state until the leader sends it one.
+        let has_state = point.index > 0;
+        if lineage == digest.lineage() && own.digest != point.digest {
+            self.differ(Difference::Digest { index });
+        } else if has_revisions && own.revision != point.revision {
+            self.differ(Difference::Revision { index, own: own.revision, peer: point.revision });
+        } else if lineage == digest.lineage() {
+            // Equal digests after the disputed entry prove that the logs were equal after all.
+            if self.difference().is_some_and(|known| known.is_of_log() && known.index().0 < point.index) {
+                self.relation = Relation::Unknown;
+            }
+            self.agree(point.index);
+        } else if has_revisions && has_state && self.link.is_none_or(|link| link.index < point.index) {
+            let offset = point.digest.wrapping_sub(own.digest);
+            self.link = Some(Link { index: point.index, revision: own.revision, lineage, offset });
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! What the comparisons with single peers say about this member.
+
+use super::Difference;
+use super::peer::Peer;
+use std::collections::BTreeMap;
+use types::MemberId;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Verdict {
+    /// No voter differs, or a quorum has agreed since.
+    Clear,
+    /// A voter differs, and neither side is known to be a quorum.
+    Disputed,
+    /// These voters are a quorum, agree with each other and differ from this member; the first of them in this way.
+    Outvoted(Vec<MemberId>, Difference),
+}
+
+/// The voters, with what is known of each.
+pub(super) struct Electorate<'a> {
+    pub own: MemberId,
+    pub voters: Vec<MemberId>,
+    /// This member has a leader, and an entry of that leader's term is committed here: a quorum has this member's terms.
+    pub is_led: bool,
+    pub peers: &'a BTreeMap<MemberId, Peer>,
+}
+
+impl Electorate<'_> {
+    fn voting_peers(&self) -> impl Iterator<Item = (MemberId, &Peer)> {
+        self.voters.iter().filter_map(|id| Some((*id, self.peers.get(id)?)))
+    }
+
+    /// Whether this member and the peers that satisfy `test` are a quorum.
+    pub fn has_quorum_with(&self, test: impl Fn(&Peer) -> bool) -> bool {
+        let peers = self.voting_peers().filter(|(_, peer)| test(peer)).count();
+        peers + usize::from(self.voters.contains(&self.own)) > self.voters.len() / 2
+    }
+
+    /// The highest index at which a voter was found to differ. Only agreement from there on tells who is right.
+    pub fn disputed_index(&self) -> Option<u64> {
+        self.voting_peers().filter_map(|(_, peer)| Some(peer.difference()?.index().0)).max()
+    }
+
+    pub fn verdict(&self) -> Verdict {
+        let Some(index) = self.disputed_index() else { return Verdict::Clear };
+        if self.has_quorum_with(|peer| peer.agrees_at(index)) {
+            return Verdict::Clear;
+        }
+        let differing = || self.voting_peers().filter_map(|(id, peer)| Some((id, peer, peer.difference()?)));
+        for (id, peer, difference) in differing() {
+            let allies = differing().filter(|&(other, _, other_difference)| {
+                let index = difference.index().max(other_difference.index()).0;
+                let has_agreed = peer.agreements().iter().any(|it| it.member == other.0 && it.index >= index);
+                let is_same_hash =
+                    self.peers[&other].hashes.last.is_some_and(|it| Some(it) == peer.hashes.last);
+                other != id && (has_agreed || is_same_hash)
+            });
+            let group: Vec<_> = [id].into_iter().chain(allies.map(|(other, ..)| other)).collect();
+            if group.len() > self.voters.len() / 2 {
+                return Verdict::Outvoted(group, difference);
+            }
+        }
+        let is_about_terms = differing().all(|(.., difference)| matches!(difference, Difference::Log { .. }));
+        if self.is_led && is_about_terms { Verdict::Clear } else { Verdict::Disputed }
+    }
+}

@@ -1,0 +1,63 @@
+//! What oxetcd members tell each other about their history; see `docs/internals/formats/history.md`.
+//!
+//! A report travels in a Raft message of a local type, which Go etcd and oxetcd 0.2.0 drop.
+
+use super::digest::{Lineage, Point};
+use prost::Message as _;
+use proto::raftpb::{Message, MessageType};
+use types::MemberId;
+
+const PREFIX: &[u8] = b"oxetcd-history-1";
+/// Longer ones are dropped unread.
+const REPORT_BYTES_MAX: usize = 16 << 10;
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct Report {
+    /// Changes whenever the sender's state may have been replaced.
+    #[prost(fixed64, tag = 1)]
+    pub boot: u64,
+    #[prost(message, required, tag = 2)]
+    pub lineage: Lineage,
+    /// The sender's last applied entry; none from a fenced member.
+    #[prost(message, optional, tag = 3)]
+    pub head: Option<Point>,
+    /// Its newest mark, and its point at the index that was asked for.
+    #[prost(message, repeated, tag = 4)]
+    pub points: Vec<Point>,
+    /// The index whose point the receiver is to report back; none in such a response.
+    #[prost(uint64, optional, tag = 5)]
+    pub asks_for: Option<u64>,
+    #[prost(message, repeated, tag = 6)]
+    pub agreements: Vec<Agreement>,
+    /// The end of the sender's Raft log.
+    #[prost(uint64, tag = 7)]
+    pub last_index: u64,
+}
+
+/// The sender had the same history as `member` at `index`.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Agreement {
+    #[prost(fixed64, tag = 1)]
+    pub member: u64,
+    #[prost(uint64, tag = 2)]
+    pub index: u64,
+}
+
+impl Report {
+    /// The report in `message`, if it carries one.
+    pub fn of(message: &Message) -> Option<Self> {
+        let context =
+            message.context.as_deref().filter(|_| message.r#type() == MessageType::MsgSnapStatus)?;
+        Self::decode(context.strip_prefix(PREFIX).filter(|payload| payload.len() <= REPORT_BYTES_MAX)?).ok()
+    }
+
+    pub fn to_message(&self, from: MemberId, to: MemberId) -> Message {
+        Message {
+            r#type: MessageType::MsgSnapStatus as i32,
+            from: from.0,
+            to: to.0,
+            context: Some([PREFIX, &self.encode_to_vec()].concat().into()),
+            ..Message::default()
+        }
+    }
+}

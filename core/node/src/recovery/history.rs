@@ -1,0 +1,75 @@
+//! The history digest at boot: that of the cluster's origin, that of the file and the WAL, or a new lineage.
+
+use crate::member::alarms::FIRST_TERM;
+use crate::member::apply_stage::ApplyStage;
+use crate::member::history::History;
+use crate::member::history::digest::{Digest, Lineage, Point, mix};
+use crate::member::history::file::HistoryFile;
+use crate::recovery::boot::{BootError, LogContent};
+use crate::recovery::paths::Paths;
+use prost::Message;
+use std::sync::Arc;
+use stdx::fnv::fnv1a_64;
+use vfs::Disk;
+
+/// Gives `stage` its digest, and returns the member's comparisons.
+pub(crate) fn restore(
+    disk: &Arc<dyn Disk>,
+    paths: &Paths,
+    log: &LogContent,
+    stage: &mut ApplyStage,
+    now_ms: u64,
+) -> Result<History, BootError> {
+    let file =
+        HistoryFile::new(disk.clone(), &paths.member, types::ClusterId(log.metadata.cluster_id), log.own());
+    let head = stage.digest.head();
+    // The wall clock may stand still or be set back; the log's end makes a repeat unlikely even then.
+    let boot = [log.own().0, now_ms, head.index, log.entries.len() as u64].into_iter().fold(0, mix);
+    let never_ran =
+        log.snapshot.term <= FIRST_TERM && log.entries.iter().all(|entry| entry.term <= FIRST_TERM);
+    // A member that was restored alone has no other origin to compare with, and is spared the read.
+    let has_origin = never_ran && (head.index == 0 || stage.applier().cluster().members().len() > 1);
+    let saved = file.load().filter(|_| !never_ran).and_then(|checkpoint| {
+        let digest =
+            checkpoint.digest_at(head.index, (log.snapshot.index, log.snapshot.term), &log.entries)?;
+        Some((digest, checkpoint.peers))
+    });
+    let (digest, reporters) = match saved {
+        Some((digest, reporters)) => (digest, Some(reporters)),
+        None if has_origin => {
+            let digest = state_hash(stage).map_err(|error| paths.bad_backend(error))?;
+            (Digest::new(Lineage::default(), Point { digest, ..head }), None)
+        }
+        None => (Digest::new(Lineage { index: head.index + 1, salt: boot }, head), None),
+    };
+    stage.digest = digest;
+    stage.digest.set_revision(head.revision);
+    Ok(History::new(file, reporters, boot, head))
+}
+
+/// Removes the file, because the backend may no longer follow from the entries that the digest covers.
+pub(crate) fn forget(disk: &dyn Disk, paths: &Paths) -> vfs::Result<()> {
+    HistoryFile::remove(disk, &paths.member)
+}
+
+/// What two snapshots of one moment share, whichever members they are from. Go etcd 3.4 salts passwords on each member,
+/// so only the auth revision stands for them.
+fn state_hash(stage: &mut ApplyStage) -> mvcc::Result<u64> {
+    let mut read = mvcc::HashRead::new(stage.publish().store, 0)?;
+    let keys = loop {
+        if let Some(answer) = read.step(usize::MAX)? {
+            break answer;
+        }
+    };
+    let (auth, leases) = (stage.applier().auth(), stage.applier().leases());
+    let numbers = [keys.hash.into(), keys.hash_revision, keys.compact_revision].map(i64::cast_unsigned);
+    let users = auth.users().filter_map(|name| auth.user(name));
+    let roles = auth.roles().filter_map(|name| auth.role(name));
+    Ok(numbers
+        .into_iter()
+        .chain([auth.is_enabled().into(), auth.revision().max(1)])
+        .chain(users.map(|user| fnv1a_64(&[&user.name, user.roles.join("\0").as_bytes()].concat())))
+        .chain(roles.map(|role| fnv1a_64(&role.encode_to_vec())))
+        .chain(leases.iter().map(|lease| lease.id.cast_unsigned()))
+        .fold(0, mix))
+}

@@ -1,0 +1,358 @@
+//! One member from the start of its process to the end, through all its boots. The server and the simulator both drive it.
+//!
+//! | State | Left for |
+//! |---|---|
+//! | fenced: asks whether the peers were rolled back too | running, if so |
+//! | running; first it catches up and compares its history | installing, repairing, or fencing and the end |
+//! | installing a snapshot from the leader | running |
+//! | repairing a corrupt backend | running |
+
+mod io;
+mod recover;
+
+pub use io::{Action, Completion, End, Recovery, RepairSource, RuntimeEvent, Standing};
+
+use crate::member::Member;
+use crate::member::carry_over::CarryOver;
+use crate::member::event::Event;
+use crate::member::features::Features;
+use crate::member::io::{Failure, Input, Output, Reply};
+use crate::member::replica::Bar;
+use crate::recovery::boot::{BootConfig, BootError, BootInfo, Booted, boot};
+use crate::recovery::fence_review::{FenceReview, Outcome};
+use crate::recovery::lost_wal::Fence;
+use crate::recovery::repair::Repair;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use types::{MemberId, RequestIds};
+use vfs::{Cx, Disk};
+
+enum State {
+    Running(Box<Member>),
+    /// The member has ended, and holds its locks until the driver has stopped the writer.
+    Closing(Box<Member>, Next),
+    Repairing(Box<Repairing>),
+    Fenced(Box<FenceReview>, CarryOver, BootError),
+    Ended,
+}
+
+/// What follows a boot.
+enum Next {
+    Install,
+    Repair(BootError),
+    Fence(Bar, End),
+}
+
+struct Repairing {
+    repair: Repair,
+    carry_over: CarryOver,
+    cause: BootError,
+    inputs: Vec<Input>,
+    began_at: Option<u64>,
+    step_at: u64,
+}
+
+/// One member from the start of its process to the end: running, installing a snapshot, repairing its backend, or fenced.
+pub struct Runtime {
+    disk: Arc<dyn Disk>,
+    config: BootConfig,
+    features: Features,
+    info: BootInfo,
+    state: State,
+    actions: VecDeque<Action>,
+    events: VecDeque<RuntimeEvent>,
+    standing: Standing,
+    /// The inputs that a later boot needs too.
+    connections: Vec<(MemberId, u64)>,
+    is_stopping: bool,
+    was_ready: bool,
+    /// No view has been published since the backend was found corrupt.
+    is_withdrawn: bool,
+    wake_at: Option<u64>,
+}
+
+impl Runtime {
+    /// Opens a data directory, or creates it.
+    ///
+    /// # Errors
+    /// Those of [`boot`](boot()), except for a corrupt backend that may be repaired and a fence that may be lifted.
+    pub async fn open(
+        cx: &Cx,
+        disk: Arc<dyn Disk>,
+        config: BootConfig,
+        features: Features,
+    ) -> Result<Self, BootError> {
+        let cause = match boot(cx, disk.clone(), config.clone()).await {
+            Ok(booted) => {
+                let mut runtime = Self::new(disk, config, features, booted.info.clone());
+                runtime.begin(booted, true);
+                return Ok(runtime);
+            }
+            Err(cause) => cause,
+        };
+        if let Some(review) = cause.is_lost_wal().then(|| FenceReview::begin(&*disk, &config)).flatten() {
+            let carry_over =
+                CarryOver::first(RequestIds::new(review.info.member, config.now_ms), &config.policy);
+            let mut runtime = Self::new(disk, config, features, review.info.clone());
+            runtime.state = State::Fenced(Box::new(review), carry_over, cause);
+            runtime.events.push_back(RuntimeEvent::ReviewsFence);
+            return Ok(runtime);
+        }
+        if !cause.is_backend_corrupt() || !wal::exists(&*disk, &recover::paths(&config).wal)? {
+            return Err(cause);
+        }
+        let repair = Repair::open(cx, disk.clone(), config.clone(), &cause).await?;
+        let mut runtime = Self::new(disk, config, features, repair.info());
+        runtime.withdraw(&cause);
+        runtime.begin_repair(repair.first_carry_over(), repair, cause)?;
+        Ok(runtime)
+    }
+
+    fn new(disk: Arc<dyn Disk>, config: BootConfig, features: Features, info: BootInfo) -> Self {
+        Self {
+            disk,
+            config,
+            features,
+            info,
+            state: State::Ended,
+            actions: VecDeque::new(),
+            events: VecDeque::new(),
+            standing: Standing::Starting,
+            connections: Vec::new(),
+            is_stopping: false,
+            was_ready: false,
+            is_withdrawn: false,
+            wake_at: None,
+        }
+    }
+
+    /// What [`Runtime::open`] found.
+    pub fn info(&self) -> &BootInfo {
+        &self.info
+    }
+
+    /// The settings that it was opened with.
+    pub fn features(&self) -> &Features {
+        &self.features
+    }
+
+    /// The member of the current boot, until [`Runtime::recover`] closes it.
+    pub fn member(&self) -> Option<&Member> {
+        match &self.state {
+            State::Running(member) | State::Closing(member, _) => Some(member),
+            _ => None,
+        }
+    }
+
+    /// The same, for request IDs and metrics.
+    pub fn member_mut(&mut self) -> Option<&mut Member> {
+        match &mut self.state {
+            State::Running(member) | State::Closing(member, _) => Some(member),
+            _ => None,
+        }
+    }
+
+    /// While there is no member: why not, and what the next one inherits.
+    pub fn obstacle(&self) -> Option<(&BootError, &CarryOver)> {
+        match &self.state {
+            State::Repairing(repairing) => Some((&repairing.cause, &repairing.carry_over)),
+            State::Fenced(_, carry_over, cause) => Some((cause, carry_over)),
+            _ => None,
+        }
+    }
+
+    /// The fence under review. The transport needs its members, as no view names any.
+    pub fn fence(&self) -> Option<&Fence> {
+        match &self.state {
+            State::Fenced(review, ..) => Some(&review.fence),
+            _ => None,
+        }
+    }
+
+    /// Takes an input; see [`Member::handle`]. Without a member, requests fail with [`Failure::NoLeader`].
+    pub fn handle(&mut self, input: Input) {
+        match &input {
+            Input::Connections(peers) => self.connections.clone_from(peers),
+            Input::Stop => self.is_stopping = true,
+            _ => {}
+        }
+        match (&mut self.state, input) {
+            (State::Running(member), input) => member.handle(input),
+            (State::Closing(..) | State::Ended, _) | (_, Input::Wake) => {}
+            (_, Input::Stop) => self.end(End::Stopped),
+            (State::Repairing(_), Input::Removed) => self.end(End::Removed),
+            (
+                _,
+                Input::Propose { id, .. }
+                | Input::ProposeChange { id, .. }
+                | Input::LeaseKeys { id, .. }
+                | Input::ReadIndex(id)
+                | Input::Flush(id)
+                | Input::Defragment(id),
+            ) => self.output(Output::Replies(vec![Reply { id, result: Err(Failure::NoLeader) }])),
+            (State::Repairing(repairing), input) => repairing.inputs.push(input),
+            (State::Fenced(review, ..), input) => {
+                let response = review.take(input);
+                response.into_iter().for_each(|response| self.output(Output::Send(vec![response])));
+            }
+        }
+    }
+
+    /// Takes the result of work on another thread. That of an earlier boot is dropped.
+    pub fn complete(&mut self, completion: Completion) {
+        let State::Running(member) = &mut self.state else { return };
+        match completion {
+            Completion::Wal(result) => member.handle(Input::LogPerformed(result)),
+            Completion::Hashes(results) => member.take_hash_results(results),
+            // A writer that has met corruption fails too, but that is repaired.
+            Completion::WriterFailed(reason) if member.corruption().is_none() => {
+                self.actions.push_back(Action::End(End::Failed(reason)));
+            }
+            Completion::WriterFailed(_) | Completion::CorruptionFound => member.handle(Input::Wake),
+        }
+    }
+
+    /// The next action; `None` if nothing is to be done before the next input. `now` is as for [`Member::poll_output`].
+    pub fn poll(&mut self, now: u64) -> Option<Action> {
+        if self.actions.is_empty() {
+            match &mut self.state {
+                State::Running(_) => {
+                    self.poll_member(now);
+                    if matches!(self.state, State::Closing(..)) {
+                        return self.poll(now);
+                    }
+                }
+                State::Closing(_, Next::Install) => return Some(Action::Recover(Recovery::Install)),
+                State::Closing(_, Next::Repair(_)) => return Some(Action::Recover(Recovery::Repair)),
+                State::Closing(_, Next::Fence(..)) => return Some(Action::Recover(Recovery::Fence)),
+                State::Repairing(repairing) if now >= repairing.step_at || !repairing.inputs.is_empty() => {
+                    return Some(Action::Recover(Recovery::Repair));
+                }
+                State::Repairing(repairing) => {
+                    let at = repairing.step_at;
+                    self.wake_at(at);
+                }
+                State::Fenced(review, _, cause) => match review.outcome(now) {
+                    Some(Outcome::Lift) => return Some(Action::Recover(Recovery::Fence)),
+                    Some(Outcome::Uphold) => {
+                        let end = End::StillFenced(cause.clone());
+                        self.end(end);
+                    }
+                    None => {
+                        let reports = review.reports(now);
+                        if !reports.is_empty() {
+                            self.output(Output::Send(reports));
+                        }
+                        self.wake_at(
+                            self.wake_at.filter(|at| *at > now).unwrap_or(now + self.config.timing.tick_ns),
+                        );
+                    }
+                },
+                State::Ended => {}
+            }
+        }
+        self.actions.pop_front()
+    }
+
+    /// An event for the server log; call it after each [`Runtime::poll`] and [`Runtime::recover`] until it returns `None`.
+    pub fn poll_event(&mut self) -> Option<RuntimeEvent> {
+        // The runtime reports corruption itself, as it finds that of a boot too.
+        let of_member = std::iter::from_fn(|| self.member_mut()?.poll_event())
+            .find(|event| !matches!(event, Event::BackendCorrupt(_)));
+        of_member.map(RuntimeEvent::Member).or_else(|| self.events.pop_front())
+    }
+
+    fn poll_member(&mut self, now: u64) {
+        let State::Running(member) = &mut self.state else { return };
+        let output = member.poll_output(now);
+        let (request, is_suspended) = (member.take_hash_request(), member.is_suspended());
+        let corruption = member.corruption().cloned().map(BootError::from);
+        let bar = member.bar().cloned();
+        match (&corruption, &output) {
+            (Some(cause), _) => self.withdraw(cause),
+            (None, Some(Output::Publish(_))) => self.is_withdrawn = false,
+            (None, _) => {}
+        }
+        self.was_ready |= matches!(output, Some(Output::Ready));
+        self.update_standing(is_suspended);
+        self.actions.extend(request.map(Action::CompareHashes));
+        match output {
+            Some(Output::Publish(_)) if self.is_withdrawn => self.output(Output::Continue),
+            Some(Output::Restart) => self.close(corruption.map_or(Next::Install, Next::Repair)),
+            Some(Output::Halt(reason)) => match bar {
+                Some(bar) => self.close(Next::Fence(bar, End::Fenced(reason))),
+                None => self.actions.push_back(Action::End(End::Failed(reason))),
+            },
+            Some(Output::Removed) if self.is_stale_founder() => {
+                self.close(Next::Fence(Bar::LostEntries(None), End::Removed));
+            }
+            Some(Output::Removed) => self.actions.push_back(Action::End(End::Removed)),
+            Some(Output::Stopped) => self.actions.push_back(Action::End(End::Stopped)),
+            Some(output) => self.output(output),
+            None => {}
+        }
+    }
+
+    /// Wiped while no peer responded, it has bootstrapped under an ID that an earlier rejoin removed. A fence makes it
+    /// rejoin at its next start.
+    fn is_stale_founder(&self) -> bool {
+        self.features.auto_rejoin
+            && self.member().is_some_and(|member| Fence::of(member).unpublished().is_some())
+    }
+
+    fn close(&mut self, next: Next) {
+        let State::Running(member) = std::mem::replace(&mut self.state, State::Ended) else {
+            unreachable!("only a running member closes")
+        };
+        self.state = State::Closing(member, next);
+    }
+
+    fn begin(&mut self, booted: Booted, is_first: bool) {
+        self.events.extend(booted.drops_v2_keys().then_some(RuntimeEvent::V2StoreEmptied));
+        let Booted { mut member, writer, info } = booted;
+        member.enable(&self.features);
+        member.compare_histories(is_first);
+        if !self.connections.is_empty() {
+            member.handle(Input::Connections(self.connections.clone()));
+        }
+        if self.is_stopping {
+            member.handle(Input::Stop);
+        }
+        self.state = State::Running(Box::new(member));
+        self.actions.push_back(Action::Booted(Box::new(writer), info));
+    }
+
+    fn withdraw(&mut self, cause: &BootError) {
+        if !std::mem::replace(&mut self.is_withdrawn, true) {
+            self.events.push_back(RuntimeEvent::BackendUnusable(cause.clone()));
+            self.update_standing(false);
+        }
+    }
+
+    fn update_standing(&mut self, is_suspended: bool) {
+        let standing = match self.was_ready {
+            _ if self.is_withdrawn => Standing::Repairing,
+            _ if is_suspended => Standing::Suspended,
+            true => Standing::Serving,
+            false => Standing::Starting,
+        };
+        if std::mem::replace(&mut self.standing, standing) != standing {
+            self.actions.push_back(Action::Standing(standing));
+        }
+    }
+
+    fn output(&mut self, output: Output) {
+        self.actions.push_back(Action::Output(output));
+    }
+
+    fn wake_at(&mut self, at: u64) {
+        if self.wake_at.replace(at) != Some(at) {
+            self.output(Output::WakeAt(at));
+        }
+    }
+
+    fn end(&mut self, end: End) {
+        self.state = State::Ended;
+        self.actions.push_back(Action::End(end));
+    }
+}

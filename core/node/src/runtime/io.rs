@@ -1,0 +1,130 @@
+//! What goes between a [`Runtime`](super::Runtime) and its driver, besides the member's own inputs and outputs.
+
+use crate::member::event::Event;
+use crate::member::history::{HashRequest, HashResults};
+use crate::member::io::Output;
+use crate::recovery::boot::{BootError, BootInfo};
+use crate::recovery::repair::RepairEvent;
+use backend::Writer;
+use std::time::Duration;
+use types::MemberId;
+
+/// What the driver is to do, in this order.
+#[non_exhaustive]
+pub enum Action {
+    /// Perform it. It is none of the outputs that end a member.
+    Output(Output),
+    /// A member has booted: drive its writer, and its scrub if there is one.
+    Booted(Box<Writer>, BootInfo),
+    /// Treat clients accordingly from now on.
+    Standing(Standing),
+    /// Fetch these hashes, and report [`Completion::Hashes`].
+    CompareHashes(HashRequest),
+    /// Stop the writer and the scrub, drop what they have reported, and call [`Runtime::recover`](super::Runtime::recover),
+    /// which blocks. Requests in flight get no response, and their outcome is unknown.
+    Recover(Recovery),
+    /// Nothing follows.
+    End(End),
+}
+
+/// What [`Action::Recover`] is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Recovery {
+    /// A snapshot from the leader replaces the state (decision 7).
+    Install,
+    /// A step in the repair of a corrupt backend (decision 16).
+    Repair,
+    /// The data directory's fence is written or lifted.
+    Fence,
+}
+
+/// Whether a member serves clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Standing {
+    /// It has not yet caught up and compared its history.
+    #[default]
+    Starting,
+    /// It does.
+    Serving,
+    /// No quorum agrees with its history. Its views serve only to compare it with its peers.
+    Suspended,
+    /// Its backend is corrupt: withdraw its view.
+    Repairing,
+}
+
+/// Why a runtime has ended.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum End {
+    /// As it was told to, with everything durable.
+    Stopped,
+    /// The member was removed from its cluster.
+    Removed,
+    /// Its WAL has lost acknowledged entries, or its history differs from the quorum's; in one line. The directory is fenced.
+    Fenced(String),
+    /// The directory had a fence, and the peers gave no reason to lift it.
+    StillFenced(BootError),
+    /// An I/O error, or a state that it cannot continue from; in one line.
+    Failed(String),
+}
+
+/// The result of work that the driver has done on another thread.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Completion {
+    /// Of [`Output::PerformLog`].
+    Wal(vfs::Result<()>),
+    /// Of [`Action::CompareHashes`].
+    Hashes(HashResults),
+    /// The writer cannot go on; why.
+    WriterFailed(String),
+    /// A reader or the scrub has marked a file as corrupt.
+    CorruptionFound,
+}
+
+/// What a runtime reports for the server log.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub enum RuntimeEvent {
+    /// Of the running member.
+    Member(Event),
+    /// The backend is corrupt or missing; its repair begins.
+    BackendUnusable(BootError),
+    /// Of that repair.
+    Repair(RepairEvent),
+    /// The member has booted on the repaired backend.
+    Repaired { source: RepairSource, took: Duration },
+    /// See [`crate::Booted::drops_v2_keys`].
+    V2StoreEmptied,
+    /// The directory is fenced for a rollback; the member asks its peers whether they went back too.
+    ReviewsFence,
+    /// They did.
+    FenceLifted,
+    /// The member must not be started on this directory again, and nothing prevents it.
+    FenceNotWritten(vfs::Error),
+}
+
+/// Where a repaired backend came from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RepairSource {
+    /// This peer's snapshot.
+    Peer(MemberId),
+    /// The member's own WAL.
+    Wal,
+    /// The backend itself, with changes outside its data undone.
+    Checksums,
+}
+
+impl std::fmt::Display for RepairSource {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Peer(peer) => write!(f, "member {peer}"),
+            Self::Wal => f.write_str("WAL"),
+            Self::Checksums => f.write_str("checksums"),
+        }
+    }
+}

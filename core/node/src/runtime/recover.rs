@@ -1,0 +1,124 @@
+//! The blocking steps between two boots.
+
+use super::{End, Next, RepairSource, Repairing, Runtime, RuntimeEvent, State};
+use crate::member::carry_over::CarryOver;
+use crate::member::io::{Input, Output};
+use crate::recovery::boot::{BootConfig, BootError, renew};
+use crate::recovery::history;
+use crate::recovery::lost_wal::{self, Fence};
+use crate::recovery::paths::Paths;
+use crate::recovery::repair::{Repair, RepairEvent, RepairStep};
+use std::time::Duration;
+use vfs::Cx;
+
+pub(super) fn paths(config: &BootConfig) -> Paths {
+    Paths::new(&config.data_dir, config.wal_dir.as_deref())
+}
+
+impl Runtime {
+    /// Performs [`Action::Recover`](super::Action::Recover). `now` is as for [`Runtime::poll`], and `wall_ms` as
+    /// [`BootConfig::now_ms`]. A failure comes out as [`End::Failed`].
+    pub async fn recover(&mut self, cx: &Cx, now: u64, wall_ms: u64) {
+        self.config.now_ms = wall_ms;
+        if let Err(error) = self.step(cx, now).await {
+            self.end(End::Failed(error.to_string()));
+        }
+    }
+
+    async fn step(&mut self, cx: &Cx, now: u64) -> Result<(), BootError> {
+        match std::mem::replace(&mut self.state, State::Ended) {
+            State::Closing(member, Next::Install) => self.boot_again(cx, member.into_carry_over()).await?,
+            State::Closing(member, Next::Repair(cause)) => {
+                let carry_over = member.into_carry_over();
+                // `--force-new-cluster` counts only at the start of the process.
+                let config = BootConfig { forces_new_cluster: false, ..self.config.clone() };
+                let repair = Repair::open(cx, self.disk.clone(), config, &cause).await?;
+                self.begin_repair(carry_over, repair, cause)?;
+            }
+            State::Closing(member, Next::Fence(bar, end)) => {
+                let (fence, dir) = (Fence::of(&member), &self.config.data_dir);
+                let written = lost_wal::fence_for(cx, &*self.disk, dir, &fence, &bar).await;
+                self.events.extend(written.err().map(RuntimeEvent::FenceNotWritten));
+                self.end(end);
+            }
+            State::Repairing(repairing) => self.step_repair(cx, repairing, now).await?,
+            State::Fenced(_, carry_over, _) => {
+                lost_wal::unfence(cx, &*self.disk, &self.config.data_dir).await?;
+                self.events.push_back(RuntimeEvent::FenceLifted);
+                self.boot_again(cx, carry_over).await?;
+            }
+            state @ (State::Running(_) | State::Ended) => self.state = state,
+        }
+        Ok(())
+    }
+
+    async fn boot_again(&mut self, cx: &Cx, carry_over: CarryOver) -> Result<(), BootError> {
+        let is_first = carry_over.is_first;
+        let booted = renew(cx, self.disk.clone(), self.config.clone(), carry_over).await?;
+        self.begin(booted, is_first);
+        Ok(())
+    }
+
+    pub(super) fn begin_repair(
+        &mut self,
+        carry_over: CarryOver,
+        repair: Repair,
+        cause: BootError,
+    ) -> Result<(), BootError> {
+        // The new backend may come from any peer, and has to be compared.
+        history::forget(&*self.disk, &paths(&self.config))?;
+        let inputs = vec![Input::Connections(self.connections.clone())];
+        self.state = State::Repairing(Box::new(Repairing {
+            repair,
+            carry_over,
+            cause,
+            inputs,
+            began_at: None,
+            step_at: 0,
+        }));
+        if self.is_stopping {
+            self.end(End::Stopped);
+        }
+        Ok(())
+    }
+
+    async fn step_repair(
+        &mut self,
+        cx: &Cx,
+        mut repairing: Box<Repairing>,
+        now: u64,
+    ) -> Result<(), BootError> {
+        let began_at = *repairing.began_at.get_or_insert(now);
+        if now >= repairing.step_at {
+            repairing.step_at = now + self.config.timing.tick_ns;
+        }
+        for input in std::mem::take(&mut repairing.inputs).into_iter().chain([Input::Wake]) {
+            let step = repairing.repair.step(cx, input, now).await;
+            let mut own_source = RepairSource::Wal;
+            while let Some(event) = repairing.repair.poll_event() {
+                if matches!(event, RepairEvent::PagesRewritten { .. }) {
+                    own_source = RepairSource::Checksums;
+                }
+                self.events.push_back(RuntimeEvent::Repair(event));
+            }
+            match step? {
+                RepairStep::Send(messages) if messages.is_empty() => {}
+                RepairStep::Send(messages) => self.output(Output::Send(messages)),
+                RepairStep::Repaired { from } => {
+                    let Repairing { repair, carry_over, .. } = *repairing;
+                    // It holds the WAL's lock.
+                    drop(repair);
+                    self.boot_again(cx, carry_over).await?;
+                    let took = Duration::from_nanos(now - began_at);
+                    self.events.push_back(RuntimeEvent::Repaired {
+                        source: from.map_or(own_source, RepairSource::Peer),
+                        took,
+                    });
+                    return Ok(());
+                }
+            }
+        }
+        self.state = State::Repairing(repairing);
+        Ok(())
+    }
+}

@@ -1,0 +1,66 @@
+//! The flags that Go etcd 3.7 does not have, as one value.
+
+use crate::bootstrap::rejoin::Rejoin;
+use crate::configure::overload::ClientLimits;
+use crate::tasks::backup::BackupFlags;
+use config::Config;
+use node::{Features, ScrubPace};
+
+#[derive(Clone, Default)]
+pub(crate) struct Settings {
+    /// What the runtime is given.
+    pub features: Features,
+    /// `--auto-rejoin`.
+    pub rejoin: Option<Rejoin>,
+    /// `--backup-url` and its companions.
+    pub backup: Option<BackupFlags>,
+    /// `--discovery`.
+    pub url_discovery: Option<v2discovery::Discovery>,
+    /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
+    pub client_limits: ClientLimits,
+    /// `--enable-dashboard`.
+    pub enables_dashboard: bool,
+    pub v2: V2Api,
+}
+
+/// What serves the v2 API.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) enum V2Api {
+    #[default]
+    Off,
+    /// `--enable-v2`.
+    V2Store,
+    /// The same with this prefix in `--experimental-enable-v2v3`.
+    V3Store(Vec<u8>),
+}
+
+impl Settings {
+    pub fn of(config: &Config) -> Result<Self, String> {
+        let (flags, client_limits) = (&config.settings, ClientLimits::of(config)?);
+        let rejoin = Rejoin::of(config);
+        let interval_ns = v3rpc::stats::nanoseconds(flags.duration("scrub-interval").as_duration());
+        let mut features = Features::default();
+        features.fast_failover = flags.bool("fast-failover");
+        features.slow_disk_transfer = flags.bool("slow-disk-transfer");
+        features.auto_maintenance = flags.bool("auto-maintenance");
+        features.batch_interval = Some(flags.duration("batch-interval").as_duration());
+        features.raft_cache_bytes_max = client_limits.raft_cache_bytes_max();
+        features.scrub = (interval_ns > 0)
+            .then(|| ScrubPace { interval_ns, bytes_per_second: flags.uint("scrub-bytes-per-second") });
+        features.auto_rejoin = rejoin.is_some();
+        let prefix = gostd::arg::to_path(flags.text("experimental-enable-v2v3")).into_os_string();
+        Ok(Self {
+            features,
+            rejoin,
+            backup: BackupFlags::of(config)?,
+            url_discovery: v2discovery::Discovery::of(config),
+            client_limits,
+            enables_dashboard: flags.bool("enable-dashboard"),
+            v2: match flags.bool("enable-v2") {
+                false => V2Api::Off,
+                true if prefix.is_empty() => V2Api::V2Store,
+                true => V2Api::V3Store(prefix.into_encoded_bytes()),
+            },
+        })
+    }
+}

@@ -1,0 +1,226 @@
+//! Clusters whose members are all restored to copies of their disks: of different ages and started in any order, or of
+//! one moment and swapped one at a time.
+//!
+//! Afterwards there is one history. Members that serve agree on the state at each index, a linearizable read never
+//! returns a value that an acknowledged write has replaced, and a quorum serves again. The others are fenced.
+
+use super::checker::Checker;
+use super::clients::Clients;
+use super::features::Drawn;
+use super::rot::Counts;
+use super::{Cluster, Plan, SECOND_NS, Text};
+use crate::crash::guarded;
+use crate::machine::Seen;
+use crate::state::range;
+use bytes::Bytes;
+use node::Input;
+use proto::etcdserverpb::RangeRequest;
+use std::collections::{BTreeMap, BTreeSet};
+use stdx::prng::Prng;
+use types::RequestId;
+use vfs::mem::MemDisk;
+
+const KEY: Bytes = Bytes::from_static(b"owner");
+
+/// A client that writes rising numbers to one key, and reads it at any member.
+#[derive(Default)]
+pub(super) struct Oracle {
+    /// While some members still run on their old directories, two histories are served legitimately.
+    is_judging: bool,
+    states: Checker,
+    written: u64,
+    /// The revision of the newest acknowledged put.
+    acknowledged: i64,
+    puts: BTreeSet<(usize, RequestId)>,
+    /// With the oldest revision of the key that each may return.
+    reads: BTreeMap<(usize, RequestId), i64>,
+}
+
+/// Runs the cluster of `seed`.
+///
+/// # Errors
+/// The first broken invariant.
+pub fn run(seed: u64) -> Result<Counts, String> {
+    let mut rng = Prng::new(seed);
+    let (members, features) = (if rng.chance(1, 4) { 5 } else { 3 }, Drawn::draw(seed));
+    let plan = Plan { members, clients: 2, has_false_alarms: false, features, ..Plan::draw(&mut rng) };
+    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+    cluster.heal();
+    let outcome = guarded(|| {
+        cluster.run_until(4 * SECOND_NS)?;
+        if seed.is_multiple_of(4) { cluster.roll_back_in_turn() } else { cluster.restore_different_ages() }?;
+        cluster.settle_history()
+    });
+    outcome
+        .map_err(|Text(what)| format!("history seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
+    Ok(cluster.counts)
+}
+
+impl Cluster {
+    fn shuffled_places(&mut self) -> Vec<usize> {
+        let mut places: Vec<_> = (0..self.nodes.len()).collect();
+        places.sort_by_cached_key(|_| self.rng.next_u64());
+        places
+    }
+
+    fn stop_old_clients(&mut self) {
+        (self.clients, self.holders) = (Clients::new(0), super::Holders::new(0, 0));
+        self.rolled_back = Some(Oracle::default());
+        self.nodes.iter_mut().for_each(|node| node.is_rolled_back = true);
+    }
+
+    fn restore(&mut self, place: usize, copy: &MemDisk, starts_at: u64) {
+        let node = &mut self.nodes[place];
+        node.end(copy.kill(), Some(starts_at));
+        (node.is_fenced, node.stopped_at) = Default::default();
+    }
+
+    /// Elections between the copies make the restored members reuse terms, or fall behind those of a newer copy.
+    fn restore_different_ages(&mut self) -> Result<(), Text> {
+        let (places, mut copies) = (self.shuffled_places(), Vec::new());
+        for place in &places {
+            copies.push(self.nodes[*place].disk.kill());
+            for _ in 0..self.rng.below(3) {
+                let pause = self.rng.below(SECOND_NS);
+                self.run_until(self.now + pause)?;
+                let to = self.nodes[self.rng.below(places.len() as u64) as usize].id;
+                if let Some(leader) = self.leader().filter(|_| self.rng.chance(1, 2)) {
+                    self.tell(leader, Input::TransferLeader(to))?;
+                }
+            }
+        }
+        self.stop_old_clients();
+        self.wire.clear();
+        for (age, (place, copy)) in places.into_iter().zip(copies).enumerate() {
+            // Most often the newest copies boot last.
+            let is_late = age > self.nodes.len() / 2 && self.rng.chance(3, 4);
+            let delay = if is_late {
+                3 * SECOND_NS + self.rng.below(6 * SECOND_NS)
+            } else {
+                self.rng.below(SECOND_NS)
+            };
+            self.restore(place, &copy, self.now + delay);
+        }
+        Ok(())
+    }
+
+    fn roll_back_in_turn(&mut self) -> Result<(), Text> {
+        let copies: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
+        self.run_until(self.now + 2 * SECOND_NS)?;
+        self.stop_old_clients();
+        let (mut places, leader) = (self.shuffled_places(), self.leader());
+        places.sort_by_key(|place| Some(*place) == leader);
+        for place in places {
+            self.restore(place, &copies[place], self.now);
+            let pause = SECOND_NS / 5 + self.rng.below(SECOND_NS / 2);
+            self.run_until(self.now + pause)?;
+        }
+        Ok(())
+    }
+
+    /// Runs the client, and a supervisor that restarts members that have exited.
+    fn settle_history(&mut self) -> Result<(), Text> {
+        self.oracle().is_judging = true;
+        // A slow client leaves the new history shorter than the one that was lost.
+        let pause = if self.rng.chance(1, 2) { SECOND_NS / 50 } else { SECOND_NS / 2 };
+        let until = self.now + 20 * SECOND_NS;
+        while self.now < until {
+            self.run_until(self.now + pause)?;
+            for place in self.shuffled_places() {
+                let node = &mut self.nodes[place];
+                if node.machine.is_none() && node.recovering.is_none() {
+                    node.starts_at.get_or_insert(self.now + SECOND_NS);
+                }
+                self.ask_oracle(place)?;
+            }
+        }
+        let is_settled = |cluster: &Self| {
+            let serving = cluster.nodes.iter().filter(|node| node.serves());
+            let mut applied = serving.clone().filter_map(|node| Some(node.view.as_ref()?.state.applied));
+            let first = applied.next();
+            applied.all(|other| Some(other) == first)
+                && serving.count() > cluster.nodes.len() / 2
+                && cluster.nodes.iter().all(|node| node.serves() || node.is_fenced)
+        };
+        self.run_until_done(self.now + 5 * SECOND_NS, is_settled)
+            .map_err(|text| self.explain(text, "the members are neither in one history nor fenced"))?;
+        if self.oracle().acknowledged == 0 {
+            return Err(self.explain(String::new().into(), "no write succeeds after the rollback"));
+        }
+        Ok(())
+    }
+
+    fn oracle(&mut self) -> &mut Oracle {
+        self.rolled_back.as_mut().expect("the cluster was rolled back")
+    }
+
+    fn ask_oracle(&mut self, place: usize) -> Result<(), Text> {
+        let node = &mut self.nodes[place];
+        let serves = node.serves();
+        let (Some(machine), Some(oracle), true) = (&mut node.machine, &mut self.rolled_back, serves) else {
+            return Ok(());
+        };
+        machine.pass_to(self.now);
+        if self.rng.chance(1, 3) {
+            oracle.written += 1;
+            let (id, _) = machine.propose(&Clients::put(&KEY, &oracle.written.to_string().into()));
+            oracle.puts.insert((place, id));
+        } else {
+            oracle.reads.insert((place, machine.read_index()), oracle.acknowledged);
+        }
+        self.poll(place)
+    }
+
+    pub(super) fn judge_after_rollback(&mut self, place: usize, seen: Seen) -> Result<(), Text> {
+        let node = &mut self.nodes[place];
+        let oracle = self.rolled_back.as_mut().expect("the cluster was rolled back");
+        match seen {
+            Seen::View(view) => node.view = Some(view),
+            Seen::Replies(replies) => {
+                for reply in replies {
+                    if let (true, Ok(answer)) = (oracle.puts.remove(&(place, reply.id)), reply.result) {
+                        oracle.acknowledged = oracle.acknowledged.max(answer.revision);
+                    }
+                }
+            }
+            Seen::ReadsReady(ids) => {
+                let view = node.view.as_ref().ok_or_else(|| "a read is let go without a view".to_owned())?;
+                let found = range(view, &RangeRequest { key: KEY, ..RangeRequest::default() })?;
+                for least in ids.into_iter().filter_map(|id| oracle.reads.remove(&(place, id))) {
+                    if found.kvs.first().map_or(0, |kv| kv.mod_revision) < least {
+                        return Err(format!(
+                            "{} serves a read without the acknowledged write of revision {least}",
+                            node.name
+                        )
+                        .into());
+                    }
+                }
+            }
+            _ => {}
+        }
+        match node.view.as_ref().filter(|_| oracle.is_judging && node.serves()) {
+            Some(view) => Ok(oracle.states.compare_always(node.id, view)?),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_restored_to_old_copies_end_in_one_history() {
+        let mut total = Counts::new();
+        for seed in 1..=24 {
+            let counts = run(seed)
+                .unwrap_or_else(|what| panic!("{what}\nagain: cargo xtask sim --history --seed {seed}"));
+            counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
+        }
+        for what in
+            ["differences found", "members fenced", "fences lifted", "fences upheld", "digests adopted"]
+        {
+            assert!(total.contains_key(what), "no {what}: {total:?}");
+        }
+    }
+}

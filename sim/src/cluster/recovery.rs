@@ -1,0 +1,105 @@
+//! Drives a runtime between two boots, in the same process, as the WAL thread of the server does.
+
+use super::{Cluster, Text};
+use crate::machine::{End, Machine};
+use node::{Action, Output, Recovery, RepairSource, Runtime, RuntimeEvent};
+use vfs::{Job, drive};
+
+impl Cluster {
+    /// The member has ended, and its runtime has blocking work to do.
+    pub(super) fn begin_recovery(&mut self, place: usize) -> Result<(), Text> {
+        let node = &mut self.nodes[place];
+        node.recovering = node.machine.take().map(|machine| Box::new(machine.into_runtime()));
+        (node.view, node.seen) = Default::default();
+        node.late.clear();
+        // Clients stay connected.
+        self.repeat_events(place);
+        if let Some(host) = self.host(place) {
+            host.begin_install();
+        }
+        self.clients.node_ended(place, self.now);
+        self.recover(place)
+    }
+
+    /// Polls the runtime until it has booted a member, has ended, or waits.
+    pub(super) fn recover(&mut self, place: usize) -> Result<(), Text> {
+        let now = self.now;
+        let Some(mut runtime) = self.nodes[place].recovering.take() else { return Ok(()) };
+        self.nodes[place].recovers_at.take_if(|at| *at <= now);
+        while let Some(action) = runtime.poll(now) {
+            self.count_events(place, &mut runtime);
+            match action {
+                Action::Recover(kind) => {
+                    self.summary.installs += u64::from(kind == Recovery::Install);
+                    let node = &self.nodes[place];
+                    let wall_ms = node.wall_ms(&self.shape, now);
+                    let job = Job::new(async move |cx| {
+                        runtime.recover(&cx, now, wall_ms).await;
+                        runtime
+                    });
+                    runtime = drive(&node.disk, job);
+                }
+                Action::Booted(writer, info) => {
+                    let driving = self.driving();
+                    let node = &mut self.nodes[place];
+                    node.machine = Some(Machine::drive(&node.disk, *runtime, (*writer, &info), driving, now));
+                    node.recovers_at = None;
+                    return self.poll(place);
+                }
+                Action::Standing(standing) => self.nodes[place].standing = standing,
+                Action::Output(Output::Send(messages)) => {
+                    messages.into_iter().for_each(|it| self.send(place, it))
+                }
+                Action::Output(Output::WakeAt(at)) => self.nodes[place].recovers_at = Some(at),
+                Action::Output(Output::Replies(_)) => {}
+                Action::End(end) => return self.end_recovery(place, end),
+                _ => return Err("a runtime without a member asks for a member's work".to_owned().into()),
+            }
+        }
+        self.nodes[place].recovering = Some(runtime);
+        Ok(())
+    }
+
+    fn count_events(&mut self, place: usize, runtime: &mut Runtime) {
+        while let Some(event) = runtime.poll_event() {
+            let node = &mut self.nodes[place];
+            let what = match event {
+                RuntimeEvent::Repaired { source, .. } => {
+                    // The repair is durable: from here on a boot must succeed, even after a power loss.
+                    node.is_damaged = false;
+                    match source {
+                        RepairSource::Peer(_) if node.is_silent => "repairs through Raft alone",
+                        RepairSource::Peer(_) => "repairs from a peer",
+                        RepairSource::Wal => "repairs from the WAL",
+                        _ => "repairs of padding",
+                    }
+                }
+                RuntimeEvent::FenceLifted => {
+                    node.is_fenced = false;
+                    "fences lifted"
+                }
+                _ => continue,
+            };
+            self.count(what);
+        }
+    }
+
+    fn end_recovery(&mut self, place: usize, end: node::End) -> Result<(), Text> {
+        let node = &mut self.nodes[place];
+        match end {
+            node::End::Fenced(_) | node::End::StillFenced(_) if node.is_rolled_back => {
+                let is_new = !std::mem::replace(&mut node.is_fenced, true);
+                node.end(node.disk.kill(), None);
+                self.count(if is_new { "members fenced" } else { "fences upheld" });
+                Ok(())
+            }
+            node::End::Failed(_) if node.has_faults && node.is_damaged => {
+                self.crash(place);
+                self.nodes[place].starts_at = Some(self.now);
+                self.count("crashes during repair");
+                Ok(())
+            }
+            end => self.ended(place, &End::of(end)),
+        }
+    }
+}

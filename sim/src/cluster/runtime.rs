@@ -1,0 +1,106 @@
+//! What a running member's runtime says about readiness and history, and the invariants that go with it.
+
+use super::network::Parcel;
+use super::{Cluster, Text};
+use crate::machine::Machine;
+use crate::shape::DATA_DIR;
+use mvcc::{HashAnswer, HashRead};
+use node::{Completion, HashRequest, HistoryEvent, PeerHash, Standing, View};
+use proto::raftpb::{Message, MessageType};
+use std::path::Path;
+use vfs::Disk;
+
+impl Cluster {
+    /// Takes what the runtime has said besides its outputs. In one history no member may see a difference.
+    pub(super) fn observe(&mut self, place: usize) -> Result<(), Text> {
+        let node = &mut self.nodes[place];
+        let Some(machine) = &mut node.machine else { return Ok(()) };
+        let observed = std::mem::take(&mut machine.observed);
+        node.standing = observed.standing.unwrap_or(node.standing);
+        if observed.counts.contains(&Machine::SCRUB_FINDINGS) && !node.is_damaged && !node.has_faults {
+            return Err(format!("the scrub of {} finds corruption on a sound disk", node.name).into());
+        }
+        if node.standing == Standing::Repairing {
+            node.view = None;
+        }
+        observed.counts.into_iter().for_each(|what| self.count(what));
+        for event in observed.history {
+            match event {
+                HistoryEvent::Linked => self.count("digests adopted"),
+                HistoryEvent::PeerUnverified(_) | HistoryEvent::Resumed => {}
+                _ if self.rolled_back.is_some() => self.count("differences found"),
+                event => {
+                    return Err(format!("{} raises a false alarm: {event:?}", self.nodes[place].name).into());
+                }
+            }
+        }
+        for request in observed.hash_requests {
+            let at = self.now + 2 * self.plan.delay.draw(&mut self.rng);
+            self.mail(at, Parcel::Hashes(self.process(place), request));
+        }
+        Ok(())
+    }
+
+    /// Nothing before ready: the first view that clients get has all that was committed before the process started.
+    pub(super) fn check_ready(&mut self, place: usize) -> Result<(), Text> {
+        let node = &mut self.nodes[place];
+        let applied = node.view.as_ref().map_or(0, |view| view.state.applied.0);
+        match node.must_reach.take() {
+            Some(commit) if applied < commit => Err(format!(
+                "{} is ready at entry {applied}; {commit} was committed before its start",
+                node.name
+            )
+            .into()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn fetch_hashes(&mut self, place: usize, request: HashRequest) -> Result<(), Text> {
+        let (own, paused_until) = (self.nodes[place].id, self.nodes[place].paused_until);
+        if paused_until > self.now {
+            self.mail(paused_until, Parcel::Hashes(self.process(place), request));
+            return Ok(());
+        }
+        let of_peer = |member: &types::MemberId| {
+            let peer = self.place_of(own, *member).filter(|_| !self.cut.contains(&(*member, own)))?;
+            let view = self.nodes[peer].view.as_ref()?;
+            let answer = hash_at(view, request.revision)?;
+            Some(PeerHash { member: *member, revision: view.state.store.revision(), answer })
+        };
+        let own = self.nodes[place].view.as_ref().and_then(|view| hash_at(view, request.revision));
+        let results = request.results(own, request.peers.iter().filter_map(of_peer).collect());
+        self.count("comparisons by HashKV");
+        let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
+        machine.pass_to(self.now);
+        machine.complete(Completion::Hashes(results));
+        self.poll(place)
+    }
+
+    /// Whether `message` is one of oxetcd's own, and its sender or receiver plays Go etcd.
+    pub(super) fn is_unheard(&self, place: usize, message: &Message) -> bool {
+        message.r#type() == MessageType::MsgSnapStatus
+            && (self.nodes[place].is_silent
+                || self.nodes.iter().any(|node| node.id.0 == message.to && node.is_silent))
+    }
+
+    pub(super) fn lose_history_file(&mut self, place: usize) -> Result<(), Text> {
+        let (disk, path) = (&self.nodes[place].disk, Path::new(DATA_DIR).join("member/history"));
+        if self.plan.features.loses_history_files && self.rng.chance(1, 2) && disk.exists(&path)? {
+            disk.remove_file(&path)?;
+        }
+        Ok(())
+    }
+}
+
+/// HashKV as a member serves it.
+fn hash_at(view: &View, revision: i64) -> Option<HashAnswer> {
+    if let Some(kept) = view.compaction_hashes.iter().find(|kept| kept.revision == revision) {
+        return Some(HashAnswer {
+            hash: kept.hash,
+            compact_revision: kept.compact_revision,
+            hash_revision: revision,
+        });
+    }
+    let mut read = HashRead::new(view.state.store.clone(), revision).ok()?;
+    std::iter::repeat_with(|| read.step(usize::MAX)).find_map(Result::transpose)?.ok()
+}

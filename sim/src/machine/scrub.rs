@@ -1,0 +1,37 @@
+//! The background scrub, as its thread runs it in the server.
+
+use super::{Due, Machine};
+use node::Completion;
+
+/// The least time between two steps, as in the server.
+const PAUSE_NS: u64 = 1_000_000;
+
+impl Machine {
+    pub(super) fn start_scrub(&mut self) {
+        self.scrubber = self.runtime.features().scrub.map(|pace| self.member().scrubber(pace, self.now));
+        self.schedule_scrub();
+    }
+
+    pub(super) fn scrub(&mut self) {
+        let root = self.member().applier().file().root.clone();
+        let Some(scrubber) = &mut self.scrubber else { return };
+        let steps = [scrubber.step_wal(&self.disk, self.now), scrubber.step_database(Some(&root), self.now)];
+        for step in steps.into_iter().flatten() {
+            self.observed.counts.extend(step.has_completed_pass.then_some("scrub passes"));
+            if step.has_found_corruption {
+                self.observed.counts.push(Self::SCRUB_FINDINGS);
+                self.complete(Completion::CorruptionFound);
+            }
+        }
+        self.schedule_scrub();
+    }
+
+    /// The name under which the scrub's findings are counted.
+    pub(crate) const SCRUB_FINDINGS: &str = "corruptions found by the scrub";
+
+    fn schedule_scrub(&mut self) {
+        if let Some(at) = self.scrubber.as_ref().map(|scrubber| scrubber.wake_at()) {
+            self.push(at.max(self.now + PAUSE_NS), Due::Scrub);
+        }
+    }
+}

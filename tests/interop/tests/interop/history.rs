@@ -1,0 +1,191 @@
+//! One history: members restored to different points never serve different data, and honest members raise no alarm.
+
+use crate::clusters::{ask, check_hashes};
+use interop::{Cluster, Programs, Scratch, ours};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const PROGRAMS: [&str; 4] = ["etcd", "etcdutl", "etcd-3.7", "etcdctl-3.7"];
+const FLAGS: [&str; 3] =
+    ["--heartbeat-interval=50", "--election-timeout=500", "--strict-reconfig-check=false"];
+const READY: &str = "ready to serve client requests";
+const OUTVOTED: &str = "found data inconsistency with peers";
+
+fn copy_of(cluster: &Cluster, index: usize) -> PathBuf {
+    cluster.data(index).with_extension("copy")
+}
+
+/// Copies the directory of a stopped member.
+fn copy(programs: &Programs, cluster: &Cluster, index: usize) {
+    let mut command = Command::new("cp");
+    command.args(["-a", "--sparse=always"]).args([cluster.data(index), copy_of(cluster, index)]);
+    programs.run_command(&mut command).expect_success();
+}
+
+fn roll_back(cluster: &mut Cluster, index: usize) {
+    cluster.kill(index);
+    fs::remove_dir_all(cluster.data(index)).unwrap();
+    fs::rename(copy_of(cluster, index), cluster.data(index)).unwrap();
+}
+
+fn start(cluster: &mut Cluster, members: &[(usize, &Path)]) {
+    members.iter().for_each(|(index, program)| cluster.spawn_with_flags(*index, program, &[]));
+    members.iter().for_each(|(index, _)| cluster.server(*index).wait_for(READY));
+}
+
+fn assert_outvoted(cluster: &mut Cluster, index: usize, evidence: &str) {
+    assert_eq!(cluster.server(index).wait().code(), Some(1));
+    let log = cluster.server(index).log();
+    assert!(log.contains(OUTVOTED) && log.contains(evidence) && !log.contains(READY), "{log}");
+}
+
+fn restore(programs: &Programs, cluster: &mut Cluster, index: usize, snapshot: &str) {
+    cluster.kill(index);
+    fs::remove_dir_all(cluster.data(index)).unwrap();
+    let mut command = Command::new(ours("etcdutl"));
+    command
+        .args(["snapshot", "restore", snapshot, "--name", cluster.name(index), "--data-dir"])
+        .arg(cluster.data(index));
+    command.args(["--initial-cluster", &cluster.initial_cluster()]);
+    command.args(["--initial-advertise-peer-urls", &cluster.peer_url(index)]);
+    programs.run_command(&mut command).expect_success();
+}
+
+/// Saves a snapshot after each command.
+fn snapshots(programs: &Programs, cluster: &Cluster, scratch: &Scratch, commands: &[&[&str]]) -> Vec<String> {
+    let save = |(number, command): (usize, &&[&str])| {
+        let path = scratch.path().join(format!("{number}.db")).display().to_string();
+        ask(programs, &cluster.endpoint(0), command);
+        ask(programs, &cluster.endpoint(0), &["snapshot", "save", &path]);
+        path
+    };
+    commands.iter().enumerate().map(save).collect()
+}
+
+#[test]
+fn a_newer_copy_that_starts_last_is_fenced_and_can_rejoin() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    for peer in [etcd.clone(), programs.path("etcd-3.7")] {
+        let mut cluster = Cluster::start("newer-copy", &[&peer, &peer, &etcd], &FLAGS);
+        for index in 0..2 {
+            cluster.stop(index);
+            copy(&programs, &cluster, index);
+            cluster.run(index, &peer, &[]);
+        }
+        (0..10).for_each(|_| drop(ask(&programs, &cluster.endpoint(2), &["put", "k", "lost"])));
+        cluster.stop(2);
+        (0..2).for_each(|index| roll_back(&mut cluster, index));
+        start(&mut cluster, &[(0, &peer), (1, &peer)]);
+        ask(&programs, &cluster.endpoint(0), &["put", "k", "kept"]);
+
+        cluster.spawn_with_flags(2, &etcd, &[]);
+        assert_outvoted(&mut cluster, 2, "the committed Raft logs conflict");
+        cluster.run(2, &etcd, &["--auto-rejoin"]);
+        cluster.server(2).wait_for("rejoined as a voter");
+        assert!(cluster.data(2).join("member/replaced-1/snap/db").exists());
+        assert_eq!(ask(&programs, &cluster.endpoint(2), &["get", "k"]), "k\nkept\n");
+    }
+}
+
+#[test]
+fn members_restored_from_different_snapshots_serve_only_as_a_quorum() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (etcd, scratch) = (ours("etcd"), Scratch::new("snapshots"));
+    let mut cluster = Cluster::start("different-snapshots", &[&*etcd; 3], &FLAGS);
+    // The second differs from the first in no key.
+    let commands: [&[&str]; 3] = [&["put", "k", "1"], &["role", "add", "reader"], &["put", "k", "2"]];
+    let saved = snapshots(&programs, &cluster, &scratch, &commands);
+    (0..3).for_each(|index| restore(&programs, &mut cluster, index, &saved[index]));
+    (0..3).for_each(|index| cluster.spawn_with_flags(index, &etcd, &["--auto-rejoin"]));
+    for index in 0..3 {
+        cluster.server(index).wait_for("no quorum agrees with this member's history");
+        assert!(
+            !cluster.server(index).log().contains(READY)
+                && !cluster.data(index).join("member/fenced").exists()
+        );
+    }
+
+    restore(&programs, &mut cluster, 2, &saved[1]);
+    cluster.run(2, &etcd, &[]);
+    cluster.server(1).wait_for(READY);
+    assert_outvoted(&mut cluster, 0, "the history digests");
+    assert_eq!(ask(&programs, &cluster.endpoint(1), &["role", "list"]), "reader\n");
+}
+
+#[test]
+fn beside_go_members_an_older_snapshot_shows_in_the_revision() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd, scratch) = (programs.path("etcd-3.7"), ours("etcd"), Scratch::new("go-snapshots"));
+    let mut cluster = Cluster::start("go-snapshots", &[&*etcd; 3], &FLAGS);
+    let saved = snapshots(&programs, &cluster, &scratch, &[&["put", "k", "1"], &["put", "k", "2"]]);
+    (0..3).for_each(|index| restore(&programs, &mut cluster, index, &saved[usize::from(index < 2)]));
+    start(&mut cluster, &[(0, &go), (1, &go)]);
+    cluster.spawn_with_flags(2, &etcd, &[]);
+    assert_outvoted(&mut cluster, 2, "this member is at revision 2 and the peer at 3");
+}
+
+#[test]
+fn members_that_are_rolled_back_in_turn_lift_their_fences() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    let mut cluster = Cluster::start("in-turn", &[&*etcd; 3], &FLAGS);
+    ask(&programs, &cluster.endpoint(0), &["put", "k", "good"]);
+    (0..3).for_each(|index| cluster.stop(index));
+    (0..3).for_each(|index| copy(&programs, &cluster, index));
+    start(&mut cluster, &[(0, &etcd), (1, &etcd), (2, &etcd)]);
+    for index in 0..3 {
+        ask(&programs, &cluster.endpoint(index), &["put", "k", "mistake"]);
+    }
+    let leader = cluster.leader(&programs);
+    let (first, second) = ((leader + 1) % 3, (leader + 2) % 3);
+    roll_back(&mut cluster, first);
+    cluster.spawn_with_flags(first, &etcd, &[]);
+    assert_eq!(cluster.server(first).wait().code(), Some(1));
+    [second, leader].into_iter().for_each(|index| roll_back(&mut cluster, index));
+
+    // Without the fenced member there is no quorum, which `--auto-rejoin` would wait for.
+    cluster.spawn_with_flags(leader, &etcd, &[]);
+    cluster.run(first, &etcd, &["--auto-rejoin"]);
+    assert!(cluster.server(first).log().contains("lifted the fence"));
+    assert_eq!(ask(&programs, &cluster.endpoint(first), &["get", "k"]), "k\ngood\n");
+}
+
+#[test]
+fn a_restart_needs_no_hash_and_a_spell_under_go_raises_no_alarm() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    let mut cluster = Cluster::start("spell", &[&*etcd; 3], &FLAGS);
+    for (program, adopts) in [(&etcd, false), (&go, false), (&etcd, true), (&etcd, false)] {
+        cluster.stop(2);
+        ask(&programs, &cluster.endpoint(0), &["put", "k", "v"]);
+        cluster.run(2, program, &[]);
+        assert_eq!(cluster.server(2).log().contains("adopted its history digest"), adopts);
+        check_hashes(&programs, &cluster);
+    }
+    for index in 0..3 {
+        let log = cluster.server(index).log();
+        assert!(!log.contains("another history") && !log.contains("could not compare"), "{log}");
+    }
+}
+
+#[test]
+fn a_member_that_missed_auth_enable_is_not_ready_before_it_has_that() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    let flags = ["--snapshot-count=10", "--snapshot-catchup-entries=1", "--bcrypt-cost=4"];
+    let mut cluster = Cluster::start("missed-auth", &[&*etcd; 3], &flags);
+    cluster.stop(2);
+    let value = "x".repeat(100_000);
+    (0..30).for_each(|_| drop(ask(&programs, &cluster.endpoint(0), &["put", "k", &value])));
+    for command in [&["user", "add", "root:pw"][..], &["auth", "enable"]] {
+        ask(&programs, &cluster.endpoint(0), command);
+    }
+    cluster.run(2, &etcd, &[]);
+    let log = cluster.server(2).log();
+    assert!(log.find("applied snapshot").is_some_and(|applied| Some(applied) < log.find(READY)), "{log}");
+    let read =
+        programs.run("etcdctl-3.7", &["--endpoints", &cluster.endpoint(2), "get", "k", "--consistency=s"]);
+    assert!(read.stderr.contains("user name is empty"), "{read:?}");
+}
