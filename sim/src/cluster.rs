@@ -7,6 +7,7 @@
 //! request be answered, all leases end, and all members agree. At last all are lost but one, which goes on alone.
 
 pub mod api;
+mod backup;
 mod bugs;
 mod checker;
 mod clients;
@@ -234,6 +235,8 @@ struct Cluster {
     /// The client and the checks of [`history`], once it has rolled the cluster back.
     rolled_back: Option<history::Oracle>,
     counts: rot::Counts,
+    /// The backup target, in the runs that have one.
+    archive: Option<std::sync::Arc<backup::Objects>>,
     summary: Summary,
 }
 
@@ -241,7 +244,8 @@ impl Cluster {
     fn new(seed: u64, bug: Option<Bug>) -> Self {
         let mut rng = Prng::new(seed);
         let plan = Plan { features: features::Drawn::draw(seed), ..Plan::draw(&mut rng) };
-        Self::with_plan(seed, rng, plan, bug)
+        let archive = plan.features.archives.then(Default::default);
+        Self { archive, ..Self::with_plan(seed, rng, plan, bug) }
     }
 
     fn with_plan(seed: u64, rng: Prng, plan: Plan, bug: Option<Bug>) -> Self {
@@ -275,6 +279,7 @@ impl Cluster {
             world: None,
             rolled_back: None,
             counts: rot::Counts::new(),
+            archive: None,
             summary: Summary::default(),
         }
     }
@@ -330,6 +335,7 @@ impl Cluster {
         self.run_until_done(self.now + 10 * SECOND_NS, Self::is_converged)
             .map_err(|text| self.explain(text, "the members do not converge"))?;
         self.verify()?;
+        self.verify_archive()?;
         self.lose_all_but_one()
     }
 
@@ -434,7 +440,7 @@ impl Cluster {
             Event::Client(client) => self.let_client_act(client),
             Event::Holder(holder) => self.let_holder_act(holder),
             Event::Fault => self.disturb(),
-            Event::Connections => self.look_at_connections(),
+            Event::Connections => self.look_at_connections().and_then(|()| self.step_archivers()),
             Event::Task => self.run_task(),
         }?;
         self.serve_hosts()
@@ -470,6 +476,7 @@ impl Cluster {
             }
             Seen::View(view) => {
                 self.checker.compare(self.nodes[place].id, &view)?;
+                self.feed_archiver(place);
                 self.nodes[place].view = Some(view);
                 self.watch(place)?;
             }

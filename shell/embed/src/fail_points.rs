@@ -14,13 +14,13 @@ pub(crate) use writer::WriterPoints;
 use node::{Input, View};
 use parking_lot::Mutex;
 use proto::raftpb::{Message, MessageType};
+use shared::Member;
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use terms::{Act, Terms};
-use v3rpc::Member;
 use vfs::Disk;
 
 /// Whether the program has them at all.

@@ -7,7 +7,7 @@
 //!
 //! Threads (contract C12): one drives the member, with the log's syncs inline, so that a put of one client costs one sync
 //! and two hand-overs; one drives the backend's writer; N serve the network and read views. They meet in
-//! [`v3rpc::Member`] and in the mailboxes of the net threads.
+//! [`shared::Member`] and in the mailboxes of the net threads.
 
 mod bootstrap;
 mod configure;

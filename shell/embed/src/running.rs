@@ -19,6 +19,8 @@ use grpc::{
 use node::BootInfo;
 use os::RealDisk;
 use parking_lot::Mutex;
+use shared::stats::LogStats;
+use shared::{Logins, Member, ToNode};
 use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
@@ -29,8 +31,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use types::RequestIds;
 use unwind::Scope;
-use v3rpc::stats::LogStats;
-use v3rpc::{Local, Logins, Member, ToNet, ToNode};
+use v3rpc::{Local, ToNet};
 
 /// Why a member does not start.
 #[derive(Debug, thiserror::Error)]

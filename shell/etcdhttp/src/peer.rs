@@ -10,12 +10,13 @@ use http_body_util::{BodyExt, Limited};
 use net::{HttpRequest, HttpResponse, text_error};
 use serde::Deserialize;
 use service::peer::{PeerRequest, PeerResponse, Route, members_json, serve};
+use shared::Member;
 use std::fmt::Write as _;
 use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use types::MemberId;
-use v3rpc::{Local, Member};
+use v3rpc::Local;
 
 /// Bytes of the largest request, as in etcd.
 const REQUEST_BYTES_MAX: usize = 64 << 10;

@@ -24,10 +24,10 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING};
 use http::{HeaderMap, HeaderValue};
 use metrics::{Counter, Distribution, Histogram, Page};
 use net::HttpResponse;
+use shared::Member;
+use shared::stats::ThreadStats;
 use std::io::Write;
 use std::sync::Arc;
-use v3rpc::Member;
-use v3rpc::stats::ThreadStats;
 
 /// Answers with all metrics, compressed if the caller reads that.
 pub(crate) fn respond(headers: &HeaderMap, member: &Member, site: &Site) -> HttpResponse {

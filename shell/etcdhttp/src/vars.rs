@@ -2,8 +2,8 @@
 
 use crate::reply::reply;
 use net::HttpResponse;
+use shared::Member;
 use stdx::json::{push_string, push_strings};
-use v3rpc::Member;
 
 pub(crate) fn vars(member: &Member, command_line: &[String]) -> HttpResponse {
     let mut body = String::from("{\n\"cmdline\": ");

@@ -1,10 +1,10 @@
 //! Metrics and log lines for the events of the request path.
 
 use crate::local::Local;
-use crate::stats::{RequestKind, nanoseconds};
 use api::error;
 use log::Sampler;
 use service::Event;
+use shared::stats::{RequestKind, nanoseconds};
 use std::time::Duration;
 use types::MemberId;
 

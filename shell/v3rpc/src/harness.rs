@@ -2,13 +2,13 @@
 
 use crate::caller::Caller;
 use crate::local::{Local, ToNet};
-use crate::logins::{LoginSettings, Logins};
-use crate::member::{Limits, Member, Memory, ToNode};
 use apply::Answer;
 use backend::{Limits as BufferLimits, Task, WriterStep};
 use grpc::{Status, Ticket};
 use node::{BackendEvent, BootConfig, Booted, Failure, Input, Output, Retention, boot};
 use service::Credentials;
+use shared::{Limits, Member, Memory, ToNode};
+use shared::{LoginSettings, Logins};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;

@@ -3,8 +3,6 @@
 use crate::caller::since_epoch;
 use crate::events;
 use crate::local::Local;
-use crate::logins::TokenKind;
-use crate::member::ToNode;
 use api::{Code, Identity, error};
 use apply::Answer;
 use base64::Engine;
@@ -16,6 +14,8 @@ use lease::Lessor;
 use node::{Failure, PeerHash, View};
 use service::peer::{PeerError, PeerRequest, PeerResponse};
 use service::{Authenticator, Clock, Error, Event, Host, Settings, Submission};
+use shared::ToNode;
+use shared::TokenKind;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -89,7 +89,7 @@ impl Host for Local {
     }
 
     fn with_lessor<T>(&self, action: impl FnOnce(&Lessor) -> T) -> T {
-        action(&self.member().memory().lessor)
+        self.member().with_lessor(|lessor| action(lessor))
     }
 
     async fn post(&self, url: &str, request: &PeerRequest) -> Result<PeerResponse, PeerError> {

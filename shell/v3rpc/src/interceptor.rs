@@ -1,9 +1,9 @@
 //! The checks of the metadata that every RPC passes before its handler.
 
 use crate::local::{Local, status};
-use crate::stats::CallKind;
 use api::error;
 use grpc::{Context, Status};
+use shared::stats::CallKind;
 
 /// Checks whether this member answers `method`, and the metadata of the call.
 ///

@@ -141,7 +141,7 @@ mod tests {
         granted(&mut harness, 7, 20).await;
         let local = harness.caller.clone();
         tokio::time::advance(Duration::from_secs(1)).await;
-        local.member().memory().lessor.confirm(0);
+        local.member().with_lessor(|lessor| lessor.confirm(0));
         // The member's thread does nothing, as if its disk hung.
         let refused = timeout(REQUEST_TIMEOUT / 2, renew(7, &local)).await.expect("it is refused in time");
         assert_eq!(refused.unwrap_err().message, error::NOT_PRIMARY.text);
@@ -153,7 +153,7 @@ mod tests {
         granted(&mut harness, 7, 5).await;
         let local = harness.caller.clone();
         tokio::time::advance(Duration::from_secs(4)).await;
-        local.member().memory().lessor.confirm(0);
+        local.member().with_lessor(|lessor| lessor.confirm(0));
         let mut renewal = std::pin::pin!(renew(7, &local));
         assert!(timeout(Duration::from_millis(1500), &mut renewal).await.is_err());
         assert_eq!(harness.go_on(&mut renewal).await.unwrap(), 5);
@@ -174,7 +174,8 @@ mod tests {
     async fn a_confirmed_leader_renews_without_waiting_for_apply() {
         let mut harness = Harness::new(0);
         granted(&mut harness, 7, 5).await;
-        let (local, lessor) = (harness.caller.clone(), harness.caller.member().memory().lessor.clone());
+        let (local, lessor) =
+            (harness.caller.clone(), harness.caller.member().with_lessor(std::sync::Arc::clone));
         tokio::time::advance(Duration::from_secs(1)).await;
         lessor.confirm(0);
         // A quorum responds, but the read index is never applied.

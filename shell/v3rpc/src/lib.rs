@@ -2,7 +2,7 @@
 //!
 //! Layer: shell, above `grpc` and `service`.
 //!
-//! [`Member`] is what all threads share; [`Local`] is one net thread's access to it.
+//! [`Member`], from the crate `shared`, is what all threads share; [`Local`] is one net thread's access to it.
 
 mod accounting;
 mod admission;
@@ -26,10 +26,8 @@ mod kv;
 mod lease;
 mod local;
 mod lock;
-mod logins;
 mod long_range;
 mod maintenance;
-mod member;
 #[cfg(test)]
 mod overload_test;
 mod range_stream;
@@ -37,7 +35,6 @@ mod range_stream;
 mod reading_test;
 mod register;
 mod snapshot;
-pub mod stats;
 pub mod usage;
 mod v2_host;
 mod v2v3_kv;
@@ -48,10 +45,9 @@ mod watches;
 pub use events::{log_transfer_finished, log_transfer_started};
 pub use lease::{lifetime as lease_lifetime, renew as renew_lease};
 pub use local::{Local, ToNet, error_of};
-pub use logins::{LoginSettings, Logins, TokenKind};
-pub use member::{Clock, Limits, Member, Memory, Proposer, ToNode};
 pub use register::register;
 pub use service::kv::ReadKind;
+pub use shared::{Clock, Limits, LoginSettings, Logins, Member, Memory, Proposer, ToNode, TokenKind, stats};
 pub use usage::usage_report;
 pub use v2_host::probe_v2_store;
 pub use v2v3_kv::AnonymousKv;

@@ -2,9 +2,6 @@
 
 use crate::caller::JwtCache;
 use crate::forward_limit::ForwardLimit;
-use crate::logins::TokenKind;
-use crate::member::Member;
-use crate::stats::{ThreadStats, WatchStats};
 use crate::watch_responses::WatchReplies;
 use api::{Command, Header};
 use apply::Answer;
@@ -18,6 +15,9 @@ use rafthttp::Client;
 use service::kv::ReadKind;
 use service::watch::Sessions;
 use service::{Host, Settings, kv, maintenance, propose, read};
+use shared::Member;
+use shared::TokenKind;
+use shared::stats::{ThreadStats, WatchStats};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl Local {
         let watch_stats = member.stats.add_watches();
         let client = Client::new(member.limits.dialing.clone());
         Self {
-            meter: member.usage.add_meter(member.limits.slow_read),
+            meter: member.attachment::<crate::usage::Usage>().add_meter(member.limits.slow_read),
             settings: settings_of(&member),
             member,
             thread,

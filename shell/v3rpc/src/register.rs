@@ -5,11 +5,11 @@ use crate::admission::Policy;
 use crate::caller::caller_of;
 use crate::local::{Local, status};
 use crate::range_stream::range_stream;
-use crate::stats::CallKind;
 use crate::{
     auth, cluster, downgrade, election, health, interceptor, kv, lease, lock, maintenance, snapshot, watch,
 };
 use grpc::{Answer, Services};
+use shared::stats::CallKind;
 use std::rc::Rc;
 
 /// The transport has charged a request up to this size.

@@ -6,12 +6,12 @@
 use crate::accounting::count_sent;
 use crate::caller::Caller;
 use crate::local::status;
-use crate::stats::nanoseconds;
 use aws_lc_rs::digest::{Context, Digest, SHA256};
 use bolt::Image;
 use bytes::Bytes;
 use grpc::{Code, Replies, Requests, Status};
 use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use shared::stats::nanoseconds;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};

@@ -7,14 +7,14 @@ mod report_test;
 mod vitals;
 
 pub use ::usage::{Holding, Kind, Lag, Levels, Sample};
+pub(crate) use report::register;
 pub use report::usage_report;
-pub(crate) use report::{is_report_rpc, register};
 pub use vitals::{VITALS_PATH, sample_fsyncs, vitals_json};
 
 use crate::local::Local;
-use crate::member::Member;
 use ::usage::Meter;
 use parking_lot::Mutex;
+use shared::Member;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,7 +77,7 @@ impl Usage {
 /// Makes this thread tell reports about its lagging watch streams, for as long as it lives.
 pub(crate) fn serve_lags(local: &std::rc::Rc<Local>) {
     let (sender, mut requests) = mpsc::channel(1);
-    local.member().usage.lag_requests.lock().push(sender);
+    local.member().attachment::<crate::usage::Usage>().lag_requests.lock().push(sender);
     let local = local.clone();
     unwind::spawn_local(async move {
         while let Some(response) = requests.recv().await {
@@ -88,7 +88,7 @@ pub(crate) fn serve_lags(local: &std::rc::Rc<Local>) {
 
 /// When the member started and the time now, on its clock.
 fn lifetime_ns(member: &Member) -> (u64, u64) {
-    let uptime_ns = crate::stats::nanoseconds(member.uptime());
+    let uptime_ns = shared::stats::nanoseconds(member.uptime());
     let now_ns = member.now();
     (now_ns.saturating_sub(uptime_ns), now_ns)
 }

@@ -1,10 +1,10 @@
 //! A network thread as the host of watch streams: views from the member, metrics, and lags for the usage report.
 
 use crate::local::Local;
-use crate::member::ToNode;
-use crate::stats::nanoseconds;
 use crate::watch_responses::WatchReplies;
 use service::watch::{Activity, Sessions, WatchHost};
+use shared::ToNode;
+use shared::stats::nanoseconds;
 use std::cmp::Reverse;
 use std::rc::Rc;
 use usage::Lag;

@@ -13,6 +13,8 @@ pub struct Drawn {
     batch_interval: Duration,
     raft_cache_bytes_max: Option<u64>,
     scrub: Option<ScrubPace>,
+    /// All members archive to one store (`--backup-url`).
+    pub archives: bool,
     /// One member takes no part in history reports, as if it were Go etcd.
     pub has_silent_member: bool,
     /// Members often start without their history file, as after a spell under Go etcd.
@@ -28,6 +30,7 @@ impl Default for Drawn {
             batch_interval: Duration::from_millis(3),
             raft_cache_bytes_max: None,
             scrub: None,
+            archives: false,
             has_silent_member: false,
             loses_history_files: false,
         }
@@ -51,6 +54,7 @@ impl Drawn {
                 .then_some(ScrubPace { interval_ns: 2_000_000_000, bytes_per_second: 4 << 20 }),
             has_silent_member: rng.chance(1, 4),
             loses_history_files: rng.chance(1, 3),
+            archives: rng.chance(1, 3),
         }
     }
 

@@ -38,6 +38,7 @@ pub struct SimNode {
     /// Until the host of an API run takes it.
     pub overload: std::cell::Cell<Option<service::overload::Overload>>,
     pub standing: Standing,
+    pub backup: Option<super::backup::Backup>,
     /// Until the process is ready: the last entry that was committed anywhere when it started.
     pub must_reach: Option<u64>,
     /// Its directory is an old copy, so that it may be fenced.
@@ -96,6 +97,7 @@ impl SimNode {
             features: Features::default(),
             overload: None.into(),
             standing: Standing::Starting,
+            backup: None,
             must_reach: None,
             is_rolled_back: false,
             is_fenced: false,
@@ -239,6 +241,7 @@ impl SimNode {
         (self.recovering, self.recovers_at, self.standing) = (None, None, Standing::Starting);
         self.view = None;
         self.watcher = None;
+        self.backup = None;
         self.has_faults = false;
         self.is_stopping = false;
         self.connected.clear();

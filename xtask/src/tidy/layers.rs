@@ -48,6 +48,7 @@ const SHELL: &[&str] = &[
     "spans",
     "rafthttp",
     "client",
+    "shared",
     "v3rpc",
     "gateway",
     "v2http",

@@ -181,7 +181,7 @@ impl Rejoin {
     }
 
     /// Promotes `member`, which is ready, if it is a learner.
-    pub async fn promote(self, member: Arc<v3rpc::Member>, id: MemberId) {
+    pub async fn promote(self, member: Arc<shared::Member>, id: MemberId) {
         loop {
             let known = member.view().map(|view| view.state.cluster.members().cloned().collect::<Vec<_>>());
             if let Some(known) = known {

@@ -10,11 +10,11 @@ use etcdhttp::{Cors, Feature, Hosts, SiteSettings};
 use gostd::arg::to_path;
 use node::{BootConfig, HistoryKept, Retention, Timing};
 use os::RealDisk;
+use shared::{LoginSettings, TokenKind};
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
-use v3rpc::{LoginSettings, TokenKind};
 
 /// The options that `config` stands for. Host names are resolved, and only for a member without data.
 ///
@@ -36,7 +36,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
         peer_addresses: addresses(&config.listen_peer_urls)?,
         security,
         reuse_port: config.settings.bool("socket-reuse-port"),
-        limits: v3rpc::Limits {
+        limits: shared::Limits {
             // The length of a gRPC message has 32 bits.
             request_bytes_max: count(config.max_request_bytes.min(u32::MAX.into())),
             txn_ops_max: count(config.max_txn_ops),

@@ -63,11 +63,11 @@ pub struct Options {
     /// `--socket-reuse-port` and `--socket-reuse-address`.
     pub reuse_port: bool,
     /// What requests are checked against.
-    pub limits: v3rpc::Limits,
+    pub limits: shared::Limits,
     /// When streams with other members are given up (`--raft-read-timeout`, `--raft-write-timeout`).
     pub peer_timeouts: rafthttp::PeerTimeouts,
     /// How clients say who they are.
-    pub logins: v3rpc::LoginSettings,
+    pub logins: shared::LoginSettings,
     /// Who may use the client listeners, and what they tell.
     pub site: etcdhttp::SiteSettings,
     /// Further gRPC services, and oxetcd-only flags.

@@ -38,7 +38,7 @@ impl Settings {
     pub fn of(config: &Config) -> Result<Self, String> {
         let (flags, client_limits) = (&config.settings, ClientLimits::of(config)?);
         let rejoin = Rejoin::of(config);
-        let interval_ns = v3rpc::stats::nanoseconds(flags.duration("scrub-interval").as_duration());
+        let interval_ns = shared::stats::nanoseconds(flags.duration("scrub-interval").as_duration());
         let mut features = Features::default();
         features.fast_failover = flags.bool("fast-failover");
         features.slow_disk_transfer = flags.bool("slow-disk-transfer");

@@ -4,12 +4,12 @@ use crate::fail_points::WriterPoints;
 use crate::report::backend_log::BackendLog;
 use backend::{Event, Task, Writer, WriterStep};
 use parking_lot::{Condvar, Mutex};
+use shared::stats::{BackendStats, DebuggingStats, Stats, nanoseconds};
+use shared::{Member, ToNode};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use v3rpc::stats::{BackendStats, DebuggingStats, Stats, nanoseconds};
-use v3rpc::{Member, ToNode};
 use vfs::Disk;
 
 /// The writer's queue.

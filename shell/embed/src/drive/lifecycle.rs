@@ -8,11 +8,11 @@ use crate::report::backend_log::BackendLog;
 use backend::Writer;
 use node::{BootConfig, BootError, Joining, Runtime};
 use service::overload::Overload;
+use shared::Memory;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use v3rpc::Memory;
 use vfs::{Disk, Job};
 
 /// Opens the data directory at the start of the process.

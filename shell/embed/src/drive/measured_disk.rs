@@ -2,10 +2,10 @@
 
 use crate::fail_points::{self, reach};
 use metrics::{Histogram, InFlight};
+use shared::stats::{DebuggingStats, LogStats, nanoseconds};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use v3rpc::stats::{DebuggingStats, LogStats, nanoseconds};
 use vfs::{Disk, File, LockKind, OpenMode, Result, View};
 
 /// A longer fsync of the WAL logs a warning, as in etcd.

@@ -7,13 +7,14 @@ use grpc::{
 };
 use node::{Input, View};
 use rafthttp::{Identity, PeerReleases, Settings, ToPeers, Transport, lowest_release_with};
+use shared::{Member, ToNode};
 use std::cell::RefCell;
 use std::num::NonZeroUsize;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use types::{MemberId, Version};
-use v3rpc::{Local, Member, ToNode};
+use v3rpc::Local;
 use vfs::Disk;
 
 /// How often a leader asks the others for their releases, as in etcd.

@@ -20,6 +20,7 @@ use node::{
     RuntimeEvent, SnapshotInstall, Standing, View,
 };
 use rafthttp::ToPeers;
+use shared::{Member, ToNode};
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -29,7 +30,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::time::Sleep;
 use types::RequestId;
-use v3rpc::{Member, ToNet, ToNode};
+use v3rpc::ToNet;
 
 /// What the thread tells whoever started it.
 #[derive(Debug)]

@@ -2,13 +2,13 @@
 
 use node::{Completion, ScrubPace, ScrubProgress};
 use os::clock::{monotonic_ns, wall_ms};
+use shared::Member;
+use shared::stats::ScrubStats;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use v3rpc::Member;
-use v3rpc::stats::ScrubStats;
 use vfs::Disk;
 
 /// Keeps a tiny `--scrub-interval` from spinning.

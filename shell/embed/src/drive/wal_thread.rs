@@ -8,6 +8,7 @@ use crate::drive::recovery;
 use crate::running::Ended;
 use grpc::{Mailbox, NetPool, Received, mailbox};
 use node::{Completion, Failure, Runtime};
+use shared::Member;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,7 +17,6 @@ use std::task::Poll;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use unwind::Scope;
-use v3rpc::Member;
 use vfs::{Disk, Effect};
 
 /// Above this the two thread hops of an fsync do not matter.

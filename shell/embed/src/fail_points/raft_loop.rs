@@ -4,10 +4,10 @@
 //! robustness suite send another write after each successful read, and its checker times out on so many unknown outcomes.
 
 use node::View;
+use shared::Member;
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use v3rpc::Member;
 
 thread_local! {
     static DRIVEN: RefCell<Weak<Member>> = const { RefCell::new(Weak::new()) };

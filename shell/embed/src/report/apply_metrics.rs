@@ -2,11 +2,11 @@
 
 use apply::{Alarm, Counts, RequestKind};
 use node::View;
+use shared::Member;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use types::MemberId;
-use v3rpc::Member;
 
 /// What the views before have told.
 #[derive(Debug, Default)]

@@ -1,8 +1,8 @@
 //! Heartbeats of a leader that come too late: its followers may take it for lost.
 
 use proto::raftpb::{Message, MessageType};
+use shared::stats::MemberStats;
 use std::time::{Duration, Instant};
-use v3rpc::stats::MemberStats;
 
 /// When the last heartbeats left.
 #[derive(Debug, Default)]

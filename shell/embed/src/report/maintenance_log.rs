@@ -1,8 +1,8 @@
 //! Log lines and metrics of `--auto-maintenance` and of orphaned alarms.
 
 use node::Event;
+use shared::Member;
 use tracing::{info, warn};
-use v3rpc::Member;
 
 /// Returns the event if it is about something else.
 pub(crate) fn write(event: Event, member: &Member) -> Option<Event> {

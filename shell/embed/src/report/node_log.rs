@@ -5,11 +5,11 @@ use apply::Refusal;
 use log::Sampler;
 use membership::{Change, StrictRefusal};
 use node::{BootConfig, Event, Failure, SnapshotInstall};
+use shared::Member;
+use shared::stats::nanoseconds;
 use std::time::Duration;
 use tracing::{error, info, warn};
 use types::MemberId;
-use v3rpc::Member;
-use v3rpc::stats::nanoseconds;
 
 static FAILED_REQUESTS: Sampler = Sampler::new();
 

@@ -1,8 +1,8 @@
 //! Log lines and metrics for repairs, fences and the comparison of histories.
 
 use node::{HistoryEvent, RepairEvent, RuntimeEvent};
+use shared::Member;
 use tracing::{error, info, warn};
-use v3rpc::Member;
 
 pub(crate) fn write(event: &RuntimeEvent, member: &Member) {
     match event {

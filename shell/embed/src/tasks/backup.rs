@@ -2,6 +2,8 @@
 
 use archive::{Archiver, Event, Feed};
 use os::clock::monotonic_ns;
+use shared::Member;
+use shared::stats::nanoseconds;
 use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
@@ -9,8 +11,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use v3rpc::stats::nanoseconds;
-use v3rpc::{Local, Member};
+use v3rpc::Local;
 
 /// How long a stopping member waits for its last upload.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);

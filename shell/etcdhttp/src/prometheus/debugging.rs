@@ -3,7 +3,7 @@
 use super::{MILLISECOND, SECOND, Sources};
 use apply::RequestKind;
 use metrics::{Distribution, Histogram, Page, doubling};
-use v3rpc::stats::WatchStats;
+use shared::stats::WatchStats;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     store(page, sources);

@@ -2,8 +2,8 @@
 
 use super::{SECOND, Sources, truth};
 use metrics::{Distribution, Histogram, Page};
+use shared::stats::CallKind;
 use std::collections::BTreeMap;
-use v3rpc::stats::CallKind;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     identity(page, sources);

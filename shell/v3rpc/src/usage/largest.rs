@@ -1,7 +1,7 @@
 //! The largest prefixes, from a paced scan of the key index that runs only while reports are requested.
 
-use crate::member::Member;
 use mvcc::{KeyRange, Scan};
+use shared::Member;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,13 +38,13 @@ pub(super) async fn prefixes(member: &Arc<Member>) -> (Vec<PrefixSize>, i64) {
             unwind::spawn_local(scan.run_paced(member.clone()));
         }
     }
-    let largest = member.usage.largest.lock();
+    let largest = member.attachment::<crate::usage::Usage>().largest.lock();
     (largest.rows.clone(), largest.revision)
 }
 
 fn begin(member: &Member) -> Option<SizeScan> {
     let (revision, now) = (member.view()?.state.store.revision(), Instant::now());
-    let mut largest = member.usage.largest.lock();
+    let mut largest = member.attachment::<crate::usage::Usage>().largest.lock();
     largest.requested = Some(now);
     if largest.is_scanning
         || largest.revision == revision
@@ -72,7 +72,7 @@ impl SizeScan {
         while !self.scan.is_done() {
             let took = self.step(&member);
             sleep((took * STEP_PAUSE).max(PAUSE_MIN)).await;
-            let mut largest = member.usage.largest.lock();
+            let mut largest = member.attachment::<crate::usage::Usage>().largest.lock();
             if largest.requested.is_some_and(|requested| requested.elapsed() > ABANDONED_AFTER) {
                 largest.is_scanning = false;
                 return;
@@ -112,7 +112,7 @@ impl SizeScan {
 
     fn finish(self, member: &Member) {
         let rows = self.sizes.finish();
-        let mut largest = member.usage.largest.lock();
+        let mut largest = member.attachment::<crate::usage::Usage>().largest.lock();
         (largest.rows, largest.revision, largest.is_scanning) = (rows, self.revision, false);
         largest.rests_until = Some(self.began + self.busy * SCAN_PERIOD);
     }

@@ -3,10 +3,10 @@
 use super::{largest, levels, lifetime_ns, vitals};
 use crate::caller::{Caller, caller_of};
 use crate::local::{Local, status};
-use crate::member::Member;
 use bytes::Bytes;
 use grpc::{Code, Services, Status};
 use service::Credentials;
+use shared::Member;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,11 +30,6 @@ pub(crate) fn register(services: &mut Services, local: &Rc<Local>) {
     services.unary_admitted(SERVICE, METHOD, move |(): (), context, admitted| {
         respond(caller_of(&local, &context, admitted.account))
     });
-}
-
-/// Whether `path` is that of the RPC, for which etcd has no `grpc_server_*` series.
-pub(crate) fn is_report_rpc(path: &str) -> bool {
-    path.split('/').eq(["", SERVICE, METHOD])
 }
 
 /// prost encodes [`Bytes`] as a message with that one field.
@@ -64,7 +59,7 @@ async fn report_for(caller: Caller) -> Result<Arc<Report>, Status> {
 
 /// A report that was begun after `asked`. Concurrent requests share one, so a flood of them costs little.
 async fn next_report(local: Rc<Local>, asked: Instant) -> Result<Arc<Report>, Status> {
-    let mut reports = local.member().usage.reports.lock().await;
+    let mut reports = local.member().attachment::<crate::usage::Usage>().reports.lock().await;
     if let Some(last) = &reports.last {
         if last.began > asked {
             return Ok(last.report.clone());
@@ -83,7 +78,7 @@ async fn make(local: &Rc<Local>, cluster: &mut vitals::Cache) -> Result<Report, 
         tokio::join!(cluster.members(local), largest::prefixes(member), lags(member));
     let ((started_ns, now_ns), time_ms) = (lifetime_ns(member), os::clock::wall_ms());
     let mut summary = Summary::new(started_ns, now_ns);
-    for meter in member.usage.meters() {
+    for meter in member.attachment::<crate::usage::Usage>().meters() {
         let copy = meter.lock().clone();
         summary.add(&copy);
         yield_now().await;
@@ -105,7 +100,7 @@ async fn make(local: &Rc<Local>, cluster: &mut vitals::Cache) -> Result<Report, 
 /// The lagging watch streams of the threads that respond in time.
 async fn lags(member: &Member) -> Vec<Lag> {
     let (sender, mut responses) = mpsc::unbounded_channel();
-    for thread in &*member.usage.lag_requests.lock() {
+    for thread in &*member.attachment::<crate::usage::Usage>().lag_requests.lock() {
         let _stalled = thread.try_send(sender.clone());
     }
     drop(sender);

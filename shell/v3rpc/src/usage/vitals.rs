@@ -2,7 +2,6 @@
 
 use super::{levels, lifetime_ns};
 use crate::local::Local;
-use crate::member::Member;
 use bytes::Bytes;
 use grpc::Status;
 use http::{Request, Uri};
@@ -10,6 +9,7 @@ use metrics::Distribution;
 use node::View;
 use parking_lot::Mutex;
 use proto::etcdserverpb::AlarmType;
+use shared::Member;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub fn vitals_json(member: &Member) -> Option<Vec<u8>> {
 /// Keeps copies of the WAL fsync histogram, which only counts up, to tell the fsyncs of the window. Never completes.
 pub async fn sample_fsyncs(member: Arc<Member>) {
     loop {
-        member.usage.fsyncs.push((&member.stats.log.syncs).into());
+        member.attachment::<crate::usage::Usage>().fsyncs.push((&member.stats.log.syncs).into());
         sleep(usage::WINDOW / FSYNC_SAMPLES).await;
     }
 }
@@ -119,11 +119,15 @@ async fn fetch(local: Rc<Local>, urls: Vec<String>) -> Option<Vitals> {
 
 fn own(member: &Member, view: &View) -> Vitals {
     let (file, levels) = (view.state.store.data().file(), levels(member));
-    let fsyncs = member.usage.fsyncs.of_window(member);
+    let fsyncs = member.attachment::<crate::usage::Usage>().fsyncs.of_window(member);
     let fsync_ms = |quantile| fsyncs.quantile(quantile).map(|ns| ns / 1e6);
     let (started_ns, now_ns) = lifetime_ns(member);
-    let rates: Vec<_> =
-        member.usage.meters().iter().map(|meter| meter.lock().rates(started_ns, now_ns)).collect();
+    let rates: Vec<_> = member
+        .attachment::<crate::usage::Usage>()
+        .meters()
+        .iter()
+        .map(|meter| meter.lock().rates(started_ns, now_ns))
+        .collect();
     Vitals {
         term: view.term.0,
         commit_index: view.commit.0,
@@ -139,7 +143,7 @@ fn own(member: &Member, view: &View) -> Vitals {
         requests_per_second: rates.iter().map(|rates| rates.requests).sum(),
         rejected_per_second: rates.iter().map(|rates| rates.rejected).sum(),
         watchers: member.stats.threads().iter().map(|thread| thread.watchers.get()).sum(),
-        leases: member.memory().lessor.lease_count() as u64,
+        leases: member.with_lessor(|lessor| lessor.lease_count()) as u64,
     }
 }
 

@@ -92,11 +92,11 @@ impl Stats {
         self.methods.lock().clone()
     }
 
-    /// Takes up the counters of methods that are served from now on.
+    /// Takes up the counters of methods that are served from now on, except the usage report, for which etcd has no series.
     pub fn add_methods<'a>(&self, methods: impl Iterator<Item = &'a Arc<MethodStats>>) {
         self.methods
             .lock()
-            .extend(methods.filter(|method| !crate::usage::is_report_rpc(method.path())).cloned());
+            .extend(methods.filter(|method| !method.path().starts_with("/oxetcd.Usage/")).cloned());
     }
 
     /// Those of the connections of clients, for each server by itself.
@@ -114,14 +114,15 @@ impl Stats {
         self.watches.lock().clone()
     }
 
-    pub(crate) fn add_watches(&self) -> Arc<WatchStats> {
+    /// The watch counters of another thread.
+    pub fn add_watches(&self) -> Arc<WatchStats> {
         let watches = Arc::new(WatchStats::default());
         self.watches.lock().push(watches.clone());
         watches
     }
 
     /// The counters of another net thread.
-    pub(crate) fn add_thread(&self) -> Arc<ThreadStats> {
+    pub fn add_thread(&self) -> Arc<ThreadStats> {
         let thread = Arc::new(ThreadStats::default());
         self.threads.lock().push(thread.clone());
         thread
@@ -205,7 +206,7 @@ impl Default for ThreadStats {
 
 impl ThreadStats {
     /// Counts a call of a client that says it speaks `version` of the API.
-    pub(crate) fn count_call(&self, kind: CallKind, version: Option<&str>) {
+    pub fn count_call(&self, kind: CallKind, version: Option<&str>) {
         let version = version.filter(|version| version.len() <= API_VERSION_BYTES_MAX).unwrap_or("unknown");
         let is_it = |(known, spoken): &(CallKind, String)| *known == kind && spoken == version;
         let counter = self.calls.find(is_it, || ((kind, version.to_owned()), Counter::default()));
@@ -213,21 +214,21 @@ impl ThreadStats {
     }
 
     /// Counts a request that took so long.
-    pub(crate) fn count_request(&self, kind: RequestKind, has_succeeded: bool, took: Duration) {
+    pub fn count_request(&self, kind: RequestKind, has_succeeded: bool, took: Duration) {
         let label = (kind, has_succeeded);
         let histogram = self.requests.find(|known| *known == label, || (label, Histogram::new(&REQUEST_NS)));
         histogram.into_iter().for_each(|histogram| histogram.observe(nanoseconds(took)));
     }
 
     /// Counts a learner that was promoted, or was not for that reason.
-    pub(crate) fn count_promotion(&self, failure: Option<&'static str>) {
+    pub fn count_promotion(&self, failure: Option<&'static str>) {
         let Some(reason) = failure else { return self.promotions.add(1) };
         let counter = self.failed_promotions.find(|known| *known == reason, || (reason, Counter::default()));
         counter.into_iter().for_each(|counter| counter.add(1));
     }
 
     /// Counts a read of the store that took so long.
-    pub(crate) fn count_read(&self, has_succeeded: bool, took: Duration) {
+    pub fn count_read(&self, has_succeeded: bool, took: Duration) {
         let make = || (has_succeeded, Histogram::new(&APPLY_NS));
         let histogram = self.reads.find(|known| *known == has_succeeded, make);
         histogram.into_iter().for_each(|histogram| histogram.observe(nanoseconds(took)));

@@ -36,7 +36,8 @@ impl Default for LoginSettings {
 /// Settings and state of logins.
 #[derive(Debug)]
 pub struct Logins {
-    pub(crate) settings: LoginSettings,
+    /// The flags.
+    pub settings: LoginSettings,
     checks: Checks,
 }
 
@@ -88,7 +89,7 @@ impl Logins {
     ///
     /// # Errors
     /// Too many others wait.
-    pub(crate) async fn is_right(
+    pub async fn is_right(
         &self,
         user: &str,
         of: Option<IpAddr>,
@@ -124,7 +125,7 @@ impl Logins {
     ///
     /// # Errors
     /// It is too long.
-    pub(crate) async fn stored_form(&self, password: String, salt: [u8; 16]) -> Result<String, Error> {
+    pub async fn stored_form(&self, password: String, salt: [u8; 16]) -> Result<String, Error> {
         let cost = self.settings.cost;
         let turn = self.checks.turn_of_new.clone().acquire_owned().await.expect("it is never closed");
         let hashed = aside(turn, move || auth::hash(password.as_bytes(), cost, salt)).await;

@@ -1,0 +1,12 @@
+//! What all threads of a running member share: its newest view, the queue to its Raft thread, its logins and its counters.
+//!
+//! Layer: shell, below the RPC handlers, the HTTP endpoints and the threads that drive the member.
+
+mod logins;
+mod member;
+mod proposer;
+pub mod stats;
+
+pub use logins::{LoginSettings, Logins, TokenKind};
+pub use member::{Clock, Limits, Member, Memory};
+pub use proposer::{Proposer, ToNode};

@@ -1,0 +1,271 @@
+//! What every net thread knows of the running member.
+
+use crate::logins::Logins;
+use crate::proposer::Proposer;
+use crate::stats::Stats;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use auth::Tokens;
+use lease::Lessor;
+use node::{Standing, View};
+use parking_lot::Mutex;
+use std::any::Any;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::Notify;
+use types::{ClusterId, MemberId, RequestId, RequestIds};
+
+/// Settings that requests are checked against.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// Largest proposal in bytes (`--max-request-bytes`).
+    pub request_bytes_max: usize,
+    /// Most operations in a branch of a transaction (`--max-txn-ops`).
+    pub txn_ops_max: usize,
+    /// How long a proposal or a read index may take.
+    pub request_timeout: Duration,
+    /// How connections to other members are made.
+    pub dialing: rafthttp::Dialing,
+    /// `--election-timeout`.
+    pub election_timeout: Duration,
+    /// A unary RPC that takes this long logs a warning (`--warning-unary-request-duration`).
+    pub slow_call: Duration,
+    /// The same for a range (`--warning-apply-duration`).
+    pub slow_read: Duration,
+    /// How long a read may keep its view.
+    pub view: mvcc::ViewBudget,
+    /// The space quota.
+    pub quota: apply::Quota,
+    /// How often watchers without events are told how far they are (`--watch-progress-notify-interval`).
+    pub progress_interval: Duration,
+}
+
+/// The state outside views that threads use without the queue: lease deadlines and simple tokens.
+#[derive(Clone, Debug)]
+pub struct Memory {
+    lessor: Arc<Lessor>,
+    tokens: Arc<Tokens>,
+    v2: Arc<apply::v2::Shared>,
+}
+
+impl Memory {
+    /// That of a member that is repaired before its first boot: no leases and no tokens.
+    pub fn before_boot(carry_over: &node::CarryOver) -> Self {
+        Self {
+            lessor: Arc::new(Lessor::new(false)),
+            tokens: Arc::new(Tokens::new(0)),
+            v2: carry_over.v2_shared().clone(),
+        }
+    }
+
+    /// That of `member`.
+    pub fn of(member: &node::Member) -> Self {
+        Self {
+            lessor: member.lessor().clone(),
+            tokens: member.tokens().clone(),
+            v2: member.applier().v2_shared().clone(),
+        }
+    }
+}
+
+/// The monotonic clock that the member is driven by, in nanoseconds.
+pub type Clock = fn() -> u64;
+
+/// A running member, shared by all threads.
+pub struct Member {
+    /// This member.
+    pub id: MemberId,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// What requests are checked against.
+    pub limits: Limits,
+    /// How clients authenticate.
+    pub logins: Logins,
+    /// The queue to the Raft thread.
+    pub proposer: Proposer,
+    /// What it counts for its operators.
+    pub stats: Stats,
+    /// The v2 store, which stays the same object across snapshot installs.
+    pub v2: Arc<apply::v2::Shared>,
+    /// With `--backup-url`.
+    pub backup: Option<Arc<archive::Feed>>,
+    /// The limits of its clients, and what they hold.
+    pub overload: service::overload::Overload,
+    /// Which peers can apply v2 entries.
+    pub v2_capabilities: service::v2::Capabilities,
+    attachment: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// When the member started, and when its leader last changed, on `clock`.
+    started_at: u64,
+    leader_changed_at: AtomicU64,
+    view: ArcSwapOption<View>,
+    /// Its [`Standing`], for the checks of each request.
+    is_starting: AtomicBool,
+    is_suspended: AtomicBool,
+    was_quarantined: AtomicBool,
+    leader_changed: Notify,
+    ids: Mutex<RequestIds>,
+    memory: ArcSwap<Memory>,
+    clock: Clock,
+}
+
+impl Member {
+    /// A member whose first view is not there yet. Times in its memory are of that clock.
+    pub fn new(
+        id: MemberId,
+        cluster: ClusterId,
+        limits: Limits,
+        ids: RequestIds,
+        logins: Logins,
+        memory: (Memory, Clock),
+    ) -> Self {
+        memory.0.v2.set_wall_clock(|| os::clock::wall_ns().cast_signed());
+        Self {
+            id,
+            cluster,
+            limits,
+            logins,
+            proposer: Proposer::default(),
+            stats: Stats::default(),
+            v2: memory.0.v2.clone(),
+            backup: None,
+            overload: service::overload::Overload::default(),
+            v2_capabilities: service::v2::Capabilities::default(),
+            attachment: OnceLock::new(),
+            started_at: memory.1(),
+            leader_changed_at: AtomicU64::new(memory.1()),
+            view: ArcSwapOption::empty(),
+            is_starting: AtomicBool::new(false),
+            is_suspended: AtomicBool::new(false),
+            was_quarantined: AtomicBool::new(false),
+            leader_changed: Notify::new(),
+            ids: Mutex::new(ids),
+            memory: ArcSwap::from_pointee(memory.0),
+            clock: memory.1,
+        }
+    }
+
+    /// Takes the leases and tokens of a new boot.
+    pub fn replace_memory(&self, memory: Memory) {
+        self.memory.store(Arc::new(memory));
+    }
+
+    /// Shows a new view to readers, and returns it.
+    pub fn publish(&self, view: Box<View>) -> Arc<View> {
+        let view: Arc<View> = Arc::from(view);
+        if self.view.swap(Some(view.clone())).and_then(|old| old.leader) != view.leader {
+            self.leader_changed_at.store(self.now(), Ordering::Relaxed);
+            self.leader_changed.notify_waiters();
+        }
+        view
+    }
+
+    /// Treats clients as the runtime says.
+    pub fn set_standing(&self, standing: Standing) {
+        self.is_starting.store(standing == Standing::Starting, Ordering::SeqCst);
+        self.is_suspended.store(standing == Standing::Suspended, Ordering::SeqCst);
+        match standing {
+            Standing::Repairing => self.quarantine(),
+            _ => self.leader_changed.notify_waiters(),
+        }
+    }
+
+    /// Whether it serves clients, and if not, why.
+    pub fn standing(&self) -> Standing {
+        if self.is_repairing() {
+            Standing::Repairing
+        } else if self.is_suspended.load(Ordering::SeqCst) {
+            Standing::Suspended
+        } else if self.is_starting.load(Ordering::SeqCst) {
+            Standing::Starting
+        } else {
+            Standing::Serving
+        }
+    }
+
+    /// Counts a corrupt backend, and serves nothing until the next [`Member::publish`].
+    pub fn quarantine(&self) {
+        self.stats.repair.detected.add(1);
+        self.was_quarantined.store(true, Ordering::SeqCst);
+        self.view.store(None);
+        self.leader_changed_at.store(self.now(), Ordering::Relaxed);
+        self.leader_changed.notify_waiters();
+    }
+
+    /// Completes when the member stops serving, for a repair or a suspension.
+    pub async fn quarantined(&self) {
+        loop {
+            self.leader_changed.notified().await;
+            if matches!(self.standing(), Standing::Repairing | Standing::Suspended) {
+                return;
+            }
+        }
+    }
+
+    /// Whether the member has found its backend corrupt, and does not serve from a new one yet.
+    pub fn is_repairing(&self) -> bool {
+        self.was_quarantined.load(Ordering::SeqCst) && self.view.load().is_none()
+    }
+
+    /// The time since the member started.
+    pub fn uptime(&self) -> Duration {
+        Duration::from_nanos(self.now().saturating_sub(self.started_at))
+    }
+
+    /// The time since its leader last changed.
+    pub fn leader_uptime(&self) -> Duration {
+        Duration::from_nanos(self.now().saturating_sub(self.leader_changed_at.load(Ordering::Relaxed)))
+    }
+
+    /// The newest view; `None` before the member has started, and during a repair.
+    pub fn view(&self) -> Option<Arc<View>> {
+        self.view.load_full()
+    }
+
+    /// Runs `action` on the lease deadlines of the current boot.
+    pub fn with_lessor<T>(&self, action: impl FnOnce(&Arc<Lessor>) -> T) -> T {
+        action(&self.memory.load().lessor)
+    }
+
+    /// The state that the RPC handlers share among threads, created on first use.
+    ///
+    /// # Panics
+    /// If it was first asked for as another type.
+    pub fn attachment<T: Any + Default + Send + Sync>(&self) -> &T {
+        self.attachment
+            .get_or_init(|| Box::new(T::default()))
+            .downcast_ref()
+            .expect("a member has one attachment")
+    }
+
+    /// Returns the user of the simple token with this prefix, and resets its TTL.
+    pub fn user_of(&self, letters: &str) -> Option<String> {
+        self.memory.load().tokens.user(letters, (self.clock)())
+    }
+
+    /// Leases that this member, as the leader, has revoked because they had expired.
+    pub fn expired_leases(&self) -> u64 {
+        self.with_lessor(|lessor| lessor.expired())
+    }
+
+    /// Nanoseconds on the clock that drives the member.
+    pub fn now(&self) -> u64 {
+        (self.clock)()
+    }
+
+    /// Completes once the published leader is not `known`.
+    pub async fn leader_change(&self, known: Option<MemberId>) {
+        loop {
+            // Created before the check, so that a change in between is not missed.
+            let changed = self.leader_changed.notified();
+            if self.view().and_then(|view| view.leader) != known {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// A fresh request ID.
+    pub fn next_id(&self) -> RequestId {
+        self.ids.lock().next_id()
+    }
+}
