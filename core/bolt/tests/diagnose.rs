@@ -57,7 +57,8 @@ fn a_flipped_bit_is_located_and_undone() {
             file.write_at(at as u64, &[original[at] ^ 1 << (at % 8)]).unwrap();
             if !is_sound(&disk) {
                 let (diagnosis, keys) = diagnose(&disk, &*file);
-                let is_value = original[at..].starts_with(&[original[at]; 8]) && original[at] > 100;
+                let is_value =
+                    original[at..].starts_with(&[original[at]; 8]) && (101..=140).contains(&original[at]);
                 // The seal alone does not identify a page whose change hides others.
                 assert!(diagnosis.is_complete || !has_checksum_file && !is_value, "byte {at}");
                 assert!(

@@ -5,7 +5,7 @@
 //! neither to a repair nor to a rejoin.
 
 use crate::member::alarms::FIRST_TERM;
-use crate::recovery::boot::{BootError, LogContent, read_log};
+use crate::recovery::boot::{BootError, LogContent, read_log, read_log_at};
 use crate::recovery::checksums;
 use crate::recovery::paths::Paths;
 use crate::recovery::restore::Scan;
@@ -133,14 +133,12 @@ fn check_default_dir(disk: &dyn Disk, paths: &Paths, scan: &Scan, log: &LogConte
         return Ok(());
     }
     let Ok(other) = read_log(disk, &default) else { return Ok(()) };
-    let committed = other.hard_state.commit;
-    let differs = |entry: &Entry| {
-        entry.index <= committed.min(log.hard_state.commit)
-            && log.entry(entry.index).is_some_and(|own| own != entry)
-    };
-    let is_copy =
-        other.metadata == log.metadata && committed <= log.last_index() && !other.entries.iter().any(differs);
-    if is_copy || !(other.snapshot.index..=other.last_index()).contains(&scan.consistent().0) {
+    if !(other.snapshot.index..=other.last_index()).contains(&scan.consistent().0) {
+        return Ok(());
+    }
+    // A newer snapshot of `log` hides the entries that could differ.
+    let reread = read_log_at(disk, paths, other.snapshot.clone());
+    if is_earlier_copy(&other, log) && reread.is_ok_and(|log| is_earlier_copy(&other, &log)) {
         return Ok(());
     }
     Err(paths.refused(format!(
@@ -149,6 +147,15 @@ fn check_default_dir(disk: &dyn Disk, paths: &Paths, scan: &Scan, log: &LogConte
         default.wal.display(),
         paths.wal.display()
     )))
+}
+
+fn is_earlier_copy(copy: &LogContent, log: &LogContent) -> bool {
+    let committed = copy.hard_state.commit.min(log.hard_state.commit);
+    let differs =
+        |entry: &Entry| entry.index <= committed && log.entry(entry.index).is_some_and(|own| own != entry);
+    copy.metadata == log.metadata
+        && copy.hard_state.commit <= log.last_index()
+        && !copy.entries.iter().any(differs)
 }
 
 fn is_first_term(name: SnapshotName) -> bool {

@@ -20,6 +20,9 @@ fn stopped(change: fn(&mut [u8], usize)) -> MemDisk {
     let mut machine = Machine::boot(disk, config()).unwrap();
     put(&mut machine, 5..30);
     let disk = machine.stop();
+    // The crash test copies the file at every step, and most of it is preallocated.
+    let used = bolt::Root::open_read_only(&disk, Path::new(DB)).unwrap().size_bytes() as usize;
+    write(&disk, Path::new(DB), &disk.content(Path::new(DB)).unwrap()[..used]);
     corrupt(&disk, 20, change);
     disk
 }

@@ -14,7 +14,7 @@ use vfs::mem::{Damage, MemDisk};
 use vfs::{Disk, Job, drive};
 
 fn flags(snapshot_count: u64, forces_new_cluster: bool) -> BootConfig {
-    BootConfig { snapshot_count, forces_new_cluster, segment_size_bytes: 1 << 14, ..config() }
+    BootConfig { snapshot_count, forces_new_cluster, segment_size_bytes: 1 << 13, ..config() }
 }
 
 /// Copies `first` at 10 keys, and `second` at 40.
