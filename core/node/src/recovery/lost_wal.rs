@@ -162,7 +162,7 @@ pub async fn unfence(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<(
 /// Rules out mistakes that only look like a lost WAL, before the old ID is removed for good.
 ///
 /// # Errors
-/// The WAL is at its default place despite `wal_dir`, or another process has the database open.
+/// The WAL is at its default place despite `wal_dir`, a restore was given another WAL directory, or another process has the database open.
 pub fn check_replaceable(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), BootError> {
     let (paths, default) = (Paths::new(data_dir, wal_dir), Paths::new(data_dir, None).wal);
     if !wal::exists(disk, &paths.wal)? && wal::exists(disk, &default)? {
@@ -170,6 +170,17 @@ pub fn check_replaceable(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path
     }
     match crate::recovery::boot::open_to_read(disk, &paths, &paths.db) {
         Err(error @ BootError::InUse(_)) => Err(error),
+        Ok(root) if !wal::exists(disk, &paths.wal)? => {
+            let mut scan = super::restore::Scan::default();
+            for name in [backend::Bucket::Meta, backend::Bucket::Cluster].map(|it| it.name().as_bytes()) {
+                let Some(bucket) = root.bucket(name) else { continue };
+                let mut cursor = bucket.cursor(b"");
+                while let Ok(Some((key, value))) = cursor.next() {
+                    scan.visit(name, key, value);
+                }
+            }
+            super::foreign_wal::check_without_wal(disk, &paths, &scan)
+        }
         _ => Ok(()),
     }
 }
