@@ -1,16 +1,16 @@
 //! One member without I/O: values in, values out.
 //!
-//! Layer: the top of core's machinery. [`boot`](boot::boot) reads a data directory and makes a [`Member`] and a
-//! [`backend::Writer`]; from then on everything is [`Member::handle`] with an [`Input`] and [`Member::poll_output`].
+//! Layer: the top of core's machinery. A driver opens a [`Runtime`], which boots a [`Member`] and a [`backend::Writer`];
+//! from then on everything is [`Runtime::handle`] with an [`Input`] and [`Runtime::poll`].
 //!
-//! Three stages, each a state machine, none a thread (contract C12): *consensus* ([`raft::Raft`]), *log*
+//! Three stages, each a state machine, none a thread (contract C12): *Raft* ([`raft::Raft`]), *WAL*
 //! (`log.rs`: segments and .snap files) and *apply* (`apply_stage.rs`). A shell may drive all of them
-//! from one thread, as it does for a sole voter, where a put then costs one sync and no hand-over inside the member.
-//! The fourth machine, the backend's writer, is driven on its own because its syncs must not hold up the log.
+//! from one thread, as it does for a sole voter, where a put then costs one fsync and no thread hop inside the member.
+//! The fourth machine, the backend's writer, is driven on its own because its fsyncs must not hold up the WAL.
 //!
-//! The way of a proposal: [`Input::Propose`] appends it in consensus; when the log is idle everything that queued
+//! The way of a proposal: [`Input::Propose`] appends it in Raft; when the WAL is idle everything that queued
 //! becomes one batch and one [`Output::PerformLog`]; its completion commits the batch; apply changes the state, then
-//! [`Output::Publish`] shows it and [`Output::Replies`] answers, in this order (contract C5).
+//! [`Output::Publish`] shows it and [`Output::Replies`] replies, in this order (contract C5).
 
 mod backoff;
 mod deprecated;

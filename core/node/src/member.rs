@@ -300,12 +300,12 @@ impl Member {
         self.replica.events.push(event);
     }
 
-    /// The source of request identities; the shell takes its own share by cloning ranges, the simulator draws here.
+    /// The source of request IDs; the shell takes its own share by cloning ranges, the simulator draws here.
     pub fn request_ids(&mut self) -> &mut RequestIds {
         &mut self.replica.ids
     }
 
-    /// Whether other members are being asked if reads may look. Reads that come meanwhile go with the next question.
+    /// Whether a ReadIndex round is in flight. Later reads join the next round.
     pub fn is_asking_for_reads(&self) -> bool {
         self.reads.is_asking()
     }
@@ -339,12 +339,12 @@ impl Member {
         crate::LiveWal(self.persistence.files())
     }
 
-    /// Where consensus stands.
+    /// Where Raft stands.
     pub fn status(&self) -> Status {
         self.replica.raft.status()
     }
 
-    /// Consensus, for checks.
+    /// Raft, for checks.
     pub fn raft(&self) -> &Raft {
         &self.replica.raft
     }

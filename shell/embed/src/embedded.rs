@@ -122,7 +122,7 @@ impl Builder {
     }
 }
 
-/// Why flags are refused: a line for standard error, or the error in a line of the log.
+/// Why flags are rejected: a line for standard error, or the error in a line of the server log.
 pub(crate) fn reason(failure: &config::Failure) -> String {
     let fields = failure.notices.iter().flat_map(|notice| &notice.fields);
     let error = fields.filter(|(name, _)| *name == "error").find_map(|(_, value)| match value {
@@ -132,7 +132,7 @@ pub(crate) fn reason(failure: &config::Failure) -> String {
     error.or(failure.stderr.lines().next()).unwrap_or("refused").to_owned()
 }
 
-/// A member that runs inside this program. Dropping it stops it in order, as [`Etcd::stop`] does.
+/// A member that runs inside this program. Dropping it shuts it down gracefully, as [`Etcd::stop`] does.
 pub struct Etcd {
     running: Running,
     grace: Duration,
@@ -156,7 +156,7 @@ impl Etcd {
         self.running.wait_ended()
     }
 
-    /// Stops the member in order: calls in flight are answered, everything is durable when this returns.
+    /// Shuts the member down gracefully: RPCs in flight get their responses, and everything is durable when this returns.
     pub fn stop(mut self) -> Ended {
         self.end()
     }

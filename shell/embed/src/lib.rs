@@ -3,11 +3,10 @@
 //! Programs that want a member as a part of themselves begin with [`Builder`].
 //!
 //! Layer: the top of the shell's library part. [`start`] binds the listeners, boots the data directory and starts the
-//! threads; [`Running`] awaits readiness and stops in order.
+//! threads; [`Running`] awaits readiness and shuts down gracefully.
 //!
-//! Threads (contract C12): one drives the member, with the log's syncs inline, so that a put of one client costs one sync
-//! and two hand-overs; one drives the backend's writer; N serve the network and read views. They meet in
-//! [`shared::Member`] and in the mailboxes of the net threads.
+//! Threads (contract C12): one drives the member and its peer connections; one fsyncs the WAL and performs recoveries; one
+//! drives the backend's writer; N serve clients and read views. They meet in [`shared::Member`] and in their mailboxes.
 
 mod bootstrap;
 mod configure;

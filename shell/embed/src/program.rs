@@ -281,7 +281,7 @@ static STOP_SIGNAL: OnceLock<Signal> = OnceLock::new();
 /// then its group.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
-/// Starts the thread that waits for signals. The first one stops the member in order; a later second one ends the
+/// Starts the thread that waits for signals. The first one shuts the member down gracefully; a later second one ends the
 /// program at once, a deliberate difference from etcd, which ignores it (docs/compat.md, stopping).
 fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -> std::io::Result<()> {
     let config = config.clone();

@@ -121,7 +121,7 @@ struct Pending {
 /// Listens, boots, and starts the threads. Clients are served from [`Running::serve_clients`] on.
 ///
 /// # Errors
-/// [`StartError`]; the data directory is unchanged if an address is taken or the directory is refused.
+/// [`StartError`]; the data directory is unchanged if an address is taken or the directory is rejected.
 pub fn start(options: Options) -> Result<Running, StartError> {
     Scope::default()
         .catch(|| crate::bootstrap::rejoin::start(options, assemble))
@@ -145,7 +145,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
     crate::bootstrap::url_discovery::complete(&mut options)?;
-    // Before anything listens: members that begin together would wait for each other's answers.
+    // Before anything listens: members that begin together would wait for each other's responses.
     let introduction = joining::introduce(&options)?;
     let tls = options.security.clients.as_ref();
     let budget = descriptors::Budget::new(os::process::fd_limit());
@@ -405,20 +405,20 @@ impl Running {
         let (done, outcome) = channel();
         self.net.run_on(0, move || {
             let local = local();
-            // Whoever waits may have gone away.
+            // The receiver may have gone away.
             unwind::spawn_local(async move { drop(done.send(corruption::check_at_start(&local).await)) });
         });
         let outcome = outcome.recv().unwrap_or_else(|_| Err("the corruption check has failed".into()));
         outcome.map_err(StartError::Failed)
     }
 
-    /// Stops in order: clients first, whose calls in flight get up to `grace`, then log and backend. Returns once the
+    /// Shuts down gracefully: clients first, whose RPCs in flight get up to `grace`, then WAL and backend. Returns once the
     /// clients are gone; [`Running::wait_ended`] sees the end.
     pub fn shut_down(&self, grace: Duration) {
         // As in etcd; after a crash the next start replaces them.
         self.remove_socket_files();
         let clients = std::mem::take(&mut *self.clients.lock());
-        // All are told before anybody is waited for.
+        // All are told before any is waited for.
         let ending: Vec<Draining> = clients.iter().map(|server| server.shutdown(grace)).collect();
         self.member.v2.watchers().close();
         ending.into_iter().for_each(Draining::wait);

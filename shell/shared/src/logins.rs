@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Passwords that may wait to be checked; at etcd's cost that is a few seconds of one processor.
 const WAITING_MAX: usize = 128;
-/// Of them, those from one address: whoever guesses must not keep others out.
+/// Of them, those from one address: a client that guesses must not keep others out.
 const WAITING_OF_ONE_MAX: usize = 64;
 
 /// How clients say who they are.
@@ -62,12 +62,12 @@ struct Checks {
     waiting: Waiting,
     /// For each user the digest of stored and given password of the last login, so that the next one takes no time.
     right: Mutex<HashMap<String, hmac::Tag>>,
-    /// So that nobody else can make use of the digests.
+    /// So that the digests are useless outside this process.
     key: hmac::Key,
 }
 
 impl Logins {
-    /// Nobody has logged in yet; `key` must be drawn at random for each process.
+    /// Without any login yet; `key` must be drawn at random for each process.
     pub fn new(settings: LoginSettings, key: [u8; 32]) -> Self {
         let checks = Checks {
             turn: Arc::new(Semaphore::new(1)),
@@ -84,7 +84,7 @@ impl Logins {
         self.settings.by_certificate
     }
 
-    /// Whether `password`, which somebody at the address `of` shows, is the one that is stored for `user`. The answer comes from
+    /// Whether `password`, which a client at the address `of` has sent, is the one that is stored for `user`. The result comes from
     /// another thread, unless the user has logged in with the same one before.
     ///
     /// # Errors
@@ -133,8 +133,8 @@ impl Logins {
     }
 }
 
-/// Does work with a password on a thread where nobody waits for it. It goes on when the caller leaves, and so does its turn: else
-/// whoever asks and leaves took every processor.
+/// Runs bcrypt on a blocking thread. It goes on when the caller leaves, and keeps its permit: otherwise
+/// a client that asks and leaves would take every CPU.
 async fn aside<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     work: impl FnOnce() -> T + Send + 'static,
@@ -198,7 +198,7 @@ mod tests {
             logins.is_right("alice", None, password.to_owned(), stored.clone()).await.unwrap()
         };
         assert!(is_right("old", &old).await && !is_right("new", &old).await);
-        // Nobody has a turn now: who logs in again needs none.
+        // No permit is free now: a repeated login needs none.
         let turn = logins.checks.turn.acquire().await.unwrap();
         assert!(is_right("old", &old).await);
         drop(turn);
@@ -236,7 +236,7 @@ mod tests {
         });
         // Those who know it share a place.
         let knowing = (0..100).map(|_| logins.is_right("alice", None, "right".to_owned(), stored.clone()));
-        // Nobody has a turn before everybody has asked.
+        // No permit is free before all have asked.
         let turn = logins.checks.turn.acquire().await.unwrap();
         let (known, outcomes, ()) = tokio::join!(join_all(knowing), join_all(guesses), async { drop(turn) });
         assert!(known.into_iter().all(|outcome| outcome.unwrap()));

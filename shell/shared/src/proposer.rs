@@ -107,7 +107,7 @@ struct Queue {
     sleeps: bool,
     /// The task in [`Proposer::poll_ready`].
     waker: Option<Waker>,
-    /// Whether it has asked other members about reads and will be woken by their answer.
+    /// Whether a ReadIndex round is in flight, whose response will wake it.
     is_asking: bool,
 }
 
@@ -162,7 +162,7 @@ impl Proposer {
     }
 
     /// Takes everything that waits into `taken`, sleeping at most `timeout` (`None`: for ever, zero: not at all) if
-    /// there is nothing. More reads do not end that sleep if the member `is_asking` other ones whether reads may look:
+    /// there is nothing. More reads do not end that sleep if the member `is_asking` for a read index:
     /// these reads go with its next question. For the thread that drives the member.
     pub fn wait(&self, timeout: Option<Duration>, is_asking: bool, taken: &mut Vec<ToNode>) {
         let mut queue = self.queue.lock();

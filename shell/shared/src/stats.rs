@@ -1,6 +1,6 @@
 //! What a member counts for its operators, beside what its views tell.
 //!
-//! Each number is changed by one thread, without a lock, and read by whoever is asked for it.
+//! Each number is changed by one thread, without a lock, and read by any.
 
 mod debugging;
 
@@ -43,7 +43,7 @@ pub struct Stats {
     pub database_scrub: ScrubStats,
     /// Of the scrub of the WAL and the newest `.snap` file.
     pub wal_scrub: ScrubStats,
-    /// Of the log's disk.
+    /// Of the WAL's disk.
     pub log: Arc<LogStats>,
     /// Writes and fsyncs of the WAL and the backend that have not returned.
     pub disk: Arc<InFlight>,
@@ -144,7 +144,7 @@ pub struct ThreadStats {
     pub read_txns: Counter,
     /// Reads that took longer than expected.
     pub slow_reads: Counter,
-    /// Rounds for a linearizable read that got no answer in time.
+    /// Rounds for a linearizable read that got no response in time.
     pub slow_read_indexes: Counter,
     /// Rounds for a linearizable read that failed.
     pub failed_read_indexes: Counter,
@@ -267,16 +267,16 @@ impl MemberStats {
     }
 }
 
-/// What the log costs, counted by the thread that drives the member. Times are in nanoseconds.
+/// What the WAL costs, counted by the thread that drives the member. Times are in nanoseconds.
 #[derive(Debug)]
 pub struct LogStats {
-    /// Syncs.
+    /// Fsyncs.
     pub syncs: Histogram,
     /// Writes.
     pub writes: Histogram,
     /// Bytes written.
     pub written_bytes: Counter,
-    /// Syncs of `.snap` files.
+    /// Fsyncs of `.snap` files.
     pub snapshot_syncs: Histogram,
 }
 
@@ -298,7 +298,7 @@ pub struct BackendStats {
     pub commits: Histogram,
     /// Defragmentations, from the request on.
     pub defragmentations: Histogram,
-    /// Defragmentations under way.
+    /// Defragmentations in progress.
     pub open_defragmentations: Counter,
     /// Compactions of the file, from the request on.
     pub compactions: Histogram,
@@ -327,20 +327,20 @@ impl Default for BackendStats {
 /// How a call goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CallKind {
-    /// One request, one answer.
+    /// One request, one response.
     Unary,
     /// Anything else.
     Stream,
 }
 
-/// What is timed from request to answer.
+/// What is timed from request to response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
     /// A read of a range.
     Range,
     /// A transaction that only reads.
     ReadonlyTxn,
-    /// Something that goes through the log.
+    /// A request that goes through Raft.
     Proposal(Command),
 }
 

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use types::{LeaseId, LogIndex, RequestId, Term};
 
-/// A compaction whose index part is under way or queued.
+/// A compaction whose index part is in progress or queued.
 struct PendingCompaction {
     revision: i64,
     /// The one before, unless it is not known what that has deleted.
@@ -38,14 +38,14 @@ struct Barrier {
     then: Then,
 }
 
-/// What happens behind a [`Barrier`].
+/// What happens after a [`Barrier`].
 enum Then {
     Answer(RequestId),
     /// The file's state is the image for another member.
     TakeImage(Box<raftpb::Snapshot>),
 }
 
-/// Who waits for the file to be made anew.
+/// The requests that wait for a defragmentation.
 #[derive(Default)]
 struct Defragmentations {
     under_way: Vec<RequestId>,
@@ -92,7 +92,7 @@ pub struct ApplyStage {
 }
 
 impl ApplyStage {
-    /// The stage over `applier`; the newest snapshot in the log is at `last_snapshot`. `lessor` knows no lease yet.
+    /// The stage over `applier`; the newest snapshot in the WAL is at `last_snapshot`. `lessor` knows no lease yet.
     pub fn new(applier: Applier, settings: Settings, last_snapshot: LogIndex, lessor: Lessor) -> Self {
         for lease in applier.leases().iter() {
             // As in etcd, whose members may have had other timing flags before.
@@ -253,7 +253,7 @@ impl ApplyStage {
 
     /// When [`ApplyStage::tick`] is due, in nanoseconds.
     pub fn wake_at(&self) -> Option<u64> {
-        // While a commit is under way its end wakes the stage.
+        // While a commit is in progress its end wakes the stage.
         let cut_at = self.dirty_since.filter(|_| self.commits_under_way == 0);
         let cut_at = cut_at.map(|since| since + self.settings.limits.interval_ns);
         let held = self.compactions.front().and_then(|pending| pending.held);
@@ -286,7 +286,7 @@ impl ApplyStage {
         self.compactions.push_back(PendingCompaction { revision, previous, index_part, held: None });
     }
 
-    /// Has the file made anew without what is free in it, behind the compactions accepted so far.
+    /// Defragments the backend, after the compactions accepted so far.
     pub fn defragment(&mut self, id: RequestId) {
         self.defragmentations.waiting.push(id);
         self.start_defragmentation();
@@ -304,7 +304,7 @@ impl ApplyStage {
         }
     }
 
-    /// Answers who waited for the file to be made anew, and begins for those who came meanwhile.
+    /// Replies to the requests that waited for the defragmentation, and starts one for those that came meanwhile.
     fn end_defragmentation(&mut self, outcome: Result<Answer, Failure>) -> Vec<Reply> {
         let done = std::mem::take(&mut self.defragmentations.under_way);
         self.start_defragmentation();
@@ -365,7 +365,7 @@ impl ApplyStage {
         self.tasks.drain(..ready).collect()
     }
 
-    /// A snapshot whose state is durable in the backend now, to be written into the log.
+    /// A snapshot whose state is durable in the backend now, to be written into the WAL.
     pub fn take_snapshot(&mut self) -> Option<raftpb::Snapshot> {
         let durable = self.applier.durable_index();
         self.snapshot.take_if(|pending| pending.index <= durable).map(|pending| {
@@ -374,7 +374,7 @@ impl ApplyStage {
         })
     }
 
-    /// Has the file brought to the last applied entry, and `id` answered then; returns the answers that are due now.
+    /// Commits the backend up to the last applied entry, then replies to `id`; returns the replies that are due now.
     pub fn flush(&mut self, id: RequestId) -> Vec<Reply> {
         self.put_barrier(Then::Answer(id))
     }
@@ -395,7 +395,7 @@ impl ApplyStage {
         self.image.take()
     }
 
-    /// Cuts the buffer behind the last applied entry and lets `then` happen when that is in the file.
+    /// Cuts the buffer after the last applied entry and lets `then` happen when that is in the file.
     fn put_barrier(&mut self, then: Then) -> Vec<Reply> {
         self.cut_rest();
         self.barriers.push_back(Barrier { index: self.applier.applied().0, then });
@@ -403,7 +403,7 @@ impl ApplyStage {
     }
 
     /// Lets happen what waited for the file as it is. Each commit passes here by itself, so that an image is of the very
-    /// entry that its barrier stands behind.
+    /// entry that its barrier follows.
     fn pass_barriers(&mut self) -> Vec<Reply> {
         let durable = self.applier.durable_index();
         let mut replies = Vec::new();
@@ -425,7 +425,7 @@ impl ApplyStage {
         std::mem::take(&mut self.wants_no_space_alarm)
     }
 
-    /// The changes of the configuration that were applied or refused since the last call (contract C13).
+    /// The changes of the configuration that were applied or rejected since the last call (contract C13).
     pub fn take_changes(&mut self) -> Vec<ConfChange> {
         std::mem::take(&mut self.changes)
     }
@@ -474,7 +474,7 @@ impl ApplyStage {
         self.applier.inherit_v2(shared);
     }
 
-    /// The keys attached to a lease, as the fields of an answer.
+    /// The keys attached to a lease, as the fields of a response.
     pub fn lease_keys(&mut self, lease: LeaseId) -> Result<Answer, Refusal> {
         if let Some(answer) = self.lease_keys.get(&lease) {
             return Ok(answer.clone());

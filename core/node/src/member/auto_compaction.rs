@@ -1,8 +1,8 @@
 //! Compaction without being asked: when, and at which revision (`--auto-compaction-mode`,
 //! `--auto-compaction-retention`).
 //!
-//! A machine of its own, driven by the time of the member's looks. The rules are those of etcd 3.7: every member takes
-//! samples of the revision, and whoever leads compacts.
+//! A state machine of its own, driven by the member's polls. The rules are those of etcd 3.7: every member takes
+//! samples of the revision, and the leader compacts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub enum HistoryKept {
 }
 
 impl HistoryKept {
-    /// Time between two looks: a tenth of the period or of an hour, whichever is shorter; for revisions five minutes.
+    /// Time between two checks: a tenth of the period or of an hour, whichever is shorter; for revisions five minutes.
     pub fn interval(self) -> Duration {
         match self {
             Self::Period(period) => (period.min(HOUR) / SAMPLES_A_PERIOD).max(INTERVAL_MIN),
@@ -30,9 +30,9 @@ impl HistoryKept {
 #[derive(Debug)]
 pub(crate) struct AutoCompaction {
     kept: HistoryKept,
-    /// The time of the next look; `None` before the first.
+    /// The time of the next check; `None` before the first.
     look_at: Option<u64>,
-    /// Revisions at the last looks, oldest first.
+    /// Revisions at the last checks, oldest first.
     samples: VecDeque<i64>,
     /// When the history was compacted last, or when the member started.
     compacted_at: u64,
@@ -51,13 +51,13 @@ impl AutoCompaction {
         Self { kept, look_at: None, samples: VecDeque::new(), compacted_at: 0, rest_ns, last_revision: 0 }
     }
 
-    /// When the next look is due.
+    /// When the next check is due.
     pub fn look_at(&self) -> Option<u64> {
         self.look_at
     }
 
     /// Looks, if it is time. Returns the revision to compact at; then [`AutoCompaction::finished`] must follow before the
-    /// next look.
+    /// next check.
     pub fn look(&mut self, now: u64, revision: i64, is_leader: bool) -> Option<i64> {
         let Some(at) = self.look_at else {
             self.compacted_at = now;
@@ -74,7 +74,7 @@ impl AutoCompaction {
         due
     }
 
-    /// Takes the end of a compaction that [`AutoCompaction::look`] wanted. One that failed is tried again at a next look.
+    /// Takes the end of a compaction that [`AutoCompaction::look`] wanted. One that failed is tried again at a next check.
     pub fn finished(&mut self, now: u64, revision: i64, compacted: Option<i64>) {
         if let Some(compacted) = compacted {
             self.compacted_at = now;
@@ -94,7 +94,7 @@ impl AutoCompaction {
         Some(target)
     }
 
-    /// Takes a sample and waits for the next look.
+    /// Takes a sample and waits for the next check.
     fn rest(&mut self, now: u64, revision: i64) {
         let interval = self.kept.interval();
         if let HistoryKept::Period(period) = self.kept {
@@ -114,7 +114,7 @@ fn nanoseconds(span: Duration) -> u64 {
 const HOUR: Duration = Duration::from_secs(3600);
 const SAMPLES_A_PERIOD: u32 = 10;
 const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
-/// For periods that are shorter than anybody means.
+/// For implausibly short periods.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
@@ -124,7 +124,7 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    /// What happens at each look when the revision at look n is `revisions[n]` and all compactions succeed at once.
+    /// What happens at each check when the revision at check n is `revisions[n]` and all compactions succeed at once.
     fn run(kept: HistoryKept, revisions: &[i64], leads: impl Fn(usize) -> bool) -> Vec<(usize, i64)> {
         let mut machine = AutoCompaction::new(kept);
         let interval = nanoseconds(kept.interval());
@@ -202,7 +202,7 @@ mod tests {
                 .collect();
             let leading: Vec<bool> = (0..200).map(|_| !rng.chance(1, 3)).collect();
             let mut expected: Vec<(usize, i64)> = Vec::new();
-            // What was compacted is the state of a period and one look ago.
+            // What was compacted is the state of a period and one check ago.
             for look in per_period..200 {
                 let old = revisions[look.saturating_sub(per_period + 1)];
                 let is_rested = expected.last().is_none_or(|(last, _)| look - last >= 10);

@@ -10,7 +10,7 @@ use raft::Role;
 use std::collections::VecDeque;
 use types::{Dialect, LogIndex, MemberId, RequestId};
 
-/// Changes that may wait for the one under way.
+/// Changes that may wait for the one in progress.
 const WAITING_MAX: usize = 100;
 /// Nanoseconds after which a connection counts as one that holds.
 ///
@@ -44,7 +44,7 @@ impl ConfChanges {
 
     /// Proposes the next change when the one before is applied; the checks see what that one has left.
     pub fn propose_changes(&mut self, replica: &mut Replica, now: u64) {
-        // Whoever has asked does not wait any more, and would not expect it later.
+        // The client has timed out, and would not expect it later.
         for pending in &mut self.queue {
             pending.since.get_or_insert(now);
         }
@@ -110,7 +110,7 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
             Connections { own, connected: of(&replica.connections), stable: of(&stable.collect::<Vec<_>>()) };
         applier.cluster().check_strict(change, &connections).map_err(Failure::Unsafe)?;
     }
-    // etcd ends when nobody is left to vote.
+    // etcd exits when no voter is left.
     let is_last = |id: MemberId| applier.cluster().voters().map(|voter| voter.id).eq([id]);
     match change {
         Change::Remove(id) if is_last(*id) => Err(Failure::Unsafe(StrictRefusal::NotEnoughStarted)),

@@ -7,7 +7,7 @@ use mvcc::HashAnswer;
 use std::collections::BTreeMap;
 use types::MemberId;
 
-/// What another member answers.
+/// A peer's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerHash {
     /// The member.
@@ -34,7 +34,7 @@ pub enum Contradiction {
 
 impl PeerHash {
     /// Compares with the leader: its `hash` of the same revision from before this member was asked, and its newest revision
-    /// and compacted revision from behind a linearizable read since.
+    /// and compacted revision from after a linearizable read since.
     pub fn contradicts(
         &self,
         hash: &HashAnswer,
@@ -56,8 +56,8 @@ impl PeerHash {
     }
 }
 
-/// Who has corrupt data when members have different hashes of one compaction: those who are not with the majority. Member 0
-/// stands for the whole cluster, if there is no majority; nobody is named if all agree.
+/// Who has corrupt data when members have different hashes of one compaction: those who are not with the quorum. Member 0
+/// stands for the whole cluster, if no quorum agrees; none is named if all agree.
 ///
 /// `hashes` are those of the leader and of everybody who has one, out of `members`.
 pub fn minority(hashes: &[(MemberId, u32)], members: usize) -> Vec<MemberId> {

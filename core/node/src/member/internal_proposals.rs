@@ -17,7 +17,7 @@ use raft::{Role, Status};
 use std::time::Duration;
 use types::{Dialect, LogIndex, RequestId, Version};
 
-/// Nanoseconds after which no answer to an own request is expected any more: as long as one of a client may take.
+/// Nanoseconds after which an internal proposal times out, as a client's does.
 const REQUEST_NS: u64 = 7_000_000_000;
 
 /// Nanoseconds from the wish for a downgrade until the cluster version goes down.
@@ -30,7 +30,7 @@ const LOWER_NS: u64 = 4_000_000_000;
 /// Source: etcd's server, `MinClusterVersion`.
 const UNSETTLED: Version = Version::new(3, 0, 0);
 
-/// A compaction that the member asked for and has no answer to yet.
+/// A compaction that the member has proposed and not yet applied.
 #[derive(Clone, Copy, Debug)]
 struct OwnCompaction {
     id: RequestId,
@@ -41,7 +41,7 @@ struct OwnCompaction {
 /// How far a member is with them.
 #[derive(Debug, Default)]
 pub(crate) struct InternalProposals {
-    /// What was committed when a leader was known first: the own attributes go behind it.
+    /// The commit index when a leader was first known: the member's attributes are proposed once that is applied.
     publish_behind: Option<LogIndex>,
     /// When the own attributes were proposed.
     published_at: Option<u64>,
@@ -86,7 +86,7 @@ impl InternalProposals {
             .min()
     }
 
-    /// Proposes what is due, through the log as everything.
+    /// Proposes what is due.
     pub fn propose_due(&mut self, replica: &mut Replica, lessor: &mut PrimaryLessor, now: u64) {
         self.markers.propose_due(replica, now);
         let status = replica.raft.status();
@@ -95,7 +95,7 @@ impl InternalProposals {
         }
         self.is_published |= self.published_at.is_some() && knows_itself(replica);
         let is_due = self.published_at.is_none() || self.publish_again_at().is_some_and(|at| at <= now);
-        // At the own place in the log: the proposal may rest on everything before. What is committed later must not hold it up,
+        // The proposal may rest on all earlier entries. What is committed later must not hold it up,
         // as under load there is always something.
         if status.leader.is_some() && (status.role != Role::Leader || status.has_committed_in_term) {
             self.publish_behind.get_or_insert(status.commit);
@@ -160,7 +160,7 @@ impl InternalProposals {
         }
     }
 
-    /// Keeps the answer to an own compaction, which nobody else waits for.
+    /// Takes the reply to an auto-compaction, for which no client waits.
     pub fn take_own_reply(&mut self, replica: &mut Replica, now: u64, replies: &mut Vec<Reply>) {
         let Some(own) = self.own_compaction else { return };
         let Some(position) = replies.iter().position(|reply| reply.id == own.id) else { return };
@@ -195,7 +195,7 @@ impl InternalProposals {
         self.is_published && version.is_some_and(is_enough)
     }
 
-    /// The version to bring the cluster to, as far as it is known. While a downgrade is under way nothing is raised.
+    /// The version to bring the cluster to, as far as it is known. While a downgrade is in progress nothing is raised.
     fn target_version(&self, replica: &Replica) -> Option<Version> {
         let cluster = replica.cluster();
         cluster.version().filter(|_| cluster.downgrade_is_enabled()).or_else(|| self.lowest_release(replica))
@@ -233,7 +233,7 @@ impl InternalProposals {
     fn propose_version(&mut self, replica: &mut Replica, status: &Status) {
         self.lower_at = None;
         self.ends_downgrade = false;
-        // Those who do not answer may be of any release.
+        // Peers that do not respond may be of any release.
         let unsettled = self.releases.map(|_| UNSETTLED);
         let Some(target) = self.target_version(replica).or(unsettled) else { return };
         if replica.cluster().version().is_none_or(|version| version < target) {
@@ -266,7 +266,7 @@ impl InternalProposals {
 
     /// Lowers the cluster version by one level when a downgrade asks for it, and ends a downgrade that has arrived.
     ///
-    /// Source: etcd's server, which looks every few seconds: who changes his mind before that finds nothing changed.
+    /// Source: etcd's server, which polls every few seconds, so a downgrade that is cancelled before that changes nothing.
     fn see_to_downgrade(&mut self, replica: &mut Replica, now: u64, status: &Status, target: Version) {
         let level = types::ETCD_VERSION.level();
         if self.lowest_release(replica) != Some(level) || replica.cluster().version() != Some(level) {

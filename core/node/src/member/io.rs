@@ -11,39 +11,39 @@ use types::{LeaseId, LogIndex, MemberId, RequestId, Term, Version};
 use vfs::Effect;
 
 /// What a member is told. Time is not among it: it comes with [`crate::Member::poll_output`], and the ticks of
-/// consensus are made from it, at most one a look (contract C13). So whoever drives a member hands over all messages
+/// Raft are made from it, at most one per poll (contract C13). So the driver passes all messages
 /// that have arrived before it polls.
 #[derive(Debug)]
 pub enum Input {
-    /// Nothing but the time; answers a past [`Output::WakeAt`].
+    /// The time of an [`Output::WakeAt`] has come.
     Wake,
-    /// Put a request into the log.
+    /// Propose a request.
     Propose {
-        /// Its identity, drawn from [`crate::Member::request_ids`] or an equal source.
+        /// Its ID, drawn from [`crate::Member::request_ids`] or an equal source.
         id: RequestId,
         /// The encoded `InternalRaftRequest`.
         data: Bytes,
     },
     /// Change the membership.
     ProposeChange {
-        /// Its identity, as of any proposal.
+        /// Its ID, as of any proposal.
         id: RequestId,
         /// The change; what is wrong with it shows when it is applied.
         change: Box<Change>,
     },
-    /// Tell when a linearizable read may look at the newest view.
+    /// Tell when a linearizable read may use the newest view.
     ReadIndex(RequestId),
-    /// Which keys are attached to a lease, as of what is applied here. The body of the answer holds them as
+    /// Which keys are attached to a lease, as of what is applied here. The body of the response holds them as
     /// `LeaseTimeToLiveResponse` does.
     LeaseKeys {
-        /// The identity of the question.
+        /// The request ID.
         id: RequestId,
         /// The lease.
         lease: LeaseId,
     },
     /// Answer when the newest view shows a file that holds everything applied so far, durably.
     Flush(RequestId),
-    /// Make the backend file anew without its free pages, behind the compactions that were accepted before.
+    /// Defragment the backend, after the compactions that were accepted before.
     Defragment(RequestId),
     /// A message from another member.
     Message(Box<Message>),
@@ -66,13 +66,13 @@ pub enum Input {
     Gone(MemberId),
     /// Who is connected now, with the time since when, in nanoseconds of the clock of [`crate::Member::poll_output`].
     Connections(Vec<(MemberId, u64)>),
-    /// Another member refuses this one because it was removed from the cluster.
+    /// Another member rejects this one because it was removed from the cluster.
     Removed,
     /// Hand the leadership over.
     TransferLeader(MemberId),
     /// The lowest release among the other members, as they say themselves.
     Releases {
-        /// The lowest level among those that answer.
+        /// The lowest minor version among the peers that respond.
         lowest: Version,
         /// Whether all have answered: only then is the cluster version raised to it.
         is_complete: bool,
@@ -81,7 +81,7 @@ pub enum Input {
     LogPerformed(vfs::Result<()>),
     /// The backend's writer has finished something.
     Backend(BackendEvent),
-    /// Finish what is under way, make it durable, and stop.
+    /// Finish what is in progress, make it durable, and stop.
     Stop,
 }
 
@@ -103,21 +103,21 @@ impl std::fmt::Debug for BackendEvent {
 /// What a member wants done, in this order.
 #[derive(Debug)]
 pub enum Output {
-    /// Perform it and answer with [`Input::LogPerformed`].
+    /// Perform it and report [`Input::LogPerformed`].
     PerformLog(Effect),
     /// Hand it to the writer.
     Backend(Task),
     /// Send these to the members they are addressed to, in this order. They may be lost.
     Send(Vec<Message>),
-    /// Send this snapshot, and answer with [`Input::SnapshotSent`].
+    /// Send this snapshot, and report [`Input::SnapshotSent`].
     SendSnapshot(Box<OutgoingSnapshot>),
-    /// Show this to readers, before any reply behind it (contract C5).
+    /// Show this to readers, before any reply after it (contract C5).
     Publish(Box<View>),
     /// Answer these requests.
     Replies(Vec<Reply>),
-    /// These reads may look at the newest view.
+    /// These reads may use the newest view.
     ReadsReady(Vec<RequestId>),
-    /// Something that operators look for in the log.
+    /// Something for the server log.
     Note(Note),
     /// The member knows itself and its cluster's version: clients may come. Once.
     Ready,
@@ -126,7 +126,7 @@ pub enum Output {
     /// Work is left that was put off so that others have their turn: send [`Input::Wake`] soon.
     Continue,
     /// A snapshot from the leader is recorded, and takes the place of everything here: drop the member and its writer,
-    /// and boot the directory again (decision 7). Requests under way have no answer. Nothing follows.
+    /// and boot the directory again (decision 7). Requests in progress have no response. Nothing follows.
     Restart,
     /// The member cannot go on; the reason, one line. Nothing may be sent or written any more.
     Halt(String),
@@ -139,7 +139,7 @@ pub enum Output {
 /// What a member did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// A snapshot of the state at this entry is in the log.
+    /// A snapshot of the state at this entry is in the WAL.
     SnapshotSaved(LogIndex),
     /// All that a compaction at this revision deletes is deleted.
     Compacted(i64, Option<CompactionHash>),
@@ -171,12 +171,12 @@ impl std::fmt::Debug for OutgoingSnapshot {
     }
 }
 
-/// Why a request has no answer.
+/// Why a request has no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// A result, equal on all members.
     Refused(Refusal),
-    /// Nobody leads.
+    /// There is no leader.
     NoLeader,
     /// The leader changed or a snapshot was installed. The outcome is unknown: a read may be repeated, a write must not.
     LeaderChanged,
@@ -184,11 +184,11 @@ pub enum Failure {
     TooManyRequests,
     /// The member is stopping.
     Stopped,
-    /// The backend file could not be made anew, and is as it was; why.
+    /// The defragmentation failed and left the file as it was; why.
     NotDefragmented(Arc<str>),
     /// Only the leader can tell.
     NotLeader,
-    /// The learner to promote lacks too much of the log.
+    /// The learner to promote lacks too much of the Raft log.
     LearnerNotReady,
     /// The change of the membership could leave the cluster without a quorum.
     Unsafe(StrictRefusal),
@@ -212,7 +212,7 @@ pub struct Reply {
     pub result: Result<Answer, Failure>,
 }
 
-/// What readers see: the state machine's view and where consensus stands. Immutable (contract C5).
+/// What readers see: the state machine's view and where Raft stands. Immutable (contract C5).
 #[derive(Clone)]
 pub struct View {
     /// The state.
@@ -223,7 +223,7 @@ pub struct View {
     pub leader: Option<MemberId>,
     /// Last committed entry.
     pub commit: LogIndex,
-    /// This member receives the log but does not vote.
+    /// This member receives the Raft log but does not vote.
     pub is_learner: bool,
     /// A linearizable read may use this view without asking anyone: this member is the sole voter, leads, and has
     /// applied an entry of its own term. Whatever was acknowledged to anyone was published here before.
@@ -254,13 +254,13 @@ pub struct Settings {
     pub timing: Timing,
     /// Entries between two snapshots (`--snapshot-count`).
     pub snapshot_count: u64,
-    /// Entries before a snapshot that stay in the log, so that slow members need none.
+    /// Entries before a snapshot that stay in the Raft log, so that slow members need none.
     pub catch_up_entries: u64,
     /// When the buffer is cut.
     pub limits: Limits,
     /// Records looked at in one compaction transaction.
     pub compaction_batch_limit: usize,
-    /// How the backend file is made anew.
+    /// How the backend is defragmented.
     pub defragmentation: Defragmentation,
     /// What the member sees to by itself.
     pub policy: Policy,
@@ -269,9 +269,9 @@ pub struct Settings {
 /// What a member watches over without being asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// Refuse changes of the membership that could cost the quorum (`--strict-reconfig-check`).
+    /// Reject changes of the membership that could cost the quorum (`--strict-reconfig-check`).
     pub checks_reconfiguration: bool,
-    /// What a compaction that nobody asks for keeps; `None`: there is none.
+    /// What auto-compaction keeps; `None`: it is off.
     pub auto_compaction: Option<HistoryKept>,
     /// Whether long leases keep their age when the leader changes (gate `LeaseCheckpoint`).
     pub checkpoints_leases: bool,
@@ -301,7 +301,7 @@ impl Settings {
     }
 }
 
-/// The clock of consensus.
+/// The clock of Raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// Nanoseconds of one tick, which is the time between two heartbeats (`--heartbeat-interval`).

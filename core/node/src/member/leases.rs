@@ -2,7 +2,7 @@
 //!
 //! A leader's proposals carry its term (contract C15), so a member that was held up and is no leader any more revokes
 //! nothing, whatever its clock says. In its term what it has proposed is applied in any case; so nothing is proposed
-//! twice, which could hit a lease that was granted anew under the same identity.
+//! twice, which could hit a lease that was granted again under the same ID.
 
 use crate::member::replica::Replica;
 use proto::etcdserverpb::{InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest};
@@ -19,7 +19,7 @@ pub(crate) struct PrimaryLessor {
     term: Option<Term>,
     began_at: u64,
     confirmed_until: u64,
-    /// The identity of all its proposals about leases: nobody waits for the outcome of one.
+    /// The request ID of all its lease proposals, for which no client waits.
     request: RequestId,
 }
 
@@ -45,7 +45,7 @@ impl PrimaryLessor {
         }
     }
 
-    /// A majority has answered a round of reads that this member began at `begun_at`.
+    /// A quorum has answered a round of reads that this member began at `begun_at`.
     ///
     /// So another leader can have been elected only after that, and will give each lease its time from then on and an
     /// election timeout more: whatever is renewed here within an election timeout is covered.
@@ -95,12 +95,12 @@ impl PrimaryLessor {
     pub fn wake_at(&self, replica: &Replica, now: u64) -> Option<u64> {
         self.term?;
         let at = replica.apply.lessor().due_at().filter(|_| can_revoke(replica))?;
-        // A lease of a damaged file may end behind all time.
+        // A lease of a corrupt file may expire after the end of the clock.
         at.max(now + 1).checked_next_multiple_of(LOOK_EVERY_NS)
     }
 }
 
-/// Whether a revocation would be applied soon, and not refused.
+/// Whether a revocation would be applied soon, and not rejected.
 fn can_revoke(replica: &Replica) -> bool {
     replica.may_propose().is_ok() && !replica.apply.applier().has_corrupt_alarm()
 }

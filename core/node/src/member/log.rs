@@ -1,4 +1,4 @@
-//! The log stage: one batch at a time into the segments, and the log's part of a local snapshot (contract C2).
+//! The WAL stage: one batch at a time into the segments, and the WAL's part of a local snapshot (contract C2).
 
 use crate::member::wal_repair::{Finding, LogFiles};
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ pub struct Retention {
     pub snapshots: usize,
 }
 
-/// A task for the log, done in order.
+/// A task for the WAL, done in order.
 #[derive(Debug)]
 pub enum LogTask {
     /// Make a batch durable.
@@ -30,11 +30,11 @@ pub enum LogTask {
     Read(raft::DiskRead),
     /// Stop appending to this corrupt segment.
     Leave(SegmentName),
-    /// Before a stop in order: write the last hard state and make everything durable.
+    /// Before a graceful shutdown: write the last hard state and make everything durable.
     Close(HardState),
     /// Write a local snapshot whose state the backend already holds durably.
     Snapshot {
-        /// For the STATE record behind the SNAPSHOT record: commits at least the snapshot's index.
+        /// For the STATE record after the SNAPSHOT record: commits at least the snapshot's index.
         hard_state: HardState,
         /// Index, term, configuration and the payload for older releases.
         snapshot: Box<raftpb::Snapshot>,
@@ -43,7 +43,7 @@ pub enum LogTask {
     },
 }
 
-/// What the log has finished.
+/// What the WAL has finished.
 #[derive(Debug)]
 pub enum LogEvent {
     /// The batch is durable.
@@ -52,7 +52,7 @@ pub enum LogEvent {
     Read(Vec<Entry>),
     /// [`LogTask::Leave`] is done.
     Left,
-    /// Everything is durable; the log may go.
+    /// Everything is durable; the WAL may go.
     Closed,
     /// The snapshot is recorded and what it makes superfluous is released.
     SnapshotSaved {
@@ -65,17 +65,17 @@ pub enum LogEvent {
     },
 }
 
-/// What the log needs next.
+/// What the WAL needs next.
 pub enum LogStep {
     /// Perform this, then step with its result.
     Perform(Effect),
-    /// Tell consensus.
+    /// Tell Raft.
     Event(LogEvent),
     /// Step again when others had their turn.
     Continue,
     /// Nothing to do until the next task.
     Idle,
-    /// The log is in doubt: stop the member.
+    /// The WAL is in doubt: stop the member.
     Failed(String),
 }
 
@@ -140,7 +140,7 @@ impl LogStage {
         self.job.is_none() && self.queue.is_empty()
     }
 
-    /// Goes on to the next durability point or event. `resume` is the result of the sync asked for last.
+    /// Goes on to the next durability point or event. `resume` is the result of the fsync asked for last.
     pub fn step(&mut self, resume: vfs::Result<()>) -> LogStep {
         if self.job.is_none() {
             let Some(task) = self.queue.pop_front() else { return LogStep::Idle };
@@ -210,7 +210,7 @@ impl LogStage {
     }
 }
 
-/// Makes a batch durable: first a snapshot from the leader, if there is one, which takes the place of the log before.
+/// Makes a batch durable: first a snapshot from the leader, if there is one, which takes the place of the WAL before.
 async fn save_batch(
     cx: &Cx,
     disk: &dyn Disk,
@@ -246,7 +246,7 @@ struct SnapDir<'a> {
     retention: Retention,
 }
 
-/// The chain behind the backend's commit: .snap file, then SNAPSHOT and STATE records, then release of what they make
+/// The chain after the backend's commit: .snap file, then SNAPSHOT and STATE records, then release of what they make
 /// superfluous. Each link is durable before the next (contract C2).
 async fn save_snapshot(
     cx: &Cx,
@@ -261,7 +261,7 @@ async fn save_snapshot(
     let (path, record) = (&files.snap_dir, record_of(snapshot));
     let (name, previous) = (name_of(&record), files.snapshot.lock().take());
     // Old files that cannot be removed are an annoyance, not a danger; the next snapshot tries again. The new one comes on
-    // top of those that are kept, as in etcd until it looks the next time.
+    // top of those that are kept, as in etcd until its next purge.
     let _ = snap::purge(disk, path, retention.snapshots);
     // A repair may repeat the last snapshot, whose file a crash must not find half rewritten.
     if previous != Some(name) || snap::verify(disk, path, name).is_err() {

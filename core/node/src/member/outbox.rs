@@ -43,7 +43,7 @@ impl Outbox {
         }
     }
 
-    /// Asks the driver to hand over its inputs and come back; once for each input.
+    /// Asks the driver to pass its inputs and poll again; once for each input.
     pub fn yield_to_inputs(&mut self) {
         if !std::mem::replace(&mut self.has_yielded, true) {
             self.push(Output::Continue);

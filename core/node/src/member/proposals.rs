@@ -10,7 +10,7 @@ use types::{MemberId, RequestId};
 
 /// Bytes that may wait.
 const BYTES_MAX: usize = 64 << 20;
-/// Nanoseconds after which nobody waits for the answer any more; what is proposed later would surprise.
+/// Nanoseconds after which the client has timed out; a later proposal would surprise it.
 pub(crate) const AGE_NS_MAX: u64 = 5_000_000_000;
 /// Nanoseconds until a leader that could not be reached is tried again.
 const RETRY_NS: u64 = 100_000_000;
@@ -27,7 +27,7 @@ pub(crate) struct Proposals {
 
 #[derive(Debug)]
 struct Proposal {
-    /// Whom to answer; those that came back are known to the log alone.
+    /// The request to reply to; none for a proposal that came back undelivered.
     id: Option<RequestId>,
     data: Bytes,
     /// When it was first looked at.
@@ -96,7 +96,7 @@ impl Proposals {
         }
     }
 
-    /// Proposes what has waited, as soon as somebody leads. A member that ends waits for nobody: what it cannot pass on
+    /// Proposes what has waited, as soon as there is a leader. A member that ends does not wait: what it cannot forward
     /// now is given up.
     pub fn propose_parked(&mut self, replica: &mut Replica, now: u64) {
         self.next_change

@@ -1,4 +1,4 @@
-//! The end of a member whose backend is corrupt: it applies and publishes nothing more, and hands over its leadership.
+//! The end of a member whose backend is corrupt: it applies and publishes nothing more, and transfers its leadership.
 
 use crate::member::event::Event;
 use crate::member::replica::Replica;

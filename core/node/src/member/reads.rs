@@ -1,4 +1,4 @@
-//! Linearizable reads: all that wait share one round of consensus, which is asked for again until it answers.
+//! Linearizable reads: all that wait share one ReadIndex round, which is retried until it gets a response.
 
 use crate::member::batching::Batcher;
 use crate::member::event::Event;
@@ -9,16 +9,16 @@ use raft::ReadState;
 use std::time::Duration;
 use types::{LogIndex, MemberId, RequestId};
 
-/// Nanoseconds after which a round is asked for again, by a new name: the question or the answer may have been lost.
+/// Nanoseconds after which a round is retried with a new context: the request or its response may have been lost.
 ///
 /// Source: etcd's server, `readIndexRetryTime`.
 const RETRY_NS: u64 = 500_000_000;
 
-/// Nanoseconds, and four election timeouts, after which whoever has asked is gone: twice the time of a request.
+/// Nanoseconds, plus four election timeouts, after which the client has timed out: twice the request timeout.
 const PATIENCE_NS: u64 = 10_000_000_000;
 
 struct Round {
-    /// The names it was asked for by; an answer to any of them counts.
+    /// The contexts of its attempts; a response to any of them counts.
     names: Vec<Bytes>,
     reads: Vec<RequestId>,
     begun_at: u64,
@@ -89,7 +89,7 @@ impl Reads {
         }
     }
 
-    /// Takes all reads if the round under way has had no answer for longer than anybody waits, as without a leader.
+    /// Takes all reads if the round in flight has outlasted every client's timeout, as without a leader.
     fn give_up(&mut self, now: u64, election_ns: u64) -> Vec<RequestId> {
         let is_hopeless = |round: &mut Round| round.begun_at + PATIENCE_NS + 4 * election_ns <= now;
         let Some(round) = self.round.take_if(is_hopeless) else {
@@ -117,12 +117,12 @@ impl Reads {
         self.retry_at().or_else(|| (!self.waiting.is_empty()).then(|| self.batcher.next_round_at()))
     }
 
-    /// When the round under way is to be asked for again.
+    /// When the round in flight is retried.
     fn retry_at(&self) -> Option<u64> {
         self.round.as_ref().map(|round| round.asked_at + RETRY_NS)
     }
 
-    /// Begins a round with all reads that wait, or names the one under way anew. Returns what to ask consensus for.
+    /// Begins a round with all waiting reads, or retries the one in flight. Returns the context for Raft.
     fn ask(&mut self, now: u64, name: RequestId, floor: LogIndex) -> Bytes {
         let name = Bytes::copy_from_slice(&name.0.to_be_bytes());
         let waiting = &mut self.waiting;
@@ -149,7 +149,7 @@ impl Reads {
         rounds.flat_map(|round| round.reads).chain(self.waiting.drain(..)).collect()
     }
 
-    /// Takes an answer of consensus; returns when its round was begun, if that was still under way.
+    /// Takes a ReadIndex response; returns when its round began, if that was still in flight.
     pub fn answered(&mut self, state: &ReadState) -> Option<u64> {
         let round = self.round.take_if(|round| round.names.contains(&state.context))?;
         let begun_at = round.begun_at;
@@ -157,7 +157,7 @@ impl Reads {
         Some(begun_at)
     }
 
-    /// Takes the reads that may look at a state with everything up to `applied`.
+    /// Takes the reads whose read index is at most `applied`.
     pub fn take_ready(&mut self, applied: LogIndex) -> Vec<RequestId> {
         self.confirmed
             .extract_if(.., |(index, _)| *index <= applied)
@@ -170,7 +170,7 @@ impl Reads {
         self.confirmed.iter().map(|(index, round)| (*index, &round.reads[..]))
     }
 
-    /// Takes the reads of the round under way, which a change of the leader has made void.
+    /// Takes the reads of the round in flight, which a leader change has voided.
     fn take_round(&mut self) -> Vec<RequestId> {
         self.round.take().map_or_else(Vec::new, |round| round.reads)
     }

@@ -1,4 +1,4 @@
-//! How a member leaves: it hands the leadership over before it stops, and ends by itself when it was removed.
+//! How a member leaves: it transfers its leadership before it stops, and exits when it was removed.
 
 use crate::member::event::Event;
 use crate::member::io::Output;
@@ -27,7 +27,7 @@ impl Shutdown {
         self.leaves_at.into_iter().chain(self.transfer_deadline).min()
     }
 
-    /// A member that stops and leads lets another one lead first, so that nobody waits for an election.
+    /// A leader that shuts down transfers its leadership first, which saves an election timeout.
     pub fn transfer_leadership(&mut self, replica: &mut Replica, now: u64) {
         if replica.phase() != Phase::Stopping {
             return;
@@ -44,7 +44,7 @@ impl Shutdown {
             until => until,
         };
         self.transfer_deadline = until;
-        // What is still proposed to it has to be passed on to somebody.
+        // Proposals that still arrive have to be forwarded to the new leader.
         let is_led = status.leader.is_some_and(|leader| leader != replica.settings.own);
         if until.is_none_or(|until| is_led || until <= now) {
             replica.events.push(match (until, status.leader) {
@@ -60,7 +60,7 @@ impl Shutdown {
         }
     }
 
-    /// Another member says that this one was removed; it need not wait to tell anybody.
+    /// A peer says that this member was removed, so it need not wait to replicate that.
     pub fn was_removed(&mut self) {
         self.leaves_at = Some(0);
     }
@@ -69,7 +69,7 @@ impl Shutdown {
     pub fn leave_if_removed(&mut self, replica: &mut Replica, now: u64) -> bool {
         if self.leaves_at.is_none() && replica.cluster().is_removed(replica.settings.own) {
             self.leaves_at = Some(now + LEAVE_NS);
-            // The others need not find out that nobody leads them any more.
+            // The followers need not wait for an election timeout.
             if replica.raft.status().role == Role::Leader
                 && let Some(to) = successor(replica)
             {

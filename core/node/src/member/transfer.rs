@@ -19,9 +19,9 @@ pub(crate) fn is_repair_request(message: &Message) -> bool {
 /// The snapshots that a leader sends.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
-    /// Messages of consensus that wait for an image of the database.
+    /// Messages of Raft that wait for an image of the database.
     waiting: Vec<Message>,
-    /// Who is being sent one, with the index behind which consensus goes on.
+    /// The receivers, each with the index after which replication continues.
     under_way: Vec<(MemberId, LogIndex)>,
     delivered: Vec<Delivered>,
     /// The members whose last transfer failed.
@@ -48,16 +48,16 @@ enum Pause {
 #[derive(Debug)]
 struct Delivered {
     to: MemberId,
-    /// Consensus goes on behind it.
+    /// Replication continues after it.
     index: LogIndex,
-    /// The last entry of the log when it was delivered.
+    /// The last entry of the Raft log when it was delivered.
     log_end: LogIndex,
-    /// When that was, on the member's clock; `None` until the next look at it.
+    /// When that was, on the member's clock; `None` until the next poll.
     at: Option<u64>,
 }
 
 impl Delivered {
-    /// Whether the receiver may still need the log behind the snapshot. It has started when it has a newer entry than there were
+    /// Whether the receiver may still need the Raft log after the snapshot. It has started when it has a newer entry than there were
     /// then; a large database may take minutes.
     fn needs_log(&self, now: u64, matched: u64) -> bool {
         let age = self.at.map_or(0, |at| now.saturating_sub(at));
@@ -67,7 +67,7 @@ impl Delivered {
 
 impl Transfers {
     /// Sends messages; a snapshot among them waits for an image of the state as it is now, which is newer than what
-    /// consensus knows of.
+    /// Raft knows of.
     pub fn send(&mut self, replica: &mut Replica, messages: Vec<Message>) {
         let is_snapshot = |message: &Message| message.r#type() == MessageType::MsgSnap;
         let (snapshots, messages): (Vec<Message>, Vec<Message>) = messages.into_iter().partition(is_snapshot);
@@ -99,7 +99,7 @@ impl Transfers {
         }
     }
 
-    /// Asks for an image if somebody waits for one, and sends the one that is ready (contract C8).
+    /// Asks for an image if a peer waits for one, and sends the one that is ready (contract C8).
     pub fn send_snapshots(&mut self, replica: &mut Replica, now: u64) {
         for delivered in &mut self.delivered {
             delivered.at.get_or_insert(now);
@@ -111,9 +111,9 @@ impl Transfers {
         let Some((snapshot, file)) = replica.apply.take_image() else { return replica.apply.begin_image() };
         let status = replica.raft.status();
         for message in std::mem::take(&mut self.waiting) {
-            // Whoever follows another leader by now gets what it needs from that one.
+            // A peer that follows another leader by now gets what it needs from that one.
             if message.term == 0 || status.role == Role::Leader && status.term.0 == message.term {
-                // Consensus goes on behind the snapshot that it knows of, which is older than the image.
+                // Raft continues after the snapshot that it knows of, which is older than the image.
                 let known = message.snapshot.as_ref().unwrap_or(&snapshot).metadata.index;
                 self.under_way.push((MemberId(message.to), LogIndex(known)));
                 let message = Message { snapshot: Some(snapshot.clone()), ..message };
@@ -154,8 +154,8 @@ impl Transfers {
         });
     }
 
-    /// The last entry that need not be kept when there is a snapshot at `index`: slow members catch up from the log, and those
-    /// that are sent a snapshot go on from there when they have started on it. Whoever does not lead sends nobody anything.
+    /// The last entry that need not be kept when there is a snapshot at `index`: slow members catch up from the Raft log, and those
+    /// that are sent a snapshot go on from there when they have installed it. Only a leader keeps entries for them.
     pub fn superfluous_until(&mut self, replica: &Replica, index: LogIndex, now: u64) -> LogIndex {
         if replica.raft.progress().len() <= 1 {
             return index;
@@ -184,5 +184,5 @@ impl Transfers {
 
 /// As in etcd, for the members that start on a snapshot.
 const KEPT_FOR_RECEIVER_NS: u64 = 30_000_000_000;
-/// The longest that the log grows for one of them.
+/// The longest that the Raft log grows for one of them.
 const KEPT_FOR_SLOW_RECEIVER_NS: u64 = 30 * KEPT_FOR_RECEIVER_NS;

@@ -2,7 +2,7 @@
 //!
 //! The new member begins a cluster of its own with the keys, leases, users and versions of the snapshot. Order: the
 //! database under a temporary name, copied, checked and given its new members; the `.snap` file; the database's own
-//! name; the log. As for any new member the log comes last and whole, because its presence is what makes a directory one
+//! name; the WAL. As for any new member the WAL comes last and whole, because its presence is what makes a directory one
 //! of a member: a crash leaves all of the new member or none.
 //!
 //! Source: `docs/internals/formats/backend.md 11`; what differs from etcd's tool stands in `docs/compat.md`.
@@ -26,11 +26,11 @@ use wal::Wal;
 /// What is restored, and as which member.
 #[derive(Clone, Debug)]
 pub struct RestoreConfig {
-    /// The snapshot: a database file, with its SHA-256 behind it if it was saved by a client.
+    /// The snapshot: a database file, followed by its SHA-256 if it was saved by a client.
     pub snapshot: PathBuf,
     /// The directory to make. It must be missing or empty, apart from `lost+found`.
     pub data_dir: PathBuf,
-    /// The directory of the log, if it is not to be inside; the same holds for it.
+    /// The directory of the WAL, if it is not to be inside; the same holds for it.
     pub wal_dir: Option<PathBuf>,
     /// The name of the member.
     pub name: String,
@@ -43,7 +43,7 @@ pub struct RestoreConfig {
     /// Raises the revision by so much and marks everything below as compacted, so that watchers and caches of the old
     /// cluster notice; 0 leaves it.
     pub revisions_added: u64,
-    /// Space reserved for the first segment of the log.
+    /// Space reserved for the first segment of the WAL.
     pub segment_size_bytes: u64,
 }
 
@@ -86,7 +86,7 @@ pub enum RestoreError {
     /// Something is there that must not be touched.
     #[error("data-dir {0:?} not empty or could not be read")]
     DataDirInUse(PathBuf),
-    /// The same of the directory for the log.
+    /// The same of the directory for the WAL.
     #[error("wal-dir {0:?} exists")]
     WalDirExists(PathBuf),
     /// The file is no copy that a client has saved whole.
@@ -95,7 +95,7 @@ pub enum RestoreError {
     /// The file was damaged after it was saved.
     #[error("expected sha256 {}, got {}", numbers(expected), numbers(found))]
     WrongDigest {
-        /// The one behind the database.
+        /// The one at the end of the file.
         expected: [u8; DIGEST_BYTES],
         /// That of the database.
         found: [u8; DIGEST_BYTES],
@@ -116,7 +116,7 @@ pub enum RestoreError {
         /// What was to be added.
         added: u64,
     },
-    /// The disk, the log or the snapshot directory.
+    /// The disk, the WAL or the snapshot directory.
     #[error(transparent)]
     Directory(#[from] BootError),
 }

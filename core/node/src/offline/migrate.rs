@@ -24,17 +24,17 @@ pub enum MigrateError {
     /// No way leads to another major version.
     #[error("cannot create migration plan: changing major storage version is not supported")]
     OtherMajor,
-    /// The log holds what a member of the wanted version cannot read.
+    /// The WAL holds what a member of the wanted version cannot read.
     #[error(
         "cannot downgrade storage, WAL contains newer entries, as the target version ({target}) is lower than the version ({needed}) detected from WAL logs"
     )]
     NewerEntries {
         /// The wanted version.
         target: Version,
-        /// What the log needs.
+        /// What the WAL needs.
         needed: Version,
     },
-    /// The log is unreadable or damaged.
+    /// The WAL is unreadable or damaged.
     #[error(transparent)]
     Log(#[from] wal::Error),
     /// The database is unreadable or damaged.
@@ -48,7 +48,7 @@ pub const STORAGE_VERSION_MIN: Version = Version::new(3, 5, 0);
 pub const STORAGE_VERSION_STORED: Version = Version::new(3, 6, 0);
 
 /// Changes the storage version of `db` to `target` step by step and returns the versions on the way, the target last;
-/// none if it is there already. The log in `wal_dir` must suit it.
+/// none if it is there already. The WAL in `wal_dir` must suit it.
 ///
 /// # Errors
 /// [`MigrateError`].
@@ -122,7 +122,7 @@ fn plan(current: Version, target: Version) -> Result<Vec<Version>, MigrateError>
     })
 }
 
-/// The lowest version whose members can read the log from its newest snapshot on.
+/// The lowest version whose members can read the WAL from its newest snapshot on.
 fn needed_by_log(disk: &dyn Disk, wal_dir: &Path) -> Result<Version, MigrateError> {
     let snapshots = wal::valid_snapshots(disk, wal_dir)?;
     let newest = snapshots.into_iter().max_by_key(|snapshot| snapshot.index).unwrap_or_default();

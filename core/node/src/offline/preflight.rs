@@ -81,7 +81,7 @@ pub struct ClusterFacts {
     pub members: Vec<MemberFacts>,
     /// Its version.
     pub version: Option<Version>,
-    /// The version that a downgrade under way goes to, if one is.
+    /// The version that a downgrade in progress goes to, if one is.
     pub downgrade: Option<Version>,
     /// Active alarms: kind, as in `NOSPACE`, and member.
     pub alarms: Vec<(String, String)>,
@@ -90,13 +90,13 @@ pub struct ClusterFacts {
 /// The oldest cluster version at which members of both kinds were tried side by side.
 const OLDEST: Version = Version::new(3, 5, 0);
 
-/// The first releases of their levels that decide about entries as ours does, but for what `docs/compat.md` says. Those before forget that a learner is one when it
+/// The first releases of their levels that decide about entries as oxetcd does, but for what `docs/compat.md` says. Those before forget that a learner is one when it
 /// moves to other URLs, let users do more in transactions than alone, or do not count puts of inner transactions against the quota.
 /// Members that differ in this end with different data or other voters.
 const AGREEING: [Version; 3] = [Version::new(3, 5, 33), Version::new(3, 6, 14), ETCD_VERSION];
 
 impl ClusterFacts {
-    /// The version to hold the cluster at (`--hold-cluster-version`), so that the way back stays open; none if it is ours.
+    /// The version to hold the cluster at (`--hold-cluster-version`), so that the way back stays open; none if it is oxetcd's own.
     pub fn held(&self) -> Option<Version> {
         self.version.map(Version::level).filter(|version| *version < ETCD_VERSION.level())
     }

@@ -18,10 +18,10 @@ use std::path::Path;
 use types::{ClusterId, LogIndex, MemberId};
 use vfs::Disk;
 
-/// Free space below which no member should start: two segments of the log, and what the database grows by.
+/// Free space below which no member should start: two segments of the WAL, and what the database grows by.
 const FREE_BYTES_MIN: u64 = 150 << 20;
 
-/// Looks at a data directory; `wal_dir` is that of `--wal-dir`, if the log is elsewhere. With the facts about the cluster
+/// Looks at a data directory; `wal_dir` is that of `--wal-dir`, if the WAL is elsewhere. With the facts about the cluster
 /// come the findings that only a directory can give.
 ///
 /// # Errors

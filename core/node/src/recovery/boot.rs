@@ -1,6 +1,6 @@
 //! From a data directory to a member: new ones are made, existing ones are checked before anything is changed.
 //!
-//! Order for a new member: directories, backend with its buckets, log with the bootstrap entry. The log comes last and
+//! Order for a new member: directories, backend with its buckets, log with the bootstrap entry. The WAL comes last and
 //! whole, because its presence is what makes a directory an existing one.
 
 use crate::member::alarms::OrphanedAlarms;
@@ -62,7 +62,7 @@ pub struct BootConfig {
     pub timing: Timing,
     /// `--snapshot-count`.
     pub snapshot_count: u64,
-    /// Entries before a snapshot that stay in the log, so that slow members need none.
+    /// Entries before a snapshot that stay in the Raft log, so that slow members need none.
     pub catch_up_entries: u64,
     /// `--max-wals` and `--max-snapshots`.
     pub retention: Retention,
@@ -70,7 +70,7 @@ pub struct BootConfig {
     pub limits: backend::Limits,
     /// `--compaction-batch-limit`.
     pub compaction_batch_limit: usize,
-    /// How the backend file is made anew.
+    /// How the backend is defragmented.
     pub defragmentation: backend::Defragmentation,
     /// Smallest lease time to live, in seconds.
     pub min_lease_ttl: i64,
@@ -80,7 +80,7 @@ pub struct BootConfig {
     pub policy: Policy,
     /// Bytes after which a log segment is cut.
     pub segment_size_bytes: u64,
-    /// The wall clock in milliseconds since 1970, for request identities.
+    /// The wall clock in milliseconds since 1970, for request IDs.
     pub now_ms: u64,
 }
 
@@ -134,7 +134,7 @@ pub enum BootError {
     /// Another process uses the directory.
     #[error("data directory {0} is in use by another process; stop that process or change --data-dir")]
     InUse(PathBuf),
-    /// The log is unreadable or damaged.
+    /// The WAL is unreadable or damaged.
     #[error("WAL: {0}")]
     Log(#[from] wal::Error),
     /// The snapshot files.
@@ -194,7 +194,7 @@ pub struct BootInfo {
     pub commit: LogIndex,
     /// Cluster version in the directory.
     pub cluster_version: Option<Version>,
-    /// What was cut off the end of the log, if a crash had torn it, or which entries it lacked.
+    /// What was cut off the end of the WAL, if a crash had torn it, or which entries it lacked.
     pub repaired: Option<String>,
     /// Members whose records in the database an older release had left wrong; those are right now.
     pub corrected_members: Vec<String>,
@@ -206,19 +206,19 @@ pub struct Booted {
     pub member: Member,
     /// The backend's writer, to be driven beside it.
     pub writer: Writer,
-    /// For the log.
+    /// For the server log.
     pub info: BootInfo,
 }
 
-/// The log as read before it was opened for writing.
+/// The WAL as read before it was opened for writing.
 pub(crate) struct LogContent {
     pub metadata: walpb::Metadata,
-    /// What the log is opened at; all zero without a snapshot.
+    /// What the WAL is opened at; all zero without a snapshot.
     pub snapshot: walpb::Snapshot,
     pub hard_state: HardState,
-    /// Consecutive from the one behind the snapshot on.
+    /// Consecutive from the one after the snapshot on.
     pub entries: Vec<Entry>,
-    /// The last request of the second API among them.
+    /// The last v2 request among them.
     last_v2: Option<LogIndex>,
     /// The last one that the backend holds already and that set a cluster version above its own.
     last_above: Option<LogIndex>,
@@ -303,7 +303,7 @@ async fn open(
             lost_wal::check(&*disk, &paths)?;
         }
         check_backend_file(&*disk, &paths)?;
-        // While it is open, nobody else writes to it or to the log.
+        // While it is open, no other process writes to it or to the WAL.
         let old = open_to_read(&*disk, &paths, &paths.db)?;
         let log = read_log_on(cx.workers(), &*disk, &paths)?;
         let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
@@ -326,7 +326,7 @@ async fn open(
     }
 }
 
-/// The lock of the backend file is held from the first look on: two programs cannot both make a member here.
+/// The lock of the backend file is held from the first read on: two programs cannot both make a member here.
 async fn create(
     cx: &Cx,
     disk: Arc<dyn Disk>,
@@ -337,7 +337,7 @@ async fn create(
     let identity = Identity::of_new_member(config)?;
     let mut made = make_dirs(&*disk, &paths.snap)?;
     let (mut db, mut scan) = open_backend(cx, &disk, paths).await?;
-    // A crash between backend and log leaves an empty file behind; anything else has lost its log.
+    // A crash between backend and WAL leaves an empty file; anything else has lost its WAL.
     if scan.consistent() > LogIndex(0) || scan.last_revision > 0 {
         foreign_wal::check_without_wal(&*disk, paths, &scan)?;
         return Err(paths.refused(format!(
@@ -460,7 +460,7 @@ async fn open_backend(cx: &Cx, disk: &Arc<dyn Disk>, paths: &Paths) -> Result<(b
     }
 }
 
-/// Puts the database of a snapshot from the leader in place, if the log was begun anew at one and the backend is older.
+/// Puts the database of a snapshot from the leader in place, if the WAL restarts at one and the backend is older.
 /// That is how a snapshot is installed, and where an interrupted installation goes on. Of the old one only the index is read:
 /// the leader keeps its log for a member that starts on a snapshot, but not for long.
 async fn finish_install(
@@ -516,7 +516,7 @@ pub(crate) fn read_log_at(
 ) -> Result<LogContent, BootError> {
     let Replay { node, mut hard_state, entries, .. } = wal::read_only(disk, &paths.wal, &snapshot)?;
     // A sole voter of etcd up to 3.5 writes the first entry of its term before the state with that term, and may die
-    // between the two. Nobody was told of a vote that is not in the log.
+    // between the two. No peer was told of a vote that is not in the WAL.
     let last_term = entries.last().map_or(0, |entry| entry.term);
     if last_term > hard_state.term {
         hard_state = HardState { term: last_term, vote: 0, ..hard_state };
@@ -601,7 +601,7 @@ pub(crate) fn load_cluster(paths: &Paths, scan: &Scan) -> Result<Cluster, BootEr
     scan.load_cluster().map_err(|error| paths.bad_backend(error))
 }
 
-/// Consensus as of the log and what the backend has applied of it.
+/// Raft as of the WAL and what the backend has applied of it.
 fn restore_raft(
     config: &BootConfig,
     paths: &Paths,

@@ -1,7 +1,7 @@
 //! A member alone on the data of a cluster that is lost: `--force-new-cluster`.
 //!
-//! Changes of the membership are written as if they had been committed, as in etcd. But where etcd gives up the entries behind
-//! the last commit index that it finds in the log, all of them count here: what a majority had was acknowledged, and this member
+//! Changes of the membership are written as if they had been committed, as in etcd. But where etcd gives up the entries after
+//! the last commit index that it finds in the WAL, all of them count here: what a quorum had was acknowledged, and this member
 //! may not have heard of it.
 
 use crate::recovery::boot::LogContent;
@@ -19,7 +19,7 @@ pub(crate) fn is_go_backup(cluster: &Cluster) -> bool {
     cluster.members().flat_map(|member| &member.peer_urls).eq(["http://use-flag--force-new-cluster:2080"])
 }
 
-/// Ends the log with the removal of everybody else; returns what has to be written behind it. None if the member joined so
+/// Ends the Raft log with the removal of all other members; returns what has to be appended. None if the member joined so
 /// late that its log does not name it yet: others have more than it.
 ///
 /// `cluster` is that of the backend, which has applied everything up to `consistent`.
@@ -35,7 +35,7 @@ pub(crate) fn force_new_cluster(
         if let Ok(Payload::ConfChange(change)) = apply::decode_payload(entry)
             && let Ok(change) = Change::from_conf_change(&change)
         {
-            // One that was refused is refused here too; learners may come in any number.
+            // One that was rejected is rejected here too; learners may come in any number.
             let _ = cluster.apply(change, usize::MAX);
         }
     }

@@ -1,13 +1,13 @@
 //! Who the members are, where an older release may have left the records in the database wrong.
 //!
-//! Go etcd up to 3.6 starts without them, so nobody sees it there:
-//! * Voters and learners are those of the snapshot and the changes behind it. Up to 3.5.19 the record of whoever was promoted stays
+//! Go etcd up to 3.6 starts without them, so it does not show there:
+//! * Voters and learners are those of the snapshot and the changes after it. Up to 3.5.19 the record of a promoted member stays
 //!   that of a learner, also in a database that such a member has sent to a later one.
 //! * Up to 3.5, everything else is that of snapshot file and log. Up to 3.5.19 a record that exists is never written again, so it has
 //!   no URLs for clients; up to 3.5.25 a member that is gone may still have one, and after `snapshot restore` of 3.4 those of the
 //!   old cluster have.
 //!
-//! A member that believed such records could lead alone. From 3.7 on they are what consensus starts with, and right.
+//! A member that believed such records could lead alone. From 3.7 on they are what Raft starts with, and right.
 
 use crate::recovery::boot::LogContent;
 use crate::recovery::paths::Paths;
@@ -64,10 +64,10 @@ fn with_attributes(member: Member, records: &Cluster) -> Member {
     }
 }
 
-/// Who takes part in consensus behind the `applied` entries, and whether as a learner; also who was refused.
+/// The members after the `applied` entries, and whether each is a learner; also those whose addition was rejected.
 ///
 /// The database has this as well (`confState`), but there it may be older: `snapshot restore` and 3.4 leave it alone, and etcd
-/// goes through all changes since the snapshot again whenever it starts. What counts here although it was refused is the promotion of a
+/// goes through all changes since the snapshot again whenever it starts. What counts here although it was rejected is the promotion of a
 /// learner that had moved, up to 3.5.30.
 fn roles<'a>(
     log: &LogContent,
@@ -93,7 +93,7 @@ fn roles<'a>(
     roles
 }
 
-/// The cluster as snapshot file and log have it; none without the file. The `records` only tell which additions were refused.
+/// The cluster as snapshot file and log have it; none without the file. The `records` only tell which additions were rejected.
 fn replay<'a>(
     log: &LogContent,
     snapshot: Option<&Snapshot>,
@@ -120,7 +120,7 @@ fn replay<'a>(
     Some(told.cluster)
 }
 
-/// The file of the snapshot that the log begins at. Etcd goes on without one that a crash has spoiled.
+/// The file of the snapshot that the WAL begins at. Etcd goes on without one that a crash has spoiled.
 fn snapshot_file(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<Snapshot> {
     let name = SnapshotName { term: Term(log.snapshot.term), index: LogIndex(log.snapshot.index) };
     snap::load(disk, &paths.snap.join(name.to_string())).ok()

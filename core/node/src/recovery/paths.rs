@@ -15,7 +15,7 @@ pub(crate) struct Paths {
 }
 
 impl Paths {
-    /// `wal_dir` is that of the flag, if the log is elsewhere.
+    /// `wal_dir` is that of the flag, if the WAL is elsewhere.
     pub fn new(data_dir: &Path, wal_dir: Option<&Path>) -> Self {
         let data = data_dir.to_owned();
         let member = data.join("member");
@@ -48,7 +48,7 @@ impl Paths {
         Ok(names.iter().filter_map(|name| snap::SnapshotName::parse(name)).collect())
     }
 
-    /// The directory that the log's lies in.
+    /// The directory that the WAL's lies in.
     pub fn above_wal(&self) -> &Path {
         parent(&self.wal)
     }
@@ -89,7 +89,7 @@ pub(crate) fn missing_dirs(disk: &dyn Disk, dir: &Path) -> vfs::Result<Vec<PathB
     Ok(missing)
 }
 
-/// Syncs a directory that may belong to somebody else, who may not let it be read.
+/// Fsyncs a directory that may belong to another user, and be unreadable.
 async fn sync_dir_if_allowed(cx: &Cx, dir: &Path) -> vfs::Result<()> {
     match cx.sync_dir(dir).await {
         Err(error) if error.kind == vfs::ErrorKind::PermissionDenied => Ok(()),

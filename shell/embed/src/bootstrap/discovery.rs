@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::runtime::{Builder, LocalOptions};
 
-/// Between two looks at who is there.
+/// Between two polls of the registered members.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Where a new member finds the others.
@@ -29,7 +29,7 @@ impl Discovery {
     /// Registers the member `name` with its peer `urls`, and waits until all are there.
     ///
     /// # Errors
-    /// [`JoinError::Discovery`] for a cluster that nobody has announced, or that is full. A service that does not answer is
+    /// [`JoinError::Discovery`] for a cluster that was not announced, or that is full. A service that does not respond is
     /// asked again.
     pub(crate) fn find(&self, name: &str, urls: &[String]) -> Result<Members, JoinError> {
         let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
@@ -67,7 +67,7 @@ impl Discovery {
         format!("/_etcd/registry/{}/members", self.token)
     }
 
-    /// Who is there; `None` if the service does not answer.
+    /// The registered members; `None` if the service does not respond.
     async fn look(&self, client: &Client, own: &str, is_registered: bool) -> Result<Option<Look>, JoinError> {
         let size_key = format!("/_etcd/registry/{}/_config/size", self.token);
         let Some(size) = get(client, size_key.into_bytes(), Vec::new()).await else { return Ok(None) };

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-/// Tells the log what does not belong into `directory`, and who else than its owner can look into it.
+/// Logs what does not belong in `directory`, and whether other users can read it.
 pub(crate) fn look_at(directory: &str) {
     let path = &gostd::arg::to_path(directory);
     for name in strangers(path) {

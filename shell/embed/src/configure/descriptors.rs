@@ -33,10 +33,10 @@ pub(crate) fn v2_proxy_clients(descriptors: u64) -> ConnectionLimit {
     )
 }
 
-/// Between two looks, which cost time when there are many; as in etcd.
+/// Between two checks, which cost time when there are many; as in etcd.
 const PAUSE: Duration = Duration::from_secs(600);
 
-/// Tells operators when few file descriptors are left: without any, nobody new is served.
+/// Warns when few file descriptors are left: without any, no new connection is accepted.
 pub(crate) async fn watch() {
     loop {
         let (used, limit) = (os::process::fd_count(), os::process::fd_limit());

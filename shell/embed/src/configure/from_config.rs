@@ -198,7 +198,7 @@ fn discovery(config: &Config) -> Result<Option<Discovery>, String> {
     }))
 }
 
-/// Who asks the discovery service; the password may follow the name behind a colon.
+/// The user for the discovery service; the password may follow the name after a colon.
 fn discovery_user(user: &str, password: &str) -> Option<client::Credentials> {
     let (name, password) = match user.split_once(':') {
         Some(both) if password.is_empty() => both,

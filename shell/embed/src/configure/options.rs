@@ -72,7 +72,7 @@ pub struct Options {
     pub site: etcdhttp::SiteSettings,
     /// Further gRPC services, and oxetcd-only flags.
     pub extensions: Extensions,
-    /// Silence after which a client is asked whether it is there (`--grpc-keepalive-interval`), and how long its answer may
+    /// Silence after which a client is asked whether it is there (`--grpc-keepalive-interval`), and how long its response may
     /// take (`--grpc-keepalive-timeout`); none never asks.
     pub keepalive: Option<(Duration, Duration)>,
     /// Least time between pings of a client (`--grpc-keepalive-min-time`).

@@ -1,4 +1,4 @@
-//! The thread that drives the backend's writer: its syncs do not hold up the log.
+//! The thread that drives the backend's writer: its fsyncs do not hold up the WAL.
 
 use crate::fail_points::WriterPoints;
 use crate::report::backend_log::BackendLog;
@@ -31,7 +31,7 @@ impl BackendQueue {
         self.wakeup.notify_one();
     }
 
-    /// Ends the thread once the step under way is done; tasks that wait are dropped.
+    /// Ends the thread once the step in progress is done; tasks that wait are dropped.
     pub(crate) fn stop(&self) {
         self.state.lock().stops = true;
         self.wakeup.notify_one();
@@ -109,7 +109,7 @@ struct Times<'a> {
     log: BackendLog,
     /// How much of the step in progress went into write-back and fsyncs.
     on_disk: Duration,
-    /// When the step under way began.
+    /// When the step in progress began.
     step: Instant,
     /// When defragmentations were asked for that have not ended.
     defragmentations: VecDeque<Instant>,

@@ -1,4 +1,4 @@
-//! The disk, with a look at the clock before and after what the log costs.
+//! The disk, with timers around the WAL's writes and fsyncs.
 
 use crate::fail_points::{self, reach};
 use metrics::{Histogram, InFlight};
@@ -11,7 +11,7 @@ use vfs::{Disk, File, LockKind, OpenMode, Result, View};
 /// A longer fsync of the WAL logs a warning, as in etcd.
 const SLOW_FSYNC: Duration = Duration::from_secs(1);
 
-/// A disk that times writes and syncs of the log and of `.snap` files. The database has a thread of its own, which times
+/// A disk that times writes and fsyncs of the WAL and of `.snap` files. The database has a thread of its own, which times
 /// whole commits.
 pub(crate) struct MeasuredDisk {
     disk: Arc<dyn Disk>,
@@ -50,7 +50,7 @@ enum Part {
 }
 
 impl Part {
-    /// What `path` belongs to, if that is timed. A segment of the log is made under the name `N.tmp`.
+    /// What `path` belongs to, if that is timed. A segment of the WAL is made under the name `N.tmp`.
     fn of(path: &Path) -> Option<Self> {
         match path.extension()?.to_str()? {
             "wal" | "tmp" => Some(Self::Log),

@@ -146,7 +146,7 @@ async fn watch_releases(transport: Rc<Transport>, member: Arc<Member>) {
             }
         };
         let (lowest, is_complete) = lowest_release_with(transport.client(), urls, failed).await;
-        // Members that refuse ours, or cannot be reached from here, may reach us.
+        // Peers that reject this member, or cannot be reached from here, may still reach it.
         let lowest = lowest.or_else(|| transport.lowest_caller());
         if let Some(lowest) = lowest {
             member.proposer.push(ToNode::FromPeers(Input::Releases { lowest, is_complete }, None));

@@ -32,7 +32,7 @@ use tokio::time::Sleep;
 use types::RequestId;
 use v3rpc::ToNet;
 
-/// What the thread tells whoever started it.
+/// What the thread tells the one that started it.
 #[derive(Debug)]
 pub(crate) enum Notice {
     /// Clients may come.
@@ -57,7 +57,7 @@ pub(crate) struct Driver {
 
 pub(crate) struct RaftLoop {
     pub driver: Driver,
-    /// Who waits for a request, by its identity.
+    /// The waiting handlers, by request ID.
     waiting: HashMap<RequestId, (usize, Ticket)>,
     taken: Vec<ToNode>,
     completions: Vec<Completion>,
@@ -363,7 +363,7 @@ impl RaftLoop {
         let first = |shows: &bool| view.clone().filter(|_| *shows).map(ToNet::View).into_iter().collect();
         let mut batches: Vec<Vec<ToNet>> = self.shows_views.iter().map(first).collect();
         for reply in replies {
-            // Requests of the member itself have nobody waiting.
+            // No handler waits for the member's own requests.
             if let Some((thread, ticket)) = self.waiting.remove(&reply.id) {
                 batches[thread].push(ToNet::Completed(ticket, reply.result));
             }
@@ -378,7 +378,7 @@ impl RaftLoop {
         self.deliver(ids.into_iter().map(|id| Reply { id, result: Ok(Answer::default()) }).collect());
     }
 
-    /// Refuses the changes in the queue: whoever has asked for them may have given up, and gone on to others.
+    /// Fails the queued writes: their clients may have timed out, and retried on other members.
     pub fn refuse_queued(&mut self) {
         let is_change = |message: &ToNode| matches!(message, ToNode::Propose { .. } | ToNode::Change { .. });
         for message in self.driver.member.proposer.take_if(is_change) {
@@ -391,7 +391,7 @@ impl RaftLoop {
         self.refuse_all(&Failure::LeaderChanged);
     }
 
-    /// Tells everyone who still waits that there will be no answer, and why.
+    /// Fails every request that still waits.
     pub fn refuse_all(&mut self, why: &Failure) {
         let ids: Vec<RequestId> = self.waiting.keys().copied().collect();
         self.deliver(ids.into_iter().map(|id| Reply { id, result: Err(why.clone()) }).collect());

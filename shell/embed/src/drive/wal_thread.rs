@@ -36,7 +36,7 @@ pub(crate) fn spawn(driver: Driver, runtime: Runtime, raft: &NetPool) -> std::io
         let notices = driver.notices.clone();
         let ended =
             Scope::current().catch(|| supervise(driver, runtime, &loans)).unwrap_or_else(Ended::Failed);
-        // Nobody listens any more if the process is exiting.
+        // The receiver is gone if the process is exiting.
         let _ = notices.send(Notice::Ended(ended));
     })
 }

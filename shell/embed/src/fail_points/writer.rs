@@ -8,11 +8,11 @@ use vfs::{Effect, Error, ErrorKind};
 /// What the thread is doing, as far as its tasks, effects and events tell.
 #[derive(Default)]
 pub(crate) struct WriterPoints {
-    /// Commits that wait or are under way; they go before everything else.
+    /// Commits that wait or are in progress; they go before everything else.
     commits: usize,
-    /// A commit, or a batch of a compaction, has asked for its first sync.
+    /// A commit, or a batch of a compaction, has asked for its first fsync.
     is_committing: bool,
-    /// A compaction was taken, and its first batch has not come to its first sync.
+    /// A compaction was taken, and its first batch has not come to its first fsync.
     compaction_begins: bool,
     /// The same of a defragmentation.
     copy_begins: bool,

@@ -19,7 +19,7 @@ pub(crate) struct ApplyMetrics {
 }
 
 impl ApplyMetrics {
-    /// The member has begun anew, and counts from zero.
+    /// The member has booted again, and counts from zero.
     pub fn renew(&mut self) {
         self.counts = Counts::default();
         self.unshown = Duration::ZERO;

@@ -1,4 +1,4 @@
-//! Lines of the log for what changes in the replicated state, in the words of etcd.
+//! Server log lines for changes of the replicated state, in the words of etcd.
 
 use crate::report::node_log::level;
 use apply::{Alarm, View};

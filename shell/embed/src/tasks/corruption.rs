@@ -49,7 +49,7 @@ fn log_difference(own: &HashAnswer, peer: &PeerHash, text: &str) {
     );
 }
 
-/// Takes the looks that come again and again, on the net thread of `local`, for as long as that runs.
+/// Runs the periodic checks on the network thread of `local`, for as long as that runs.
 pub(crate) fn watch(local: &Rc<Local>, checks: CorruptionChecks) {
     if let Some(every) = checks.of_data {
         let own = local.member().id;

@@ -1,4 +1,4 @@
-//! `--bootstrap-defrag-threshold-megabytes`. Where etcd defragments before it serves anybody, this goes on beside clients.
+//! `--bootstrap-defrag-threshold-megabytes`. etcd defragments before it serves; oxetcd does so while it serves.
 
 use std::rc::Rc;
 use v3rpc::Local;

@@ -100,7 +100,7 @@ impl Sources {
                 self.transfer_at = self.ticks + (self.election_ticks << self.transfers.min(8));
                 Some(match transferee {
                     Some(to) => Message { from: to.0, ..response(MessageType::MsgTransferLeader) },
-                    // Nobody takes over. A higher term makes the leader step down, and promises nothing.
+                    // No peer takes over. A higher term makes the leader step down, and promises nothing.
                     None => Message {
                         term: term.0.saturating_add(1),
                         reject: true,
