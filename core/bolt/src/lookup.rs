@@ -19,10 +19,8 @@ use vfs::Page;
 
 /// Lookups that go down together.
 const TOGETHER: usize = 16;
-/// At most so much of a record is prefetched. Beyond it the CPU's own prefetcher takes over.
-const RECORD_BYTES: usize = 512;
-/// A record is not aligned, so its end may reach into one more line.
-const CACHE_LINE_BYTES: usize = 64;
+/// So much of a record is fetched ahead. Behind it the processor sees by itself what is read.
+const RECORD_BYTES: usize = 256;
 
 impl<'a> Bucket<'a> {
     /// Hands the value of each of `keys` to `use_value`, in their order and with the place in `keys`; `None` if it is
@@ -76,9 +74,7 @@ impl<'a> Bucket<'a> {
             }
             for node in &nodes {
                 if let Some(key) = node.key_range(node.guess) {
-                    let len =
-                        key.len() + node.value_len(node.guess).map_or(0, |len| len + CACHE_LINE_BYTES - 1);
-                    node.prefetch(pages, key.start, len.min(RECORD_BYTES));
+                    node.prefetch(pages, key.start, if node.is_leaf { RECORD_BYTES } else { key.len() });
                 }
             }
             if nodes.iter().all(|node| node.is_leaf) {
@@ -181,10 +177,6 @@ impl<'a> Node<'a> {
         Some(start..start + (words >> 32) as u32 as usize)
     }
 
-    fn value_len(&self, index: usize) -> Option<usize> {
-        self.element(index).filter(|_| self.is_leaf).map(|element| (element >> 96) as usize)
-    }
-
     /// The last element whose key is not above `key`, or the first one if all are; and between which keys its page lies.
     fn floor(&self, key: &[u8]) -> Option<(usize, Spread)> {
         let (mut low, mut high, mut spread) = (0, self.count, self.spread);
@@ -221,7 +213,7 @@ impl<'a> Node<'a> {
         let index = if is_at(self.guess) { self.guess } else { self.floor(key)?.0 };
         let element = self.element(index).filter(|_| self.is_leaf && is_at(index))?;
         let Range { start, end } = self.key_range(index)?;
-        let record = self.bytes.get(start..end + self.value_len(index)?)?;
+        let record = self.bytes.get(start..end + (element >> 96) as usize)?;
         // Flags tell of a bucket in a bucket.
         (element as u32 == 0).then_some((index, record))
     }
