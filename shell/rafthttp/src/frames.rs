@@ -105,7 +105,7 @@ impl Encoder {
             out.put_u64(message.entries.len() as u64);
             message.entries.iter().for_each(|entry| put_sized(entry, out));
             out.put_u64(message.commit);
-            self.place.index += message.entries.len() as u64;
+            self.place.index = self.place.index.saturating_add(message.entries.len() as u64);
         } else {
             out.put_u8(WHOLE);
             put_sized(message, out);
@@ -306,6 +306,18 @@ mod tests {
                 }
             }
             assert_eq!(read, messages, "in parts of {size}");
+        }
+    }
+
+    #[test]
+    fn both_ends_stop_counting_at_the_highest_index() {
+        let last = Message { entries: vec![Entry::default()], ..app(2, 2, u64::MAX, 0, 0) };
+        let (mut encoder, mut decoder) = (Encoder::new(Kind::App), decoder(Kind::App));
+        for message in [app(2, 1, u64::MAX, 0, 0), last.clone(), last] {
+            let mut bytes = BytesMut::new();
+            encoder.message(&message, &mut bytes);
+            decoder.feed(&bytes);
+            assert_eq!(decoder.next(), Ok(Some(message)));
         }
     }
 
