@@ -20,7 +20,7 @@ const PREFIX: &[u8] = b"/1";
 pub struct Events {
     watch: Option<Box<dyn Watch>>,
     stream: bool,
-    permit: Permit,
+    permit: Box<Permit>,
 }
 
 impl Events {
@@ -46,7 +46,7 @@ impl Exchange<'_> {
                 (request.stream, Permit { principal, key: key.to_vec(), recursive: request.recursive });
             let watch = self.backend.watch(request).await.map_err(without_prefix)?;
             let index = watch.start_index();
-            let events = Some(Events { watch: Some(watch), stream, permit });
+            let events = Some(Events { watch: Some(watch), stream, permit: Box::new(permit) });
             (HttpResponse { events, ..HttpResponse::json(200, String::new()) }, index)
         } else {
             let event = self.backend.execute(request).await.map_err(without_prefix)?;

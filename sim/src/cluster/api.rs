@@ -43,7 +43,7 @@ pub(super) use world::World;
 /// Faults in the phase in which they come one at a time.
 const SINGLE_FAULTS: usize = 3;
 /// Runs that end with a revision too large for a watcher's buffer.
-const LARGE_REVISION_ONE_IN: u64 = 5;
+const LARGE_REVISION_ONE_IN: u64 = 2;
 
 /// What happened in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,6 +111,7 @@ impl Cluster {
             world.executor.spawn(leases::inspect(world.clone()));
             world.executor.spawn(locks::run(world.clone()));
             world.executor.spawn(operator::run(world.clone()));
+            world.executor.spawn(watches::idle(world.clone()));
         }
         world.executor.spawn(rbac::run(world.clone()));
         world.executor.spawn(v2::run(world.clone()));

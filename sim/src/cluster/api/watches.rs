@@ -47,6 +47,15 @@ pub async fn follow(world: Rc<World>) {
     }
 }
 
+/// Keeps a stream without watchers open, which may require a leader.
+pub async fn idle(world: Rc<World>) {
+    let mut client = Client::with_certificate(&world, "root");
+    while world.think(1000).await {
+        let Ok(stream) = WatchStream::open(&mut client, 1).await else { continue };
+        while !stream.is_closed() && world.think(1000).await && world.below(40) > 0 {}
+    }
+}
+
 fn create(world: &World, created: &mut u64) -> RequestUnion {
     *created += 1;
     let floor = world.history.borrow().floor();
@@ -91,7 +100,7 @@ pub async fn revocation(root: &mut Client, name: &str) -> Result<()> {
     revoke_watcher(root, &stream, &prefix, revoke).await
 }
 
-/// A deletion whose events are too large to buffer, for a watcher that may lose its permission while it reads them.
+/// A deletion whose events are too large to buffer, for two watchers. One loses its permission while it reads them.
 pub async fn large_revision(world: Rc<World>) {
     let (mut root, prefix) = (Client::with_certificate(&world, "root"), prefix_of(b"large"));
     let steps = async {
@@ -100,22 +109,24 @@ pub async fn large_revision(world: Rc<World>) {
         for number in 0..count {
             put(&mut root, &format!("large/{number}").into(), &"v".repeat(bytes)).await?;
         }
-        let stream = WatchStream::open(&mut user, 4).await?;
+        let (revoked, kept) =
+            (WatchStream::open(&mut user, 4).await?, WatchStream::open(&mut root, 4).await?);
         let start_revision = put(&mut root, &"large".into(), "before").await? + 1;
         let request = pb::WatchCreateRequest { prev_kv: true, start_revision, ..watch_of(&prefix) };
-        if stream.create(request).await.is_none() {
+        if revoked.create(request.clone()).await.is_none() || kept.create(request).await.is_none() {
             return Ok(());
         }
         let all =
             pb::DeleteRangeRequest { key: prefix.clone(), range_end: prefix_end(&prefix), prev_kv: false };
         send!(root, "DeleteRange", kv::delete_range, &all)?;
-        if world.below(2) == 0 {
-            stream.await_response(|response| !response.events.is_empty()).await;
-        } else {
-            world.executor.sleep(Duration::from_millis(150)).await;
+        // By then both responses have begun.
+        world.executor.sleep(Duration::from_millis(150)).await;
+        revoke_any_way(&mut root, "large", &prefix).await?;
+        if kept.await_response(|response| response.events.len() == count).await.is_none() {
+            world.violate("a permitted watcher does not get a large revision".to_owned());
         }
-        revoke_watcher(&mut root, &stream, &prefix, async |root| revoke_any_way(root, "large", &prefix).await)
-            .await
+        drop(kept);
+        revoke_watcher(&mut root, &revoked, &prefix, async |_| Ok(())).await
     };
     // Alarms and limits may reject any step.
     let _ = steps.await;
