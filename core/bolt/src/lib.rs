@@ -19,7 +19,8 @@
 //! (contract C18).
 //!
 //! **Checksums.** A file opened by [`Db::open_checksummed`] has a checksum for every live page. Opening, commits, cursors,
-//! images and a [`Scrub`] verify them; plain lookups do not. After the first finding, every read and commit fails.
+//! images and a [`Scrub`] verify them; a lookup verifies the key-value that it
+//! returns, against a checksum kept in memory. After the first finding, every read and commit fails.
 //!
 //! Not supported, since etcd has none: buckets in buckets, and plain keys in the root.
 

@@ -88,6 +88,7 @@ pub(super) struct Backup {
 /// A member as its archiver sees it during one step.
 struct Host {
     now: u64,
+    place: usize,
     view: Option<Arc<View>>,
     is_current: bool,
     wants_flush: Cell<bool>,
@@ -99,7 +100,7 @@ impl archive::Host for Host {
     }
 
     fn wall_us(&self) -> u64 {
-        wall_ns(self.now) / 1000
+        wall_ns(self.now, self.place) / 1000
     }
 
     fn view(&self) -> Option<Arc<View>> {
@@ -132,8 +133,9 @@ impl archive::Report for Quiet {
     }
 }
 
-fn wall_ns(now: u64) -> u64 {
-    1_700_000_000 * SECOND_NS + now
+/// The members' clocks differ by a few microseconds.
+fn wall_ns(now: u64, place: usize) -> u64 {
+    1_700_000_000 * SECOND_NS + now + 1000 * place as u64
 }
 
 impl Cluster {
@@ -145,7 +147,7 @@ impl Cluster {
         if node.view.is_none() {
             feed.booted(machine.member());
         }
-        feed.record(machine.member(), self.now, wall_ns(self.now));
+        feed.record(machine.member(), self.now, wall_ns(self.now, place));
     }
 
     pub(super) fn step_archivers(&mut self) -> Result<(), Text> {
@@ -159,7 +161,7 @@ impl Cluster {
             let view = node.view.as_deref().cloned().map(Arc::new);
             let is_current =
                 view.as_ref().is_some_and(|it| it.state.applied.0 >= self.checker.last_committed());
-            let host = Host { now: self.now, view, is_current, wants_flush: Cell::new(false) };
+            let host = Host { now: self.now, place, view, is_current, wants_flush: Cell::new(false) };
             let Some(Backup { feed, archiver, chore }) = &mut node.backup else { continue };
             let archiver = archiver.get_or_insert_with(|| {
                 let mut settings = archive::Settings::default();

@@ -11,6 +11,17 @@ use types::MemberId;
 /// How long a started member waits for the report of a peer that has never sent one, and may be Go etcd.
 const UNKNOWN_PEER_TICKS: u64 = 2;
 
+/// Begins the context of a challenge, which a leader responds to although it ignores the sender otherwise.
+const CHALLENGE: &[u8] = b"oxetcd-challenge";
+
+fn challenge_context(id: u64) -> Vec<u8> {
+    [CHALLENGE, &id.to_be_bytes()].concat()
+}
+
+fn read_context(message: &Message) -> &[u8] {
+    message.entries.first().and_then(|entry| entry.data.as_deref()).unwrap_or_default()
+}
+
 impl History {
     /// Returns whether Raft may see `message`. A report is consumed.
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
@@ -37,8 +48,12 @@ impl History {
             return false;
         }
         if difference.is_some_and(Difference::is_of_log) || is_superseded {
-            self.challenge(replica, message);
-            return false;
+            // With equal terms a follower may back a leader of another history unawares, so its quorum would prove nothing.
+            if is_superseded || matches!(difference, Some(Difference::Log { .. })) {
+                self.challenge(replica, message);
+            }
+            return message.r#type() == MessageType::MsgReadIndex
+                && read_context(message).starts_with(CHALLENGE);
         }
         match message.r#type() {
             _ if !self.admits(replica, id) => false,
@@ -122,7 +137,7 @@ impl History {
             r#type: MessageType::MsgReadIndex as i32,
             from: replica.settings.own.0,
             to: message.from,
-            entries: vec![Entry { data: Some(context.to_be_bytes().to_vec().into()), ..Entry::default() }],
+            entries: vec![Entry { data: Some(challenge_context(context).into()), ..Entry::default() }],
             ..Message::default()
         }]));
     }
@@ -134,8 +149,7 @@ impl History {
         else {
             return false;
         };
-        let context = message.entries.first().and_then(|entry| entry.data.as_deref());
-        let is_response = context == Some(&challenge.context.to_be_bytes());
+        let is_response = read_context(message) == challenge_context(challenge.context);
         if is_response && message.term == challenge.term {
             let difference = peer.difference().filter(|difference| difference.is_of_log());
             let index = replica.raft.status().commit;
