@@ -12,6 +12,7 @@ pub(crate) mod inspect;
 pub mod lost_wal;
 pub(crate) mod membership_repair;
 pub(crate) mod paths;
+pub(crate) mod rejoin;
 pub(crate) mod repair;
 pub(crate) mod restore;
 pub(crate) mod skew;

@@ -163,25 +163,14 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let disk = Arc::new(MeasuredDisk::new(Arc::new(disk.with_path_checks()), log_stats.clone()));
     let overload = options.extensions.settings.client_limits.start(&options.boot.limits);
     let runtime = lifecycle::open(&options, introduction.joining, disk.clone(), &overload)?;
-    let (info, memory) = (runtime.info().clone(), lifecycle::memory(&runtime));
+    let info = runtime.info().clone();
     let fenced_with =
         runtime.fence().map(|fence| fence.members.iter().filter(|member| member.id != info.member));
     let acquaintances = fenced_with
         .map_or(introduction.members, |peers| peers.map(|it| (it.id, it.peer_urls.clone())).collect());
-    let ids = RequestIds::for_clients(info.member, os::clock::wall_ms());
-    let mut key = [0; 32];
-    os::entropy::fill(&mut key)?;
-    let mut member = Member::new(
-        info.member,
-        info.cluster,
-        options.limits.clone(),
-        ids,
-        Logins::new(options.logins.clone(), key),
-        (memory, os::clock::monotonic_ns),
-    );
+    let mut member = new_member(&options, &runtime)?;
     member.backup = backup.as_ref().map(|backup| backup.feed.clone());
     member.overload = overload;
-    member.set_standing(node::Standing::Starting);
     crate::drive::heap_thread::spawn(member.overload.clients.budget())?;
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
@@ -244,6 +233,24 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         backup: Mutex::default(),
         spans: Mutex::new(spans),
     })
+}
+
+/// What the threads share of the member that `runtime` has opened.
+fn new_member(options: &Options, runtime: &node::Runtime) -> io::Result<Member> {
+    let (info, memory) = (runtime.info(), lifecycle::memory(runtime));
+    let ids = RequestIds::for_clients(info.member, os::clock::wall_ms());
+    let mut key = [0; 32];
+    os::entropy::fill(&mut key)?;
+    let member = Member::new(
+        info.member,
+        info.cluster,
+        options.limits.clone(),
+        ids,
+        Logins::new(options.logins.clone(), key),
+        (memory, os::clock::monotonic_ns),
+    );
+    member.set_standing(node::Standing::Starting);
+    Ok(member)
 }
 
 fn await_fence_review(notices: &Receiver<Notice>) -> Result<(), StartError> {

@@ -208,8 +208,8 @@ fn live_pairs(disk: &MemDisk, path: &Path) -> bolt::Result<Vec<KeyValue>> {
     let (root, mut pairs) = (bolt::Root::open_read_only(disk, path)?, BTreeMap::new());
     let mut cursor = root.bucket(b"key").expect("a restored database has keys").cursor(&[]);
     while let Some((revision, record)) = cursor.next()? {
-        let pair = KeyValue::decode(&record[..]).expect("a record is a key-value pair");
-        match types::Revision::from_key(&revision[..]) {
+        let pair = KeyValue::decode(record).expect("a record is a key-value pair");
+        match types::Revision::from_key(revision) {
             Some((_, true)) => pairs.remove(&pair.key),
             _ => pairs.insert(pair.key.clone(), pair),
         };

@@ -9,7 +9,7 @@ use crate::shape::DATA_DIR;
 use membership::replace::{Observation, Replacement, Step, awaits_first_start};
 use membership::{Change, Member};
 use node::lost_wal::{self, Fence};
-use node::{Input, Joining};
+use node::{Input, Joining, RejoinStep, Rejoining};
 use proto::etcdserverpb as pb;
 use std::path::Path;
 use stdx::prng::Prng;
@@ -128,6 +128,18 @@ impl Cluster {
             Replacement { old: None, peer_urls: peer_urls.clone(), is_forced: false }
         } else {
             let fence = Fence::read(&node.disk, Path::new(DATA_DIR)).map_err(text)?;
+            let lists = [self.known_members(leader)];
+            // A wiped member with `--initial-cluster-state new` is the likeliest to bootstrap by mistake.
+            let step = Rejoining::of_empty(true).next(
+                &node.disk,
+                &self.shape.config(1),
+                fence.as_ref(),
+                &peer_urls,
+                &lists,
+            );
+            if step.map_err(text)? != RejoinStep::Replace {
+                return Err(text("a member that has lost its WAL does not replace itself"));
+            }
             Replacement::of_self(&peer_urls, fence.and_then(|fence| fence.own), members)
         };
         let change = match replacement.next(Observation { members, healthy }) {

@@ -121,7 +121,7 @@ fn read_backend(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Result<(Roo
 }
 
 pub(crate) fn read_file(disk: &dyn Disk, paths: &Paths, path: &Path) -> Result<(Root, Scan), BootError> {
-    let root = open_to_read(disk, paths, path)?;
+    let root = open_to_read(disk, paths, path)?.verified(disk, crate::checksums_path(path).as_deref())?;
     let mut scan = Scan::default();
     for bucket in Bucket::ALL {
         let name = bucket.name().as_bytes();

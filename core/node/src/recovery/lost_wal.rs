@@ -40,6 +40,16 @@ impl Fence {
         self.members.iter().find(|member| Some(member.id) == self.own && member.client_urls.is_empty())
     }
 
+    /// Whether the fence may be lifted, given the member `lists` of the peers. When a cluster is restored or bootstrapped again
+    /// one member at a time, the IDs repeat, and the old leader fences the first new directories. They are valid once the
+    /// peers are new too.
+    pub fn is_obsolete(&self, lists: &[Vec<Member>]) -> bool {
+        self.unpublished().is_some_and(|own| {
+            lists.iter().flatten().any(|member| member.id == own.id)
+                && membership::replace::awaits_first_start(&own.peer_urls, lists) == Some(true)
+        })
+    }
+
     /// The fence of `data_dir`, if it has one.
     ///
     /// # Errors
@@ -139,11 +149,6 @@ pub(crate) async fn fence_for(
         cx.sync_data(&file).await?;
     }
     cx.sync_dir(&dir).await
-}
-
-/// Whether the directory has a fence that [`crate::Runtime`] lifts if the peers were rolled back too.
-pub fn may_be_lifted(disk: &dyn Disk, config: &crate::BootConfig) -> bool {
-    super::fence_review::FenceReview::begin(disk, config).is_some()
 }
 
 /// Removes the fence, if any, of a member that founds a new cluster, where its old votes mean nothing.

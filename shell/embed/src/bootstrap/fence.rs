@@ -2,14 +2,12 @@
 
 use crate::bootstrap::joining;
 use crate::{Options, StartError};
-use membership::replace::awaits_first_start;
 use node::BootError;
 use node::lost_wal::{self, Fence};
 use os::RealDisk;
 use vfs::Job;
 
-/// Returns the fence, unless it can be lifted. When a cluster is restored or bootstrapped again one member at a time, the IDs
-/// repeat, and the old leader fences the first new directories. They are valid once the peers are new too.
+/// Returns the fence, unless it [is obsolete](Fence::is_obsolete).
 pub(crate) fn review(options: &Options) -> Result<Option<Fence>, StartError> {
     let (disk, dir) = (RealDisk::new(), options.boot.data_dir.clone());
     // Boot reports a directory that cannot be read.
@@ -18,8 +16,7 @@ pub(crate) fn review(options: &Options) -> Result<Option<Fence>, StartError> {
     let others = fence.members.iter().filter(|member| member.id != own.id);
     let urls: Vec<_> = others.flat_map(|member| member.peer_urls.clone()).collect();
     let lists = joining::member_lists(options, &urls)?;
-    let is_listed = lists.iter().flatten().any(|member| member.id == own.id);
-    if !is_listed || awaits_first_start(&own.peer_urls, &lists) != Some(true) {
+    if !fence.is_obsolete(&lists) {
         return Ok(Some(fence));
     }
     let job = Job::new(move |cx| async move { lost_wal::unfence(&cx, &RealDisk::new(), &dir).await });

@@ -6,9 +6,9 @@ use crate::{Options, Running, StartError};
 use client::{Client, Credentials};
 use config::Config;
 use gostd::arg::to_path;
-use membership::replace::{Observation, Replacement, Step, awaits_first_start};
+use membership::replace::{Observation, Replacement, Step};
 use membership::{InitialCluster, Member};
-use node::{BootError, Joining, lost_wal};
+use node::{BootError, Joining, RejoinStep, Rejoining, lost_wal};
 use os::RealDisk;
 use proto::etcdserverpb as pb;
 use std::io::Read as _;
@@ -19,6 +19,8 @@ use types::{ClusterId, MemberId};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const KEEPS_RESTORED: &str =
+    "rejoining would discard a restored snapshot; restore the other members too, or empty the data directory";
 const PASSWORD_BYTES_MAX: u64 = 1 << 16;
 
 /// The flags of a member that has `--auto-rejoin`.
@@ -55,14 +57,15 @@ pub(crate) fn start(
         return assemble(options);
     }
     if joining::is_new(&options.boot) {
-        options.extensions.introduction = rejoin.replace(&options, true)?;
+        options.extensions.introduction =
+            rejoin.replace(&options, Rejoining::of_empty(!options.joins_existing))?;
     }
     let mut is_replaced = false;
     loop {
         match assemble(options.clone()) {
             Err(StartError::Boot(error)) if error.is_lost_wal() && !is_replaced => {
                 tracing::warn!(%error, "the WAL is unusable; rejoining under a new ID");
-                options.extensions.introduction = rejoin.replace(&options, false)?;
+                options.extensions.introduction = rejoin.replace(&options, Rejoining::of_lost_wal())?;
                 is_replaced = options.extensions.introduction.is_some();
             }
             result => return result,
@@ -87,24 +90,22 @@ impl Rejoin {
 
     /// Waits until the member has the identity of a new learner and an empty directory. `None` if it may
     /// need none.
-    fn replace(&self, options: &Options, is_empty: bool) -> Result<Option<Introduction>, StartError> {
-        let mut may_bootstrap = !options.joins_existing;
-        let mut fenced = fence::review(options)?;
+    fn replace(
+        &self,
+        options: &Options,
+        mut rejoining: Rejoining,
+    ) -> Result<Option<Introduction>, StartError> {
         loop {
+            let fenced = fence::review(options)?;
             let lists = joining::member_lists(options, &self.listed_urls(false))?;
             // `--initial-cluster` may have other host names for the advertised addresses.
             let listed = self.listed_urls(true);
             let is_listed = lists.iter().flatten().any(|member| member.peer_urls == listed);
             let urls = if is_listed { &listed } else { &options.advertise_peer_urls };
-            if is_empty && fenced.is_none() && awaits_first_start(urls, &lists).unwrap_or(may_bootstrap) {
-                return Ok(None);
-            }
-            // The cluster exists, even if its members stop responding.
-            may_bootstrap = false;
-            let (disk, boot) = (RealDisk::new(), &options.boot);
-            lost_wal::check_replaceable(&disk, &boot.data_dir, boot.wal_dir.as_deref())?;
-            if fenced.as_ref().is_some_and(|fence| lost_wal::is_restored(&disk, &boot.data_dir, fence)) {
-                return Err(StartError::Failed("rejoining would discard a restored snapshot; restore the other members too, or empty the data directory".into()));
+            match rejoining.next(&RealDisk::new(), &options.boot, fenced.as_ref(), urls, &lists)? {
+                RejoinStep::Replace => {}
+                RejoinStep::KeepRestored => return Err(StartError::Failed(KEEPS_RESTORED.into())),
+                _ => return Ok(None),
             }
             let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
             match runtime.block_on(self.become_learner(
@@ -126,13 +127,6 @@ impl Rejoin {
                 }
             }
             std::thread::sleep(RETRY_INTERVAL);
-            // Without a quorum the peers may have been rolled back too, which the runtime finds out.
-            let is_under_review = lost_wal::may_be_lifted(&disk, boot);
-            if std::mem::replace(&mut fenced, fence::review(options)?).is_some() && fenced.is_none()
-                || is_under_review
-            {
-                return Ok(None);
-            }
         }
     }
 

@@ -25,8 +25,8 @@ fn copy(programs: &Programs, cluster: &Cluster, index: usize) {
 
 fn roll_back(cluster: &mut Cluster, index: usize) {
     cluster.kill(index);
-    fs::remove_dir_all(cluster.data(index)).unwrap();
-    fs::rename(copy_of(cluster, index), cluster.data(index)).unwrap();
+    fs::remove_dir_all(cluster.data(index)).expect("it exists");
+    fs::rename(copy_of(cluster, index), cluster.data(index)).expect("it was copied");
 }
 
 fn start(cluster: &mut Cluster, members: &[(usize, &Path)]) {
@@ -42,7 +42,7 @@ fn assert_outvoted(cluster: &mut Cluster, index: usize, evidence: &str) {
 
 fn restore(programs: &Programs, cluster: &mut Cluster, index: usize, snapshot: &str) {
     cluster.kill(index);
-    fs::remove_dir_all(cluster.data(index)).unwrap();
+    fs::remove_dir_all(cluster.data(index)).expect("it exists");
     let mut command = Command::new(ours("etcdutl"));
     command
         .args(["snapshot", "restore", snapshot, "--name", cluster.name(index), "--data-dir"])
