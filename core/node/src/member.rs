@@ -457,6 +457,7 @@ impl Member {
             maintenance.check_if_due(replica, now);
         }
         if self.history.is_suspended() {
+            replica.raft.step_down();
             self.reads.take_all().into_iter().for_each(|id| replica.outbox.fail(id, Failure::NoLeader));
         }
         self.reads.request_index(replica, now);

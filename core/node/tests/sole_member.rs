@@ -153,7 +153,7 @@ fn a_log_without_its_backend_is_refused_and_nothing_is_touched() {
 }
 
 #[test]
-fn a_commit_index_that_the_log_does_not_reach_is_refused_and_nothing_is_touched() {
+fn a_sole_member_whose_wal_ends_before_its_backend_continues_from_the_backend() {
     let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
     (0..5).for_each(|_| _ = machine.put("k", "v"));
     machine.after_commit_interval();
@@ -165,10 +165,10 @@ fn a_commit_index_that_the_log_does_not_reach_is_refused_and_nothing_is_touched(
     let file = disk.open(segment, OpenMode::Truncate { mode: 0o600 }).unwrap();
     file.write_at(0, &bytes).unwrap();
     drop(file);
-    let before = disk.digest();
-    let error = Machine::boot(disk.clone(), config()).err().expect("it is refused");
-    assert!(matches!(error, BootError::Inconsistent { .. }), "{error}");
-    assert_eq!(disk.digest(), before, "{error}");
+    let mut machine = Machine::boot(disk, config()).unwrap();
+    assert_eq!(machine.member.applier().revision(), 6);
+    machine.put("k", "w");
+    assert_eq!(Machine::boot(machine.stop(), config()).unwrap().member.applier().revision(), 7);
 }
 
 #[test]

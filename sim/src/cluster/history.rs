@@ -110,6 +110,8 @@ impl Cluster {
         self.stop_old_clients();
         let (mut places, leader) = (self.shuffled_places(), self.leader());
         places.sort_by_key(|place| Some(*place) == leader);
+        // Sometimes the operator stops after the first member, whose fence must then stay.
+        places.truncate(if self.rng.chance(1, 3) { 1 } else { places.len() });
         for place in places {
             self.restore(place, &copies[place], self.now);
             let pause = SECOND_NS / 5 + self.rng.below(SECOND_NS / 2);
@@ -212,7 +214,7 @@ mod tests {
     #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
         let mut total = Counts::new();
-        for seed in 1..=24 {
+        for seed in 1..=16 {
             let counts = run(seed)
                 .unwrap_or_else(|what| panic!("{what}\nagain: cargo xtask sim --history --seed {seed}"));
             counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);

@@ -1,6 +1,7 @@
 //! What a running member's runtime says about readiness and history, and the invariants that go with it.
 
 use super::network::Parcel;
+use super::sim_node::SimNode;
 use super::{Cluster, Text};
 use crate::machine::Machine;
 use crate::shape::DATA_DIR;
@@ -64,11 +65,18 @@ impl Cluster {
         let of_peer = |member: &types::MemberId| {
             let peer = self.place_of(own, *member).filter(|_| !self.cut.contains(&(*member, own)))?;
             let view = self.nodes[peer].view.as_ref()?;
-            let answer = hash_at(view, request.revision)?;
+            let answer = hash_at(view, request.revision)
+                .or_else(|| hash_at(view, 0).filter(|_| request.is_thorough))?;
             Some(PeerHash { member: *member, revision: view.state.store.revision(), answer })
         };
         let own = self.nodes[place].view.as_ref().and_then(|view| hash_at(view, request.revision));
+        let applied = |node: &SimNode| node.view.as_ref().map(|view| view.state.applied);
+        let caught_up = self
+            .nodes
+            .iter()
+            .filter(|node| request.is_thorough && applied(node) >= applied(&self.nodes[place]));
         let results = request.results(own, request.peers.iter().filter_map(of_peer).collect());
+        let results = results.with_caught_up(caught_up.map(|node| node.id).collect());
         self.count("comparisons by HashKV");
         let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
         machine.pass_to(self.now);

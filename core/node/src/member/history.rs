@@ -22,11 +22,11 @@ use crate::member::io::Output;
 use crate::member::replica::{Bar, Phase, Replica};
 use digest::Point;
 use file::HistoryFile;
-use hashes::Round;
+use hashes::{Extent, Round};
 use peer::{Admission, Peer, Relation};
 use quorum::{Electorate, Verdict};
 use raft::ReadState;
-use report::{Agreement, Report};
+use report::{Agreement, Compaction, Report};
 use std::collections::BTreeMap;
 use types::{LogIndex, MemberId};
 
@@ -243,9 +243,6 @@ impl History {
             }
             Verdict::Outvoted(voters, difference) => self.outvoted(replica, &voters, difference),
         }
-        if self.is_suspended {
-            replica.raft.step_down();
-        }
     }
 
     fn outvoted(&mut self, replica: &mut Replica, by: &[MemberId], difference: Difference) {
@@ -274,33 +271,34 @@ impl History {
         let due = self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, peer)| {
             (peer.connected_since.is_some() || leader == Some(*id))
                 && peer.hashes.is_due(now)
-                && !peer.shares_lineage(digest)
+                && (!peer.shares_lineage(digest) || peer.hashes.is_wanted)
         });
         // One equal peer of a lower lineage suffices, as the others have adopted that too.
         let linkable =
             due.clone().filter(|(_, peer)| peer.difference().is_none()).filter_map(|(id, peer)| {
-                let link = peer.link.filter(|link| link.index >= needed)?;
+                let link = peer.link.filter(|link| link.index >= needed && !peer.shares_lineage(digest))?;
                 (is_urgent || link.lineage < digest.lineage()).then_some((link, id, peer))
             });
         let linked = linkable.min_by_key(|(link, id, _)| (link.lineage, leader == Some(*id)));
-        let compacted = replica.apply.applier().compact_revision();
+        let extent = Extent::of(replica.apply.applier());
         let older = if is_urgent { digest.at(needed) } else { Some(self.settled[0]) };
         let point = match linked {
             Some((link, ..)) => Point { index: link.index, revision: link.revision, ..Point::default() },
             None => older
-                .filter(|it| it.index >= needed && it.revision > compacted.max(0))
+                .filter(|it| it.index >= needed && it.revision > extent.compacted.max(0))
                 .unwrap_or(digest.head()),
         };
         let is_voter = |id| replica.cluster().member(id).is_some_and(|member| !member.is_learner);
-        let is_news = |peer: &Peer| {
-            is_urgent || peer.hashes.last.is_none_or(|last| last.hash_revision < point.revision)
-        };
-        let silent = due.filter(|(id, peer)| peer.report.is_none() && is_voter(*id) && is_news(peer));
-        let chosen: Vec<_> = silent.chain(linked.map(|(_, id, peer)| (id, peer))).collect();
+        let is_news = |peer: &Peer| is_urgent || peer.hashes.has_news_at(point.revision);
+        let unlinkable = due.filter(|(id, peer)| {
+            peer.report.is_none() && is_voter(*id) && is_news(peer)
+                || peer.hashes.is_wanted && peer.shares_lineage(digest)
+        });
+        let chosen: Vec<_> = unlinkable.chain(linked.map(|(_, id, peer)| (id, peer))).collect();
         if chosen.is_empty() {
             return;
         }
-        let round = Round::new(replica.ids.next_id().0, point, compacted, digest, &chosen, now);
+        let round = Round::new(replica.ids.next_id().0, point, extent, digest, &chosen, now);
         if self.can_hash {
             self.request = Some(round.request.clone());
         } else {
@@ -312,12 +310,11 @@ impl History {
     fn end_round(&mut self, replica: &mut Replica) {
         let Some(results) = self.results.take() else { return };
         let round = self.round.take().expect("results are taken only for the round in flight");
-        let (digest, tick_ns) = (&mut replica.apply.digest, replica.settings.timing.tick_ns);
-        let lineage = digest.lineage();
-        for peer in round.end(&results, &mut self.peers, digest, self.now, tick_ns) {
+        let lineage = replica.apply.digest.lineage();
+        for peer in round.end(&results, &mut self.peers, replica, self.is_verified, self.now) {
             replica.events.push(Event::History(HistoryEvent::PeerUnverified(peer)));
         }
-        if digest.lineage() != lineage {
+        if replica.apply.digest.lineage() != lineage {
             // Their offsets are those of the old lineage.
             self.peers.values_mut().for_each(|peer| peer.link = None);
             self.is_saved = false;
@@ -330,15 +327,11 @@ impl History {
     /// Equal hashes at one revision do not show that this member has all revisions that a peer has.
     fn recheck_revisions(&mut self, replica: &mut Replica) {
         let Some(recheck) = &mut self.recheck else { return };
-        let (is_caught_up, head) = (recheck.reached(replica).is_some(), replica.apply.digest.head());
+        let (is_caught_up, own) = (recheck.reached(replica).is_some(), Extent::of(replica.apply.applier()));
         for peer in self.peers.values_mut() {
-            let ahead = peer.hashes.ahead.take_if(|ahead| is_caught_up || *ahead <= head.revision);
-            if let Some(ahead) = ahead.filter(|ahead| *ahead > head.revision) {
-                peer.differ(Difference::Revision {
-                    index: LogIndex(head.index),
-                    own: head.revision,
-                    peer: ahead,
-                });
+            let ahead = peer.hashes.ahead.take_if(|ahead| is_caught_up || own.covers(*ahead));
+            if let Some(ahead) = ahead.filter(|ahead| !own.covers(*ahead)) {
+                peer.differ(own.difference(ahead, replica.applied()));
             }
         }
         if self.peers.values().all(|peer| peer.hashes.ahead.is_none()) {
@@ -388,6 +381,7 @@ impl History {
             asks_for: None,
             agreements: self.peers.iter().filter_map(agreement).collect(),
             last_index: replica.raft.status().last.0,
+            compaction: replica.apply.compaction_hashes().last().map(Compaction::from),
         }
     }
 

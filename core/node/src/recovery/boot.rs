@@ -405,9 +405,8 @@ async fn restart(
 
     // From here on the backend counts as durable at its index: a snapshot may be recorded there (contract C2).
     db.settle(cx).await?;
-    let is_foreign =
-        matches!(db.checksum_rebuild(), Some(bolt::Rebuild::ForeignCommit | bolt::Rebuild::Accepted));
-    if is_foreign || config.forces_new_cluster || gap.is_some() {
+    // Another program has written the backend, or it may be another file than the one that the checksums were kept for.
+    if db.checksum_rebuild().is_some() || config.forces_new_cluster || gap.is_some() {
         history::forget(&*disk, paths)?;
     }
     let rebuilt = checksums::rebuild(cx, &mut db, paths).await?;

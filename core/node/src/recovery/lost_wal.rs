@@ -17,6 +17,8 @@ pub const REMEDY: &str =
     "replace the member (etcdctl member replace, or --auto-rejoin), or restore a snapshot if quorum is lost";
 
 const FENCE: &str = "fenced";
+/// A fence for another history that was lifted because the peers had been restored meanwhile.
+const LIFTED: &str = "fenced.lifted";
 const FENCE_BYTES_MAX: usize = 1 << 16;
 const ASIDE_PREFIX: &str = "replaced-";
 
@@ -164,6 +166,28 @@ pub async fn unfence(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<(
     Ok(())
 }
 
+/// Lifts a fence that [is obsolete](Fence::is_obsolete), unless the restored peers have confirmed it. Returns whether it did.
+///
+/// # Errors
+/// Those of the disk.
+pub async fn lift_obsolete(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<bool> {
+    let paths = Paths::new(data_dir, None);
+    if is_confirmed(disk, &paths) {
+        return Ok(false);
+    }
+    if matches!(reason(disk, &paths), Some(Bar::Diverged(_))) {
+        cx.rename(&paths.member.join(FENCE), &paths.member.join(LIFTED)).await?;
+        cx.sync_dir(&paths.member).await?;
+    }
+    unfence(cx, disk, data_dir).await.map(|()| true)
+}
+
+/// Whether a restored member was fenced again by restored peers: they have used another snapshot.
+fn is_confirmed(disk: &dyn Disk, paths: &Paths) -> bool {
+    matches!(reason(disk, paths), Some(Bar::Diverged(_)))
+        && disk.exists(&paths.member.join(LIFTED)).unwrap_or(false)
+}
+
 /// Rules out mistakes that only look like a lost WAL, before the old ID is removed for good.
 ///
 /// # Errors
@@ -191,10 +215,11 @@ pub fn check_replaceable(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path
 }
 
 /// Whether `etcdutl snapshot restore` made the directory, and nothing has happened in it since: only it writes a snapshot in
-/// term 1.
+/// term 1. It no longer counts once a quorum that was restored from another snapshot has fenced it.
 pub fn is_restored(disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> bool {
     let names = list(disk, &Paths::new(data_dir, None).snap).unwrap_or_default();
     fence.unpublished().is_some()
+        && !is_confirmed(disk, &Paths::new(data_dir, None))
         && names.iter().filter_map(|name| snap::SnapshotName::parse(name)).any(|name| name.term.0 == 1)
 }
 

@@ -19,8 +19,12 @@ pub(crate) fn review(options: &Options) -> Result<Option<Fence>, StartError> {
     if !fence.is_obsolete(&lists) {
         return Ok(Some(fence));
     }
-    let job = Job::new(move |cx| async move { lost_wal::unfence(&cx, &RealDisk::new(), &dir).await });
-    vfs::drive(&disk, job).map_err(BootError::from)?;
-    tracing::info!("lifted the fence of the data directory: the peers were restored or bootstrapped too");
+    let job = Job::new(move |cx| async move { lost_wal::lift_obsolete(&cx, &RealDisk::new(), &dir).await });
+    if !vfs::drive(&disk, job).map_err(BootError::from)? {
+        return Ok(Some(fence));
+    }
+    tracing::info!(
+        "lifted the fence of the data directory: the peers were restored or bootstrapped too; comparing with them"
+    );
     Ok(None)
 }

@@ -1,6 +1,6 @@
 //! Fetches the hashes by which the runtime compares this member's keys with its peers'.
 
-use node::{Completion, HashRequest, HashResults};
+use node::{Completion, HashRequest, HashResults, PeerHash};
 use service::Host;
 use std::rc::Rc;
 use v3rpc::Local;
@@ -17,16 +17,27 @@ pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<
 
 async fn fetch(local: &Local, request: &HashRequest) -> HashResults {
     let cluster = local.published().map(|view| view.state.cluster.clone()).unwrap_or_default();
-    let of_peer = async |peer: &membership::Member| {
-        let hash = local.peer_hash(peer, request.revision).await;
-        hash.inspect_err(
-            |error| tracing::debug!("remote-peer-id" = %peer.id, error, "failed to fetch a hash"),
-        )
-        .ok()
-    };
-    let peers = futures_util::future::join_all(
-        request.peers.iter().filter_map(|id| cluster.member(*id)).map(of_peer),
-    );
+    let asked = request.peers.iter().filter_map(|id| cluster.member(*id));
+    let peers = futures_util::future::join_all(asked.map(|peer| ask(local, peer, request)));
     let (own, peers) = tokio::join!(service::maintenance::hash_at(local, request.revision), peers);
-    request.results(own.ok(), peers.into_iter().flatten().collect())
+    let caught_up =
+        peers.iter().flatten().filter(|(_, is_caught_up)| *is_caught_up).map(|(hash, _)| hash.member);
+    let hashes = peers.iter().flatten().map(|(hash, _)| *hash);
+    request.results(own.ok(), hashes.collect()).with_caught_up(caught_up.collect())
+}
+
+/// The peer's hash, and whether it made a linearizable read before.
+async fn ask(local: &Local, peer: &membership::Member, request: &HashRequest) -> Option<(PeerHash, bool)> {
+    let mut is_caught_up = false;
+    // Since etcd 3.5 this is the one route of the peer port that makes such a read.
+    for url in peer.peer_urls.iter().filter(|_| request.is_thorough) {
+        is_caught_up = is_caught_up || local.client().downgrade_is_enabled(url).await.is_ok();
+    }
+    let hash = match local.peer_hash(peer, request.revision).await {
+        Err(_) if is_caught_up && request.revision != 0 => local.peer_hash(peer, 0).await,
+        hash => hash,
+    };
+    let hash = hash
+        .inspect_err(|error| tracing::debug!("remote-peer-id" = %peer.id, error, "failed to fetch a hash"));
+    Some((hash.ok()?, is_caught_up))
 }

@@ -112,18 +112,90 @@ fn members_restored_from_different_snapshots_serve_only_as_a_quorum() {
     cluster.server(1).wait_for(READY);
     assert_outvoted(&mut cluster, 0, "the history digests");
     assert_eq!(ask(&programs, &cluster.endpoint(1), &["role", "list"]), "reader\n");
+
+    cluster.spawn_with_flags(0, &etcd, &["--auto-rejoin"]);
+    assert_outvoted(&mut cluster, 0, "the history digests");
+    cluster.run(0, &etcd, &["--auto-rejoin"]);
+    cluster.server(0).wait_for("rejoined as a voter");
 }
 
 #[test]
-fn beside_go_members_an_older_snapshot_shows_in_the_revision() {
+fn beside_go_members_an_older_or_newer_snapshot_shows_in_the_revision() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let (go, etcd, scratch) = (programs.path("etcd-3.7"), ours("etcd"), Scratch::new("go-snapshots"));
     let mut cluster = Cluster::start("go-snapshots", &[&*etcd; 3], &FLAGS);
+    let commands: [&[&str]; 3] = [&["put", "k", "1"], &["put", "k", "2"], &["compaction", "3", "--physical"]];
+    let saved = snapshots(&programs, &cluster, &scratch, &commands);
+    for (own, theirs, evidence) in [
+        (0, 1, "is at revision 2 and the peer at 3"),
+        (1, 0, "is at revision 3 and the peer at 2"),
+        (0, 2, "is at revision 2 and the peer at 3"),
+        (2, 1, "is compacted at revision 3 and the peer at -1"),
+    ] {
+        (0..3).for_each(|index| {
+            restore(&programs, &mut cluster, index, &saved[if index < 2 { theirs } else { own }])
+        });
+        start(&mut cluster, &[(0, &go), (1, &go)]);
+        cluster.spawn_with_flags(2, &etcd, &[]);
+        assert_outvoted(&mut cluster, 2, evidence);
+    }
+}
+
+#[test]
+fn a_database_that_was_copied_in_from_another_history_is_found() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    for files in [&["member/snap/db"][..], &["member/snap/db", "member/db.checksums"]] {
+        let mut cluster = Cluster::start("copied-in", &[&*etcd; 3], &FLAGS);
+        ask(&programs, &cluster.endpoint(2), &["put", "k", "other"]);
+        // Entries without a revision: the other database must be past the right put, and the right WAL past that.
+        let pad = |cluster: &Cluster, count| {
+            (0..count).for_each(|_| drop(ask(&programs, &cluster.endpoint(2), &["alarm", "list"])))
+        };
+        pad(&cluster, 4);
+        cluster.stop(2);
+        copy(&programs, &cluster, 2);
+        (0..2).for_each(|index| cluster.kill(index));
+        (0..3).for_each(|index| fs::remove_dir_all(cluster.data(index)).unwrap());
+        cluster.begin(&[(&etcd, &[][..]); 3]);
+        ask(&programs, &cluster.endpoint(2), &["put", "k", "right"]);
+        pad(&cluster, 10);
+        cluster.stop(2);
+        for file in files {
+            fs::copy(copy_of(&cluster, 2).join(file), cluster.data(2).join(file)).unwrap();
+        }
+        cluster.spawn_with_flags(2, &etcd, &[]);
+        if files.len() > 1 {
+            cluster.server(2).wait_for(READY);
+            ask(&programs, &cluster.endpoint(0), &["compaction", "2"]);
+        }
+        assert_eq!(cluster.server(2).wait().code(), Some(1));
+        let log = cluster.server(2).log();
+        assert!(log.contains(OUTVOTED) && (files.len() > 1 || !log.contains(READY)), "{log}");
+    }
+}
+
+#[test]
+fn a_leader_whose_only_follower_differs_is_suspended_until_a_quorum_agrees() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd, scratch) = (programs.path("etcd-3.7"), ours("etcd"), Scratch::new("suspended"));
+    let mut cluster = Cluster::start("suspended", &[&*etcd; 3], &FLAGS);
     let saved = snapshots(&programs, &cluster, &scratch, &[&["put", "k", "1"], &["put", "k", "2"]]);
     (0..3).for_each(|index| restore(&programs, &mut cluster, index, &saved[usize::from(index < 2)]));
-    start(&mut cluster, &[(0, &go), (1, &go)]);
-    cluster.spawn_with_flags(2, &etcd, &[]);
-    assert_outvoted(&mut cluster, 2, "this member is at revision 2 and the peer at 3");
+    start(&mut cluster, &[(0, &etcd), (1, &etcd)]);
+    ask(&programs, &cluster.endpoint(0), &["put", "k", "3"]);
+    let leader = cluster.leader(&programs);
+    cluster.spawn_with_flags(2, &go, &[]);
+    cluster.server(leader).wait_for("a peer has another history");
+    cluster.kill(2);
+    cluster.kill(1 - leader);
+    cluster.spawn_with_flags(2, &go, &[]);
+    cluster.server(leader).wait_for("stopped serving");
+    let read = programs.run("etcdctl-3.7", &["--endpoints", &cluster.endpoint(leader), "put", "k", "4"]);
+    assert!(read.stderr.contains("no quorum agrees"), "{read:?}");
+    cluster.run(1 - leader, &etcd, &[]);
+    cluster.server(leader).wait_for("serving again");
+    assert_eq!(ask(&programs, &cluster.endpoint(leader), &["get", "k"]), "k\n3\n");
 }
 
 #[test]
@@ -168,6 +240,26 @@ fn a_restart_needs_no_hash_and_a_spell_under_go_raises_no_alarm() {
         let log = cluster.server(index).log();
         assert!(!log.contains("another history") && !log.contains("could not compare"), "{log}");
     }
+}
+
+#[test]
+fn a_go_member_that_is_compacting_an_empty_store_raises_no_alarm() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    let mut cluster = Cluster::with_places("compacting", 3, &FLAGS);
+    let slow = &["--compaction-batch-limit=1", "--compaction-sleep-interval=3s"][..];
+    cluster.begin(&[(&go, slow), (&go, slow), (&etcd, &[])]);
+    let endpoint = cluster.endpoint(2);
+    for command in [&["put", "k", "v"][..]; 8]
+        .into_iter()
+        .chain([&["del", "k"][..], &["compaction", "10", "--physical"]])
+    {
+        ask(&programs, &endpoint, command);
+    }
+    cluster.stop(2);
+    cluster.run(2, &etcd, &[]);
+    let log = cluster.server(2).log();
+    assert!(log.contains("could not compare") && !log.contains("another history"), "{log}");
 }
 
 #[test]

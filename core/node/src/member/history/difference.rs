@@ -14,6 +14,8 @@ pub enum Difference {
     Digest { index: LogIndex },
     /// The same entry left them at different revisions.
     Revision { index: LogIndex, own: i64, peer: i64 },
+    /// The same entry left them compacted at different revisions.
+    Compaction { index: LogIndex, own: i64, peer: i64 },
     /// Their HashKV at `revision` differs.
     Hash { index: LogIndex, revision: i64, own: u32, peer: u32 },
 }
@@ -24,6 +26,7 @@ impl Difference {
             Self::Log { index }
             | Self::Digest { index }
             | Self::Revision { index, .. }
+            | Self::Compaction { index, .. }
             | Self::Hash { index, .. } => index,
         }
     }
@@ -47,6 +50,12 @@ impl fmt::Display for Difference {
             ),
             Self::Revision { index, own, peer } => {
                 write!(f, "after index {index} this member is at revision {own} and the peer at {peer}")
+            }
+            Self::Compaction { index, own, peer } => {
+                write!(
+                    f,
+                    "after index {index} this member is compacted at revision {own} and the peer at {peer}"
+                )
             }
             Self::Hash { revision, own, peer, .. } => {
                 write!(f, "HashKV at revision {revision} is {own} on this member and {peer} on the peer")

@@ -5,7 +5,8 @@ use super::Difference;
 use super::digest::{Digest, Lineage, Point};
 use super::peer::{Link, Peer};
 use crate::member::corruption::PeerHash;
-use mvcc::HashAnswer;
+use crate::member::replica::Replica;
+use mvcc::{HashAnswer, KeyRange};
 use std::collections::BTreeMap;
 use types::{LogIndex, MemberId};
 
@@ -18,6 +19,11 @@ const FAILURES_MAX: u32 = 4;
 /// The same after one failed round of this length.
 const SLOW_NS: u64 = 5_000_000_000;
 
+/// Failed rounds, about a minute's worth, after which a member that serves already warns. The peer may only be catching up.
+const FAILURES_LOGGED: u32 = 10;
+/// How long a mismatch must stay the same if the store has no keys.
+const EMPTY_STORE_NS: u64 = 60_000_000_000;
+
 /// The driver is to fetch the HashKV of `revision` from this member and from each of `peers`, and to report
 /// [`HashResults`] whatever happens.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +35,9 @@ pub struct HashRequest {
     pub revision: i64,
     /// The peers to ask.
     pub peers: Vec<MemberId>,
+    /// An earlier round had no result. Each peer is first to make a linearizable read, and one that cannot hash `revision`
+    /// is to hash its newest.
+    pub is_thorough: bool,
 }
 
 /// The outcome of a [`HashRequest`].
@@ -38,12 +47,51 @@ pub struct HashResults {
     id: u64,
     own: Option<HashAnswer>,
     peers: Vec<PeerHash>,
+    caught_up: Vec<MemberId>,
+}
+
+impl HashResults {
+    /// Adds the peers that made a linearizable read before they gave their hash.
+    #[must_use]
+    pub fn with_caught_up(self, caught_up: Vec<MemberId>) -> Self {
+        Self { caught_up, ..self }
+    }
 }
 
 impl HashRequest {
     /// Its outcome: this member's hash, and those of the peers that gave one.
     pub fn results(&self, own: Option<HashAnswer>, peers: Vec<PeerHash>) -> HashResults {
-        HashResults { id: self.id, own, peers }
+        HashResults { id: self.id, own, peers, caught_up: Vec::new() }
+    }
+}
+
+/// How far a store has come. Both numbers only rise.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Extent {
+    pub revision: i64,
+    pub compacted: i64,
+}
+
+impl Extent {
+    pub fn of(applier: &apply::Applier) -> Self {
+        Self { revision: applier.revision(), compacted: applier.compact_revision() }
+    }
+
+    fn of_peer(hash: &PeerHash) -> Self {
+        Self { revision: hash.revision, compacted: hash.answer.compact_revision }
+    }
+
+    pub fn covers(self, other: Self) -> bool {
+        self.revision >= other.revision && self.compacted >= other.compacted
+    }
+
+    /// What to report if one of the two should cover the other after entry `index`, and does not.
+    pub fn difference(self, peer: Self, index: LogIndex) -> Difference {
+        if self.revision == peer.revision {
+            Difference::Compaction { index, own: self.compacted, peer: peer.compacted }
+        } else {
+            Difference::Revision { index, own: self.revision, peer: peer.revision }
+        }
     }
 }
 
@@ -54,15 +102,24 @@ pub(super) struct Schedule {
     failures: u32,
     /// The last hashes differed. A Go member's can for a moment, while it compacts.
     is_suspect: bool,
-    /// Its hash in the last round that had a result.
+    /// Since when it has given the hash in `last`.
+    unchanged_since: u64,
+    /// The last hash that it gave.
     pub last: Option<HashAnswer>,
-    /// It had reached this revision, which this member has not.
-    pub ahead: Option<i64>,
+    /// It had reached this, which this member may not have.
+    pub ahead: Option<Extent>,
+    /// Its digest agrees, but the hash of a compaction did not.
+    pub is_wanted: bool,
 }
 
 impl Schedule {
     pub fn is_due(&self, now: u64) -> bool {
         now >= self.due_at
+    }
+
+    /// Whether a round at `revision` can tell more than the last one.
+    pub fn has_news_at(&self, revision: i64) -> bool {
+        self.failures > 0 || self.is_suspect || self.last.is_none_or(|last| last.hash_revision < revision)
     }
 
     pub fn hurry(&mut self) {
@@ -71,13 +128,13 @@ impl Schedule {
 
     /// Whether the peer gives no comparable hash, as behind a proxy that passes only Raft.
     pub fn is_hopeless(&self) -> bool {
-        self.failures >= FAILURES_MAX && !self.is_suspect
+        self.failures >= FAILURES_MAX && !self.is_suspect && self.ahead.is_none()
     }
 
     fn fail(&mut self, now: u64, took: u64, tick_ns: u64) {
         self.failures = self.failures.saturating_add(if took >= SLOW_NS { FAILURES_MAX } else { 1 });
         let pause = tick_ns.saturating_mul(1 << (self.failures - 1).min(9)).min(INTERVAL_NS);
-        self.due_at = now + pause.max(if self.is_hopeless() { 10 * took } else { 0 });
+        self.due_at = now + pause.max(if self.failures >= FAILURES_MAX { 10 * took } else { 0 });
     }
 }
 
@@ -87,25 +144,33 @@ pub(super) struct Round {
     pub request: HashRequest,
     point: Point,
     lineage: Lineage,
+    /// This member's when the round began.
+    extent: Extent,
     /// Each peer's boot and link when the round began.
     peers: Vec<(MemberId, Option<u64>, Option<Link>)>,
     began_at: u64,
 }
 
 impl Round {
-    /// A round that compares the state at `point` with `chosen`. The store is compacted at `compacted`.
+    /// A round that compares the state at `point` with `chosen`.
     pub fn new(
         id: u64,
         point: Point,
-        compacted: i64,
+        extent: Extent,
         digest: &Digest,
         chosen: &[(MemberId, &Peer)],
         now: u64,
     ) -> Self {
         // For the revision of a compaction a member returns the hash from before it, until it restarts.
-        let revision = if point.revision <= compacted { 0 } else { point.revision };
+        let revision = if point.revision <= extent.compacted { 0 } else { point.revision };
         Self {
-            request: HashRequest { id, revision, peers: chosen.iter().map(|(id, _)| *id).collect() },
+            request: HashRequest {
+                id,
+                revision,
+                peers: chosen.iter().map(|(id, _)| *id).collect(),
+                is_thorough: chosen.iter().any(|(_, peer)| peer.hashes.failures > 0),
+            },
+            extent,
             point,
             lineage: digest.lineage(),
             peers: chosen.iter().map(|(id, peer)| (*id, peer.boot(), peer.link)).collect(),
@@ -125,46 +190,73 @@ impl Round {
             && hashed.unwrap_or(peer.revision) == self.point.revision
     }
 
-    /// Records the results, and adopts the lineage of an equal peer if that is lower. Returns the peers that have become
-    /// hopeless.
+    /// Records the results, and adopts the lineage of an equal peer if that is lower. Returns the peers that have been
+    /// unverifiable for long enough to log that.
     pub fn end(
         self,
         results: &HashResults,
         peers: &mut BTreeMap<MemberId, Peer>,
-        digest: &mut Digest,
+        replica: &mut Replica,
+        is_verified: bool,
         now: u64,
-        tick_ns: u64,
     ) -> Vec<MemberId> {
+        let tick_ns = replica.settings.timing.tick_ns;
         let (took, Point { index, revision, .. }) = (now.saturating_sub(self.began_at), self.point);
-        let mut hopeless = Vec::new();
+        let (mut hopeless, logged) = (Vec::new(), if is_verified { FAILURES_LOGGED } else { FAILURES_MAX });
         for &(id, boot, link) in &self.peers {
             let Some(peer) = peers.get_mut(&id).filter(|peer| peer.boot() == boot) else { continue };
-            let both = results.own.zip(results.peers.iter().find(|hash| hash.member == id));
-            let Some((own, theirs)) = both.filter(|(own, theirs)| self.is_comparable(own, theirs)) else {
-                let was_hopeless = peer.hashes.is_hopeless();
-                peer.hashes.fail(now, took, tick_ns);
-                hopeless.extend((!was_hopeless && peer.hashes.is_hopeless()).then_some(id));
-                continue;
+            let theirs = results.peers.iter().find(|hash| hash.member == id);
+            if peer.hashes.last.map(|last| last.hash) != theirs.map(|theirs| theirs.answer.hash) {
+                peer.hashes.unchanged_since = now;
+            }
+            // Without a live key, Go etcd hashes whatever its running compaction has not deleted yet.
+            let may_be_compacting = || {
+                self.extent.compacted > 0
+                    && now < peer.hashes.unchanged_since + EMPTY_STORE_NS
+                    && boot.is_none()
+                    && is_empty_at(replica, revision)
             };
-            let differs = theirs.differs_from(&own);
-            if differs && !peer.hashes.is_suspect {
-                peer.hashes = Schedule { due_at: now + 2 * tick_ns, is_suspect: true, ..Schedule::default() };
+            let both = results.own.zip(theirs).filter(|(own, theirs)| {
+                self.is_comparable(own, theirs) && !(theirs.differs_from(own) && may_be_compacting())
+            });
+            let difference = match (both, theirs.map(Extent::of_peer)) {
+                (Some((own, theirs)), _) if theirs.differs_from(&own) => Some(Difference::Hash {
+                    index: LogIndex(index),
+                    revision,
+                    own: own.hash,
+                    peer: theirs.answer.hash,
+                }),
+                // It has applied all that this member had.
+                (None, Some(theirs)) if results.caught_up.contains(&id) && !theirs.covers(self.extent) => {
+                    Some(self.extent.difference(theirs, LogIndex(index)))
+                }
+                _ => None,
+            };
+            let schedule = &mut peer.hashes;
+            schedule.ahead = theirs.map(Extent::of_peer).filter(|theirs| !self.extent.covers(*theirs));
+            if let Some(PeerHash { answer, revision: newest, .. }) = theirs {
+                let hash_revision = if both.is_some() { revision } else { *newest };
+                schedule.last = Some(HashAnswer { hash_revision, ..*answer });
+            }
+            if both.is_none() && difference.is_none() {
+                let before = schedule.failures;
+                schedule.fail(now, took, tick_ns);
+                hopeless.extend((before < logged && schedule.failures >= logged).then_some(id));
                 continue;
             }
-            peer.hashes = Schedule {
-                due_at: now + INTERVAL_NS.max(PAUSE_FACTOR * took),
-                failures: 0,
-                is_suspect: differs,
-                last: Some(HashAnswer { hash_revision: revision, ..theirs.answer }),
-                ahead: Some(theirs.revision)
-                    .filter(|theirs| boot.is_none() && *theirs > digest.head().revision),
-            };
-            if differs {
-                let (index, own, theirs) = (LogIndex(index), own.hash, theirs.answer.hash);
-                peer.differ(Difference::Hash { index, revision, own, peer: theirs });
+            let was_suspect = std::mem::replace(&mut schedule.is_suspect, difference.is_some());
+            if difference.is_some() && !was_suspect {
+                schedule.due_at = now + 2 * tick_ns;
                 continue;
             }
+            (schedule.due_at, schedule.is_wanted) = (now + INTERVAL_NS.max(PAUSE_FACTOR * took), false);
+            if let Some(difference) = difference {
+                peer.differ(difference);
+                continue;
+            }
+            schedule.failures = 0;
             peer.agree(index);
+            let digest = &mut replica.apply.digest;
             let link = link.filter(|link| link.revision == revision && link.lineage < self.lineage);
             if let Some(link) =
                 link.filter(|_| digest.lineage() == self.lineage && peer.difference().is_none())
@@ -174,4 +266,10 @@ impl Round {
         }
         hopeless
     }
+}
+
+fn is_empty_at(replica: &Replica, revision: i64) -> bool {
+    let mut first = Vec::new();
+    replica.apply.applier().index().range(&KeyRange::all(), revision, 1, &mut first);
+    first.is_empty()
 }

@@ -52,6 +52,8 @@ pub(super) struct Peer {
     /// A point of it that this member has yet to reach.
     pending: Option<Point>,
     pub link: Option<Link>,
+    /// The last compaction whose hashes differed.
+    disputed_compaction: i64,
     pub hashes: hashes::Schedule,
     /// The ReadIndex request that asks it, as a leader of another history, whether it has a quorum.
     pub challenge: Option<Challenge>,
@@ -127,6 +129,16 @@ impl Peer {
         (self.report, self.reported_at) = (Some(report), now);
         points.into_iter().chain(head).for_each(|point| self.compare(digest, point));
         self.pending = self.pending.or(head.filter(|head| head.index > digest.head().index));
+    }
+
+    /// Asks for a comparison by HashKV if the peer's last compaction had another hash than this member's.
+    pub fn compare_compaction(&mut self, own: &[backend::CompactionHash]) {
+        let Some(theirs) = self.report.as_ref().and_then(|report| report.compaction) else { return };
+        if theirs.revision != self.disputed_compaction && own.iter().any(|own| theirs.contradicts(own.into()))
+        {
+            (self.disputed_compaction, self.hashes.is_wanted) = (theirs.revision, true);
+            self.hashes.hurry();
+        }
     }
 
     /// Compares the pending point once this member has applied its entry.

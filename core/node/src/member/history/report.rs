@@ -32,6 +32,31 @@ pub(crate) struct Report {
     /// The end of the sender's Raft log.
     #[prost(uint64, tag = 7)]
     pub last_index: u64,
+    #[prost(message, optional, tag = 8)]
+    pub compaction: Option<Compaction>,
+}
+
+/// The hash that the sender's last compaction computed. It covers the stored keys, which the digest does not.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Compaction {
+    #[prost(int64, tag = 1)]
+    pub revision: i64,
+    #[prost(int64, tag = 2)]
+    pub previous: i64,
+    #[prost(fixed32, tag = 3)]
+    pub hash: u32,
+}
+
+impl From<&backend::CompactionHash> for Compaction {
+    fn from(kept: &backend::CompactionHash) -> Self {
+        Self { revision: kept.revision, previous: kept.compact_revision, hash: kept.hash }
+    }
+}
+
+impl Compaction {
+    pub fn contradicts(self, other: Self) -> bool {
+        (self.revision, self.previous) == (other.revision, other.previous) && self.hash != other.hash
+    }
 }
 
 /// The sender had the same history as `member` at `index`.

@@ -75,6 +75,7 @@ impl History {
         // A fenced member asks, and has no history to compare.
         if report.head.is_some() {
             peer.take_report(&replica.apply.digest, report, self.now);
+            peer.compare_compaction(replica.apply.compaction_hashes());
             if asked.is_none() {
                 peer.admission = Admission::Admitted;
             }
