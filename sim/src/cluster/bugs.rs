@@ -96,10 +96,11 @@ impl Bug {
             | Self::ReturnedAndDelivered => 1,
             Self::IndexApartFromData | Self::UncheckedVote => 2,
             Self::OldImage | Self::SnapshotsMixed | Self::SnapshotReplaysEvents => 9,
-            Self::DeadRenewal => 11,
-            Self::EarlierAnswer => 33,
+            Self::DeadRenewal => 50,
+            Self::EarlierAnswer => 34,
             Self::RemovalForgotten => 42,
-            Self::LateLeaderRevokes | Self::PromotionForgotten => 84,
+            Self::LateLeaderRevokes => 159,
+            Self::PromotionForgotten => 180,
         }
     }
 
