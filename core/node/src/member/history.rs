@@ -294,10 +294,15 @@ impl History {
             peer.report.is_none() && is_voter(*id) && is_news(peer)
                 || peer.hashes.is_wanted && peer.shares_lineage(digest)
         });
-        let chosen: Vec<_> = unlinkable.chain(linked.map(|(_, id, peer)| (id, peer))).collect();
+        let mut chosen: Vec<_> = unlinkable.chain(linked.map(|(_, id, peer)| (id, peer))).collect();
         if chosen.is_empty() {
             return;
         }
+        // Their hashes at the same revision show whether a Go member sides with them.
+        let opponents = self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, peer)| {
+            disputed.is_some() && peer.difference().is_some() && chosen.iter().all(|(other, _)| other != id)
+        });
+        chosen.extend(opponents.collect::<Vec<_>>());
         let round = Round::new(replica.ids.next_id().0, point, extent, digest, &chosen, now);
         if self.can_hash {
             self.request = Some(round.request.clone());
