@@ -28,7 +28,7 @@ pub(crate) fn check(
 ) -> Result<(), BootError> {
     let is_foreign = if is_just_restored(disk, paths, scan)? {
         // The restore of etcd 3.4 writes neither term nor members.
-        let is_stranger = scan.term() == Some(FIRST_TERM)
+        let is_stranger = is_at_bootstrap(scan)
             && scan.load_cluster().is_ok_and(|cluster| cluster.member(log.own()).is_none());
         is_stranger
             || has_run(log) && log.snapshot.term != FIRST_TERM
@@ -79,7 +79,14 @@ fn old_wal(paths: &Paths) -> BootError {
 fn is_just_restored(disk: &dyn Disk, paths: &Paths, scan: &Scan) -> vfs::Result<bool> {
     let has_data = scan.last_revision > 0 || scan.cluster.contains_key(backend::CLUSTER_VERSION);
     let is_at = |name: SnapshotName| is_first_term(name) && name.index == scan.consistent();
-    Ok(has_data && (scan.term() == Some(FIRST_TERM) || paths.snapshots(disk)?.into_iter().any(is_at)))
+    Ok(has_data && (is_at_bootstrap(scan) || paths.snapshots(disk)?.into_iter().any(is_at)))
+}
+
+/// Whether the backend has applied the bootstrap entries, one per member, and no other. The term alone does not tell: it
+/// goes stale while the cluster version is below 3.5.
+fn is_at_bootstrap(scan: &Scan) -> bool {
+    scan.term() == Some(FIRST_TERM)
+        && scan.load_cluster().is_ok_and(|cluster| scan.consistent().0 <= cluster.members().len() as u64)
 }
 
 /// Whether the backend has applied another entry than `log` has committed. Only etcd 3.6 and later keep the term current.

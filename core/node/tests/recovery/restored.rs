@@ -125,3 +125,22 @@ fn a_crash_before_the_first_commit_and_a_moved_wal_are_no_mismatch() {
         assert_eq!(count(&Machine::boot(machine.disk.kill(), with_wal("/new")).unwrap()), 8);
     }
 }
+
+/// The term is not updated while the cluster version is below 3.5, as it is until all founders have started.
+#[test]
+fn a_stale_term_is_no_restore() {
+    for snapshot_count in [10_000, 7] {
+        let config = BootConfig { snapshot_count, ..config() };
+        let mut machine = Machine::boot(MemDisk::new(), config.clone()).unwrap();
+        put(&mut machine, 0..30);
+        let disk = machine.stop();
+        let mut bytes = disk.content(Path::new(DB)).unwrap();
+        let terms: Vec<usize> =
+            (0..bytes.len()).filter(|at| bytes[*at..].starts_with(b"term\0\0\0\0\0\0\0\x02")).collect();
+        assert!(!terms.is_empty());
+        terms.into_iter().for_each(|at| bytes[at + 11] = 1);
+        write(&disk, Path::new(DB), &bytes);
+        unseal(&disk);
+        assert_eq!(count(&Machine::boot(disk, config).unwrap()), 30);
+    }
+}
