@@ -373,7 +373,10 @@ impl<'a> Session<'a> {
         self.view = view;
         self.watching.show(&self.view.state.store, &self.model).map_err(Stop::Wrong)?;
         if self.rng.chance(1, DEEP_LOOK_ONE_IN) {
-            let state = State::read(&self.view, false).map_err(Stop::Wrong)?;
+            let mut state = State::read(&self.view, false).map_err(Stop::Wrong)?;
+            if self.machine.member().applier().is_amid_entry() {
+                state.drop_unpublished();
+            }
             state
                 .compare(&self.model)
                 .map_err(|what| Stop::Wrong(format!("in the view of {applied}: {what}")))?;

@@ -63,6 +63,14 @@ impl State {
         })
     }
 
+    /// Drops the records of an entry that is still being applied. A view shares the write buffer with apply, and its readers
+    /// stop at its revision (`backend::Segment`).
+    pub(crate) fn drop_unpublished(&mut self) {
+        self.history.retain(|(key, _)| {
+            Revision::from_key(key).is_none_or(|(found, _)| found.main != self.revision + 1)
+        });
+    }
+
     /// The revision of the last change.
     pub fn revision(&self) -> i64 {
         self.revision
