@@ -47,11 +47,12 @@ impl Electorate<'_> {
         }
         let differing = || self.voting_peers().filter_map(|(id, peer)| Some((id, peer, peer.difference()?)));
         for (id, peer, difference) in differing() {
-            let allies = differing().filter(|&(other, _, other_difference)| {
+            let allies = differing().filter(|&(other, other_peer, other_difference)| {
                 let index = difference.index().max(other_difference.index()).0;
                 let has_agreed = peer.agreements().iter().any(|it| it.member == other.0 && it.index >= index);
-                let is_same_hash =
-                    self.peers[&other].hashes.last.is_some_and(|it| Some(it) == peer.hashes.last);
+                // A hash covers only the keys up to one revision. Peers that send reports must agree by digest.
+                let is_same_hash = other_peer.report.is_none()
+                    && other_peer.hashes.last.is_some_and(|it| Some(it) == peer.hashes.last);
                 other != id && (has_agreed || is_same_hash)
             });
             let group: Vec<_> = [id].into_iter().chain(allies.map(|(other, ..)| other)).collect();
@@ -61,5 +62,34 @@ impl Electorate<'_> {
         }
         let is_about_terms = differing().all(|(.., difference)| matches!(difference, Difference::Log { .. }));
         if self.is_led && is_about_terms { Verdict::Clear } else { Verdict::Disputed }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::report::{Agreement, Report};
+    use super::*;
+    use types::LogIndex;
+
+    #[test]
+    fn equal_hashes_make_a_quorum_only_with_peers_that_send_no_reports() {
+        let verdict = |reports: [Option<Report>; 2]| {
+            let peer = |report| {
+                let mut peer = Peer::default();
+                peer.differ(Difference::Digest { index: LogIndex(3) });
+                peer.report = report;
+                peer.hashes.last = Some(mvcc::HashAnswer { hash: 7, hash_revision: 2, compact_revision: -1 });
+                peer
+            };
+            let peers = [2, 3].map(MemberId).into_iter().zip(reports.map(peer)).collect();
+            let voters = [1, 2, 3].map(MemberId).into();
+            Electorate { own: MemberId(1), voters, is_led: false, peers: &peers }.verdict()
+        };
+        let alone = || Some(Report::default());
+        let agreeing = Report { agreements: vec![Agreement { member: 3, index: 3 }], ..Report::default() };
+        assert_eq!(verdict([alone(), alone()]), Verdict::Disputed);
+        for reports in [[Some(agreeing), alone()], [None, alone()], [alone(), None], [None, None]] {
+            assert!(matches!(verdict(reports), Verdict::Outvoted(..)));
+        }
     }
 }
