@@ -9,7 +9,13 @@ pub enum StoreError {
     /// No object has this name.
     #[error("{0} does not exist")]
     NotFound(String),
-    /// Anything else; a later attempt may succeed.
+    /// The store is overloaded, or a request timed out or broke off. A later attempt will probably succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// No connection could be made: an outage, or a wrong address.
+    #[error("{0}")]
+    Unreachable(String),
+    /// Anything else; a later attempt may succeed, but usually only after the operator has acted.
     #[error("{0}")]
     Failed(String),
 }
@@ -34,6 +40,21 @@ pub trait Store: Send + Sync {
         size: u64,
         pieces: &mut dyn Iterator<Item = StoreResult<Bytes>>,
     ) -> StoreResult<()>;
+
+    /// As [`Store::create`], for `pieces` of at most `size_max` bytes in all. The default holds them in memory.
+    fn create_at_most(
+        &self,
+        name: &str,
+        size_max: u64,
+        pieces: &mut dyn Iterator<Item = StoreResult<Bytes>>,
+    ) -> StoreResult<()> {
+        let pieces = pieces.collect::<StoreResult<Vec<_>>>()?;
+        let size = pieces.iter().map(|piece| piece.len() as u64).sum();
+        if size > size_max {
+            return Err(StoreError::Failed(format!("the content of {name} exceeds {size_max} bytes")));
+        }
+        self.create(name, size, &mut pieces.into_iter().map(Ok))
+    }
 
     /// Passes an object to `each` piece by piece, until that fails.
     fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()>;
