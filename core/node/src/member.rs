@@ -207,7 +207,7 @@ impl Member {
                 if self.quarantine.as_ref().is_some_and(Quarantine::is_closing) => {}
             Input::Message(_) | Input::Snapshot(_) if replica.is_over() => {}
             Input::Message(message)
-                if transfer::is_repair_request(&message) && self.history.is_suspended() => {}
+                if transfer::is_repair_request(&message) && !self.history.may_repair(replica, &message) => {}
             Input::Message(message) | Input::Snapshot(message)
                 if !replica.ignores_peers() && !self.history.screen(replica, &message) => {}
             Input::Message(message) if transfer::is_repair_request(&message) => {

@@ -163,6 +163,11 @@ impl Raft {
         self.log.term(index.0).map(Term)
     }
 
+    /// Commits up to an entry that another member knows to be committed, if this log has it with the same term.
+    pub fn learn_commit(&mut self, index: LogIndex, term: Term) {
+        self.log.maybe_commit(EntryId { term: term.0, index: index.0 });
+    }
+
     /// Entries in memory.
     pub fn cached_entries(&self) -> usize {
         self.log.cached_entries()

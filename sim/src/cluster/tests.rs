@@ -39,3 +39,9 @@ fn planted_bugs_are_found_and_replay() {
 const SEEDS: u64 = 60;
 /// A stored seed shows its bug at once, until members do something else in it; then one of the next does.
 const SEEDS_WITH_BUG: u64 = 60;
+
+/// The member under repair knows of commits that the leader can make only with its acknowledgement.
+#[test]
+fn one_of_two_members_is_repaired_by_a_leader_that_knows_fewer_commits() {
+    super::rot::run(3_090_012).unwrap();
+}

@@ -24,6 +24,7 @@ use digest::Point;
 use file::HistoryFile;
 use hashes::{Extent, Round};
 use peer::{Admission, Peer, Relation};
+use proto::raftpb::{Message, MessageType};
 use quorum::{Electorate, Verdict};
 use raft::ReadState;
 use report::{Agreement, Compaction, Report};
@@ -57,6 +58,8 @@ pub(crate) struct History {
     disputed_since: Option<u64>,
     is_suspended: bool,
     awaits_alarm: bool,
+    /// When a leader that differs may next be asked to transfer its leadership.
+    deposes_at: u64,
     round: Option<Round>,
     request: Option<HashRequest>,
     results: Option<HashResults>,
@@ -85,6 +88,7 @@ impl History {
             disputed_since: None,
             is_suspended: false,
             awaits_alarm: false,
+            deposes_at: 0,
             round: None,
             request: None,
             results: None,
@@ -201,6 +205,7 @@ impl History {
             own: replica.settings.own,
             voters: replica.cluster().voters().map(|member| member.id).collect(),
             is_led: leader.is_some() && replica.raft.term_of(status.commit) == Some(status.term),
+            revision: replica.apply.applier().revision(),
             peers: &self.peers,
         }
     }
@@ -221,6 +226,7 @@ impl History {
         }
         match verdict {
             Verdict::Clear => {
+                self.depose_differing_leader(replica);
                 self.disputed_since = None;
                 self.awaits_alarm = false;
                 if std::mem::take(&mut self.is_suspended) {
@@ -242,6 +248,36 @@ impl History {
                 }
             }
             Verdict::Outvoted(voters, difference) => self.outvoted(replica, &voters, difference),
+        }
+    }
+
+    /// A Go leader whose keys differ from the quorum's would send them to the next member that needs a snapshot.
+    fn depose_differing_leader(&mut self, replica: &mut Replica) {
+        let (own, status, now) = (replica.settings.own, replica.raft.status(), self.now);
+        let Some(leader) =
+            status.leader.filter(|id| self.peers.get(id).is_some_and(|it| it.difference().is_some()))
+        else {
+            return;
+        };
+        // Requests for different members would cancel each other.
+        let is_candidate = |id: MemberId| {
+            id == own
+                || self
+                    .peers
+                    .get(&id)
+                    .is_some_and(|it| it.report.is_some() && matches!(it.relation, Relation::Agrees(_)))
+        };
+        let first = replica.cluster().voters().map(|member| member.id).filter(|id| is_candidate(*id)).min();
+        if first == Some(own) && now >= self.deposes_at && !self.leaves_state_to_alarm {
+            self.deposes_at = now + replica.settings.timing.election_ns();
+            let (r#type, term) = (MessageType::MsgTransferLeader as i32, status.term.0);
+            replica.outbox.push(Output::Send(vec![Message {
+                r#type,
+                from: own.0,
+                to: leader.0,
+                term,
+                ..Message::default()
+            }]));
         }
     }
 
@@ -270,7 +306,7 @@ impl History {
         let (is_urgent, leader) = (!self.is_verified || disputed.is_some(), replica.raft.status().leader);
         let due = self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, peer)| {
             (peer.connected_since.is_some() || leader == Some(*id))
-                && peer.hashes.is_due(now)
+                && (peer.hashes.is_due(now) || is_urgent && peer.has_outdated_hash(needed))
                 && (!peer.shares_lineage(digest) || peer.hashes.is_wanted)
         });
         // One equal peer of a lower lineage suffices, as the others have adopted that too.

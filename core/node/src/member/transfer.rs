@@ -6,7 +6,7 @@ use crate::member::replica::Replica;
 use proto::raftpb::{Message, MessageType};
 use raft::Role;
 use std::collections::BTreeMap;
-use types::{LogIndex, MemberId};
+use types::{LogIndex, MemberId, Term};
 
 /// The context of a message by which a member under repair asks for a snapshot.
 pub(crate) const REPAIR_REQUEST: &[u8] = b"oxetcd-repair";
@@ -84,7 +84,9 @@ impl Transfers {
 
     /// Queues a snapshot for a member under repair; any role may send one. It has no term, so that Raft drops it if it
     /// arrives after the repair.
-    pub fn take_repair_request(&mut self, replica: &Replica, request: &Message) {
+    pub fn take_repair_request(&mut self, replica: &mut Replica, request: &Message) {
+        // The member acknowledges nothing. If the quorum needs it, only this tells a new leader how far the log is committed.
+        replica.raft.learn_commit(LogIndex(request.index), Term(request.log_term));
         let to = MemberId(request.from);
         let is_served = self.waiting.iter().any(|other| other.to == to.0)
             || self.under_way.iter().any(|(other, _)| *other == to);

@@ -18,6 +18,9 @@ use vfs::Disk;
 const REMEDY: &str = "start with the --wal-dir that the restore was given, or with none if it had none; or empty both \
                       directories and restore again with this --wal-dir";
 
+const GO_REMEDY: &str = "if Go etcd ran on these directories and was killed at its first write, the WAL is the right one: \
+                         start Go etcd once more and stop it gracefully. Otherwise ";
+
 /// Rejects a WAL that does not belong to the backend of `scan`. `is_sealed` tells that oxetcd wrote the backend last.
 pub(crate) fn check(
     disk: &dyn Disk,
@@ -30,14 +33,17 @@ pub(crate) fn check(
         // The restore of etcd 3.4 writes neither term nor members.
         let is_stranger = is_at_bootstrap(scan)
             && scan.load_cluster().is_ok_and(|cluster| cluster.member(log.own()).is_none());
-        is_stranger
-            || has_run(log) && log.snapshot.term != FIRST_TERM
-            || has_run_elsewhere(disk, paths, is_sealed, log)?
+        let is_certain = is_stranger || has_run(log) && log.snapshot.term != FIRST_TERM;
+        let is_probable = !is_certain && has_run_elsewhere(disk, paths, is_sealed, log)?;
+        if is_probable && !is_sealed {
+            return Err(old_wal(paths, GO_REMEDY));
+        }
+        is_certain || is_probable
     } else {
         paths.snapshots(disk)?.into_iter().any(is_first_term)
             && (has_other_term(scan, log) || shares_no_snapshot(disk, paths, log)?)
     };
-    if is_foreign { Err(old_wal(paths)) } else { check_default_dir(disk, paths, scan, log) }
+    if is_foreign { Err(old_wal(paths, "")) } else { check_default_dir(disk, paths, scan, log) }
 }
 
 /// [`check`] for a directory whose backend is unusable, before it is replaced with the state of `log`.
@@ -47,7 +53,11 @@ pub(crate) fn check_without_backend(
     log: &LogContent,
 ) -> Result<(), BootError> {
     let is_restored = paths.snapshots(disk)?.into_iter().max().is_some_and(is_first_term);
-    if is_restored && has_run(log) && log.snapshot.term != FIRST_TERM { Err(old_wal(paths)) } else { Ok(()) }
+    if is_restored && has_run(log) && log.snapshot.term != FIRST_TERM {
+        Err(old_wal(paths, ""))
+    } else {
+        Ok(())
+    }
 }
 
 /// Rejects a directory without a WAL, if that is explained by `--wal-dir` or by a restore.
@@ -66,10 +76,10 @@ pub(crate) fn check_without_wal(disk: &dyn Disk, paths: &Paths, scan: &Scan) -> 
     Ok(())
 }
 
-fn old_wal(paths: &Paths) -> BootError {
+fn old_wal(paths: &Paths, other_cause: &str) -> BootError {
     paths.refused(format!(
         "it was restored from a backup, but the WAL in {} is not from that restore, and replaying it would undo the \
-         restore; {REMEDY}",
+         restore; {other_cause}{REMEDY}",
         paths.wal.display()
     ))
 }

@@ -5,12 +5,15 @@ use crate::member::apply_stage::ApplyStage;
 use crate::member::history::History;
 use crate::member::history::digest::{Digest, Lineage, Point, mix};
 use crate::member::history::file::HistoryFile;
+use crate::member::history::report::Report;
 use crate::recovery::boot::{BootError, LogContent};
 use crate::recovery::paths::Paths;
 use prost::Message;
 use std::sync::Arc;
 use stdx::fnv::fnv1a_64;
 use vfs::Disk;
+
+const REPORTED_MARKS: usize = 32;
 
 /// Gives `stage` its digest, and returns the member's comparisons.
 pub(crate) fn restore(
@@ -45,6 +48,32 @@ pub(crate) fn restore(
     stage.digest = digest;
     stage.digest.set_revision(head.revision);
     Ok(History::new(file, reporters, boot, head))
+}
+
+/// The history of a member without a backend, from the file and the committed part of `log`. It goes with each repair
+/// request, so that a peer of another history sends no snapshot.
+pub(crate) fn report_of_log(
+    disk: &Arc<dyn Disk>,
+    paths: &Paths,
+    log: &LogContent,
+    now_ms: u64,
+) -> Option<Report> {
+    let file =
+        HistoryFile::new(disk.clone(), &paths.member, types::ClusterId(log.metadata.cluster_id), log.own());
+    let last = log.hard_state.commit.clamp(log.snapshot.index, log.last_index());
+    let digest = file.load()?.digest_at(last, (log.snapshot.index, log.snapshot.term), &log.entries)?;
+    // A peer that has fewer entries can compare only the older points.
+    let older = (0..u64::BITS).map_while(|bit| digest.at(last.checked_sub(1 << bit)?));
+    let mut points: Vec<_> = digest.marks().rev().take(REPORTED_MARKS).chain(older).collect();
+    points.sort_by_key(|point| point.index);
+    Some(Report {
+        boot: mix(mix(0, log.own().0), now_ms),
+        lineage: digest.lineage(),
+        head: Some(digest.head()),
+        points,
+        last_index: log.last_index(),
+        ..Report::default()
+    })
 }
 
 /// Removes the file, because the backend may no longer follow from the entries that the digest covers.

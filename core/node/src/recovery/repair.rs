@@ -95,6 +95,7 @@ impl Repair {
         if is_alone && !can_rebuild && received.is_none() && harmless.is_none() {
             return Err(no_source(&paths, cause));
         }
+        let history = crate::recovery::history::report_of_log(&disk, &paths, &log, config.now_ms);
         let restored = raft::Restored {
             hard_state: log.hard_state,
             conf_state: ConfState::default(),
@@ -113,7 +114,8 @@ impl Repair {
             // No WAL record refers to them, and the next transfer needs their room.
             snap::remove_databases_below(&*disk, &paths.snap, LogIndex(u64::MAX))?;
         }
-        let sources = Sources::new(log.own(), log.snapshot.index, election_ticks);
+        let mut sources = Sources::new(log.own(), (log.snapshot.index, log.snapshot.term), election_ticks);
+        sources.history = history.map(|report| report.encode_to_vec().into());
         let pacing =
             Pacing::new(disk.open(&paths.db, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0));
         let (tick_at, events) = Default::default();
@@ -275,6 +277,13 @@ impl Repair {
     async fn install(&mut self, cx: &Cx, snapshot: &Snapshot) -> Result<bool, BootError> {
         let (index, term) = (snapshot.metadata.index, snapshot.metadata.term);
         let received = self.paths.snap.join(snap::database_name(LogIndex(index)));
+        let commit = self.raft.status().commit;
+        let own_term = self.raft.term_of(commit.min(LogIndex(index))).map_or(term, |own| own.0);
+        if own_term > term || own_term < term && index <= commit.0 {
+            // It is of another history than the committed entries in the WAL.
+            let _ = self.disk.remove_file(&received);
+            return Ok(false);
+        }
         if index == 0 || index < self.log.snapshot.index || !self.disk.exists(&received)? {
             snap::remove_databases_below(&*self.disk, &self.paths.snap, LogIndex(self.log.snapshot.index))?;
             return Ok(false);

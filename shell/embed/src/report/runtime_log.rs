@@ -43,8 +43,8 @@ pub(crate) fn history(event: &HistoryEvent, member: &Member) {
         }
         HistoryEvent::PeerUnverified(peer) => warn!(
             "remote-peer-id" = %peer,
-            "could not compare history with a peer, which gives no comparable HashKV; this member serves without that \
-             check, and retries"
+            "could not compare history with a peer, which gives no comparable HashKV; this member goes on without \
+             that check, and retries"
         ),
         HistoryEvent::Linked => info!("verified the keys against a peer, and adopted its history digest"),
         HistoryEvent::Suspended => error!(

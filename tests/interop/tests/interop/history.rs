@@ -281,3 +281,67 @@ fn a_member_that_missed_auth_enable_is_not_ready_before_it_has_that() {
         programs.run("etcdctl-3.7", &["--endpoints", &cluster.endpoint(2), "get", "k", "--consistency=s"]);
     assert!(read.stderr.contains("user name is empty"), "{read:?}");
 }
+
+/// Three members restored from snapshots with `k=other`, `k=right` and `k=right`, all at revision 2.
+fn restored_with_one_stranger(programs: &Programs, name: &str, flags: &[&str]) -> Cluster {
+    let (etcd, scratch) = (ours("etcd"), Scratch::new(name));
+    let mut cluster = Cluster::start(name, &[&*etcd; 3], flags);
+    let other = snapshots(programs, &cluster, &scratch, &[&["put", "k", "other"]]).remove(0);
+    (0..3).for_each(|index| cluster.kill(index));
+    (0..3).for_each(|index| fs::remove_dir_all(cluster.data(index)).expect("it exists"));
+    cluster.begin(&[(&etcd, &[][..]); 3]);
+    let second = Scratch::new(name);
+    let right = snapshots(programs, &cluster, &second, &[&["put", "k", "right"]]).remove(0);
+    (0..3).for_each(|index| restore(programs, &mut cluster, index, if index == 0 { &other } else { &right }));
+    cluster
+}
+
+#[test]
+fn a_repair_takes_no_snapshot_from_a_peer_of_another_history() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (etcd, mut cluster) =
+        (ours("etcd"), restored_with_one_stranger(&programs, "repair-stranger", &FLAGS));
+    start(&mut cluster, &[(1, &etcd), (2, &etcd)]);
+    (1..3).for_each(|index| drop(cluster.stop(index)));
+    fs::remove_file(cluster.data(1).join("member/snap/db")).unwrap();
+    (0..2).for_each(|index| cluster.spawn_with_flags(index, &etcd, &[]));
+    cluster.server(0).wait_for("a peer has another history");
+    start(&mut cluster, &[(2, &etcd)]);
+    cluster.server(1).wait_for(READY);
+    assert_eq!(ask(&programs, &cluster.endpoint(1), &["get", "k"]), "k\nright\n");
+    assert_outvoted(&mut cluster, 0, "the history digests");
+}
+
+#[test]
+fn a_go_leader_with_other_keys_loses_its_leadership() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    let mut cluster = restored_with_one_stranger(&programs, "go-stranger", &FLAGS);
+    start(&mut cluster, &[(0, &go), (1, &go)]);
+    ask(
+        &programs,
+        &[0, 1].map(|index| cluster.endpoint(index)).join(","),
+        &["move-leader", &crate::clusters::id_of(&programs, &cluster.endpoint(0), cluster.name(0))],
+    );
+    start(&mut cluster, &[(2, &etcd)]);
+    cluster.server(2).wait_for("a peer has another history");
+    cluster.server(2).wait_for("became leader");
+}
+
+#[test]
+fn two_wiped_members_do_not_outvote_the_one_with_the_data() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    let mut cluster = Cluster::start(
+        "wiped-quorum",
+        &[&*etcd; 3],
+        &[&FLAGS[..], &["--initial-cluster-state=new"]].concat(),
+    );
+    ask(&programs, &cluster.endpoint(0), &["put", "k", "kept"]);
+    (0..3).for_each(|index| cluster.kill(index));
+    (1..3).for_each(|index| fs::remove_dir_all(cluster.data(index)).unwrap());
+    start(&mut cluster, &[(1, &etcd), (2, &etcd)]);
+    cluster.spawn_with_flags(0, &etcd, &["--auto-rejoin"]);
+    (0..3).for_each(|index| cluster.server(index).wait_for("no quorum agrees with this member's history"));
+    assert!(cluster.server(0).status().is_none() && !cluster.data(0).join("member/fenced").exists());
+}

@@ -122,6 +122,11 @@ impl Schedule {
         self.failures > 0 || self.is_suspect || self.last.is_none_or(|last| last.hash_revision < revision)
     }
 
+    /// Whether the last round found equal hashes.
+    pub fn was_equal(&self) -> bool {
+        self.last.is_some() && self.failures == 0 && !self.is_suspect
+    }
+
     pub fn hurry(&mut self) {
         self.due_at = 0;
     }

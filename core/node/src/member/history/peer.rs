@@ -78,6 +78,16 @@ impl Peer {
         matches!(self.relation, Relation::Agrees(agreed) if agreed >= index) && self.hashes.ahead.is_none()
     }
 
+    /// Whether exactly one of this peer and a member at `revision` has never stored a key.
+    pub fn faces_empty_store(&self, revision: i64) -> bool {
+        self.head().is_some_and(|head| head.revision != 0 && (head.revision == 1) != (revision == 1))
+    }
+
+    /// Whether its last hash was equal, but is too old to show agreement at `index`.
+    pub fn has_outdated_hash(&self, index: u64) -> bool {
+        matches!(self.relation, Relation::Agrees(agreed) if agreed < index) && self.hashes.was_equal()
+    }
+
     pub fn agreements(&self) -> &[Agreement] {
         self.report.as_ref().map_or(&[], |report| &report.agreements)
     }

@@ -21,6 +21,8 @@ pub(super) struct Electorate<'a> {
     pub voters: Vec<MemberId>,
     /// This member has a leader, and an entry of that leader's term is committed here: a quorum has this member's terms.
     pub is_led: bool,
+    /// This member's revision.
+    pub revision: i64,
     pub peers: &'a BTreeMap<MemberId, Peer>,
 }
 
@@ -42,6 +44,17 @@ impl Electorate<'_> {
 
     pub fn verdict(&self) -> Verdict {
         let Some(index) = self.disputed_index() else { return Verdict::Clear };
+        if self
+            .voting_peers()
+            .any(|(_, peer)| peer.difference().is_some() && peer.faces_empty_store(self.revision))
+        {
+            // Members that were wiped and started as a new cluster are no quorum against the data.
+            return if self.revision > 1 && self.has_quorum_with(|peer| peer.agrees_at(index)) {
+                Verdict::Clear
+            } else {
+                Verdict::Disputed
+            };
+        }
         if self.has_quorum_with(|peer| peer.agrees_at(index)) {
             return Verdict::Clear;
         }
@@ -83,7 +96,7 @@ mod tests {
             };
             let peers = [2, 3].map(MemberId).into_iter().zip(reports.map(peer)).collect();
             let voters = [1, 2, 3].map(MemberId).into();
-            Electorate { own: MemberId(1), voters, is_led: false, peers: &peers }.verdict()
+            Electorate { own: MemberId(1), voters, is_led: false, revision: 2, peers: &peers }.verdict()
         };
         let alone = || Some(Report::default());
         let agreeing = Report { agreements: vec![Agreement { member: 3, index: 3 }], ..Report::default() };

@@ -76,6 +76,14 @@ impl Report {
         Self::decode(context.strip_prefix(PREFIX).filter(|payload| payload.len() <= REPORT_BYTES_MAX)?).ok()
     }
 
+    /// The report that a repair request carries as its only entry.
+    pub fn of_repair_request(request: &Message) -> Option<Self> {
+        let payload = request.entries.first()?.data.as_deref()?;
+        Self::decode(payload)
+            .ok()
+            .filter(|report| payload.len() <= REPORT_BYTES_MAX && report.asks_for.is_none())
+    }
+
     pub fn to_message(&self, from: MemberId, to: MemberId) -> Message {
         Message {
             r#type: MessageType::MsgSnapStatus as i32,

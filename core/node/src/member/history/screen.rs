@@ -58,6 +58,10 @@ impl History {
         match message.r#type() {
             _ if !self.admits(replica, id) => false,
             MessageType::MsgSnap => difference.is_none(),
+            // As leader it would send its state to members that do not know of the difference yet.
+            MessageType::MsgVote | MessageType::MsgPreVote => {
+                difference.is_none() || self.leaves_state_to_alarm
+            }
             // A read index is an entry of the leader's own term.
             MessageType::MsgReadIndexResp => {
                 evidence::admits(&replica.raft, &replica.apply.digest, message.index, message.term)
@@ -67,6 +71,18 @@ impl History {
             }
             _ => true,
         }
+    }
+
+    /// Whether the sender of a repair `request` may get this member's state. A suspended member gives that only to a peer
+    /// of its own history, with which it may then be a quorum.
+    pub fn may_repair(&mut self, replica: &mut Replica, request: &Message) -> bool {
+        let id = MemberId(request.from);
+        let report = Report::of_repair_request(request).filter(|_| self.peers.contains_key(&id));
+        let head = report.as_ref().and_then(|report| report.head);
+        report.into_iter().for_each(|report| self.take_report(replica, id, report));
+        let peer = self.peers.get(&id);
+        let is_same = peer.zip(head).is_some_and(|(peer, head)| peer.agrees_at(head.index));
+        is_same || !self.is_suspended && head.and(peer).is_none_or(|peer| peer.difference().is_none())
     }
 
     fn take_report(&mut self, replica: &mut Replica, id: MemberId, report: Report) {
@@ -151,7 +167,11 @@ impl History {
             return false;
         };
         let is_response = read_context(message) == challenge_context(challenge.context);
-        if is_response && message.term == challenge.term {
+        let revision = replica.apply.applier().revision();
+        if is_response
+            && message.term == challenge.term
+            && !(revision > 1 && peer.faces_empty_store(revision))
+        {
             let difference = peer.difference().filter(|difference| difference.is_of_log());
             let index = replica.raft.status().commit;
             self.outvoted(replica, &[id], difference.unwrap_or(Difference::Log { index }));

@@ -4,7 +4,7 @@
 //! rejections below what that follower has acknowledged in its term. So that takes a new term first.
 
 use crate::member::transfer::REPAIR_REQUEST;
-use proto::raftpb::{Message, MessageType};
+use proto::raftpb::{Entry, Message, MessageType};
 use types::{MemberId, Term};
 
 /// Election timeouts that oxetcd peers get before another source is tried.
@@ -17,8 +17,11 @@ pub(super) struct Sources {
     /// The connected ones.
     pub peers: Vec<MemberId>,
     pub lacks_room: bool,
+    /// This member's encoded history report, if it has a digest.
+    pub history: Option<bytes::Bytes>,
     own: MemberId,
-    index_min: u64,
+    /// The index and term of the oldest usable snapshot.
+    oldest: (u64, u64),
     election_ticks: u64,
     /// Ticks in which no snapshot was arriving: all, and those with a peer.
     ticks: u64,
@@ -31,12 +34,13 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    pub fn new(own: MemberId, index_min: u64, election_ticks: u64) -> Self {
+    pub fn new(own: MemberId, oldest: (u64, u64), election_ticks: u64) -> Self {
         Self {
             peers: Vec::new(),
             lacks_room: false,
+            history: None,
             own,
-            index_min,
+            oldest,
             election_ticks,
             ticks: 0,
             asking_ticks: 0,
@@ -60,8 +64,14 @@ impl Sources {
             r#type: MessageType::MsgSnapStatus as i32,
             from: self.own.0,
             to: to.0,
-            index: self.index_min,
+            index: self.oldest.0,
+            log_term: self.oldest.1,
             context: Some(REPAIR_REQUEST.into()),
+            entries: self
+                .history
+                .iter()
+                .map(|report| Entry { data: Some(report.clone()), ..Entry::default() })
+                .collect(),
             ..Message::default()
         })
     }
