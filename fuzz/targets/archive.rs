@@ -1,4 +1,4 @@
-//! Bytes as an object name, a log segment, or the decompressed body of one.
+//! Bytes as an object name, a peer's progress, a log segment, or the decompressed body of one.
 #![no_main]
 
 use archive::{BaseName, Link, Mark, Point, Segment, SegmentName, TimelineName};
@@ -12,6 +12,8 @@ const TIMELINE: TimelineName = TimelineName { number: 1, cluster: types::Cluster
 fn run(bytes: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(bytes);
     let is_name = TimelineName::parse(&text).is_some()
+        || archive::is_note(TIMELINE, &text)
+        || archive::Progress::parse(&text).is_some()
         || BaseName::parse(TIMELINE, &text, 0).is_some()
         || SegmentName::parse(TIMELINE, &text, 0).is_some();
     let len = (bytes.len() as u32).to_le_bytes();
@@ -33,6 +35,8 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
         ("body".into(), lz4_flex::block::decompress(&object[16..], 1000).expect("it was just compressed")),
         ("object".into(), object.to_vec()),
         ("segment-name".into(), name.path(TIMELINE).into()),
+        ("note-name".into(), format!("{TIMELINE}/note/clock_1_2_3_4_-5_true_6").into()),
+        ("progress".into(), format!("{TIMELINE} 9-a-3-77 none 5").into()),
         ("base-name".into(), BaseName { at: name.to, size: 0 }.path(TIMELINE).into()),
     ]
 }

@@ -8,12 +8,13 @@
 //! with clients. [`lives`] draws everything from a seed, limits, pace, load and the way each life of a member ends, and
 //! starts it again on what is left.
 //!
-//! [`cluster`] is several members with a network between them.
+//! [`cluster`] is several members with a network between them. [`backup`] restores from the archives of clusters and their copies.
 //!
 //! The first two rest on [`session`], in which [`watching`] follows the history and every answer of a member is compared with [`model`], the key space by the book;
 //! [`steps`] says which part of what was asked for a recovered member must hold, and [`audit`] looks at its files.
 
 pub mod audit;
+pub mod backup;
 pub mod cluster;
 pub mod crash;
 pub mod history;

@@ -48,6 +48,9 @@ struct Arguments {
     /// Runs clusters whose members are restored to copies of different ages.
     #[arg(long, group = "mode", conflicts_with = "plant")]
     history: bool,
+    /// Restores from continuous backups after wrong clocks, copies of the cluster and faults of the target.
+    #[arg(long, group = "mode", conflicts_with = "plant")]
+    backup: bool,
     /// Requests of the workload.
     #[arg(long, default_value_t = 300)]
     requests: u64,
@@ -107,6 +110,8 @@ fn main() -> ExitCode {
         counting_clusters(&arguments, &mut progress, "rot", sim::cluster::rot::run)
     } else if arguments.history {
         counting_clusters(&arguments, &mut progress, "history", sim::cluster::history::run)
+    } else if arguments.backup {
+        counting_clusters(&arguments, &mut progress, "backup", sim::backup::run)
     } else if arguments.api {
         api_clusters(&arguments, &mut progress)
     } else if arguments.cluster {

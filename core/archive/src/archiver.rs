@@ -3,25 +3,31 @@
 //! Every member follows the archive, and uploads what it finds missing after a delay that is shortest for the leader.
 //! Committed entries are equal everywhere and names are never reused, so members need no agreement on who writes.
 
+mod audit;
 mod chore;
 mod log;
+mod notes;
+mod timeline;
 
-use crate::attach::{Head, Relation, relate};
-use crate::base::{Pinned, failed};
-use crate::catalog;
+use crate::attach::Head;
+use crate::base::Pinned;
+use crate::cipher::Recipients;
 use crate::feed::Feed;
-use crate::log_reader::{LogReader, Seek};
+use crate::health::Problem;
+use crate::log_reader::LogReader;
 use crate::name::{Link, Point, SegmentName, TimelineName};
+use crate::origin::Origin;
+use crate::progress::Progress;
 use crate::store::{Store, StoreError, StoreResult};
 use bytes::Bytes;
 pub use chore::{Chore, Outcome};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::{ClusterId, MemberId};
 use vfs::Disk;
 
-/// How many of the cluster's newest timelines a member compares with its log.
-const CANDIDATES: usize = 3;
+/// The longest time between two heartbeats, and between two checks by the member in charge.
+const ROUND_MAX_NS: u64 = 300_000_000_000;
 
 /// What an archiver needs from its member. The methods may block.
 pub trait Host {
@@ -37,6 +43,18 @@ pub trait Host {
     fn flush(&self) -> bool;
     /// Reports an event to the operator.
     fn record(&self, event: Event);
+    /// Asks the peers for their [`Feed::progress`], which saves listing the archive.
+    fn peer_progress(&self) -> Vec<Progress> {
+        Vec::new()
+    }
+    /// The peers' wall clocks minus [`Host::now`], in microseconds, as last measured.
+    fn peer_clocks(&self) -> Vec<i64> {
+        Vec::new()
+    }
+    /// Whether the v2 store has keys, which are not archived.
+    fn has_v2_keys(&self) -> bool {
+        false
+    }
 }
 
 /// What goes into the server log.
@@ -55,6 +73,16 @@ pub enum Event {
     Failed(StoreError),
     /// An upload succeeded, or was not needed, after a failure.
     Resumed,
+    /// Objects that this member knew have disappeared from the archive; with what is missing.
+    HistoryLost(String),
+    /// This timeline at the same URL is of another history, so a restore must choose between them.
+    OtherHistory(TimelineName),
+    /// The wall clock was stepped by so many microseconds.
+    ClockStepped(i64),
+    /// This host's clock is so many microseconds ahead of a quorum's, whose time the archive gets instead.
+    ClockOverruled(i64),
+    /// Other members encrypt this archive, and this one has no recipients.
+    Unencrypted,
 }
 
 /// The member and its `--backup-*` flags.
@@ -77,6 +105,18 @@ pub struct Settings {
     pub base_interval_ns: u64,
     /// `--backup-retention`; 0 keeps everything.
     pub retention_ns: u64,
+    /// A hash of `--backup-url`; 0 if unknown.
+    pub target: u64,
+    /// Whether bases are compressed.
+    pub compresses: bool,
+    /// `--backup-recipients`.
+    pub recipients: Option<Arc<dyn Recipients>>,
+}
+
+impl Settings {
+    fn member_dir(&self) -> &Path {
+        self.snap_dir.parent().unwrap_or(&self.snap_dir)
+    }
 }
 
 /// Archives one member's log, and hands out the slow work as [`Chore`]s.
@@ -95,17 +135,25 @@ pub struct Archiver {
     rank: u64,
     /// This member wrote the newest segment.
     is_writer: bool,
+    /// How many segments in a row it has written, and when the last.
+    streak: (u32, u64),
+    /// A listing has shown that the peers write to the same archive, and not to a copy of it.
+    trusts_peers: bool,
+    /// The timeline that it followed last, or was restored from.
+    origin: Option<Origin>,
+    /// The newest timeline whose relation to this member's is settled.
+    checked: Option<TimelineName>,
+    notes: notes::Outbox,
+    /// It is the only voter.
+    is_alone: bool,
     /// A segment whose upload failed.
     unsent: Option<(SegmentName, Bytes)>,
     /// The state for the next base.
     pinned: Option<Pinned>,
     /// Since when no timeline fits, and the end of the one that might.
     unattached: Option<(u64, Option<Link>)>,
-    /// A newer timeline of another history.
-    foreign: Option<TimelineName>,
     paused_until: u64,
     check_at: u64,
-    is_failing: bool,
     chores: chore::Schedule,
 }
 
@@ -121,6 +169,7 @@ impl Archiver {
         feed.set_ready();
         let mut archiver = Self {
             log: LogReader::new(disk.clone(), feed.clone()),
+            origin: Origin::load(&*disk, settings.member_dir(), settings.cluster, settings.member),
             settings,
             store,
             disk,
@@ -128,14 +177,17 @@ impl Archiver {
             head: None,
             rank: 1,
             is_writer: false,
+            streak: (0, 0),
+            trusts_peers: false,
+            checked: None,
+            notes: notes::Outbox::default(),
+            is_alone: false,
             unsent: None,
             pinned: None,
             unattached: None,
-            foreign: None,
             paused_until: 0,
             check_at: 0,
-            is_failing: false,
-            chores: chore::Schedule::new(host),
+            chores: chore::Schedule::default(),
         };
         archiver.pinned = archiver.pin(host).ok();
         archiver
@@ -145,24 +197,34 @@ impl Archiver {
     /// [`Archiver::chore_done`].
     pub fn step(&mut self, host: &dyn Host) -> Option<Chore> {
         self.log.bookmark();
-        let rank = host.view().map(|view| rank(&view, self.settings.member))?;
+        let view = host.view()?;
+        let (rank, cluster) = (rank(&view, self.settings.member), view.state.cluster.clone());
+        drop(view);
+        self.is_alone = rank == 0 && cluster.voters().count() == 1;
+        self.watch_clock(cluster.members().count(), host);
         let has_become_leader = std::mem::replace(&mut self.rank, rank) > 0 && rank == 0;
         if host.now() < self.paused_until && !has_become_leader {
             return None;
         }
         self.advance(host).unwrap_or_else(|error| {
-            (self.pinned, self.unattached, self.is_failing) = (None, None, true);
+            (self.pinned, self.unattached, self.streak) = (None, None, (0, 0));
+            self.feed.health(|health| health.raise(Problem::Target, host.now()));
             self.pause(host, 2);
             self.fail(host, error);
-            None
+            // A full target has room again only after an audit.
+            self.next_audit(host)
         })
     }
 
     /// Uploads the rest of the log of a member that has stopped.
     pub fn finish(&mut self, host: &dyn Host) {
-        if self.feed.unarchived_since().is_some()
-            && let Err(error) = self.archive_log(host, true)
-        {
+        let mut finish = || {
+            if self.feed.unarchived_since().is_some() {
+                self.archive_log(host, true)?;
+            }
+            self.say_goodbye(host)
+        };
+        if let Err(error) = finish() {
             self.fail(host, error);
         }
     }
@@ -173,14 +235,42 @@ impl Archiver {
         if self.head.is_none() && !is_dormant {
             self.attach(host)?;
         }
-        let is_check_due = host.now() >= self.check_at;
-        if self.is_log_due(host) || is_check_due {
-            self.archive_log(host, false)?;
-        }
-        if is_check_due {
+        if host.now() >= self.check_at {
+            self.catch_up_with_listing(host)?;
             self.check(host)?;
         }
+        if self.is_log_due(host) {
+            self.archive_log(host, false)?;
+        }
+        self.send_notes(host)?;
+        self.send_heartbeat(host)?;
         self.next_chore(host)
+    }
+
+    /// The time for the archive, in Unix microseconds.
+    fn time_us(&self, host: &dyn Host) -> u64 {
+        self.feed.time_us(host.now(), host.wall_us())
+    }
+
+    /// The time between two heartbeats.
+    fn round_ns(&self) -> u64 {
+        self.tenths(120).min(ROUND_MAX_NS)
+    }
+
+    fn note_success(&self, host: &dyn Host) {
+        if self.feed.health(|health| health.clear(Problem::Target)) {
+            host.record(Event::Resumed);
+        }
+    }
+
+    fn is_failing(&self) -> bool {
+        self.feed.health(|health| health.has(Problem::Target))
+    }
+
+    fn report_loss(&mut self, host: &dyn Host, what: String) {
+        self.feed.health(|health| health.raise(Problem::HistoryLost, host.now()));
+        self.feed.count(|status| status.failures += 1);
+        host.record(Event::HistoryLost(what));
     }
 
     fn fail(&self, host: &dyn Host, error: StoreError) {
@@ -199,123 +289,25 @@ impl Archiver {
 
     /// How long this member leaves an entry to be batched, or to the members before it.
     fn delay(&self) -> u64 {
-        self.tenths(if self.rank == 0 { 4 } else { 5 + self.rank.min(3) })
+        self.tenths(if self.rank == 0 { 6 } else { 7 + self.rank.min(2) })
     }
 
     fn set_head(&mut self, head: Head, host: &dyn Host) {
-        self.head = Some(head);
-        self.feed.archived(head.end, head.base.filter(|base| self.chores.trusts(*base)), host.now());
+        if self.head.replace(head).is_none_or(|old| old.end != head.end) {
+            // Soon after the last change, a heartbeat shows that it was the last.
+            let quiet_ns =
+                if self.is_in_charge() { self.tenths(20).min(self.round_ns()) } else { self.round_ns() };
+            self.notes.heartbeat_at = host.now().saturating_add(quiet_ns);
+        }
+        let base = head.base.filter(|base| self.chores.trusts(*base));
+        self.feed.archived(head.end, base, host.now());
+        self.feed.set_progress(Some(Progress(Head { base, ..head })));
     }
 
-    fn join(&mut self, head: Head, host: &dyn Host) {
-        (self.unattached, self.unsent, self.pinned, self.is_writer) = (None, None, None, false);
-        self.check_at = 0;
-        self.set_head(head, host);
-        host.record(Event::TimelineFound(head.name, head.end));
-    }
-
-    /// Finds the timeline that this member's log continues, or starts one.
-    fn attach(&mut self, host: &dyn Host) -> StoreResult<()> {
-        let (names, mut unknown) = (catalog::names(&*self.store)?, None);
-        let (cluster, store) = (self.settings.cluster, self.store.clone());
-        let own = names.iter().rev().filter(|name| name.cluster == cluster);
-        for head in own.filter_map(|name| Head::list(&*store, *name).transpose()).take(CANDIDATES) {
-            let head = head?;
-            match relate(head.end.link, &mut self.log, &self.feed, host)? {
-                Relation::Same => {
-                    self.join(head, host);
-                    return Ok(());
-                }
-                Relation::Later => {
-                    self.pause(host, 1);
-                    return Ok(());
-                }
-                Relation::Unknown => unknown = unknown.or(Some(head)),
-                Relation::Other => {}
-            }
-        }
-        if self.rank > 0 && self.leaves_timeline_to_others(unknown, host) || self.chores.is_running {
-            self.pause(host, 1);
-            return Ok(());
-        }
-        let number = names.last().map_or(1, |last| last.number.saturating_add(1));
-        let seed = [self.settings.member.0, host.wall_us()].map(u64::to_le_bytes);
-        self.start(
-            TimelineName { number, cluster, nonce: stdx::fnv::fnv1a_64(seed.as_flattened()) as u32 },
-            host,
-        )
-    }
-
-    /// A follower that was sent a snapshot cannot recognize its timeline until that has a later request.
-    fn leaves_timeline_to_others(&mut self, unknown: Option<Head>, host: &dyn Host) -> bool {
-        let own = host.view().map(|view| (view.state.applied.0, view.state.store.revision()));
-        if let Some(head) = unknown
-            .filter(|head| head.base.is_some() && Some((head.end.link.index, head.end.revision)) == own)
-        {
-            self.feed.archived(head.end, head.base, host.now());
-            (self.unattached, self.pinned) = (None, None);
-            self.check_at = host.now().saturating_add(self.tenths(600));
-            return true;
-        }
-        let end = unknown.map(|head| head.end.link);
-        self.unattached.take_if(|(_, seen)| *seen != end);
-        let since = self.unattached.get_or_insert((host.now(), end)).0;
-        // A member that is cut off would hide the live timeline under a stale one.
-        host.now() - since < self.tenths(3 + 3 * self.rank) || !host.catch_up()
-    }
-
-    fn start(&mut self, name: TimelineName, host: &dyn Host) -> StoreResult<()> {
-        let pinned = match self.pinned.take().filter(|pinned| !pinned.is_released()) {
-            Some(pinned) => pinned,
-            None => self.pin(host)?,
-        };
-        let Seek::Found(link) = self.log.seek(pinned.at.link.index)? else {
-            return Err(failed("the WAL lacks the entries that follow the database"));
-        };
-        let head = Head { name, end: Point { link, ..pinned.at }, base: None, log_bytes: 0 };
-        (self.unattached, self.unsent, self.check_at) = (None, None, 0);
-        // The first segment, even if empty, shows the timeline to the other members while its base is uploaded.
-        self.write_segment(head, self.feed.applied().0.0, true, host)?;
-        if self.head.is_some() {
-            self.pinned = Some(pinned);
-            host.record(Event::TimelineStarted(name, head.end));
-        }
-        Ok(())
-    }
-
-    /// Looks for new or lost bases, and for a newer timeline that another member has started.
-    fn check(&mut self, host: &dyn Host) -> StoreResult<()> {
-        let Some(mut head) = self.head else { return Ok(()) };
-        let base = catalog::bases(&*self.store, head.name)?.last().map(|base| base.at);
-        if base != head.base {
-            (head.base, head.log_bytes) = (base, 0);
-            self.set_head(head, host);
-        }
-        // One without a base is left to its creator, unless that has gone.
-        let quiet_since = host.wall_us().saturating_sub(self.tenths(600) / 1000);
-        let names = catalog::names(&*self.store)?
-            .into_iter()
-            .rev()
-            .take_while(|name| Some(*name) > self.foreign.max(Some(head.name)));
-        let newer = names
-            .filter(|name| name.cluster == head.name.cluster)
-            .find_map(|name| Head::list(&*self.store, name).transpose());
-        if let Some(newer) =
-            newer.transpose()?.filter(|newer| newer.base.is_some() || newer.end.time_us < quiet_since)
-        {
-            match relate(newer.end.link, &mut self.log, &self.feed, host)? {
-                Relation::Same => {
-                    // The new one may begin after the end of the old one.
-                    self.archive_log(host, true)?;
-                    self.join(newer, host);
-                    self.archive_log(host, true)?;
-                }
-                Relation::Other => self.foreign = Some(newer.name),
-                Relation::Unknown | Relation::Later => {}
-            }
-        }
-        self.check_at = host.now().saturating_add(self.tenths(if base.is_some() { 60 } else { 2 }));
-        Ok(())
+    /// The member must find its timeline again.
+    fn detach(&mut self) {
+        (self.head, self.streak) = (None, (0, 0));
+        self.feed.set_progress(None);
     }
 }
 

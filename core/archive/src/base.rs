@@ -1,4 +1,10 @@
-//! Uploading and downloading base snapshots, which have the format of `etcdctl snapshot save`.
+//! Uploading base snapshots: the file of `etcdctl snapshot save`, compressed and encrypted as configured.
+
+mod download;
+mod encoder;
+
+pub(crate) use download::{Fault, download};
+pub(crate) use encoder::Encoding;
 
 use crate::feed::Feed;
 use crate::name::Point;
@@ -6,6 +12,7 @@ use crate::store::{Store, StoreError, StoreResult};
 use aws_lc_rs::digest::{Context, SHA256};
 use bolt::Image;
 use bytes::Bytes;
+use encoder::Encoder;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use vfs::{Disk, File, OpenMode};
@@ -72,15 +79,18 @@ impl Pinned {
         &self,
         store: &dyn Store,
         path: &str,
+        encoding: &Encoding,
         spool: Option<(&dyn Disk, &Path)>,
-    ) -> StoreResult<()> {
+    ) -> StoreResult<Uploaded> {
         let mut digest = Context::new(&SHA256);
         let copy = spool.map(|(disk, dir)| self.spool(disk, dir, &mut digest)).transpose()?.flatten();
+        let (mut encoder, mut stored, mut size) =
+            (Encoder::new(encoding).map_err(failed)?, Context::new(&SHA256), 0);
         let offsets = (0..self.size).step_by(PIECE_BYTES as usize).map(Some).chain([None]);
-        let mut pieces = offsets.map(|offset| {
+        let pieces = offsets.map(|offset| {
             let Some(offset) = offset else {
                 self.feed.unpin();
-                return Ok(Bytes::copy_from_slice(digest.clone().finish().as_ref()));
+                return encoder.finish(digest.clone().finish().as_ref()).map_err(failed);
             };
             let mut piece = vec![0; PIECE_BYTES.min(self.size - offset) as usize];
             if let Some(copy) = &copy {
@@ -89,39 +99,41 @@ impl Pinned {
                 self.read_at(offset, &mut piece)?;
                 digest.update(&piece);
             }
-            Ok(piece.into())
+            encoder.push(&piece).map_err(failed)
         });
-        store.create(path, self.size + DIGEST_BYTES, &mut pieces)
+        let mut pieces = pieces.inspect(|piece: &StoreResult<Bytes>| {
+            let piece = piece.as_deref().unwrap_or_default();
+            stored.update(piece);
+            size += piece.len() as u64;
+        });
+        store.create_at_most(path, Encoder::size_max(self.size + DIGEST_BYTES), &mut pieces)?;
+        Ok(Uploaded { path: path.into(), size, digest: stored.finish().as_ref().into() })
     }
 }
 
-/// Reads a base back, and deletes it if it is corrupt. Returns whether it is there and sound.
-pub(crate) fn read_back(store: &dyn Store, path: &str, size: u64) -> StoreResult<bool> {
-    match download(store, path, size, &mut |_, _| Ok(())) {
-        Ok(false) => store.delete(&[path.to_owned()]).map(|()| false),
-        Err(StoreError::NotFound(_)) => Ok(false),
-        other => other,
-    }
+/// A base as it was sent to the store.
+#[derive(Clone, Debug)]
+pub(crate) struct Uploaded {
+    pub path: String,
+    pub size: u64,
+    /// SHA-256 of the object, which needs no private key to check.
+    digest: Vec<u8>,
 }
 
-/// Passes the database in an object of `size` bytes to `each`, with offsets. Returns whether its SHA-256 is right.
-pub(crate) fn download(
-    store: &dyn Store,
-    path: &str,
-    size: u64,
-    each: &mut dyn FnMut(u64, &[u8]) -> StoreResult<()>,
-) -> StoreResult<bool> {
-    let (mut digest, mut stored, mut offset) = (Context::new(&SHA256), Vec::new(), 0);
-    store.read(path, &mut |piece| {
-        let left = size.saturating_sub(DIGEST_BYTES) - offset;
-        let (content, rest) = piece.split_at(left.min(piece.len() as u64) as usize);
-        if (stored.len() + rest.len()) as u64 > DIGEST_BYTES {
-            return Err(failed(format!("{path} is longer than listed")));
+impl Uploaded {
+    /// Reads the base back, and deletes it if it is corrupt. Returns whether it is there and sound.
+    pub fn read_back(&self, store: &dyn Store) -> StoreResult<bool> {
+        let (mut digest, mut size) = (Context::new(&SHA256), 0);
+        let read = store.read(&self.path, &mut |piece| {
+            digest.update(piece);
+            size += piece.len() as u64;
+            if size > self.size { Err(failed("too long")) } else { Ok(()) }
+        });
+        match read {
+            Err(StoreError::NotFound(_)) => Ok(false),
+            Err(error) if size <= self.size => Err(error),
+            _ if digest.finish().as_ref() == self.digest => Ok(true),
+            _ => store.delete(std::slice::from_ref(&self.path)).map(|()| false),
         }
-        digest.update(content);
-        stored.extend_from_slice(rest);
-        offset += content.len() as u64;
-        each(offset - content.len() as u64, content)
-    })?;
-    Ok(digest.finish().as_ref() == stored)
+    }
 }

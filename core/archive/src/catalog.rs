@@ -79,6 +79,17 @@ impl Timeline {
         Ok(Self { name, bases: bases(store, name)?, segments: segments(store, name, 0)? })
     }
 
+    /// Adds the segments that were written since it was listed.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub fn refresh(&mut self, store: &dyn Store) -> StoreResult<()> {
+        self.segments.extend(segments(store, self.name, self.end().link.index)?);
+        self.segments.sort_unstable();
+        self.segments.dedup();
+        Ok(())
+    }
+
     /// The segments that end after `index`.
     pub(crate) fn after(&self, index: u64) -> &[SegmentName] {
         &self.segments[self.segments.partition_point(|segment| segment.to.link.index <= index)..]

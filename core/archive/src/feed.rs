@@ -1,6 +1,9 @@
 //! What the Raft thread, the archiver and the metrics share (contract C19). The lock is never held during I/O.
 
+use crate::clock::{Clock, TOLERANCE_US};
+use crate::health::{Health, Problem};
 use crate::name::Point;
+use crate::progress::Progress;
 use crate::segment::Mark;
 use bolt::Image;
 use node::{LiveWal, Member};
@@ -12,11 +15,14 @@ use types::{LogIndex, Term};
 /// Beyond this, as in an outage, marks are thinned evenly.
 const MARKS_MAX: usize = 1 << 16;
 
+/// A follower without a leader for this long may have missed entries, which it then applies late.
+const CUT_OFF_NS: u64 = 5_000_000_000;
+
 /// The state of a member's backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
-    /// The age of the oldest applied entry that is not known to be restorable.
+    /// The age of the oldest applied entry that is not known to be restorable, or of the oldest [`Problem`].
     pub lag_ns: u64,
     /// The newest revision known to be restorable, or 0.
     pub revision: i64,
@@ -26,6 +32,10 @@ pub struct Status {
     pub failures: u64,
     /// What this member has uploaded.
     pub uploaded_bytes: u64,
+    /// The oldest problem.
+    pub problem: Option<Problem>,
+    /// Timelines at the same URL that make a restore ambiguous.
+    pub other_histories: u64,
 }
 
 /// Tells the archiver what its member has applied, and when. The entries themselves come from the WAL.
@@ -47,6 +57,12 @@ struct State {
     /// The image of a base, and the database size at which it is given up.
     pinned: Option<(Arc<Image>, u64)>,
     status: Status,
+    health: Health,
+    clock: Clock,
+    progress: Option<Progress>,
+    leaderless_since: Option<u64>,
+    /// Until when a follower that was cut off is taken to be catching up.
+    catches_up_until: u64,
 }
 
 impl State {
@@ -56,6 +72,20 @@ impl State {
 
     fn unarchived_since(&self) -> Option<u64> {
         self.marks.get(self.archived_marks()).map(|(_, at)| *at)
+    }
+
+    /// Whether what `member` has just applied may have been committed long before.
+    fn is_catching_up(&mut self, member: &Member, now: u64) -> bool {
+        let raft = member.status();
+        if raft.leader.is_none() {
+            self.leaderless_since.get_or_insert(now);
+        } else if self.leaderless_since.take().is_some_and(|since| now.saturating_sub(since) >= CUT_OFF_NS)
+            && raft.own_term_start > raft.last
+            || now < self.catches_up_until && member.applier().applied().0 < raft.commit
+        {
+            self.catches_up_until = now + 1000 * TOLERANCE_US;
+        }
+        now < self.catches_up_until
     }
 }
 
@@ -69,13 +99,14 @@ impl Feed {
     pub fn record(&self, member: &Member, now: u64, wall_ns: u64) {
         let (applier, mut state) = (member.applier(), self.0.lock());
         state.pinned.take_if(|(_, limit)| applier.file().size_bytes() > *limit);
+        let is_late = state.is_catching_up(member, now) || !state.is_ready;
         if applier.applied().0 > state.applied.0 {
-            state.applied = applier.applied();
+            let before = std::mem::replace(&mut state.applied, applier.applied()).0.0;
             let mark = Mark {
                 index: state.applied.0.0,
                 revision: applier.revision(),
-                time_us: wall_ns / 1000,
-                is_late: !state.is_ready,
+                time_us: state.clock.read(now, wall_ns / 1000, before),
+                is_late,
             };
             if state.marks.len() >= MARKS_MAX {
                 let archived = state.archived_marks();
@@ -89,8 +120,34 @@ impl Feed {
     /// The state at the monotonic time `now`; it is current also while the archiver is blocked.
     pub fn status(&self, now: u64) -> Status {
         let state = self.0.lock();
-        let since = state.baseless_since.or(state.unarchived_since());
-        Status { lag_ns: since.map_or(0, |since| now.saturating_sub(since)), ..state.status }
+        let problem = state.health.oldest(now);
+        let since = [state.baseless_since, state.unarchived_since(), problem.map(|(since, _)| since)];
+        let lag_ns = since.into_iter().flatten().min().map_or(0, |since| now.saturating_sub(since));
+        Status { lag_ns, problem: problem.map(|(_, problem)| problem), ..state.status }
+    }
+
+    /// What this member knows to be archived, for its peers.
+    pub fn progress(&self) -> Option<Progress> {
+        self.0.lock().progress
+    }
+
+    pub(crate) fn set_progress(&self, progress: Option<Progress>) {
+        self.0.lock().progress = progress;
+    }
+
+    pub(crate) fn health<T>(&self, change: impl FnOnce(&mut Health) -> T) -> T {
+        change(&mut self.0.lock().health)
+    }
+
+    pub(crate) fn clock<T>(&self, work: impl FnOnce(&mut Clock) -> T) -> T {
+        work(&mut self.0.lock().clock)
+    }
+
+    /// The time for the archive, from the monotonic and the host's wall clock.
+    pub(crate) fn time_us(&self, now: u64, wall_us: u64) -> u64 {
+        let mut state = self.0.lock();
+        let applied = state.applied.0.0;
+        state.clock.read(now, wall_us, applied)
     }
 
     pub(crate) fn set_ready(&self) {
@@ -153,12 +210,19 @@ impl Feed {
     }
 }
 
-/// Leaves at most half: the first mark, and the last of each equal span of time.
+/// Leaves at most half: the first mark, and the last of each equal span of time. That is late if it now dates much older
+/// entries.
 fn thin(marks: &mut VecDeque<(Mark, u64)>, now: u64) {
     let Some(first) = marks.pop_front() else { return };
     let span = now.saturating_sub(first.1) / (MARKS_MAX as u64 / 2) + 1;
     let spans = marks.make_contiguous().chunk_by(|a, b| a.1 / span == b.1 / span);
-    *marks = std::iter::once(first).chain(spans.filter_map(|span| span.last().copied())).collect();
+    let merged = spans.filter_map(|span| {
+        let (last, at) = *span.last()?;
+        let is_late =
+            span.iter().any(|(mark, _)| mark.is_late || mark.time_us.abs_diff(last.time_us) > TOLERANCE_US);
+        Some((Mark { is_late, ..last }, at))
+    });
+    *marks = std::iter::once(first).chain(merged).collect();
 }
 
 #[cfg(test)]

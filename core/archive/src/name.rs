@@ -46,11 +46,11 @@ pub struct Point {
 }
 
 impl Point {
-    fn name(self) -> String {
+    pub(crate) fn name(self) -> String {
         format!("{:016x}-{:016x}-{}-{}", self.link.index, self.link.hash, self.revision, self.time_us)
     }
 
-    fn parse<'a>(fields: &mut impl Iterator<Item = &'a str>) -> Option<Self> {
+    pub(crate) fn parse<'a>(fields: &mut impl Iterator<Item = &'a str>) -> Option<Self> {
         let link = Link { index: hex(fields)?, hash: hex(fields)? };
         Some(Self { link, revision: fields.next()?.parse().ok()?, time_us: fields.next()?.parse().ok()? })
     }

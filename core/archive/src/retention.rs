@@ -1,26 +1,84 @@
-//! Which objects are no longer needed.
+//! Which objects are no longer needed. A wrong clock may delay expiry, but must neither stop nor hasten it.
 
 use crate::catalog::Timeline;
+use crate::dating;
+use crate::history::History;
+use crate::name::BaseName;
+use crate::note::Note;
+use std::collections::BTreeMap;
 
-/// The objects that no restore to `cutoff_us` or later needs, in a safe order of deletion. `timelines` are those of one
-/// cluster, oldest first, and end with the one being written.
-pub(crate) fn expired(timelines: &[Timeline], cutoff_us: u64, now_us: u64) -> [Vec<String>; 2] {
-    let (mut bases, mut segments, mut is_superseded) = (Vec::new(), Vec::new(), false);
-    for timeline in timelines.iter().rev() {
-        // A base from a clock that ran ahead must not keep all later ones.
-        let dated = timeline.bases.iter().filter(|base| base.at.time_us <= now_us);
-        let kept = dated.take_while(|base| base.at.time_us <= cutoff_us).last();
-        let kept_from = if is_superseded && timeline.end().time_us <= cutoff_us {
-            u64::MAX
-        } else {
-            kept.map_or(0, |base| base.at.link.index)
-        };
-        let old_bases = timeline.bases.iter().filter(|base| base.at.link.index < kept_from);
-        bases.extend(old_bases.map(|base| base.path(timeline.name)));
-        // One that ends at the base may be the end of the log, by which members recognize the timeline.
-        let old_segments = timeline.segments.iter().filter(|segment| segment.to.link.index < kept_from);
-        segments.extend(old_segments.map(|segment| segment.path(timeline.name)));
-        is_superseded |= kept.is_some();
+/// When each base of a timeline was taken at the latest, on this process's monotonic clock, in microseconds.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Births(BTreeMap<BaseName, i64>);
+
+/// The time of an audit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Now {
+    pub monotonic_us: u64,
+    /// The earliest time that the wall clock suggests.
+    pub wall_us: u64,
+    /// A longer time between two bases may be a step of a clock, and does not count.
+    pub gap_max_us: u64,
+}
+
+impl Births {
+    /// Learns of new bases. A base is as old as both the wall clock and the gaps between the later bases say, and at
+    /// least as old as the time since it was first listed.
+    pub fn update(&mut self, history: &History, now: Now) {
+        let (known, corrected) = (std::mem::take(&mut self.0), dating::corrected(history));
+        let (mut next_us, mut summed_us, mut dated_us) = (now.wall_us, 0_u64, 0);
+        let mut birth = now.monotonic_us.cast_signed();
+        for base in history.timeline.bases.iter().rev() {
+            let time_us = corrected(base.at.link.index, base.at.time_us);
+            let gap_us = next_us.saturating_sub(time_us);
+            summed_us = summed_us.saturating_add(if gap_us <= now.gap_max_us { gap_us } else { 0 });
+            (next_us, dated_us) = (time_us, dated_us.max(now.wall_us.saturating_sub(time_us)));
+            let estimate = now.monotonic_us.cast_signed().saturating_sub_unsigned(summed_us.min(dated_us));
+            birth = birth.min(known.get(base).copied().unwrap_or(estimate));
+            self.0.insert(*base, birth);
+        }
     }
-    [bases, segments]
+
+    fn age_us(birth: i64, now: Now) -> u64 {
+        now.monotonic_us.saturating_add_signed(birth.saturating_neg())
+    }
+
+    /// The newest base that is at least `age_us` old.
+    pub fn newest_of_age(&self, age_us: u64, now: Now) -> Option<BaseName> {
+        self.0.iter().rfind(|(_, birth)| Self::age_us(**birth, now) >= age_us).map(|(base, _)| *base)
+    }
+
+    /// Whether `timeline` has lost its oldest known base although no member can have found that expired.
+    pub fn lacks_needed(&self, timeline: &Timeline, retention_us: u64, now: Now) -> bool {
+        let Some(first) = timeline.bases.first() else { return false };
+        let is_young = |birth: &i64| retention_us == 0 || Self::age_us(*birth, now) < retention_us / 2;
+        // Another member may have known these bases for longer, so the wall clock must agree.
+        let is_recent = retention_us == 0 || now.wall_us.abs_diff(first.at.time_us) < retention_us / 2;
+        self.0.keys().next().is_some_and(|oldest| oldest < first)
+            && self.0.get(first).is_some_and(is_young)
+            && is_recent
+    }
+}
+
+/// The objects of `history` that no restore from the base at index `kept` on needs, in a safe order of deletion.
+pub(crate) fn expired(history: &History, kept: u64) -> [Vec<String>; 3] {
+    let (timeline, name) = (&history.timeline, history.name());
+    let bases = timeline.bases.iter().filter(|base| base.at.link.index < kept);
+    // One that ends at the base may be the end of the log, by which members recognize the timeline.
+    let segments = timeline.segments.iter().filter(|segment| segment.to.link.index < kept);
+    let is_expired = |note: &&Note| match **note {
+        Note::Alive(beat) => {
+            let is_repeated =
+                |new: crate::note::Heartbeat| (new.at, new.member) == (beat.at, beat.member) && new > beat;
+            beat.at.index < kept || history.notes.heartbeats().any(is_repeated)
+        }
+        Note::Clock(correction) => correction.last < kept,
+        Note::Key { index, .. } => index < kept,
+        _ => kept == u64::MAX,
+    };
+    [
+        bases.map(|base| base.path(name)).collect(),
+        segments.map(|segment| segment.path(name)).collect(),
+        history.notes.0.iter().filter(is_expired).map(|note| note.path(name)).collect(),
+    ]
 }

@@ -86,10 +86,6 @@ impl Segment {
 
     /// [`Segment::decode`], and a check that this is the object that `name` describes.
     pub(crate) fn decode_named(name: &SegmentName, object: &[u8]) -> Result<Self, String> {
-        let crc = crc32c::crc32c(object);
-        if crc != name.crc {
-            return Err(format!("is corrupt: its checksum is {crc:08x}"));
-        }
         let segment = Self::decode(object)?;
         let end = segment.entries.iter().fold(segment.from, Link::after);
         if segment.from.index != name.from_index || end != name.to.link {

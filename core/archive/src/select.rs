@@ -1,7 +1,10 @@
-//! Which timeline a restore means.
+//! Which history a restore means. More than one result is an ambiguity that only the operator can settle.
 
-use crate::catalog::Timeline;
+use crate::dating::Place;
+use crate::history::History;
+use crate::lineage::{Descent, Lineage};
 use crate::name::Point;
+use crate::note::Note;
 
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,30 +31,81 @@ impl Target {
     }
 }
 
-/// The oldest state that a timeline has any trace of, so that one without its base is not passed over in silence.
-fn start(timeline: &Timeline) -> Point {
-    let (base, first) = (timeline.bases.first().map(|base| base.at), timeline.segments.first());
-    let first = first.map(|first| Point { revision: first.from_revision, ..first.to });
-    let both =
-        base.zip(first).map(|(base, first)| Point { revision: base.revision.min(first.revision), ..base });
-    both.or(base).or(first).unwrap_or_default()
+/// The histories that hold different states for the newest one, a revision or an index.
+pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) -> Vec<usize> {
+    let holds = |history: &History| match target {
+        Target::Revision(revision) => {
+            let first = history.fork.unwrap_or(history.start());
+            // A segment's name has a lower bound, and the archive may have lost its last segments.
+            let is_open = history.reached() > history.end().link.index;
+            first.revision <= revision && (revision <= history.end().revision || is_open)
+        }
+        Target::Index(index) => (history.start().link.index..=history.end().link.index).contains(&index),
+        _ => true,
+    };
+    let mut holders: Vec<_> = (0..all.len()).filter(|it| holds(&all[*it])).collect();
+    if target == Target::Latest {
+        return lineage.current(&holders);
+    }
+    let has_base =
+        |it: usize| all[it].timeline.bases.first().is_some_and(|base| target.is_at_or_after(base.at));
+    let is_duplicate = |own: usize, other: usize| {
+        let continues = |new: usize, old: usize| match lineage.descent(new, old) {
+            Descent::Contains => true,
+            Descent::Replaces => is_after_outage(&all[new], &all[old]),
+            _ => false,
+        };
+        let is_restored = all[own].notes.0.iter().any(|note| {
+            matches!(*note, Note::Parent { timeline, revision, .. }
+                if timeline == all[other].name() && target == Target::Revision(revision))
+        });
+        continues(other, own) && (has_base(other) || !has_base(own))
+            || continues(own, other) && !has_base(own) && has_base(other)
+            || is_restored && has_base(other)
+    };
+    for own in holders.clone() {
+        if holders.iter().any(|other| *other != own && is_duplicate(own, *other)) {
+            holders.retain(|it| *it != own);
+        }
+    }
+    holders
 }
 
-/// The timelines that `target` may mean, oldest first.
-pub(crate) fn candidates(timelines: &[Timeline], target: Target) -> Vec<&Timeline> {
-    let reaches = |timeline: &Timeline| !matches!(target, Target::Revision(n) if n > timeline.end().revision);
-    timelines.iter().filter(|timeline| target.is_at_or_after(start(timeline)) && reaches(timeline)).collect()
+/// Whether `new` is the same cluster's timeline after a gap.
+fn is_after_outage(new: &History, old: &History) -> bool {
+    let is_restored = new.notes.0.iter().any(|note| matches!(note, Note::Parent { revision: 1.., .. }));
+    let (start, end) = (new.start(), old.end());
+    new.name().cluster == old.name().cluster
+        && !is_restored
+        && start.link.index >= end.link.index
+        && start.revision >= end.revision
 }
 
-/// Whether the last of `candidates` is not the obvious choice.
-pub(crate) fn is_ambiguous(candidates: &[&Timeline], newest: &Timeline, target: Target) -> bool {
-    let Some((chosen, others)) = candidates.split_last() else { return false };
-    others.iter().any(|other| {
-        let end = other.end();
-        let is_concurrent = other.name.cluster != chosen.name.cluster && end.time_us > start(chosen).time_us;
-        let has_later_end = end.time_us > chosen.end().time_us && end.link != chosen.end().link;
-        // Both were abandoned, and the archive does not record which one the cluster descends from.
-        let is_abandoned = matches!(target, Target::Revision(_)) && chosen.name != newest.name;
-        is_concurrent || has_later_end || is_abandoned
-    })
+/// The histories that hold different states for a time, given its place in each.
+pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> Vec<usize> {
+    let covers = |it: usize| matches!(places[it], Place::Between(..));
+    let has_begun = |it: &usize| match (places[*it], all[*it].fork) {
+        (Place::Before, _) => false,
+        (Place::Between(_, high), Some(fork)) => high.index > fork.link.index,
+        _ => true,
+    };
+    let mut left: Vec<_> = (0..all.len()).filter(has_begun).collect();
+    let is_usable = |it: usize| covers(it) && !all[it].timeline.bases.is_empty();
+    let gives_way =
+        |own: usize, other: usize| match (lineage.descent(other, own), lineage.descent(own, other)) {
+            (Descent::Contains, _) => is_usable(other) || !is_usable(own),
+            (_, Descent::Contains) => is_usable(other) && !is_usable(own),
+            // If both cover the time, one of the clocks was wrong.
+            (Descent::Replaces, _) => !covers(own),
+            // A copy that had ended by then, while the original went on.
+            (_, Descent::Rivals) => !covers(own) && covers(other),
+            _ => false,
+        };
+    // Oldest first: descent is transitive, so a successor that is removed has no predecessor left.
+    for own in left.clone() {
+        if left.iter().any(|other| *other != own && gives_way(own, *other)) {
+            left.retain(|it| *it != own);
+        }
+    }
+    left
 }

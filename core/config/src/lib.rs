@@ -185,7 +185,7 @@ const CONFIG_FILE: &str = "ETCD_CONFIG_FILE";
 const FILE_COUNTS: &str = "loaded server configuration, other configuration command line flags and environment variables \
                            will be ignored if provided";
 
-/// Whether the value of a flag is kept out of the log. A mistaken `--backup-url` may hold credentials.
+/// Whether the value of a flag is kept out of the log. A mistaken `--backup-*` flag may hold credentials or a private key.
 pub fn is_secret(flag: &str) -> bool {
-    matches!(flag, "discovery-password" | "backup-url")
+    matches!(flag, "discovery-password" | "backup-url" | "backup-recipients")
 }

@@ -36,14 +36,14 @@ pub use member::scrub::{ScrubPace, ScrubProgress, Scrubber};
 pub use member::wal_repair::LiveWal;
 pub use offline::backup::{BackupConfig, backup};
 pub use offline::from_snapshot::{
-    Copied, RestoreConfig, RestoreError, Restored, restore_database, restore_snapshot,
+    Copied, RestoreConfig, RestoreError, Restored, restore_database, restore_point, restore_snapshot,
 };
 pub use offline::migrate::{
     MigrateError, STORAGE_VERSION_MIN, STORAGE_VERSION_STORED, migrate, set_storage_version,
 };
 pub use offline::offline_check;
 pub use offline::preflight;
-pub use offline::replay::{Replay, ReplayError, position_of};
+pub use offline::replay::{Contents, Replay, ReplayError, position_of};
 pub use offline::salvage;
 pub use offline::survey::{survey, survey_wal, survey_with_topology};
 pub use recovery::boot;

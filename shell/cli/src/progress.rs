@@ -47,6 +47,13 @@ impl Progress {
         self.show(done, whole);
     }
 
+    /// Takes any progress line away, so that a line of output can follow.
+    pub fn erase() {
+        if stderr().is_terminal() {
+            let _ = write!(stderr(), "{ERASE}");
+        }
+    }
+
     /// Shows the seconds that `work` has taken, for work of unknown length.
     pub fn during<T>(what: &'static str, work: impl FnOnce() -> T) -> T {
         let mut progress = Self::new(what);

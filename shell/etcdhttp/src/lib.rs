@@ -23,6 +23,6 @@ pub use client::{handle as handle_client, handle_monitoring};
 pub use cors::Cors;
 pub use hosts::Hosts;
 pub use pages::Pages;
-pub use peer::handle as handle_peer;
+pub use peer::{BACKUP_PROGRESS_PATH, handle as handle_peer};
 pub use profiles::profiles;
 pub use site::{Feature, Site, SiteSettings};

@@ -18,6 +18,8 @@ use time::format_description::well_known::Rfc3339;
 use types::MemberId;
 use v3rpc::Local;
 
+/// The route that tells a peer how far this member knows the continuous backup to reach.
+pub const BACKUP_PROGRESS_PATH: &str = "/members/backup";
 /// Bytes of the largest request, as in etcd.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// As etcd's default read timeout on the peer port.
@@ -40,6 +42,7 @@ pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
             None => hash(request, local).await,
         },
         v3rpc::usage::VITALS_PATH => not_get(&request).unwrap_or_else(|| vitals(member)),
+        BACKUP_PROGRESS_PATH => not_get(&request).unwrap_or_else(|| backup_progress(member)),
         "/downgrade/enabled" => match not_get(&request) {
             Some(refusal) => refusal,
             None => downgrade_is_enabled(local).await,
@@ -67,6 +70,13 @@ fn vitals(member: &Member) -> HttpResponse {
     match v3rpc::usage::vitals_json(member) {
         Some(json) => signed(member, reply(200, JSON, json)),
         None => text_error(503, "the member is starting or being repaired"),
+    }
+}
+
+fn backup_progress(member: &Member) -> HttpResponse {
+    match member.backup.as_ref().and_then(|feed| feed.progress()) {
+        Some(progress) => signed(member, reply(200, TEXT, format!("{progress}\n"))),
+        None => text_error(404, "this member follows no backup timeline"),
     }
 }
 

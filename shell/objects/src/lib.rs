@@ -2,10 +2,13 @@
 //!
 //! Layer: shell, above `dial`, `tls` and `os`. `docs/backup-targets.md` describes the URLs.
 
+mod encryption;
 mod file;
 mod location;
 mod object;
 mod s3;
+
+pub use encryption::{PrivateKeys, recipients};
 
 use archive::Store;
 use location::Location;

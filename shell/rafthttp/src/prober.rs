@@ -31,6 +31,12 @@ pub(crate) async fn run(transport: Rc<Transport>, peer: Rc<Peer>) {
                 let rtt_ns = u64::try_from(rtt.as_nanos()).unwrap_or(u64::MAX);
                 transport.count(peer.id, |peer| peer.round_trips.observe(rtt_ns));
                 transport.settings.stats.count_appends(peer.id, |peer| peer.latency.lock().observe(rtt_ns));
+                // A slow response says little about the time.
+                if let Some(theirs) = time_of(&body).filter(|_| rtt < DRIFT_MAX / 2) {
+                    let offset_ns = theirs.unix_timestamp_nanos() - i128::from(os::clock::monotonic_ns())
+                        + i128::from(rtt_ns / 2);
+                    transport.settings.stats.set_clock(peer.id, (offset_ns / 1000).try_into().unwrap_or(0));
+                }
                 if let Some(drift) = high_drift(&body, sent_at, rtt).filter(|_| began >= warns_from) {
                     warns_from = began + DRIFT_WARNING_INTERVAL;
                     tracing::warn!(
@@ -63,11 +69,14 @@ async fn probe(transport: &Transport, url: &str) -> Result<bytes::Bytes, Error> 
     }
 }
 
+fn time_of(body: &[u8]) -> Option<OffsetDateTime> {
+    let response: serde_json::Value = serde_json::from_slice(body).ok()?;
+    OffsetDateTime::parse(response.get("Now")?.as_str()?, &Rfc3339).ok()
+}
+
 /// How far the time in a response is off, if that is too far even when the round trip is allowed for.
 fn high_drift(body: &[u8], sent_at: OffsetDateTime, rtt: Duration) -> Option<Duration> {
-    let response: serde_json::Value = serde_json::from_slice(body).ok()?;
-    let theirs = OffsetDateTime::parse(response.get("Now")?.as_str()?, &Rfc3339).ok()?;
-    let drift = (theirs - (sent_at + rtt / 2)).unsigned_abs();
+    let drift = (time_of(body)? - (sent_at + rtt / 2)).unsigned_abs();
     (drift > DRIFT_MAX + rtt / 2).then_some(drift)
 }
 

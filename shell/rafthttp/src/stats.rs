@@ -1,6 +1,7 @@
 //! What is counted about other members, for operators.
 
 use metrics::{Counter, Histogram, Series, doubling};
+use std::sync::atomic::{AtomicI64, Ordering};
 use types::MemberId;
 
 /// Counters of each other member; the transport's thread changes them.
@@ -9,6 +10,7 @@ pub struct PeerStats(
     Series<MemberId, OnePeer, 64>,
     Series<MemberId, PeerTransfers, 64>,
     Series<MemberId, crate::PeerAppends, 64>,
+    Series<MemberId, AtomicI64, 64>,
 );
 
 /// Snapshots in flight to and from one peer, and what could not be received from it.
@@ -113,6 +115,17 @@ impl PeerStats {
     /// Those that `/v2/stats` reports.
     pub fn appends(&self) -> impl Iterator<Item = (&MemberId, &crate::PeerAppends)> {
         self.2.iter()
+    }
+
+    /// Each peer's wall clock minus this host's monotonic one, in microseconds, as last probed.
+    pub fn clocks(&self) -> impl Iterator<Item = (MemberId, i64)> {
+        self.3.iter().map(|(id, offset_us)| (*id, offset_us.load(Ordering::Relaxed)))
+    }
+
+    pub(crate) fn set_clock(&self, id: MemberId, offset_us: i64) {
+        if let Some(known) = self.3.find(|known| *known == id, || (id, AtomicI64::new(offset_us))) {
+            known.store(offset_us, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn count_appends(&self, id: MemberId, count: impl FnOnce(&crate::PeerAppends)) {

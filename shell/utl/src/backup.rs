@@ -1,9 +1,13 @@
 //! `backup`. Its subcommands read a continuous backup; alone it is etcd 3.5's command, which also copies the v2 store.
 
+mod export;
 mod list;
+mod log;
+mod point;
 mod restore;
 mod scratch;
 mod source;
+mod time;
 mod verify;
 
 use crate::cli::{Command, Failure, Flag, Invocation};
@@ -14,7 +18,7 @@ use vfs::{Disk, Job, drive};
 pub(crate) const COMMAND: Command = Command {
     name: "backup",
     about: "Restores from a continuous backup, or copies a data directory with its v2 store",
-    commands: &[list::COMMAND, restore::COMMAND, verify::COMMAND],
+    commands: &[export::COMMAND, list::COMMAND, log::COMMAND, restore::COMMAND, verify::COMMAND],
     flags: &[
         Flag::text("backup-dir", "data directory to create"),
         Flag::text("backup-wal-dir", "WAL directory to create"),

@@ -1,12 +1,14 @@
 //! Slow work that must not delay the log: base snapshots, and the audit that prunes and looks for lost segments.
 
+use super::audit::{Audit, Findings};
 use super::{Archiver, Event, Host};
-use crate::attach::Head;
-use crate::base::{DIGEST_BYTES, Pinned, failed, has_room_to_spool, read_back};
-use crate::catalog::{self, Timeline};
+use crate::attach::{Head, Relation, relate};
+use crate::base::{Encoding, Pinned, Uploaded, failed, has_room_to_spool};
+use crate::health::Problem;
 use crate::log_reader::{LogReader, Seek};
 use crate::name::{BaseName, Link, Point, TimelineName};
-use crate::retention;
+use crate::note::{Note, Notes};
+use crate::retention::{Births, Now};
 use crate::store::{Store, StoreError, StoreResult};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -21,9 +23,18 @@ const GROWTH_BYTES_MIN: u64 = 256 << 20;
 const UPLOAD_NS_PER_BYTE: u64 = 100;
 const AUDIT_INTERVAL_NS: u64 = 3600 * 1_000_000_000;
 
+/// For so long after a clock has jumped ahead, retention goes by its earlier setting.
+const STEP_DISTRUST_NS: u64 = 24 * AUDIT_INTERVAL_NS;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Running {
+    Base,
+    Audit,
+}
+
 #[derive(Default)]
 pub(super) struct Schedule {
-    pub is_running: bool,
+    running: Option<Running>,
     base_due_since: Option<u64>,
     base_retry_at: u64,
     base_failures: u32,
@@ -31,20 +42,28 @@ pub(super) struct Schedule {
     spools: bool,
     /// A base after which the log has a gap.
     distrusted: Option<Point>,
+    /// A base that is not encrypted to this member's recipients.
+    of_other_key: Option<Point>,
     /// A base whose read-back failed. Nothing is pruned until it succeeds.
-    unverified: Option<(String, u64)>,
+    unverified: Option<Uploaded>,
     audit_at: u64,
-    /// The wall clock minus the monotonic one at the start. A later jump ahead expires nothing.
-    epoch_us: u64,
+    /// What the last audit knew of this timeline: the ages of its bases, and where its log had gaps.
+    audited: Option<(TimelineName, Births, BTreeSet<u64>)>,
+    /// Timelines of other histories.
+    pub others: BTreeSet<TimelineName>,
 }
 
 impl Schedule {
-    pub fn new(host: &dyn Host) -> Self {
-        Self { epoch_us: host.wall_us().saturating_sub(host.now() / 1000), ..Self::default() }
-    }
-
     pub fn trusts(&self, base: Point) -> bool {
         self.distrusted.is_none_or(|distrusted| base > distrusted)
+    }
+
+    pub fn is_uploading(&self) -> bool {
+        self.running == Some(Running::Base)
+    }
+
+    pub fn audit_soon(&mut self) {
+        self.audit_at = 0;
     }
 }
 
@@ -56,103 +75,69 @@ pub struct Chore {
 }
 
 enum Work {
-    Base(Pinned, Option<(Arc<dyn Disk>, PathBuf)>),
-    Audit { now_us: u64, retention_us: u64, unverified: Option<(String, u64)> },
+    Base(Pinned, Encoding, Option<(Arc<dyn Disk>, PathBuf)>),
+    Audit(Audit, Option<Uploaded>),
 }
 
 /// The result of a [`Chore`].
-pub struct Outcome(Done);
+pub struct Outcome(TimelineName, Done);
 
 enum Done {
     /// With the error of its read-back.
-    Base(TimelineName, BaseName, Option<StoreError>),
+    Base(Point, Uploaded, Option<StoreError>),
     BaseFailed {
         error: StoreError,
         was_released: bool,
     },
-    Audit(StoreResult<(usize, Option<Point>)>),
+    Audit(StoreResult<Findings>),
 }
 
 impl Chore {
     /// Does the work.
     pub fn run(self) -> Outcome {
-        Outcome(match &self.work {
-            Work::Base(pinned, spool) => {
-                let name = BaseName { at: pinned.at, size: pinned.size + DIGEST_BYTES };
+        let (store, timeline) = (&*self.store, self.timeline);
+        let done = match self.work {
+            Work::Base(pinned, encoding, spool) => {
                 let spool = spool.as_ref().map(|(disk, dir)| (&**disk, dir.as_path()));
-                let path = name.path(self.timeline);
-                match pinned
-                    .upload(&*self.store, &path, spool)
-                    .map(|()| read_back(&*self.store, &path, name.size))
-                {
-                    Ok(Ok(false)) => {
+                let path = BaseName { at: pinned.at, size: 0 }.path(timeline);
+                match pinned.upload(store, &path, &encoding, spool).map(|it| (it.read_back(store), it)) {
+                    Ok((Ok(false), _)) => {
                         let error =
                             failed(format!("{path} did not read back as written; check the backup target"));
                         Done::BaseFailed { error, was_released: false }
                     }
-                    Ok(verified) => Done::Base(self.timeline, name, verified.err()),
+                    Ok((verified, uploaded)) => Done::Base(pinned.at, uploaded, verified.err()),
                     Err(error) => Done::BaseFailed { error, was_released: pinned.is_released() },
                 }
             }
-            Work::Audit { now_us, retention_us, unverified } => {
-                let verified = unverified
-                    .iter()
-                    .try_for_each(|(path, size)| read_back(&*self.store, path, *size).map(drop));
-                Done::Audit(verified.and_then(|()| self.audit(*now_us, *retention_us)))
+            Work::Audit(audit, unverified) => {
+                let verified = unverified.iter().try_for_each(|base| base.read_back(store).map(drop));
+                Done::Audit(verified.and_then(|()| audit.run(store, timeline)))
             }
-        })
-    }
-
-    /// Returns the number of deleted objects, and the newest base if the log after it has a gap.
-    fn audit(&self, now_us: u64, retention_us: u64) -> StoreResult<(usize, Option<Point>)> {
-        let own = Timeline::list(&*self.store, self.timeline)?;
-        if own.ranges().last().is_none_or(|range| range.last.link.index < own.end().link.index) {
-            return Ok((0, own.bases.last().map(|base| base.at)));
-        }
-        let Some(cutoff_us) = now_us.checked_sub(retention_us).filter(|_| retention_us > 0) else {
-            return Ok((0, None));
         };
-        let mut names = catalog::names(&*self.store)?;
-        names.retain(|name| name.cluster == own.name.cluster && *name < own.name);
-        let older = names.into_iter().map(|name| Timeline::list(&*self.store, name));
-        let timelines = older.chain([Ok(own.clone())]).collect::<StoreResult<Vec<_>>>()?;
-        let expired = retention::expired(&timelines, cutoff_us, now_us);
-        assert_keeps_newest_state(&own, &expired);
-        expired.iter().filter(|names| !names.is_empty()).try_for_each(|names| self.store.delete(names))?;
-        Ok((expired.iter().map(Vec::len).sum(), None))
+        Outcome(timeline, done)
     }
-}
-
-/// Pruning never takes the newest base of the timeline being written, or the log after it.
-fn assert_keeps_newest_state(own: &Timeline, [bases, segments]: &[Vec<String>; 2]) {
-    let newest = own.bases.last().expect("a timeline with a restorable range has a base");
-    assert!(!bases.contains(&newest.path(own.name)), "the newest base does not expire");
-    let needed: BTreeSet<_> =
-        own.after(newest.at.link.index).iter().map(|segment| segment.path(own.name)).collect();
-    assert!(
-        !segments.iter().any(|path| needed.contains(path)),
-        "the log after the newest base does not expire"
-    );
 }
 
 impl Archiver {
     /// Takes the result of the last chore.
-    pub fn chore_done(&mut self, outcome: Outcome, host: &dyn Host) {
-        assert!(std::mem::take(&mut self.chores.is_running), "only a running chore ends");
-        if let Done::Audit(result) = &outcome.0 {
-            self.chores.audit_at = host.now() + (self.base_interval_ns() / 2).min(AUDIT_INTERVAL_NS);
-            self.chores.unverified.take_if(|_| result.is_ok());
-        }
-        match outcome.0 {
-            Done::Base(timeline, base, unread) => {
+    pub fn chore_done(&mut self, Outcome(timeline, done): Outcome, host: &dyn Host) {
+        assert!(self.chores.running.take().is_some(), "only a running chore ends");
+        let head = self.head.filter(|head| head.name == timeline);
+        match done {
+            Done::Base(at, base, unread) => {
                 (self.chores.base_failures, self.chores.audit_at) = (0, 0);
                 self.feed.count(|status| status.uploaded_bytes += base.size);
-                if let Some(head) = self.head.filter(|head| head.name == timeline) {
-                    self.set_head(Head { base: Some(base.at), log_bytes: 0, ..head }, host);
+                if let Some(head) = head {
+                    self.set_head(Head { base: Some(at), log_bytes: 0, ..head }, host);
+                    let fingerprint = self.settings.recipients.as_ref().map(|it| it.fingerprint());
+                    if let Some(fingerprint) = fingerprint {
+                        self.notes.add(Note::Key { index: at.link.index, fingerprint });
+                    }
                 }
-                host.record(Event::BaseArchived(base.path(timeline), base.size));
+                host.record(Event::BaseArchived(base.path.clone(), base.size));
                 if let Some(error) = unread {
-                    self.chores.unverified = Some((base.path(timeline), base.size));
+                    self.chores.unverified = Some(base);
                     self.fail(host, error);
                 }
             }
@@ -161,45 +146,124 @@ impl Archiver {
                 self.chores.base_failures = (self.chores.base_failures + 1).min(9);
                 self.chores.base_retry_at =
                     host.now().saturating_add(self.tenths(1 << self.chores.base_failures));
+                self.feed.health(|health| health.raise(Problem::Base, host.now()));
                 self.fail(host, error);
             }
-            Done::Audit(Ok((_, Some(base)))) => {
-                self.chores.distrusted = Some(base);
-                self.head.into_iter().for_each(|head| self.set_head(head, host));
-                self.fail(
-                    host,
-                    failed("log segments have disappeared from the archive; taking a new base snapshot"),
-                );
+            Done::Audit(result) => {
+                self.chores.audit_at = host.now() + (self.base_interval_ns() / 2).min(AUDIT_INTERVAL_NS);
+                match result {
+                    Ok(findings) => self.audit_done(timeline, findings, head, host),
+                    Err(error) => self.fail(host, error),
+                }
             }
-            Done::Audit(Ok((0, None))) => {}
-            Done::Audit(Ok((deleted, None))) => host.record(Event::Pruned(deleted)),
-            Done::Audit(Err(error)) => self.fail(host, error),
+        }
+    }
+
+    fn audit_done(
+        &mut self,
+        timeline: TimelineName,
+        findings: Findings,
+        head: Option<Head>,
+        host: &dyn Host,
+    ) {
+        self.chores.unverified = None;
+        self.chores.audited = Some((timeline, findings.births, findings.gaps));
+        if let Some(what) = findings.lost {
+            self.report_loss(host, what);
+        }
+        if let Some((base, head)) = findings.broken_base.zip(head) {
+            self.chores.distrusted = Some(base);
+            self.set_head(head, host);
+        }
+        if head.is_some() {
+            self.chores.others.retain(|name| *name > timeline && findings.names.contains(name));
+            self.feed.count(|status| status.other_histories = self.chores.others.len() as u64);
+            for (name, end) in findings.others {
+                let is_comparable = name.cluster == timeline.cluster;
+                match is_comparable.then(|| relate(end, &mut self.log, &self.feed, host)) {
+                    Some(Ok(Relation::Same)) => {
+                        _ = self.notes.add(Note::Contains { timeline: name, index: end.index })
+                    }
+                    Some(Ok(Relation::Later) | Err(_)) => {}
+                    _ => self.report_other_history(name, host),
+                }
+            }
+        }
+        match findings.deleted {
+            Ok(0) => {}
+            Ok(deleted) => {
+                self.chores.base_retry_at = 0;
+                host.record(Event::Pruned(deleted));
+            }
+            Err(error) => self.fail(host, error),
+        }
+    }
+
+    /// A member with other recipients than the newest base has takes another base, so that its keys suffice for a restore.
+    pub(super) fn adopt_encryption(&mut self, head: Head, notes: &Notes, host: &dyn Host) {
+        let Some(base) = head.base else { return };
+        match (&self.settings.recipients, notes.key_of(base.link.index)) {
+            (None, Some(_)) => host.record(Event::Unencrypted),
+            (Some(own), theirs) if theirs != Some(own.fingerprint()) => self.chores.of_other_key = Some(base),
+            _ => {}
         }
     }
 
     pub(super) fn next_chore(&mut self, host: &dyn Host) -> StoreResult<Option<Chore>> {
-        let Some(head) = self.head.filter(|_| !self.chores.is_running) else { return Ok(None) };
-        let work = if self.is_in_charge() && head.base.is_some() && host.now() >= self.chores.audit_at {
-            let now_us = host.wall_us().min(self.chores.epoch_us + host.now() / 1000);
-            let (retention_us, unverified) =
-                (self.settings.retention_ns / 1000, self.chores.unverified.clone());
-            Some(Work::Audit { now_us, retention_us, unverified })
-        } else if self.pinned.is_some() || self.is_base_due(host) {
-            let spool = self.chores.spools.then(|| (self.disk.clone(), self.settings.snap_dir.clone()));
-            self.prepare_base(host)?.map(|pinned| Work::Base(pinned, spool))
-        } else {
-            None
-        };
-        let chore = work.zip(self.head).map(|(work, head)| Chore {
+        if self.head.is_none() || self.chores.running.is_some() {
+            return Ok(None);
+        }
+        // A new timeline's base comes first: its image is pinned.
+        if let Some(audit) = self.pinned.is_none().then(|| self.next_audit(host)).flatten() {
+            return Ok(Some(audit));
+        }
+        if self.pinned.is_none() && !self.is_base_due(host) {
+            return Ok(None);
+        }
+        let spool = self.chores.spools.then(|| (self.disk.clone(), self.settings.snap_dir.clone()));
+        let encoding =
+            Encoding { compresses: self.settings.compresses, recipients: self.settings.recipients.clone() };
+        let Some((pinned, head)) = self.prepare_base(host)?.zip(self.head) else { return Ok(None) };
+        self.feed.clock(|clock| clock.dates(pinned.at.link.index, pinned.at.link.index));
+        self.chores.running = Some(Running::Base);
+        Ok(Some(Chore {
             store: self.store.clone(),
             timeline: head.name,
-            work,
-        });
-        self.chores.is_running = chore.is_some();
-        Ok(chore)
+            work: Work::Base(pinned, encoding, spool),
+        }))
     }
 
-    fn is_in_charge(&self) -> bool {
+    /// An audit, if one is due. A member that cannot even start a timeline audits the one that it followed before.
+    pub(super) fn next_audit(&mut self, host: &dyn Host) -> Option<Chore> {
+        let followed = self.origin.filter(|it| it.revision == 0).map(|it| it.timeline);
+        let timeline = self.head.map(|head| head.name).or(followed)?;
+        let is_troubled = self.is_failing() || self.chores.base_failures > 0;
+        let is_wanted = is_troubled || self.is_in_charge() && self.head?.base.is_some();
+        if !is_wanted || self.chores.running.is_some() || host.now() < self.chores.audit_at {
+            return None;
+        }
+        let window_ns = self.settings.retention_ns.min(STEP_DISTRUST_NS);
+        let now = Now {
+            monotonic_us: host.now() / 1000,
+            wall_us: self.time_us(host).min(self.feed.clock(|clock| clock.earliest(host.now(), window_ns))),
+            gap_max_us: self.base_interval_ns().saturating_add(self.settings.max_lag_ns) / 500,
+        };
+        let known = self.chores.audited.clone().filter(|known| known.0 == timeline);
+        let audit = Audit {
+            now,
+            retention_us: self.settings.retention_ns / 1000,
+            births: known.as_ref().map(|known| known.1.clone()).unwrap_or_default(),
+            gaps: known.map(|known| known.2),
+        };
+        self.chores.running = Some(Running::Audit);
+        Some(Chore {
+            store: self.store.clone(),
+            timeline,
+            work: Work::Audit(audit, self.chores.unverified.clone()),
+        })
+    }
+
+    pub(super) fn is_in_charge(&self) -> bool {
         self.rank == 0 || self.is_writer
     }
 
@@ -212,13 +276,16 @@ impl Archiver {
     fn is_base_due(&mut self, host: &dyn Host) -> bool {
         let (Some(head), Some(view)) = (self.head, host.view()) else { return false };
         let size = view.state.store.data().file().size_bytes();
+        let time_us = self.time_us(host);
         let is_outdated = |base: Point| {
-            let is_old = host.wall_us().abs_diff(base.time_us) >= self.base_interval_ns() / 1000;
+            let is_old = time_us.abs_diff(base.time_us) >= self.base_interval_ns() / 1000;
             let has_long_log = head.log_bytes >= LOG_BYTES_MIN.max(2 * size);
-            head.end.link.index > base.link.index && (is_old || has_long_log) || !self.chores.trusts(base)
+            let is_unfit = !self.chores.trusts(base) || self.chores.of_other_key == Some(base);
+            head.end.link.index > base.link.index && (is_old || has_long_log) || is_unfit
         };
         if !head.base.is_none_or(is_outdated) {
-            self.chores.base_due_since = None;
+            (self.chores.base_due_since, self.chores.base_failures) = (None, 0);
+            self.feed.health(|health| health.clear(Problem::Base));
             return false;
         }
         let since = *self.chores.base_due_since.get_or_insert(host.now());
@@ -262,7 +329,7 @@ impl Archiver {
         // Otherwise every retry would grow the file further.
         let growth = if self.chores.spools && !has_room_to_spool(size, free) { 0 } else { growth };
         Ok(Pinned {
-            at: Point { link: Link { index: index.0, hash: 0 }, revision, time_us: host.wall_us() },
+            at: Point { link: Link { index: index.0, hash: 0 }, revision, time_us: self.time_us(host) },
             size,
             image: self.feed.pin(root.image(), size + growth),
             feed: self.feed.clone(),

@@ -1,11 +1,15 @@
 //! Following the archived log, and appending to it.
 
-use super::{Archiver, Event, Host};
+use super::{Archiver, Host};
 use crate::attach::{Head, Relation, relate};
-use crate::catalog;
+use crate::base::failed;
 use crate::name::{Point, SegmentName};
 use crate::segment::Segment;
 use crate::store::StoreResult;
+use crate::{catalog, cipher};
+
+/// After so many uploads in a row, each soon after the last, a member no longer lists the log before the next.
+const STREAK_MIN: u32 = 3;
 
 impl Archiver {
     pub(super) fn is_log_due(&self, host: &dyn Host) -> bool {
@@ -16,31 +20,23 @@ impl Archiver {
 
     /// Takes note of what other members have archived, then uploads the rest if it is due or `is_urgent`.
     pub(super) fn archive_log(&mut self, host: &dyn Host, is_urgent: bool) -> StoreResult<()> {
-        let Some(mut head) = self.head else { return Ok(()) };
-        let listed = catalog::segments(&*self.store, head.name, head.end.link.index)?;
-        // Nothing is listed if the archive was deleted.
-        let Some(last) = listed.last() else {
-            self.head = None;
-            return Ok(());
-        };
-        let has_advanced = last.to.link != head.end.link;
-        if has_advanced {
-            match relate(last.to.link, &mut self.log, &self.feed, host)? {
-                Relation::Same => {}
-                Relation::Later => {
-                    self.pause(host, 1);
-                    return Ok(());
-                }
-                Relation::Other | Relation::Unknown => {
-                    self.head = None;
-                    return Ok(());
-                }
+        let Some(before) = self.head else { return Ok(()) };
+        let is_sole_writer = self.streak.0 >= STREAK_MIN && host.now() - self.streak.1 < self.tenths(20);
+        let peer = (!is_urgent && (self.rank > 0 || !is_sole_writer)).then(|| self.ask_peers(host)).flatten();
+        if let Some(peer) = peer.filter(|_| self.trusts_peers && !self.is_failing())
+            && relate(peer.end.link, &mut self.log, &self.feed, host)? == Relation::Same
+        {
+            self.overtaken(Head { base: peer.base.max(before.base), ..peer }, host);
+            if !self.is_log_due(host) {
+                return Ok(());
             }
-            head.log_bytes = head.log_bytes.saturating_add(catalog::size_of(&listed[1..]));
-            (head.end, self.unsent, self.is_writer) = (last.to, None, false);
-            self.set_head(head, host);
         }
-        if !is_urgent && self.is_log_due(host) && has_advanced && self.rank > 0 {
+        if (is_urgent || !is_sole_writer || peer.is_some()) && !self.catch_up_with_listing(host)? {
+            return Ok(());
+        }
+        let Some(head) = self.head else { return Ok(()) };
+        self.trusts_peers |= peer.is_some_and(|peer| peer.end.link.index <= head.end.link.index);
+        if !is_urgent && self.is_log_due(host) && head.end.link != before.end.link && self.rank > 0 {
             // Another member works through a backlog, and duplicates would slow it down.
             self.pause(host, 4);
         } else if is_urgent || self.is_log_due(host) {
@@ -51,15 +47,52 @@ impl Archiver {
                     break;
                 }
             }
+            self.streak = (self.streak.0.saturating_add(1), host.now());
         }
-        self.note_success(host);
         Ok(())
     }
 
-    fn note_success(&mut self, host: &dyn Host) {
-        if std::mem::take(&mut self.is_failing) {
-            host.record(Event::Resumed);
+    /// The furthest that a peer has seen this member's timeline reach, if that is news.
+    fn ask_peers(&self, host: &dyn Host) -> Option<Head> {
+        let own = self.head.filter(|_| !self.is_alone || self.rank > 0)?;
+        let heads = host.peer_progress().into_iter().map(|progress| progress.0);
+        heads
+            .filter(|it| it.name == own.name && it.end.link.index > own.end.link.index)
+            .max_by_key(|it| it.end)
+    }
+
+    /// Another member has extended the log to `head`.
+    fn overtaken(&mut self, head: Head, host: &dyn Host) {
+        (self.unsent, self.is_writer, self.streak) = (None, false, (0, 0));
+        self.set_head(head, host);
+    }
+
+    /// Moves the head to the end of the listed log. Returns false if this member cannot continue from there now.
+    pub(super) fn catch_up_with_listing(&mut self, host: &dyn Host) -> StoreResult<bool> {
+        let Some(head) = self.head else { return Ok(false) };
+        let listed = catalog::segments(&*self.store, head.name, head.end.link.index)?;
+        // Nothing is listed if the archive was deleted.
+        let Some(last) = listed.last() else {
+            self.detach();
+            return Ok(false);
+        };
+        if last.to.link != head.end.link {
+            match relate(last.to.link, &mut self.log, &self.feed, host)? {
+                Relation::Same => {}
+                Relation::Later => {
+                    self.pause(host, 1);
+                    return Ok(false);
+                }
+                Relation::Other | Relation::Unknown => {
+                    self.detach();
+                    return Ok(false);
+                }
+            }
+            let log_bytes = head.log_bytes.saturating_add(catalog::size_of(&listed[1..]));
+            self.overtaken(Head { end: last.to, log_bytes, ..head }, host);
+            self.note_success(host);
         }
+        Ok(true)
     }
 
     /// Appends one segment to `head`; false if the WAL has nothing for it.
@@ -74,21 +107,27 @@ impl Archiver {
         let (name, object) = if let Some(unsent) = self.unsent.clone() {
             unsent
         } else {
-            let Some((entries, link)) = self.log.read(from.link, until)? else {
-                self.head = None;
+            let step = self.feed.clock(|clock| clock.next_step(from.link.index));
+            let Some((entries, link)) =
+                self.log.read(from.link, step.map_or(until, |step| step.min(until)))?
+            else {
+                self.detach();
                 return Ok(false);
             };
             if entries.is_empty() && !may_be_empty {
                 return Ok(false);
             }
-            let marks = self.feed.marks(from.link.index, link.index, host.wall_us());
+            let marks = self.feed.marks(from.link.index, link.index, self.time_us(host));
             let revision = marks.iter().map(|mark| mark.revision).fold(from.revision, i64::max);
             let to =
                 Point { link, revision, time_us: marks.last().map_or(from.time_us, |last| last.time_us) };
             let min_lease_ttl = self.settings.min_lease_ttl;
             let segment = Segment { from: from.link, min_lease_ttl, entries, marks };
             assert_restorable(&segment, link.index, until);
-            let object = segment.encode();
+            let mut object = segment.encode();
+            if let Some(recipients) = &self.settings.recipients {
+                object = cipher::encrypt(&**recipients, &object).map_err(failed)?.into();
+            }
             let (crc, size) = (crc32c::crc32c(&object), object.len() as u64);
             let name =
                 SegmentName { to, from_index: from.link.index, from_revision: from.revision, crc, size };
@@ -98,6 +137,8 @@ impl Archiver {
             name.from_index, from.link.index,
             "a segment continues the archived log, also when it is resent"
         );
+        self.feed.clock(|clock| clock.dates(name.from_index, name.to.link.index));
+        self.send_notes(host)?;
         self.store.create(&name.path(head.name), name.size, &mut std::iter::once(Ok(object)))?;
         (self.unsent, self.is_writer) = (None, true);
         self.feed.count(|status| status.uploaded_bytes += name.size);

@@ -67,9 +67,15 @@ fn followers_upload_only_what_the_leader_does_not_and_the_lag_stays_in_bounds() 
         assert!(world.store.timelines()[0].ranges()[0].last.revision >= world.revision() - 4);
     }
     world.pass(5);
-    let names = world.store.names("");
+    let names = [".db", ".log"].map(|suffix| world.store.names(suffix));
+    let notes = world.store.names("").len();
     world.pass(600);
-    assert_eq!(world.store.names(""), names, "an idle cluster writes nothing");
+    assert_eq!(
+        [".db", ".log"].map(|suffix| world.store.names(suffix)),
+        names,
+        "an idle cluster archives nothing"
+    );
+    assert!(world.store.names("").len() <= notes + 3, "each member keeps one heartbeat");
 }
 
 #[test]
@@ -161,7 +167,16 @@ fn another_history_with_equal_ids_terms_and_indexes_gets_its_own_timeline() {
         let timelines = world.store.timelines();
         assert_eq!(timelines.len(), 2);
         assert_eq!(world.store.restore_from(&timelines[..1], Target::Latest), Ok(old));
-        world.assert_restores([3, 12, world.revision()]);
+        assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
+        world.assert_restores([3]);
+        let shared = world.store.restore(Target::Revision(12));
+        if writes_before_archiving == 0 {
+            assert!(shared.unwrap_err().contains("choose one with --timeline"));
+            assert_eq!(
+                world.store.restore_from(&timelines[1..], Target::Revision(12)).unwrap(),
+                world.history[&12]
+            );
+        }
     }
 }
 
@@ -196,8 +211,10 @@ fn retention_keeps_the_whole_window_and_the_last_base_and_other_clusters() {
     world.node.now.set(2000 * SECOND);
     world.restart();
     world.write_for(5);
-    world.boot(vfs::mem::MemDisk::new());
-    world.write_for(35);
+    let copy = world.disk();
+    world.write_for(5);
+    world.boot(copy);
+    world.write_for(160);
     for _ in 0..20 {
         world.write_for(7);
         let oldest = Target::Time(world.node.wall_us() - 30_000_000);

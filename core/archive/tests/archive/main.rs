@@ -1,9 +1,12 @@
 //! Archivers and restores on a real member in virtual time, over a store in memory.
 #![allow(clippy::unwrap_used)]
 
+mod alerts;
 mod archiving;
+mod clocks;
 #[path = "../../../node/tests/common/mod.rs"]
 mod common;
+mod histories;
 mod release_markers;
 mod restoring;
 mod world;

@@ -1,7 +1,11 @@
 //! Targets, and archives with bad objects.
 
-use crate::world::{SECOND, World};
-use archive::{Host, Segment, Target};
+use crate::world::{Fault, SECOND, World};
+use archive::{Cause, Host, Recovery, Segment, Target};
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::Arc;
+use vfs::mem::MemDisk;
 
 #[test]
 fn a_time_includes_exactly_the_writes_before_it() {
@@ -59,7 +63,7 @@ fn a_corrupt_base_falls_back_to_an_older_one() {
     assert!(bases.len() > 2);
     for (count, name) in bases.iter().rev().enumerate() {
         assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
-        world.store.objects.lock().get_mut(name).unwrap()[9000] ^= 1;
+        world.store.objects.lock().get_mut(name).unwrap()[100] ^= 1;
         assert_eq!(world.store.problems().len(), count + 1);
     }
     let error = world.store.restore(Target::Latest).unwrap_err();
@@ -82,7 +86,7 @@ fn a_later_format_is_told_from_corruption() {
 }
 
 #[test]
-fn a_time_among_writes_that_a_crash_left_undated_warns() {
+fn a_time_among_writes_that_a_crash_left_undated_fails_with_the_choices() {
     let mut world = World::new(|_| {});
     world.pass(1);
     world.put("v");
@@ -90,6 +94,103 @@ fn a_time_among_writes_that_a_crash_left_undated_warns() {
     world.pass(1);
     world.restart();
     world.pass(5);
-    world.store.restore(Target::Time(time_us)).unwrap();
-    assert!(world.store.warnings.lock().contains("changes after revision 1 were archived after a restart"));
+    let error = world.store.restore(Target::Time(time_us)).unwrap_err();
+    assert!(error.contains("after a restart") && error.contains("revisions 1 to 2"), "{error}");
+}
+
+#[test]
+fn a_time_after_the_last_heartbeat_fails_and_one_before_it_restores() {
+    let mut world = World::new(|_| {});
+    world.write_for(5);
+    world.pass(200);
+    let idle_us = world.node.wall_us() - 70_000_000;
+    *world.store.fault.lock() = Fault::Full;
+    world.write_for(5);
+    assert_eq!(world.store.restore(Target::Time(idle_us)).unwrap(), world.history[&6]);
+    let error = world.store.restore(Target::Time(world.node.wall_us())).unwrap_err();
+    assert!(error.contains("complete only up to") && error.ends_with("revision 6"), "{error}");
+}
+
+#[test]
+fn a_heartbeat_shows_that_the_newest_segments_were_lost() {
+    let mut world = World::new(|_| {});
+    world.write_for(10);
+    world.pass(20);
+    let last = world.store.names(".log").pop().unwrap();
+    world.store.objects.lock().remove(&last);
+    assert!(world.store.restore(Target::Latest).unwrap_err().contains("are missing"));
+    assert_eq!(world.store.problems().len(), 1);
+}
+
+#[test]
+fn verify_finds_a_base_whose_keys_are_not_what_the_log_gives() {
+    let [ours, theirs] = ["ours", "them"].map(|value| {
+        let mut world = World::new(|it| it.settings.base_interval_ns = 8 * SECOND);
+        world.pass(1);
+        world.put(value);
+        world.pass(15);
+        world
+    });
+    let [own, other] = [&ours, &theirs].map(|world| world.store.names(".db").pop().unwrap());
+    assert_eq!(ours.store.problems(), Vec::<String>::new());
+    let object = theirs.store.objects.lock()[&other].clone();
+    ours.store.objects.lock().insert(own, object);
+    let problems = ours.store.problems();
+    assert!(matches!(&problems[..], [one] if one.contains("the keys differ")), "{problems:?}");
+}
+
+#[test]
+fn objects_that_expire_after_the_listing_are_not_called_corrupt() {
+    let mut world =
+        World::new(|it| (it.settings.base_interval_ns, it.settings.retention_ns) = (5 * SECOND, 20 * SECOND));
+    world.write_for(30);
+    let listed = world.store.timelines();
+    world.write_for(15);
+    let (disk, mut report) = (Arc::new(MemDisk::new()), &*world.store);
+    let mut recovery = Recovery::new(&*world.store, disk, Path::new("/s"), &mut report);
+    assert_eq!(recovery.check_timeline(&listed[0]), Ok(vec![]));
+    let error = recovery.restore_to(&listed, Target::Revision(listed[0].bases[0].at.revision)).unwrap_err();
+    assert_eq!(error.cause(), Cause::Expired, "{error}");
+}
+
+#[test]
+fn an_unreadable_store_is_not_called_corrupt() {
+    let mut world = World::new(|_| {});
+    world.write_for(10);
+    *world.store.fault.lock() = Fault::DeniesReads;
+    let (listed, mut report) = (world.store.timelines(), &*world.store);
+    let mut recovery = Recovery::new(&*world.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
+    for error in [
+        recovery.restore_to(&listed, Target::Latest).unwrap_err(),
+        recovery.check_timeline(&listed[0]).unwrap_err(),
+    ] {
+        assert!(error.cause() == Cause::Store && !error.to_string().contains("reachable"), "{error}");
+    }
+}
+
+#[test]
+fn changes_are_listed_once_from_a_time_on_also_across_bases_and_a_gap() {
+    let mut world = World::new(|it| it.settings.base_interval_ns = 8 * SECOND);
+    world.write_for(10);
+    let since_us = world.node.wall_us();
+    world.write_for(30);
+    world.pass(5);
+    let list = |prefix: &str| {
+        let (mut revisions, mut report) = (Vec::new(), &*world.store);
+        let mut recovery =
+            Recovery::new(&*world.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
+        let problems =
+            recovery.changes(&world.store.timelines(), (prefix.as_bytes(), since_us), &mut |change| {
+                revisions.push(change.revision);
+                ControlFlow::Continue(())
+            });
+        (revisions, problems.unwrap().len())
+    };
+    assert_eq!(list(""), ((12..=41).collect(), 0));
+    assert_eq!(list("k0"), ((16..=41).step_by(5).collect(), 0));
+    let lost = world.store.names(".log").swap_remove(6);
+    world.store.objects.lock().remove(&lost);
+    let (revisions, problems) = list("");
+    assert!(problems == 1 && revisions.len() < 30 && revisions.is_sorted_by(|a, b| a < b), "{revisions:?}");
+    assert_eq!([revisions[0], revisions[revisions.len() - 1]], [12, 41]);
 }

@@ -26,6 +26,7 @@ pub enum Fault {
     LosesResponses,
     CorruptsBases,
     DeniesReads,
+    RejectsBases,
 }
 
 #[derive(Default)]
@@ -33,6 +34,10 @@ pub struct Memory {
     pub objects: Mutex<BTreeMap<String, Vec<u8>>>,
     pub fault: Mutex<Fault>,
     pub warnings: Mutex<String>,
+    /// Listings and uploads, which S3 bills alike.
+    pub billed: Mutex<u64>,
+    /// Uploads fail that would take more bytes in all.
+    pub quota: Mutex<Option<usize>>,
 }
 
 impl Memory {
@@ -45,6 +50,15 @@ impl Memory {
         self.objects.lock().keys().filter(|name| name.ends_with(suffix)).cloned().collect()
     }
 
+    pub fn used(&self) -> usize {
+        self.objects.lock().values().map(Vec::len).sum()
+    }
+
+    /// Leaves what release 0.2.0 would have written.
+    pub fn drop_notes(&self) {
+        self.objects.lock().retain(|name, _| !name.contains("/note/"));
+    }
+
     pub fn timelines(&self) -> Vec<Timeline> {
         archive::timelines(self).unwrap()
     }
@@ -55,20 +69,28 @@ impl Memory {
 
     pub fn restore_from(&self, timelines: &[Timeline], target: Target) -> Result<Content, String> {
         let (disk, path) = (Arc::new(MemDisk::new()), Path::new("/scratch"));
-        Recovery::new(self, disk.clone(), path, &mut &*self).restore(timelines, target)?;
+        Recovery::new(self, disk.clone(), path, &mut &*self)
+            .restore_to(timelines, target)
+            .map_err(|error| error.to_string())?;
         Ok(content(&bolt::Root::open_read_only(&*disk, path).unwrap()))
     }
 
     pub fn problems(&self) -> Vec<String> {
         let verify = |timeline| {
-            Recovery::new(self, Arc::new(MemDisk::new()), Path::new("/s"), &mut &*self).verify(&timeline)
+            Recovery::new(self, Arc::new(MemDisk::new()), Path::new("/s"), &mut &*self)
+                .check_timeline(&timeline)
         };
-        self.timelines().into_iter().flat_map(|timeline| verify(timeline).unwrap()).collect()
+        self.timelines()
+            .into_iter()
+            .flat_map(|timeline| verify(timeline).unwrap())
+            .map(|error| error.to_string())
+            .collect()
     }
 }
 
 impl Store for Memory {
     fn directories(&self) -> StoreResult<Vec<String>> {
+        *self.billed.lock() += 1;
         let mut all: Vec<String> =
             self.names("").iter().map(|name| name.split('/').next().unwrap().into()).collect();
         all.dedup();
@@ -76,6 +98,7 @@ impl Store for Memory {
     }
 
     fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        *self.billed.lock() += 1;
         for (name, object) in self.objects.lock().iter().rev() {
             if name.starts_with(directory) && name.as_str() > after {
                 each(name, object.len() as u64);
@@ -90,7 +113,14 @@ impl Store for Memory {
         size: u64,
         pieces: &mut dyn Iterator<Item = StoreResult<Bytes>>,
     ) -> StoreResult<()> {
+        *self.billed.lock() += 1;
         self.unless(Fault::Full)?;
+        if name.contains("/base/") {
+            self.unless(Fault::RejectsBases)?;
+        }
+        if self.quota.lock().is_some_and(|quota| self.used() + size as usize > quota) {
+            return Err(StoreError::Failed("over quota".into()));
+        }
         let mut object = pieces.collect::<StoreResult<Vec<_>>>()?.concat();
         assert_eq!(object.len() as u64, size);
         object[0] ^= u8::from(name.contains("/base/") && self.unless(Fault::CorruptsBases).is_err());
@@ -143,7 +173,9 @@ fn content(root: &bolt::Root) -> Content {
 pub struct Node {
     pub machine: RefCell<Machine>,
     pub now: Cell<u64>,
-    pub clock_error_us: u64,
+    pub clock_error_us: i64,
+    /// Of all archivers.
+    pub feeds: Vec<Arc<Feed>>,
     pub events: RefCell<Vec<Event>>,
 }
 
@@ -152,7 +184,7 @@ impl Host for Node {
         self.now.get()
     }
     fn wall_us(&self) -> u64 {
-        self.now.get() / 1000 + self.clock_error_us
+        (self.now.get() / 1000).saturating_add_signed(self.clock_error_us)
     }
     fn view(&self) -> Option<Arc<node::View>> {
         self.machine.borrow().view.clone().map(Arc::from)
@@ -168,6 +200,9 @@ impl Host for Node {
     }
     fn record(&self, event: Event) {
         self.events.borrow_mut().push(event);
+    }
+    fn peer_progress(&self) -> Vec<archive::Progress> {
+        self.feeds.iter().filter_map(|feed| feed.progress()).collect()
     }
 }
 
@@ -195,10 +230,16 @@ impl World {
         let mut settings = archive::Settings::default();
         (settings.max_lag_ns, settings.base_interval_ns) = (5 * SECOND, 3600 * SECOND);
         (settings.snap_dir, settings.min_lease_ttl) = ("/data/member/snap".into(), 2);
+        settings.compresses = true;
         let config = node::BootConfig { segment_size_bytes: 2048, ..common::config() };
         let machine = Machine::boot(MemDisk::new(), config.clone()).unwrap().into();
-        let node =
-            Node { machine, now: Cell::new(1000 * SECOND), clock_error_us: 0, events: RefCell::default() };
+        let node = Node {
+            machine,
+            now: Cell::new(1000 * SECOND),
+            clock_error_us: 0,
+            feeds: Vec::new(),
+            events: RefCell::default(),
+        };
         let (store, archivers, history) = Default::default();
         let mut world = Self { node, store, archivers, settings, config, history, stalls_chores: false };
         adjust(&mut world);
@@ -218,6 +259,7 @@ impl World {
         self.config.now_ms += 1000;
         *self.node.machine.get_mut() = Machine::boot(disk, self.config.clone()).unwrap();
         self.archivers = (0..3).map(|number| self.archiver(number)).collect();
+        self.node.feeds = self.archivers.iter().map(|driver| driver.feed.clone()).collect();
     }
 
     pub fn archiver(&self, number: usize) -> Driver {
@@ -225,7 +267,11 @@ impl World {
             (self.node.machine.borrow(), Arc::<Feed>::default(), self.settings.clone());
         settings.member = MemberId(machine.view.as_ref().unwrap().leader.unwrap().0 + number as u64);
         feed.booted(&machine.member);
-        feed.record(&machine.member, self.node.now(), self.node.now());
+        feed.record(&machine.member, self.node.now(), self.node.wall_us() * 1000);
+        if number > 0 {
+            settings.snap_dir = format!("/data/other-{number}/snap").into();
+            machine.disk.create_dir_all(&settings.snap_dir, 0o700).unwrap();
+        }
         let disk: Arc<dyn Disk> = Arc::new(machine.disk.clone());
         let archiver = Archiver::new(settings, self.store.clone(), disk, feed.clone(), &self.node);
         Driver { archiver, feed, chore: None, is_paused: false }
@@ -263,7 +309,11 @@ impl World {
         *self.node.now.get_mut() += 1000;
         self.history.insert(self.revision(), self.content());
         for driver in &self.archivers {
-            driver.feed.record(&self.node.machine.borrow().member, self.node.now(), self.node.now());
+            driver.feed.record(
+                &self.node.machine.borrow().member,
+                self.node.now(),
+                self.node.wall_us() * 1000,
+            );
         }
     }
 

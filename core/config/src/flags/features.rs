@@ -192,6 +192,20 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     Flag::new(
         Section::Own,
+        "backup-recipients",
+        Kind::Text,
+        "",
+        "Encrypt the archive to these age public keys, separated by commas. A restore needs one of the private keys.",
+    ),
+    Flag::new(
+        Section::Own,
+        "backup-compression",
+        Kind::Text,
+        "lz4",
+        "Compression of base snapshots: lz4 or none.",
+    ),
+    Flag::new(
+        Section::Own,
         "memory-budget-bytes",
         Kind::Int,
         "0",

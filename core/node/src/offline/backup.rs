@@ -66,7 +66,7 @@ fn read(disk: &dyn Disk, paths: &Paths, scan: &Scan, config: &BackupConfig) -> R
         Recovery { disk, paths, log: &log, records, consistent, now: config.now }.store_at(u64::MAX)?;
     let is_needed = |entry: &Entry| config.with_v3 && entry.index > consistent.0 && is_for_backend(entry);
     let entries = log.entries.into_iter().filter(is_needed).collect();
-    Ok(Additions { moves_database: false, v2: Some(store), entries, skips_database: !config.with_v3 })
+    Ok(Additions { v2: Some(store), entries, skips_database: !config.with_v3, ..Additions::default() })
 }
 
 /// Whether `entry` changes neither v2 keys nor the old members.

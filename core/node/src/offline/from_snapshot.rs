@@ -160,6 +160,24 @@ pub async fn restore_database(
     restore_with(cx, disk, RestoreConfig { checks_digest: false, ..config }, additions, |_| {}).await
 }
 
+/// [`restore_database`] for a point in a continuous backup, which has these `contents`.
+///
+/// The cluster ID also depends on the state, so that members that were restored to different points reject each other,
+/// under Go etcd too. Alarms are dropped: they are about the members that are gone.
+///
+/// # Errors
+/// As [`restore_database`].
+pub async fn restore_point(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: RestoreConfig,
+    contents: &crate::Contents,
+) -> Result<Restored, RestoreError> {
+    let additions =
+        Additions { moves_database: true, point: Some(contents.fingerprint()), ..Additions::default() };
+    restore_with(cx, disk, RestoreConfig { checks_digest: false, ..config }, additions, |_| {}).await
+}
+
 /// What a backup has that a snapshot file lacks.
 #[derive(Default)]
 pub(crate) struct Additions {
@@ -170,6 +188,8 @@ pub(crate) struct Additions {
     pub skips_database: bool,
     /// See [`restore_database`].
     pub moves_database: bool,
+    /// See [`restore_point`].
+    pub point: Option<u64>,
 }
 
 pub(crate) async fn restore_with(
@@ -179,7 +199,11 @@ pub(crate) async fn restore_with(
     additions: Additions,
     report: impl FnMut(Copied) + Send,
 ) -> Result<Restored, RestoreError> {
-    let identity = Identity::of_founder(&config.name, &config.initial_cluster, &config.token)?;
+    let mut identity = Identity::of_founder(&config.name, &config.initial_cluster, &config.token)?;
+    if let Some(point) = additions.point {
+        let words = [identity.cluster.0, point, config.revisions_added].map(u64::to_le_bytes);
+        identity.cluster = ClusterId(stdx::fnv::fnv1a_64(words.as_flattened()).max(1));
+    }
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
     if !additions.moves_database {
         check_free(&*disk, &config, &paths)?;
@@ -264,6 +288,9 @@ async fn make(
     }
     let (mut batch, cluster) =
         membership_changes(&scan, identity).map_err(|error| unusable(error.to_string()))?;
+    if additions.point.is_some() {
+        drop_alarms(&db.root(), &mut batch).map_err(BootError::from)?;
+    }
     let index = identity.founders.len() as u64;
     let meta = Bucket::Meta.name().as_bytes();
     let number = |value: u64| Bytes::copy_from_slice(&value.to_be_bytes());
@@ -364,6 +391,16 @@ fn membership_changes(scan: &Scan, identity: &Identity) -> Result<(bolt::Batch, 
     let cluster = Cluster::load(pairs, [], versions)?;
     new.into_iter().for_each(|(key, value)| batch.put(members, key.into(), value.into()));
     Ok((batch, cluster))
+}
+
+fn drop_alarms(root: &bolt::Root, batch: &mut bolt::Batch) -> bolt::Result<()> {
+    let name = Bucket::Alarm.name().as_bytes();
+    let Some(bucket) = root.bucket(name) else { return Ok(()) };
+    let mut cursor = bucket.cursor(&[]);
+    while let Some((key, _)) = cursor.next()? {
+        batch.delete(name, Bytes::copy_from_slice(key));
+    }
+    Ok(())
 }
 
 /// The revision that a member started on the database would be at.

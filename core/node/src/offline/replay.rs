@@ -1,5 +1,9 @@
 //! Applies committed entries to a database outside a member, for a point-in-time restore.
 
+mod inspect;
+
+pub use inspect::Contents;
+
 use crate::member::apply_stage::ApplyStage;
 use crate::member::event::Events;
 use crate::member::io::{Policy, Settings, Timing};

@@ -1,22 +1,22 @@
-//! `--backup-url`: the threads that drive the archiver, and its log lines.
+//! `--backup-url`: the threads that drive the archiver.
 
-use archive::{Archiver, Event, Feed};
+mod host;
+
+use archive::{Archiver, Feed};
+use host::{Host, serve};
 use os::clock::monotonic_ns;
 use shared::Member;
 use shared::stats::nanoseconds;
-use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
-use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use std::time::Duration;
+use tokio::sync::mpsc::unbounded_channel;
 use v3rpc::Local;
 
 /// How long a stopping member waits for its last upload.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-/// Between two warnings about one lasting problem.
-const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_LAG_MIN: Duration = Duration::from_millis(10);
 
 /// The checked `--backup-*` flags.
@@ -42,6 +42,14 @@ impl BackupFlags {
         settings.max_lag_ns = at_least("backup-max-lag", MAX_LAG_MIN)?;
         settings.base_interval_ns = at_least("backup-base-interval", MAX_LAG_MIN)?;
         settings.retention_ns = at_least("backup-retention", Duration::ZERO)?;
+        settings.target = stdx::fnv::fnv1a_64(target.to_string().as_bytes());
+        settings.recipients = objects::recipients(config.settings.text("backup-recipients"))
+            .map_err(|error| format!("--backup-recipients: {error}"))?;
+        settings.compresses = match config.settings.text("backup-compression") {
+            "lz4" => true,
+            "none" => false,
+            _ => return Err("--backup-compression must be lz4 or none".into()),
+        };
         Ok(Some(Self { target, settings }))
     }
 
@@ -77,9 +85,9 @@ impl OpenedBackup {
         let Self { flags: BackupFlags { target, mut settings }, store, feed } = self;
         (settings.member, settings.cluster) = (info.member, info.cluster);
         let max_lag = Duration::from_nanos(settings.max_lag_ns);
-        tracing::info!(url = %target, "max-lag" = ?max_lag, "starting continuous backup");
+        tracing::info!(url = %target, "max-lag" = ?max_lag, encrypted = settings.recipients.is_some(), "starting continuous backup");
         let (requests, received) = unbounded_channel();
-        let host = Host { member: Arc::downgrade(member), requests, warned_at: Cell::new(None) };
+        let host = Host::new(member, requests);
         let archiver = Archiver::new(settings, store, Arc::new(os::RealDisk::new()), feed.clone(), &host);
         let ((stop, stopped), (running, ended)) = (channel(), channel());
         let tick = (max_lag / 50).clamp(Duration::from_millis(2), Duration::from_millis(100));
@@ -131,106 +139,8 @@ impl Backup {
         let _ended_or_timed_out = self.ended.recv_timeout(STOP_TIMEOUT);
         self.feed.unpin();
         let status = self.feed.status(monotonic_ns());
-        if status.lag_ns > 0 {
+        if status.lag_ns > 0 && status.problem != Some(archive::Problem::HistoryLost) {
             tracing::warn!("archived-revision" = status.revision, "stopping before the backup has caught up");
-        }
-    }
-}
-
-#[derive(Clone, Copy)]
-enum Request {
-    CatchUp,
-    Flush,
-}
-
-struct Host {
-    member: Weak<Member>,
-    requests: UnboundedSender<(Request, Sender<bool>)>,
-    warned_at: Cell<Option<Instant>>,
-}
-
-impl Host {
-    fn ask(&self, request: Request) -> bool {
-        let (reply, replied) = channel();
-        self.requests.send((request, reply)).is_ok() && replied.recv() == Ok(true)
-    }
-}
-
-impl archive::Host for Host {
-    fn now(&self) -> u64 {
-        monotonic_ns()
-    }
-
-    fn wall_us(&self) -> u64 {
-        os::clock::wall_ns() / 1000
-    }
-
-    fn view(&self) -> Option<Arc<node::View>> {
-        self.member.upgrade()?.view()
-    }
-
-    fn catch_up(&self) -> bool {
-        self.ask(Request::CatchUp)
-    }
-
-    fn flush(&self) -> bool {
-        self.ask(Request::Flush)
-    }
-
-    fn record(&self, event: Event) {
-        match event {
-            Event::TimelineStarted(timeline, at) => {
-                tracing::info!(%timeline, revision = at.revision, "started a backup timeline");
-            }
-            Event::TimelineFound(timeline, at) => {
-                tracing::info!(%timeline, revision = at.revision, "continuing a backup timeline");
-            }
-            Event::BaseArchived(name, size) => {
-                tracing::info!(name, size = log::size(size), "archived a base snapshot");
-                if self.member.upgrade().is_some_and(|member| member.v2.store().has_user_data()) {
-                    tracing::warn!("v2 keys are not archived; back them up with etcdutl backup --data-dir");
-                }
-            }
-            Event::Pruned(objects) => tracing::info!(objects, "deleted expired backups"),
-            Event::Failed(error) if is_warning_due(&self.warned_at) => {
-                tracing::warn!(%error, "failed to archive")
-            }
-            Event::Resumed if self.warned_at.take().is_some() => tracing::info!("resumed archiving"),
-            _ => {}
-        }
-    }
-}
-
-fn is_warning_due(last: &Cell<Option<Instant>>) -> bool {
-    let is_due = last.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
-    if is_due {
-        last.set(Some(Instant::now()));
-    }
-    is_due
-}
-
-/// Serves the archiver's requests, and warns of lag, which the archiver cannot while the target blocks it.
-async fn serve(
-    local: Rc<Local>,
-    mut requests: UnboundedReceiver<(Request, Sender<bool>)>,
-    feed: Arc<Feed>,
-    max_lag: Duration,
-) {
-    let warned_at = Cell::new(None);
-    loop {
-        if let Ok(next) = tokio::time::timeout(max_lag / 2, requests.recv()).await {
-            let Some((request, reply)) = next else { return };
-            let _archiver_may_be_gone = reply.send(match request {
-                Request::CatchUp => service::read::linearizable_view(&*local).await.is_ok(),
-                Request::Flush => service::read::flush(&*local).await.is_ok(),
-            });
-        }
-        let status = feed.status(monotonic_ns());
-        let lag = Duration::from_nanos(status.lag_ns);
-        if lag > max_lag && is_warning_due(&warned_at) {
-            tracing::warn!(?lag, "archived-revision" = status.revision, "backup is behind");
-        } else if lag <= max_lag && warned_at.take().is_some() {
-            tracing::info!("archived-revision" = status.revision, "backup has caught up");
         }
     }
 }

@@ -8,7 +8,7 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     let status = feed.status(os::clock::monotonic_ns());
     page.gauge(
         "oxetcd_backup_lag_seconds",
-        "Age of the oldest applied entry that is not known to be restorable.",
+        "Age of the oldest applied entry that is not known to be restorable, or of the oldest problem.",
     )
     .value(status.lag_ns as f64 / 1e9);
     page.gauge("oxetcd_backup_revision", "The newest revision known to be restorable; 0 if none.")
@@ -18,6 +18,12 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
         "When the newest base snapshot was taken; 0 if none.",
     )
     .value(status.base_time_us as f64 / 1e6);
+    let problems = page.gauge("oxetcd_backup_problem", "1 for the oldest problem that counts as lag.");
+    for problem in archive::Problem::ALL {
+        problems.labelled(&[("problem", problem.name())], u64::from(status.problem == Some(*problem)));
+    }
+    page.gauge("oxetcd_backup_other_histories", "Timelines at the backup URL that make a restore ambiguous.")
+        .value(status.other_histories);
     page.counter("oxetcd_backup_failures_total", "Failed attempts to archive.").value(status.failures);
     page.counter("oxetcd_backup_uploaded_bytes_total", "Bytes that this member has archived.")
         .value(status.uploaded_bytes);

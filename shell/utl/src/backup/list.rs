@@ -1,6 +1,6 @@
 //! `backup list`: what can be restored.
 
-use super::source::{self, TIMELINE, time_text};
+use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, time_text};
 use crate::cli::{Command, Failure, Flag, Invocation, print, warn};
 use crate::format::size_text;
 use crate::print::{Field, Format, records};
@@ -10,17 +10,23 @@ pub(super) const COMMAND: Command = Command {
     name: "list",
     usage: "<URL>",
     about: "Lists the revisions and times that a continuous backup can restore",
-    flags: &[Flag::switch("bases", "list the base snapshots instead"), TIMELINE],
+    flags: &[Flag::switch("bases", "list the base snapshots instead"), IDENTITY, RETRY_FOR, TIMELINE],
     run: Some(run),
     ..Command::EMPTY
 };
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let format = Format::of(&invocation.flags)?;
-    let (_, timelines) = source::open(invocation)?;
-    let rows = timelines.iter().flat_map(if invocation.flags.bool("bases") { bases } else { ranges });
-    print(records(&rows.collect::<Vec<_>>(), format)?);
-    for timeline in timelines.iter().filter(|timeline| !timeline.is_complete()) {
+    let (source, mut rows) = (Source::open(invocation, 1)?, Vec::new());
+    for timeline in &source.timelines {
+        rows.extend(if invocation.flags.bool("bases") {
+            bases(timeline)
+        } else {
+            ranges(&source, timeline)?
+        });
+    }
+    print(records(&rows, format)?);
+    for timeline in source.timelines.iter().filter(|timeline| !timeline.is_complete()) {
         warn(format!(
             "Warning: timeline {} is incomplete; etcdutl backup verify names what is missing",
             timeline.name
@@ -33,7 +39,8 @@ fn size(bytes: u64) -> Field {
     Field { shown: size_text(bytes), ..Field::number("size", "Size", "size", bytes.cast_signed()) }
 }
 
-pub(super) fn ranges(timeline: &Timeline) -> Vec<Vec<Field>> {
+pub(super) fn ranges(source: &Source, timeline: &Timeline) -> Result<Vec<Vec<Field>>, Failure> {
+    let overview = timeline.overview(&*source.store).map_err(Failure::error)?;
     let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let row = |range: archive::Range| {
         vec![
@@ -46,9 +53,11 @@ pub(super) fn ranges(timeline: &Timeline) -> Vec<Vec<Field>> {
             Field::number("bases", "Bases", "bases", count(range.bases)),
             Field::number("segments", "Segments", "segments", count(range.segments)),
             size(range.size),
+            Field::text("lastSeen", "LastSeen", "last seen", time_text(overview.last_seen_us)),
+            Field::number("parent", "Parent", "parent", overview.parent.map_or(0, |it| it.number.into())),
         ]
     };
-    timeline.ranges().into_iter().map(row).collect()
+    Ok(timeline.ranges().into_iter().map(row).collect())
 }
 
 fn bases(timeline: &Timeline) -> Vec<Vec<Field>> {

@@ -1,38 +1,111 @@
-//! What the commands on an archive share: its URL, `--timeline`, and output on the terminal.
+//! What the commands on an archive share: its URL, keys and timelines, retries, and output on the terminal.
 
-use crate::cli::{Failure, Flag, Invocation, Progress, warn};
-use archive::{Store, Timeline};
+use crate::cli::{Failure, Flag, Invocation, Kind, Progress, warn};
+use archive::{Recovery, Retrying, Store, StoreError, Timeline};
+use objects::PrivateKeys;
+use parking_lot::Mutex;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 pub(super) const TIMELINE: Flag = Flag::text("timeline", "use only this timeline, by name or number");
+pub(super) const IDENTITY: Flag = Flag {
+    kind: Kind::List,
+    ..Flag::text("identity", "age identity files with the private keys of an encrypted backup")
+};
+pub(super) const RETRY_FOR: Flag =
+    Flag::duration("retry-for", "5m0s", "how long to wait for a target that is overloaded or down");
 
-/// Opens and lists the archive that the one argument names. It has at least one timeline.
-pub(super) fn open(invocation: &Invocation) -> Result<(Arc<dyn Store>, Vec<Timeline>), Failure> {
-    let Some(url) = invocation.text(0).filter(|_| invocation.args.len() == 1) else {
-        let command = invocation.command().name;
-        return Err(Failure::arguments(format!(
-            "backup {command} requires one URL: file:///DIR or s3://BUCKET/PREFIX"
-        )));
-    };
-    let target = objects::Target::parse(&url).map_err(Failure::arguments)?;
-    let store = target.open().map_err(Failure::error)?;
-    let listed = Progress::during("listing the archive", || archive::timelines(&*store));
-    let mut timelines = listed.map_err(Failure::error)?;
-    if timelines.is_empty() {
-        return Err(Failure::error(format!(
-            "{target} holds no backup; use the URL of the members' --backup-url"
-        )));
+/// Between two warnings about one outage.
+const WARNING_INTERVAL_NS: u64 = 15_000_000_000;
+
+/// An archive, as listed.
+pub(super) struct Source {
+    pub store: Arc<dyn Store>,
+    /// At least one.
+    pub timelines: Vec<Timeline>,
+    branch: Option<usize>,
+    keys: Option<PrivateKeys>,
+}
+
+impl Source {
+    /// Opens and lists the archive that the first of so many `arguments` names.
+    pub fn open(invocation: &Invocation, arguments: usize) -> Result<Self, Failure> {
+        let (flags, command) = (&invocation.flags, invocation.command());
+        let Some(url) = invocation.text(0).filter(|_| invocation.args.len() == arguments) else {
+            let more = if arguments > 1 { ", and a file name" } else { "" };
+            return Err(Failure::arguments(format!(
+                "backup {} requires one URL, such as file:///DIR or s3://BUCKET/PREFIX{more}",
+                command.name
+            )));
+        };
+        let target = objects::Target::parse(&url).map_err(Failure::arguments)?;
+        let mut keys = None::<PrivateKeys>;
+        for path in flags.list("identity") {
+            if path.to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
+                return Err(Failure::arguments("--identity takes the name of a file, not the key itself"));
+            }
+            let added = keys.get_or_insert_default().add_file(Path::new(&path));
+            added.map_err(|error| Failure::error(format!("--identity {error}")))?;
+        }
+        let limit_ns = flags.duration("retry-for").as_nanos().try_into().unwrap_or(u64::MAX);
+        let store =
+            Retrying::new(target.open().map_err(Failure::error)?, Arc::new(Sleeper::default()), limit_ns);
+        let listed = Progress::during("listing the archive", || archive::timelines(&store));
+        let mut timelines = listed.map_err(Failure::error)?;
+        if timelines.is_empty() {
+            return Err(Failure::error(format!(
+                "{target} holds no backup; use the URL of the members' --backup-url"
+            )));
+        }
+        let given = flags.text("timeline");
+        let (wanted, branch) = match given.split_once('+').map(|(name, branch)| (name, branch.parse())) {
+            Some((name, Ok(branch))) => (name, Some(branch)),
+            _ => (&*given, None),
+        };
+        timelines.retain(|it| {
+            wanted.is_empty() || it.name.to_string() == wanted || wanted.parse() == Ok(it.name.number)
+        });
+        if timelines.is_empty() {
+            return Err(Failure::error(format!(
+                "{target} has no timeline {given:?}; see etcdutl backup list"
+            )));
+        }
+        Ok(Self { store: Arc::new(store), timelines, branch, keys })
     }
-    let wanted = invocation.flags.text("timeline");
-    timelines.retain(|it| {
-        wanted.is_empty() || it.name.to_string() == wanted || wanted.parse() == Ok(it.name.number)
-    });
-    if timelines.is_empty() {
-        return Err(Failure::error(format!("{target} has no timeline {wanted:?}; see etcdutl backup list")));
+
+    /// A reader that builds databases in the file `scratch`, without fsyncs.
+    pub fn recovery<'a>(&'a self, scratch: &'a Path, terminal: &'a mut Terminal) -> Recovery<'a> {
+        let mut recovery =
+            Recovery::new(&*self.store, Arc::new(os::RealDisk::without_syncs()), scratch, terminal);
+        self.branch.into_iter().for_each(|branch| recovery.choose_branch(branch));
+        self.keys.iter().for_each(|keys| recovery.decrypt_with(keys));
+        recovery
     }
-    Ok((store, timelines))
+}
+
+/// Has the time of its last warning.
+#[derive(Default)]
+struct Sleeper(Mutex<Option<u64>>);
+
+impl archive::Waiter for Sleeper {
+    fn now(&self) -> u64 {
+        os::clock::monotonic_ns()
+    }
+
+    fn wait(&self, error: &StoreError, pause_ns: u64, waited_ns: u64, limit_ns: u64) {
+        let mut warned_at = self.0.lock();
+        if warned_at.is_none_or(|at| self.now() - at >= WARNING_INTERVAL_NS) {
+            *warned_at = Some(self.now());
+            let seconds = (limit_ns - waited_ns).div_ceil(1_000_000_000);
+            Progress::erase();
+            warn(format!("Warning: {error}; trying again for up to {seconds} s"));
+        }
+        drop(warned_at);
+        std::thread::sleep(Duration::from_nanos(pause_ns));
+    }
 }
 
 /// As `--to-time` takes it.
@@ -41,17 +114,28 @@ pub(super) fn time_text(time_us: u64) -> String {
     time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_else(|| "an invalid time".into())
 }
 
+pub(super) fn now_us() -> u64 {
+    os::clock::wall_ns() / 1000
+}
+
 #[derive(Default)]
-pub(super) struct Terminal(Option<Progress>);
+pub(super) struct Terminal {
+    progress: Option<Progress>,
+    /// A repeated attempt repeats its warnings.
+    warned: Vec<String>,
+}
 
 impl archive::Report for Terminal {
     fn progress(&mut self, phase: &'static str, done: u64, total: u64) {
-        self.0.get_or_insert_with(|| Progress::new(phase)).show_phase(phase, done, total);
+        self.progress.get_or_insert_with(|| Progress::new(phase)).show_phase(phase, done, total);
     }
 
     fn warn(&mut self, text: &str) {
-        self.0 = None;
-        warn(format!("Warning: {text}"));
+        if !self.warned.iter().any(|known| known == text) {
+            self.progress = None;
+            self.warned.push(text.to_owned());
+            warn(format!("Warning: {text}"));
+        }
     }
 
     fn time(&self, time_us: u64) -> String {

@@ -107,6 +107,11 @@ fn continuous_backup() {
 }
 
 #[test]
+fn undo() {
+    run_page("undo");
+}
+
+#[test]
 fn only_an_adjacent_text_block_is_output() {
     let page = "```sh\na\n```\n\n```text\nb\n```\n```sh\nc\n```\nProse.\n```text\nd\n```\n";
     let expected =

@@ -2,7 +2,9 @@
 
 mod acceptance;
 mod corruption;
+mod encryption;
 mod fixture;
+mod log;
 mod outages;
 mod restore;
 mod timelines;

@@ -25,8 +25,8 @@ fn an_s3_outage_is_reported_and_blocks_neither_writes_nor_shutdown() {
     write_during_outage();
     server.wait_for("failed to archive");
     assert!(metric(&endpoint, "oxetcd_backup_failures_total") > 0.0);
-    let list = archive.run("list", &[]);
-    assert_eq!(list.code(), 1, "{list:?}");
+    let list = archive.run("list", &["--retry-for=1s"]);
+    assert!(list.code() == 1 && list.stderr.contains("trying again"), "{list:?}");
     s3.set_reachable(true);
     server.wait_for("resumed archiving");
     server.wait_for("backup has caught up");
@@ -83,4 +83,29 @@ fn archiving_starts_once_the_directory_can_be_created() {
     std::fs::remove_file(archive.path()).unwrap();
     archived(&endpoint);
     assert_eq!(archive.content(&[]), content(&programs, &endpoint));
+}
+
+#[test]
+fn verify_tells_an_idle_archive_from_a_dead_one() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-idle"));
+    let server = archive.start(&place, &["--backup-max-lag=50ms"]);
+    archived(&place.endpoint());
+    let seconds = |field: &str| {
+        let time = archive.list(&[])[0][field].as_str().unwrap().to_owned();
+        programs
+            .run_command(std::process::Command::new("date").args(["+%s", "-d", &time]))
+            .expect_success()
+            .trim()
+            .parse::<u64>()
+            .unwrap()
+    };
+    wait_until("the last change is old", || seconds("lastSeen") > seconds("lastTime") + 4);
+    archive.run("verify", &["--max-age=4s"]).expect_success();
+    server.kill();
+    wait_until("the archive counts as dead", || {
+        archive.run("verify", &["--max-age=1s"]).stderr.contains("no member has archived")
+    });
+    archive.run("verify", &[]).expect_success();
+    assert!(archive.restore_error(&["--to-time=now"]).contains("complete only up to"));
 }

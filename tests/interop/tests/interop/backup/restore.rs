@@ -135,21 +135,58 @@ fn three_members_are_restored_with_a_bumped_revision() {
 }
 
 #[test]
-fn go_restores_a_base_snapshot() {
+fn go_restores_an_export_and_an_uncompressed_base() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
     let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-base"));
     let (server, endpoint) = (place.start(&ours("etcd"), &[]), place.endpoint());
     programs.probe(&["fill", "--endpoint", &endpoint, "--ops", "100"]);
     let expected = content(&programs, &endpoint);
     server.stop();
-    let mut server = archive.start(&place, &[]);
+    let mut server = archive.start(&place, &["--backup-compression=none"]);
     server.wait_for("archived a base snapshot");
 
     let base = archive.path().join(archive.list(&["--bases"])[0]["name"].as_str().unwrap());
+    put(&programs, &endpoint, "later");
+    archived(&endpoint);
+    let export = place.path().join("export.db");
+    archive.run("export", &[export.to_str().unwrap()]).expect_success();
+    assert!(archive.run("export", &[export.to_str().unwrap()]).stderr.contains("exists"));
+    for (file, expected) in [(base, expected), (export, content(&programs, &endpoint))] {
+        let restored = Place::new("restored");
+        let mut command = Command::new(programs.path("etcdutl-3.7"));
+        command.args(["snapshot", "restore"]).arg(file).args(member_flags(&restored));
+        programs.run_command(&mut command).expect_success();
+        let _server = restored.start(&programs.path("etcd-3.7"), QUICK_ELECTIONS);
+        assert_eq!(content(&programs, &restored.endpoint()), expected);
+    }
+}
+
+#[test]
+fn only_equal_states_get_equal_cluster_ids_and_alarms_stay_behind() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-ids"));
+    let (server, endpoint) = (
+        archive.start(&place, &["--quota-backend-bytes=100000", "--auto-maintenance=false"]),
+        place.endpoint(),
+    );
+    archived(&endpoint);
+    ["a", "b"].into_iter().for_each(|key| put(&programs, &endpoint, key));
+    let large =
+        programs.run("etcdctl-3.7", &["--endpoints", &endpoint, "put", "large", &"v".repeat(110_000)]);
+    assert!(large.stderr.contains("space exceeded"), "{large:?}");
+    server.stop();
+
     let restored = Place::new("restored");
-    let mut command = Command::new(programs.path("etcdutl-3.7"));
-    command.args(["snapshot", "restore"]).arg(base).args(member_flags(&restored));
-    programs.run_command(&mut command).expect_success();
+    let [older, newest, again] = [&["--to-revision=2"][..], &["--to-revision=3"], &[]].map(|flags| {
+        drop(std::fs::remove_dir_all(restored.data()));
+        archive.restore(&restored, flags).stderr
+    });
+    let id = |stderr: &str| stderr.split_once("cluster-id").expect("it is logged").1[..22].to_owned();
+    assert!(id(&older) != id(&newest) && id(&newest) == id(&again), "{older}{newest}{again}");
+    assert!(
+        newest.contains("2 keys, 0 leases") && newest.contains("alarm NOSPACE") && !older.contains("NOSPACE"),
+        "{newest}"
+    );
     let _server = restored.start(&programs.path("etcd-3.7"), QUICK_ELECTIONS);
-    assert_eq!(content(&programs, &restored.endpoint()), expected);
+    put(&programs, &restored.endpoint(), "writable");
 }

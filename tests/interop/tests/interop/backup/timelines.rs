@@ -55,7 +55,7 @@ fn followers_archive_under_a_go_leader() {
     assert_eq!(archive.content(&[]), expected);
 }
 
-/// The histories share cluster ID and member ID, and reuse terms, indexes and revisions.
+/// The histories share their member ID, and reuse terms, indexes and revisions.
 #[test]
 fn a_restored_cluster_with_identical_flags_overwrites_nothing() {
     let Some(programs) = Programs::find(PROGRAMS) else { return };
@@ -86,9 +86,9 @@ fn a_restored_cluster_with_identical_flags_overwrites_nothing() {
         assert_eq!(archive.content(&["--timeline", range["timeline"].as_str().unwrap()]), *expected);
     }
     assert_eq!(archive.content(&[]), histories[2]);
-    assert_eq!(archive.content(&["--to-revision=3"]), histories[2]);
-    // Only the two abandoned timelines have it.
-    assert!(archive.restore_error(&["--to-revision=4"]).contains("--timeline"));
+    for revision in [3, 4] {
+        assert!(archive.restore_error(&[&to_revision(revision)]).contains("--timeline"));
+    }
 }
 
 #[test]

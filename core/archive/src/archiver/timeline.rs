@@ -1,0 +1,234 @@
+//! Finding, starting and changing the timeline that a member follows.
+
+use super::{Archiver, Event, Host};
+use crate::attach::{Head, Relation, relate};
+use crate::base::failed;
+use crate::catalog;
+use crate::log_reader::Seek;
+use crate::name::{Point, TimelineName};
+use crate::note::{Note, Notes};
+use crate::origin::Origin;
+use crate::store::StoreResult;
+
+/// How many of the cluster's newest timelines a member compares with its log.
+const CANDIDATES: usize = 3;
+
+impl Archiver {
+    /// Finds the timeline that this member's log continues, or starts one.
+    pub(super) fn attach(&mut self, host: &dyn Host) -> StoreResult<()> {
+        let (names, mut unknown) = (catalog::names(&*self.store)?, None);
+        let (cluster, store) = (self.settings.cluster, self.store.clone());
+        let own = names.iter().rev().filter(|name| name.cluster == cluster);
+        for head in own.filter_map(|name| Head::list(&*store, *name).transpose()).take(CANDIDATES) {
+            let head = head?;
+            match relate(head.end.link, &mut self.log, &self.feed, host)? {
+                Relation::Same => return self.join(head, &names, host),
+                Relation::Later => {
+                    self.pause(host, 1);
+                    return Ok(());
+                }
+                Relation::Unknown => unknown = unknown.or(Some(head)),
+                Relation::Other => {}
+            }
+        }
+        if self.rank > 0 && self.leaves_timeline_to_others(unknown, host) || self.chores.is_uploading() {
+            self.pause(host, 1);
+            return Ok(());
+        }
+        let mut parent = self.origin;
+        // A member of release 0.2.0 did not record its timeline.
+        if let Some(head) = unknown.filter(|_| parent.is_none())
+            && !Notes::list(&*store, head.name)?.has(Note::Start)
+        {
+            parent = Some(Origin { timeline: head.name, revision: 0, target: 0 });
+        }
+        // A number is not used again, also if its timeline has disappeared.
+        let highest = names.last().copied().max(parent.filter(|it| self.is_own(it)).map(|it| it.timeline));
+        let number = highest.map_or(1, |last| last.number.saturating_add(1));
+        let seed = [self.settings.member.0, host.wall_us()].map(u64::to_le_bytes);
+        let nonce = stdx::fnv::fnv1a_64(seed.as_flattened()) as u32;
+        // Repeated attempts must not leave a directory of notes each.
+        let name = self.notes.timeline.filter(|it| Some(*it) == highest && self.notes.is_unborn);
+        self.start(name.unwrap_or(TimelineName { number, cluster, nonce }), parent, host)
+    }
+
+    /// Whether this member followed `origin` at its present `--backup-url`.
+    fn is_own(&self, origin: &Origin) -> bool {
+        origin.revision == 0 && origin.target == self.settings.target
+    }
+
+    /// A follower that was sent a snapshot cannot recognize its timeline until that has a later request.
+    fn leaves_timeline_to_others(&mut self, unknown: Option<Head>, host: &dyn Host) -> bool {
+        let own = host.view().map(|view| (view.state.applied.0, view.state.store.revision()));
+        if let Some(head) = unknown
+            .filter(|head| head.base.is_some() && Some((head.end.link.index, head.end.revision)) == own)
+        {
+            self.feed.archived(head.end, head.base, host.now());
+            (self.unattached, self.pinned) = (None, None);
+            self.check_at = host.now().saturating_add(self.tenths(600));
+            return true;
+        }
+        let end = unknown.map(|head| head.end.link);
+        self.unattached.take_if(|(_, seen)| *seen != end);
+        let since = self.unattached.get_or_insert((host.now(), end)).0;
+        // A member that is cut off would hide the live timeline under a stale one.
+        host.now() - since < self.tenths(3 + 3 * self.rank) || !host.catch_up()
+    }
+
+    fn start(&mut self, name: TimelineName, parent: Option<Origin>, host: &dyn Host) -> StoreResult<()> {
+        let pinned = match self.pinned.take().filter(|pinned| !pinned.is_released()) {
+            Some(pinned) => pinned,
+            None => self.pin(host)?,
+        };
+        let Seek::Found(link) = self.log.seek(pinned.at.link.index)? else {
+            return Err(failed("the WAL lacks the entries that follow the database"));
+        };
+        let head = Head { name, end: Point { link, ..pinned.at }, base: None, log_bytes: 0 };
+        let descent = parent.map(|parent| self.parent_note(parent)).transpose()?.flatten();
+        let mut notes: Vec<_> = [Note::Start].into_iter().chain(descent).collect();
+        // By restoring, the operator has chosen between the timelines that there were.
+        if let Some(Note::Parent { timeline: parent, revision: 1.., .. }) = descent {
+            for timeline in catalog::names(&*self.store)?.into_iter().filter(|it| *it < name && *it != parent)
+            {
+                let other = Head::list(&*self.store, timeline)?;
+                notes.extend(other.map(|other| Note::Follows { timeline, end: other.end.link.index }));
+            }
+        }
+        self.notes.switch_to(name, notes.into_iter());
+        (self.unattached, self.unsent, self.check_at, self.notes.is_unborn) = (None, None, 0, true);
+        // The first segment, even if empty, shows the timeline to the other members while its base is uploaded.
+        self.write_segment(head, self.feed.applied().0.0, true, host)?;
+        if self.head.is_some() {
+            (self.pinned, self.notes.is_unborn) = (Some(pinned), false);
+            host.record(Event::TimelineStarted(name, head.end));
+            if let Some(lost) = parent.filter(|it| descent.is_none() && self.is_own(it)) {
+                self.report_loss(host, format!("timeline {} has disappeared", lost.timeline));
+            }
+            self.follow(name, host);
+        }
+        Ok(())
+    }
+
+    /// `None` if the archive has no log of `parent`.
+    fn parent_note(&self, parent: Origin) -> StoreResult<Option<Note>> {
+        let Origin { timeline, revision, .. } = parent;
+        let head = Head::list(&*self.store, timeline)?;
+        Ok(head.map(|head| Note::Parent { timeline, end: head.end.link.index, revision }))
+    }
+
+    /// Follows `head`, and records which of the older timelines among `names` it continues.
+    fn join(&mut self, head: Head, names: &[TimelineName], host: &dyn Host) -> StoreResult<()> {
+        let (known, mut notes) = (Notes::list(&*self.store, head.name)?, Vec::new());
+        if self.origin.is_none_or(|origin| origin.timeline != head.name) {
+            let is_news =
+                |it: &Origin| it.timeline < head.name && !known.parents().any(|old| old == it.timeline);
+            notes.extend(self.origin.filter(is_news).map(|it| self.parent_note(it)).transpose()?.flatten());
+            let older =
+                names.iter().rev().filter(|name| name.cluster == head.name.cluster && **name < head.name);
+            for name in older.take(CANDIDATES) {
+                if let Some(old) = Head::list(&*self.store, *name)?
+                    && relate(old.end.link, &mut self.log, &self.feed, host)? == Relation::Same
+                {
+                    notes.push(Note::Contains { timeline: *name, index: old.end.link.index });
+                }
+            }
+        }
+        if !names.iter().any(|name| Some(*name) == self.origin.map(|it| it.timeline))
+            && let Some(lost) = self.origin.filter(|it| self.is_own(it) && it.timeline > head.name)
+        {
+            self.report_loss(host, format!("timeline {} has disappeared", lost.timeline));
+        }
+        self.notes.switch_to(head.name, notes.into_iter().filter(|note| !known.has(*note)));
+        (self.unattached, self.unsent, self.pinned, self.is_writer) = (None, None, None, false);
+        (self.check_at, self.streak, self.trusts_peers) = (0, (0, 0), false);
+        self.adopt_encryption(head, &known, host);
+        self.set_head(head, host);
+        host.record(Event::TimelineFound(head.name, head.end));
+        self.follow(head.name, host);
+        self.send_notes(host)
+    }
+
+    fn follow(&mut self, timeline: TimelineName, host: &dyn Host) {
+        let (origin, settings) =
+            (Origin { timeline, revision: 0, target: self.settings.target }, &self.settings);
+        self.checked = Some(timeline);
+        if self.origin.replace(origin) != Some(origin)
+            && let Err(error) =
+                origin.save(&*self.disk, settings.member_dir(), settings.cluster, settings.member)
+        {
+            self.fail(
+                host,
+                failed(format!("cannot record the backup timeline in the data directory: {error}")),
+            );
+        }
+    }
+
+    /// Looks for new or lost bases, and for newer timelines.
+    pub(super) fn check(&mut self, host: &dyn Host) -> StoreResult<()> {
+        let Some(mut head) = self.head else { return Ok(()) };
+        let base = catalog::bases(&*self.store, head.name)?.last().map(|base| base.at);
+        if let Some(lost) = head.base.filter(|known| base < Some(*known)) {
+            self.report_loss(
+                host,
+                format!("the base snapshot of revision {} has disappeared", lost.revision),
+            );
+            self.chores.audit_soon();
+        }
+        if base != head.base {
+            (head.base, head.log_bytes) = (base, 0);
+            self.set_head(head, host);
+        }
+        let rounds = if self.trusts_peers && !self.is_in_charge() { 5 } else { 1 };
+        // Without a base: soon, but less often the longer that lasts.
+        let baseless_ns = (self.feed.status(host.now()).lag_ns / 8).max(self.tenths(2));
+        let pause_ns = base.map_or(baseless_ns, |_| u64::MAX).min(rounds * self.round_ns());
+        let due_at = host.now().saturating_add(pause_ns);
+        let has_moved = self.check_newer(head, true, host)?;
+        self.check_at = if has_moved { 0 } else { due_at };
+        Ok(())
+    }
+
+    /// Moves to a newer timeline of this history, if `may_move`, and notes those of other histories. Returns whether it
+    /// has moved.
+    pub(super) fn check_newer(&mut self, head: Head, may_move: bool, host: &dyn Host) -> StoreResult<bool> {
+        // One without a base is left to its creator, unless that has gone.
+        let (names, checked) = (catalog::names(&*self.store)?, self.checked);
+        let quiet_since = self.time_us(host).saturating_sub(self.tenths(600) / 1000);
+        let (mut is_settled, mut is_first) = (true, true);
+        for &name in names.iter().rev().take_while(|name| Some(**name) > checked) {
+            let Some(newer) = Head::list(&*self.store, name)? else { continue };
+            let relation = if name.cluster == head.name.cluster {
+                relate(newer.end.link, &mut self.log, &self.feed, host)?
+            } else {
+                Relation::Other
+            };
+            let is_established = newer.base.is_some() || newer.end.time_us < quiet_since;
+            match relation {
+                Relation::Same if may_move && is_established && is_first => {
+                    // The new one may begin after the end of the old one.
+                    self.archive_log(host, true)?;
+                    self.join(newer, &names, host)?;
+                    self.archive_log(host, true)?;
+                    return Ok(true);
+                }
+                Relation::Other => {
+                    if self.notes.add(Note::Saw(name.number)) {
+                        self.report_other_history(name, host);
+                    }
+                }
+                _ => (is_settled, is_first) = (false, false),
+            }
+        }
+        if is_settled {
+            // One with only notes so far must be looked at again.
+            self.checked = self.checked.max(self.chores.others.last().copied());
+        }
+        Ok(false)
+    }
+
+    pub(super) fn report_other_history(&mut self, name: TimelineName, host: &dyn Host) {
+        self.chores.others.insert(name);
+        self.feed.count(|status| status.other_histories = self.chores.others.len() as u64);
+        host.record(Event::OtherHistory(name));
+    }
+}

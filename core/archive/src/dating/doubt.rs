@@ -1,0 +1,134 @@
+//! How far the time of a mark can be trusted.
+
+use super::{Interval, Item};
+use crate::clock::{Correction, TOLERANCE_US};
+use crate::history::History;
+
+/// A clock that ran this long before it was stepped is believed, with a warning.
+const LONG_US: u64 = 3600 * 1_000_000;
+/// Times are outliers only if they are off by this multiple of the gap between their neighbours.
+const OUTLIER_FACTOR: u64 = 10;
+
+/// The corrections of one history.
+pub(super) struct Doubts {
+    all: Vec<Correction>,
+    /// The index of the first state, if the cluster had no other timeline before.
+    birth: Option<u64>,
+}
+
+/// A state, unlike an entry, may be dated at the index with which a correction begins.
+fn applies(it: &Correction, index: u64, time_us: u64, is_state: bool) -> bool {
+    (it.after < index || is_state && it.after == index)
+        && index <= it.last
+        && (it.from_us..=it.to_us).contains(&time_us)
+}
+
+impl Doubts {
+    /// Settles a doubtful correction if only its shifted times can follow what was archived before.
+    pub fn new(history: &History, items: &[Item]) -> Self {
+        let mut all: Vec<_> = history.notes.corrections().collect();
+        let newest = all.clone();
+        all.retain(|it| {
+            !newest
+                .iter()
+                .any(|new| (new.from_us, new.to_us) == (it.from_us, it.to_us) && new.serial > it.serial)
+        });
+        let birth =
+            items.first().map(|item| item.mark.index).filter(|_| history.notes.parents().next().is_none());
+        let mut doubts = Self { all, birth };
+        for position in 0..doubts.all.len() {
+            let it = doubts.all[position];
+            let before = items[..items.partition_point(|item| item.mark.index <= it.after)]
+                .iter()
+                .rfind(|item| !applies(&it, item.mark.index, item.mark.time_us, item.is_base));
+            let Some(Item { mark, is_base, .. }) = before.filter(|_| !it.is_certain) else { continue };
+            let previous_us =
+                doubts.corrected(mark.index, mark.time_us, *is_base).saturating_sub(TOLERANCE_US);
+            doubts.all[position].is_certain =
+                it.to_us < previous_us && previous_us <= it.to_us.saturating_add_signed(it.shift_us);
+        }
+        doubts
+    }
+
+    fn find(&self, index: u64, time_us: u64, is_state: bool) -> Option<&Correction> {
+        self.all.iter().find(|it| applies(it, index, time_us, is_state))
+    }
+
+    pub fn corrected(&self, index: u64, time_us: u64, is_state: bool) -> u64 {
+        let certain = self.find(index, time_us, is_state).filter(|it| it.is_certain);
+        time_us.saturating_add_signed(certain.map_or(0, |it| it.shift_us))
+    }
+
+    /// The earliest and the latest time of a mark, in a search for `target_us`.
+    pub fn interval(&self, index: u64, time_us: u64, is_state: bool, target_us: u64) -> Interval {
+        let Some(it) = self.find(index, time_us, is_state) else { return (time_us, time_us) };
+        let shifted_us = time_us.saturating_add_signed(it.shift_us);
+        if it.is_certain {
+            (shifted_us, shifted_us)
+        } else if self.is_believed(it, target_us) {
+            (time_us, time_us)
+        } else {
+            (time_us.min(shifted_us), time_us.max(shifted_us))
+        }
+    }
+
+    /// If a clock showed `target_us`, and was then set back to before it: the last entry before that step.
+    pub fn repeated(&self, target_us: u64) -> Option<u64> {
+        let is_repeated = |it: &&Correction| {
+            self.is_believed(it, target_us) && it.to_us.saturating_add_signed(it.shift_us) <= target_us
+        };
+        self.all.iter().filter(is_repeated).map(|it| it.last).max()
+    }
+
+    pub fn warning(&self, target_us: u64) -> Option<String> {
+        let seconds = self.all.iter().find(|it| self.is_believed(it, target_us))?.shift_us / 1_000_000;
+        Some(format!(
+            "the clock that dated these changes was later stepped by {seconds:+} s; the restore goes by what it showed before"
+        ))
+    }
+
+    /// Whether a clock that was later stepped showed `target_us`, and is taken at its word.
+    fn is_believed(&self, it: &Correction, target_us: u64) -> bool {
+        let shows = |shift_us: i64| {
+            (it.from_us.saturating_add_signed(shift_us)..=it.to_us.saturating_add_signed(shift_us))
+                .contains(&target_us)
+        };
+        // A clock that was behind showed times at which the cluster really had older states, unless it did not exist.
+        let is_only_reading =
+            !shows(it.shift_us) && (it.shift_us < 0 || self.birth.is_some_and(|birth| it.after <= birth));
+        !it.is_certain && shows(0) && (is_only_reading || it.to_us.saturating_sub(it.from_us) >= LONG_US)
+    }
+}
+
+/// Finds times that no correction explains, as from a member that ran with a wrong clock until it was restarted: a stretch
+/// that is far off, and that fits between its neighbours. Dates it to between those. Returns whether there was one.
+pub(super) fn undate_outliers(times: &mut [Interval]) -> bool {
+    let mut has_found = false;
+    let is_before = |a_us: u64, b_us: u64| a_us.saturating_add(TOLERANCE_US) < b_us;
+    for fall in 1..times.len() {
+        let (before_us, after_us) = (times[fall - 1].0, times[fall].1);
+        if !is_before(after_us, times[fall - 1].1) || before_us != 0 && !is_before(after_us, before_us) {
+            continue;
+        }
+        let before_us = times[fall - 1].1;
+        let ahead =
+            times[..fall].iter().rposition(|time| !is_before(after_us, time.1)).map(|it| it + 1..fall);
+        let behind =
+            times[fall..].iter().position(|time| !is_before(time.1, before_us)).map(|it| fall..fall + it);
+        let is_outlier = |stretch: &std::ops::Range<usize>| {
+            let (left_us, right_us) = (times[stretch.start - 1].1, times[stretch.end].1);
+            let highs = || times[stretch.clone()].iter().map(|time| time.1);
+            let (first_us, last_us) = (highs().min().unwrap_or(0), highs().max().unwrap_or(0));
+            let error_us = first_us.saturating_sub(right_us).max(left_us.saturating_sub(last_us));
+            let gap_us = right_us.saturating_sub(left_us).saturating_add(TOLERANCE_US);
+            last_us - first_us <= gap_us && gap_us.saturating_mul(OUTLIER_FACTOR) <= error_us
+        };
+        if let [Some(stretch), None] | [None, Some(stretch)] = [ahead, behind].map(|it| it.filter(is_outlier))
+        {
+            let right_us = times[stretch.end].1;
+            times[stretch].fill((0, right_us));
+            has_found = true;
+        }
+    }
+    has_found
+}

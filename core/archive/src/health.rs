@@ -1,0 +1,59 @@
+//! What is wrong with a backup besides its lag. Each problem counts as lag, so that one alert covers all.
+
+/// For how long a loss is reported: it cannot be undone, and an operator must get to see it.
+const LOSS_NS: u64 = 3600 * 1_000_000_000;
+
+/// Why a backup needs attention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Problem {
+    /// Requests to the target fail.
+    Target,
+    /// A base is due, and its upload fails.
+    Base,
+    /// Objects disappeared from the archive within the last hour.
+    HistoryLost,
+}
+
+impl Problem {
+    /// Every kind.
+    pub const ALL: &[Self] = &[Self::Target, Self::Base, Self::HistoryLost];
+
+    /// Its label in metrics and logs.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Target => "target_failing",
+            Self::Base => "base_failing",
+            Self::HistoryLost => "history_lost",
+        }
+    }
+}
+
+/// For each problem, when it was first and last raised.
+#[derive(Default)]
+pub(crate) struct Health([Option<(u64, u64)>; 3]);
+
+impl Health {
+    pub fn raise(&mut self, problem: Problem, now: u64) {
+        let since = self.since(problem, now).unwrap_or(now);
+        self.0[problem as usize] = Some((since, now));
+    }
+
+    /// Returns whether it was raised.
+    pub fn clear(&mut self, problem: Problem) -> bool {
+        self.0[problem as usize].take().is_some()
+    }
+
+    pub fn has(&self, problem: Problem) -> bool {
+        self.0[problem as usize].is_some()
+    }
+
+    fn since(&self, problem: Problem, now: u64) -> Option<u64> {
+        let (since, last) = self.0[problem as usize]?;
+        (problem != Problem::HistoryLost || now < last.saturating_add(LOSS_NS)).then_some(since)
+    }
+
+    pub fn oldest(&self, now: u64) -> Option<(u64, Problem)> {
+        Problem::ALL.iter().filter_map(|problem| Some((self.since(*problem, now)?, *problem))).min()
+    }
+}

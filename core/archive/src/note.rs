@@ -1,0 +1,162 @@
+//! Notes: small facts about a timeline that its bases and segments cannot hold. The name is the whole content.
+
+use crate::clock::Correction;
+use crate::name::{Link, TimelineName};
+use crate::store::{Store, StoreResult};
+use bytes::Bytes;
+
+/// At `time_us` the cluster had committed nothing after `at`, and the timeline reached `at`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Heartbeat {
+    pub at: Link,
+    pub time_us: u64,
+    /// When the next one is due.
+    pub interval_us: u64,
+    pub member: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Note {
+    /// The timeline's creator records its parent, if it has one.
+    Start,
+    /// The cluster followed `timeline` before, which then ended at index `end`. If it was restored from there, `revision`
+    /// is the restored one; otherwise 0.
+    Parent {
+        timeline: TimelineName,
+        end: u64,
+        revision: i64,
+    },
+    /// The cluster was restored when this other timeline ended at index `end`.
+    Follows {
+        timeline: TimelineName,
+        end: u64,
+    },
+    /// This history includes `timeline` up to `index`.
+    Contains {
+        timeline: TimelineName,
+        index: u64,
+    },
+    /// A member was still on this timeline when another history had begun the timeline with this number.
+    Saw(u32),
+    Alive(Heartbeat),
+    Clock(Correction),
+    /// The base at `index` is encrypted to the recipients with this fingerprint.
+    Key {
+        index: u64,
+        fingerprint: u64,
+    },
+    /// The cluster has v2 keys.
+    V2,
+}
+
+impl Note {
+    pub fn path(&self, timeline: TimelineName) -> String {
+        let name = match *self {
+            Self::Start => "start".into(),
+            Self::Parent { timeline, end, revision } => format!("parent_{timeline}_{end}_{revision}"),
+            Self::Follows { timeline, end } => format!("follows_{timeline}_{end}"),
+            Self::Contains { timeline, index } => format!("contains_{timeline}_{index}"),
+            Self::Saw(number) => format!("saw_{number}"),
+            Self::Alive(Heartbeat { at, time_us, interval_us, member }) => {
+                format!("alive_{}_{}_{time_us}_{interval_us}_{member}", at.index, at.hash)
+            }
+            Self::Clock(Correction { after, last, from_us, to_us, shift_us, is_certain, serial }) => {
+                format!("clock_{after}_{last}_{from_us}_{to_us}_{shift_us}_{is_certain}_{serial}")
+            }
+            Self::Key { index, fingerprint } => format!("key_{index}_{fingerprint}"),
+            Self::V2 => "v2".into(),
+        };
+        format!("{timeline}/note/{name}")
+    }
+
+    /// `None` for any other object.
+    pub fn parse(timeline: TimelineName, path: &str) -> Option<Self> {
+        fn next<'a, T: std::str::FromStr>(fields: &mut impl Iterator<Item = &'a str>) -> Option<T> {
+            fields.next()?.parse().ok()
+        }
+        let it = &mut path.rsplit('/').next()?.split('_');
+        let note = match it.next()? {
+            "start" => Self::Start,
+            "parent" => Self::Parent {
+                timeline: TimelineName::parse(it.next()?)?,
+                end: next(it)?,
+                revision: next(it)?,
+            },
+            "follows" => Self::Follows { timeline: TimelineName::parse(it.next()?)?, end: next(it)? },
+            "contains" => Self::Contains { timeline: TimelineName::parse(it.next()?)?, index: next(it)? },
+            "saw" => Self::Saw(next(it)?),
+            "alive" => Self::Alive(Heartbeat {
+                at: Link { index: next(it)?, hash: next(it)? },
+                time_us: next(it)?,
+                interval_us: next(it)?,
+                member: next(it)?,
+            }),
+            "clock" => Self::Clock(Correction {
+                after: next(it)?,
+                last: next(it)?,
+                from_us: next(it)?,
+                to_us: next(it)?,
+                shift_us: next(it)?,
+                is_certain: next(it)?,
+                serial: next(it)?,
+            }),
+            "key" => Self::Key { index: next(it)?, fingerprint: next(it)? },
+            "v2" => Self::V2,
+            _ => return None,
+        };
+        (note.path(timeline) == path).then_some(note)
+    }
+
+    /// Some stores take an empty object for a directory, so a note has one byte.
+    pub fn write(&self, store: &dyn Store, timeline: TimelineName) -> StoreResult<()> {
+        store.create(&self.path(timeline), 1, &mut std::iter::once(Ok(Bytes::from_static(b"\n"))))
+    }
+}
+
+/// Whether `path` is the name of a note of `timeline` that this release understands.
+pub fn is_note(timeline: TimelineName, path: &str) -> bool {
+    Note::parse(timeline, path).is_some()
+}
+
+/// The notes of one timeline, sorted.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Notes(pub Vec<Note>);
+
+impl Notes {
+    pub fn list(store: &dyn Store, timeline: TimelineName) -> StoreResult<Self> {
+        let mut notes = Vec::new();
+        store.list(&format!("{timeline}/note"), "", &mut |path, _| {
+            notes.extend(Note::parse(timeline, path))
+        })?;
+        notes.sort_unstable();
+        Ok(Self(notes))
+    }
+
+    pub fn has(&self, note: Note) -> bool {
+        self.0.binary_search(&note).is_ok()
+    }
+
+    pub fn heartbeats(&self) -> impl Iterator<Item = Heartbeat> {
+        self.0.iter().filter_map(|note| if let Note::Alive(beat) = note { Some(*beat) } else { None })
+    }
+
+    pub fn corrections(&self) -> impl Iterator<Item = Correction> {
+        self.0.iter().filter_map(|note| if let Note::Clock(it) = note { Some(*it) } else { None })
+    }
+
+    /// The timelines that this one names as its parent.
+    pub fn parents(&self) -> impl Iterator<Item = TimelineName> {
+        self.0.iter().filter_map(|note| match note {
+            Note::Parent { timeline, .. } => Some(*timeline),
+            _ => None,
+        })
+    }
+
+    /// The fingerprint of the recipients of the base at `index`; `None` if it is not encrypted.
+    pub fn key_of(&self, base: u64) -> Option<u64> {
+        self.0.iter().find_map(|note| match note {
+            Note::Key { index, fingerprint } if *index == base => Some(*fingerprint),
+            _ => None,
+        })
+    }
+}

@@ -1,0 +1,75 @@
+//! Why a recovery failed.
+
+use crate::store::StoreError;
+
+/// The kind of a failure, for callers that react to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cause {
+    /// The archive does not have the point.
+    NotHeld,
+    /// The time is later than the archive is known to be complete.
+    NotYetHeld {
+        /// Up to when it is, in Unix microseconds.
+        complete_us: u64,
+        /// When a running member has written the next heartbeat at the latest.
+        next_us: u64,
+    },
+    /// Several histories have the point.
+    SeveralHistories,
+    /// The archive does not date the changes around the time exactly.
+    UncertainTime,
+    /// An object is corrupt or missing.
+    Corrupt,
+    /// An object expired during the work.
+    Expired,
+    /// The store failed. That says nothing about the archive.
+    Store,
+    /// An object is encrypted, and no identity fits.
+    Key,
+    /// The local disk failed.
+    Local,
+}
+
+/// A failure, with a sentence for the operator.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct Error {
+    cause: Cause,
+    text: String,
+}
+
+impl Error {
+    pub(super) fn new(cause: Cause, text: String) -> Self {
+        Self { cause, text }
+    }
+
+    pub(super) fn corrupt(text: String) -> Self {
+        Self::new(Cause::Corrupt, text)
+    }
+
+    pub(super) fn local(error: impl std::fmt::Display) -> Self {
+        Self::new(Cause::Local, format!("cannot write the temporary database: {error}"))
+    }
+
+    #[must_use]
+    pub(super) fn and(self, more: &str) -> Self {
+        Self { text: format!("{}; {more}", self.text), ..self }
+    }
+
+    /// Its kind.
+    pub fn cause(&self) -> Cause {
+        self.cause
+    }
+}
+
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Self {
+        let advice = if error.is_transient() {
+            "; this is an outage of the target, not a fault of the archive: try again"
+        } else {
+            ""
+        };
+        Self::new(Cause::Store, format!("{error}{advice}"))
+    }
+}

@@ -1,0 +1,120 @@
+//! A store that waits out passing errors, for the commands that read an archive.
+
+use crate::store::{Store, StoreError, StoreResult};
+use bytes::Bytes;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const SECOND_NS: u64 = 1_000_000_000;
+const PAUSE_MIN_NS: u64 = SECOND_NS / 5;
+const PAUSE_MAX_NS: u64 = 10 * SECOND_NS;
+/// How long an address that has never responded is tried. It is more likely wrong than down.
+const FIRST_CONTACT_NS: u64 = 10 * SECOND_NS;
+
+/// The clock of a [`Retrying`] store.
+pub trait Waiter: Send + Sync {
+    /// Monotonic nanoseconds.
+    fn now(&self) -> u64;
+    /// Sleeps for `pause_ns` after `error`, which has lasted for `waited_ns` of at most `limit_ns`.
+    fn wait(&self, error: &StoreError, pause_ns: u64, waited_ns: u64, limit_ns: u64);
+}
+
+/// Repeats listings and reads that fail as unavailable or unreachable, each for up to a time without progress.
+pub struct Retrying {
+    store: Arc<dyn Store>,
+    waiter: Arc<dyn Waiter>,
+    limit_ns: u64,
+    has_responded: AtomicBool,
+}
+
+impl Retrying {
+    /// `limit_ns` may be 0, for a single attempt.
+    pub fn new(store: Arc<dyn Store>, waiter: Arc<dyn Waiter>, limit_ns: u64) -> Self {
+        Self { store, waiter, limit_ns, has_responded: AtomicBool::new(false) }
+    }
+
+    /// `attempt` also returns whether it made progress.
+    fn repeat<T>(&self, mut attempt: impl FnMut() -> (StoreResult<T>, bool)) -> StoreResult<T> {
+        let (mut since, mut pause_ns) = (self.waiter.now(), PAUSE_MIN_NS);
+        loop {
+            let (result, has_progressed) = attempt();
+            if has_progressed {
+                (since, pause_ns) = (self.waiter.now(), PAUSE_MIN_NS);
+            }
+            let is_unreachable = matches!(result, Err(StoreError::Unreachable(_)));
+            let is_known = self.has_responded.fetch_or(!is_unreachable, Ordering::Relaxed) || !is_unreachable;
+            let limit_ns = if is_known { self.limit_ns } else { self.limit_ns.min(FIRST_CONTACT_NS) };
+            let waited_ns = self.waiter.now().saturating_sub(since);
+            match result {
+                Err(error) if error.is_transient() && waited_ns < limit_ns => {
+                    self.waiter.wait(&error, pause_ns.min(limit_ns - waited_ns), waited_ns, limit_ns);
+                    pause_ns = (2 * pause_ns).min(PAUSE_MAX_NS);
+                }
+                other => return other,
+            }
+        }
+    }
+}
+
+impl Store for Retrying {
+    fn directories(&self) -> StoreResult<Vec<String>> {
+        self.repeat(|| (self.store.directories(), false))
+    }
+
+    fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
+        let mut listed = Vec::new();
+        self.repeat(|| {
+            listed.clear();
+            (self.store.list(directory, after, &mut |name, size| listed.push((name.to_owned(), size))), false)
+        })?;
+        listed.iter().for_each(|(name, size)| each(name, *size));
+        Ok(())
+    }
+
+    fn create(
+        &self,
+        name: &str,
+        size: u64,
+        pieces: &mut dyn Iterator<Item = StoreResult<Bytes>>,
+    ) -> StoreResult<()> {
+        self.store.create(name, size, pieces)
+    }
+
+    /// Objects are immutable, so another attempt skips what `each` already has.
+    fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()> {
+        let mut delivered = 0_u64;
+        self.repeat(|| {
+            let (before, mut offset) = (delivered, 0_u64);
+            let result = self.store.read(name, &mut |piece| {
+                let known = delivered.saturating_sub(offset).min(piece.len() as u64) as usize;
+                offset += piece.len() as u64;
+                delivered = delivered.max(offset);
+                if known < piece.len() { each(&piece[known..]) } else { Ok(()) }
+            });
+            (result, delivered > before)
+        })
+    }
+
+    fn read_many(&self, objects: &[(String, u64)]) -> Vec<StoreResult<Bytes>> {
+        let mut results: Vec<_> =
+            objects.iter().map(|_| Err(StoreError::Unavailable(String::new()))).collect();
+        let is_pending = |result: &StoreResult<Bytes>| result.as_ref().is_err_and(StoreError::is_transient);
+        // The results hold the error too.
+        drop(self.repeat(|| {
+            let pending: Vec<_> = (0..objects.len()).filter(|it| is_pending(&results[*it])).collect();
+            let read =
+                self.store.read_many(&pending.iter().map(|it| objects[*it].clone()).collect::<Vec<_>>());
+            let has_progressed = read.iter().any(Result::is_ok);
+            pending.into_iter().zip(read).for_each(|(position, result)| results[position] = result);
+            (
+                results.iter().find(|it| is_pending(it)).map_or(Ok(()), |it| it.clone().map(drop)),
+                has_progressed,
+            )
+        }));
+        results
+    }
+
+    fn delete(&self, names: &[String]) -> StoreResult<()> {
+        self.repeat(|| (self.store.delete(names), false))
+    }
+}

@@ -1,0 +1,103 @@
+//! Restores to a time when clocks were wrong.
+
+use crate::world::{Content, SECOND, World};
+use archive::{Host, Target};
+
+const HOUR_US: i64 = 3_600_000_000;
+
+fn world() -> World {
+    World::new(|it| it.node.now.set(1_000_000 * SECOND))
+}
+
+/// Writes for `seconds` with the clock wrong by `error_us`. Returns true times with their states.
+fn write(world: &mut World, error_us: i64, seconds: u64) -> Vec<(u64, Content)> {
+    world.node.clock_error_us = error_us;
+    let second = |_| {
+        world.write_for(1);
+        (world.node.now() / 1000 - 500_000, world.content())
+    };
+    (0..seconds).map(second).collect()
+}
+
+#[track_caller]
+fn assert_exact(world: &World, points: &[(u64, Content)]) {
+    for (time_us, content) in points {
+        assert_eq!(world.store.restore(Target::Time(*time_us)).as_ref(), Ok(content), "{time_us}");
+    }
+}
+
+#[test]
+fn a_clock_that_was_wrong_for_a_moment_leaves_every_time_exact() {
+    for error_us in [HOUR_US, -HOUR_US, 7_000_000, -7_000_000] {
+        let mut world = world();
+        let points =
+            [write(&mut world, 0, 12), write(&mut world, error_us, 3), write(&mut world, 0, 12)].concat();
+        world.pass(20);
+        assert_exact(&world, &points);
+    }
+}
+
+#[test]
+fn a_boot_with_a_wrong_clock_spares_the_other_times_also_in_format_1() {
+    for (error_us, has_notes) in
+        [(-24 * HOUR_US, true), (24 * HOUR_US, true), (-24 * HOUR_US, false), (24 * HOUR_US, false)]
+    {
+        let mut world = world();
+        let before = write(&mut world, 0, 12);
+        world.pass(5);
+        world.node.clock_error_us = error_us;
+        world.restart();
+        let during = write(&mut world, error_us, 8);
+        let after = write(&mut world, 0, 12);
+        world.pass(5);
+        if !has_notes {
+            world.store.drop_notes();
+        }
+        assert_exact(&world, &before[..11]);
+        assert_exact(&world, &after[..11]);
+        for (time_us, content) in during {
+            let restored = world.store.restore(Target::Time(time_us));
+            assert!(
+                restored.as_ref().map_or_else(|error| error.contains("exactly"), |it| *it == content),
+                "{time_us}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_time_that_the_clock_showed_twice_or_skipped_fails_with_the_choices() {
+    for (error_us, has_notes) in [(-6_000_000, true), (-6_000_000, false), (6_000_000, true)] {
+        let mut world = world();
+        let points = write(&mut world, 0, 30);
+        write(&mut world, error_us, 30);
+        if !has_notes {
+            world.store.drop_notes();
+        }
+        let time_us = points[29].0.saturating_add_signed(error_us / 2);
+        let error = world.store.restore(Target::Time(time_us)).unwrap_err();
+        assert!(error.contains("one of the revisions") && error.contains("--to-revision"), "{error}");
+    }
+}
+
+#[test]
+fn retention_is_neither_stopped_by_a_clock_set_after_boot_nor_hastened_by_a_boot_in_the_future() {
+    let retaining = |error_us| {
+        World::new(|it| {
+            (it.settings.base_interval_ns, it.settings.retention_ns) = (10 * SECOND, 60 * SECOND);
+            it.node.now.set(1_000_000 * SECOND);
+            it.node.clock_error_us = error_us;
+        })
+    };
+    let mut late = retaining(-100 * HOUR_US);
+    late.pass(2);
+    write(&mut late, 0, 150);
+    assert!(late.store.names(".db").len() <= 9);
+
+    let mut early = retaining(0);
+    write(&mut early, 0, 40);
+    early.node.clock_error_us = 100 * HOUR_US;
+    early.restart();
+    early.write_for(15);
+    early.assert_restores([2]);
+}

@@ -1,0 +1,92 @@
+//! Several histories at one URL.
+
+use crate::world::{SECOND, World};
+use archive::{Event, Host, Recovery, Target};
+use std::path::Path;
+use std::sync::Arc;
+use vfs::mem::MemDisk;
+
+fn has_warned(world: &World) -> bool {
+    world.node.events.borrow().iter().any(|event| matches!(event, Event::OtherHistory(_)))
+}
+
+#[test]
+fn an_empty_restart_neither_hides_nor_expires_the_old_data() {
+    for is_format_1 in [false, true] {
+        let mut world = World::new(|it| it.settings.retention_ns = 20 * SECOND);
+        world.write_for(5);
+        world.pass(5);
+        let old = world.content();
+        world.boot(MemDisk::new());
+        world.write_for(200);
+        assert!(has_warned(&world) && world.status(0).other_histories == 1);
+        if is_format_1 {
+            world.store.drop_notes();
+            world.boot(MemDisk::new());
+            world.pass(5);
+            world.store.drop_notes();
+        }
+        let error = world.store.restore(Target::Latest).unwrap_err();
+        assert!(
+            error.contains("choose one with --timeline") && error.contains("to revision 6 at"),
+            "{error}"
+        );
+        assert_eq!(world.store.restore_from(&world.store.timelines()[..1], Target::Latest), Ok(old));
+    }
+}
+
+#[test]
+fn a_copy_never_becomes_the_newest_state_of_an_original_that_was_only_idle() {
+    let mut original = World::new(|_| {});
+    original.write_for(5);
+    let disk = original.disk();
+    original.write_for(5);
+    original.pass(5);
+    let mut copy = World::new(|it| (it.store, it.config.now_ms) = (original.store.clone(), 7));
+    copy.node.now.set(original.node.now());
+    copy.boot(disk);
+    for _ in 0..70 {
+        copy.write_for(1);
+        original.pass(1);
+    }
+    copy.write_for(100);
+    assert!(has_warned(&original));
+    assert!(copy.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
+}
+
+#[test]
+fn two_histories_in_one_timeline_are_told_apart() {
+    let mut first = World::new(|_| {});
+    first.write_for(5);
+    first.pass(5);
+    // Neither sees what the other appends, as in a race.
+    let mut second = World::new(|it| it.config.now_ms = 7);
+    *second.store.objects.lock() = first.store.objects.lock().clone();
+    second.node.now.set(first.node.now());
+    second.boot(first.disk());
+    first.write_for(9);
+    for _ in 0..7 {
+        second.put("other");
+        second.pass(2);
+    }
+    first.pass(5);
+    second.pass(5);
+    first.store.objects.lock().extend(second.store.objects.lock().clone());
+
+    let timelines = first.store.timelines();
+    assert_eq!((timelines.len(), first.store.problems()), (1, vec![]));
+    first.assert_restores([3]);
+    for target in [Target::Latest, Target::Revision(8), Target::Time(first.node.wall_us() - 9_000_000)] {
+        let error = first.store.restore(target).unwrap_err();
+        assert!(error.contains("+1: from") && error.contains("+2: from"), "{error}");
+    }
+    let mut ends = [1, 2].map(|branch| {
+        let mut report = &*first.store;
+        let mut recovery =
+            Recovery::new(&*first.store, Arc::new(MemDisk::new()), Path::new("/s"), &mut report);
+        recovery.choose_branch(branch);
+        recovery.restore_to(&timelines, Target::Latest).unwrap().point.revision
+    });
+    ends.sort_unstable();
+    assert_eq!(ends, [second.revision(), first.revision()]);
+}

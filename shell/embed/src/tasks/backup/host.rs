@@ -1,0 +1,199 @@
+//! The member as its archiver sees it, and the archiver's log lines.
+
+use archive::{Event, Feed, Problem, Progress, TimelineName};
+use bytes::Bytes;
+use os::clock::monotonic_ns;
+use shared::Member;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio::time::timeout;
+use v3rpc::Local;
+
+/// Between two warnings about one lasting problem.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+const PROGRESS_BYTES_MAX: usize = 1 << 10;
+
+/// What only a network thread can do, with the channel for the result.
+pub(super) enum Request {
+    CatchUp(Sender<bool>),
+    Flush(Sender<bool>),
+    PeerProgress(Sender<Vec<Progress>>),
+}
+
+pub(super) struct Host {
+    member: Weak<Member>,
+    requests: UnboundedSender<Request>,
+    warned_at: Cell<Option<Instant>>,
+    others_warned_at: RefCell<BTreeMap<TimelineName, Cell<Option<Instant>>>>,
+}
+
+impl Host {
+    pub fn new(member: &Arc<Member>, requests: UnboundedSender<Request>) -> Self {
+        Self {
+            member: Arc::downgrade(member),
+            requests,
+            warned_at: Cell::new(None),
+            others_warned_at: RefCell::default(),
+        }
+    }
+
+    fn ask<T: Default>(&self, request: impl FnOnce(Sender<T>) -> Request) -> T {
+        let (reply, replied) = channel();
+        self.requests.send(request(reply)).ok().and_then(|()| replied.recv().ok()).unwrap_or_default()
+    }
+}
+
+impl archive::Host for Host {
+    fn now(&self) -> u64 {
+        monotonic_ns()
+    }
+
+    fn wall_us(&self) -> u64 {
+        os::clock::wall_ns() / 1000
+    }
+
+    fn view(&self) -> Option<Arc<node::View>> {
+        self.member.upgrade()?.view()
+    }
+
+    fn catch_up(&self) -> bool {
+        self.ask(Request::CatchUp)
+    }
+
+    fn flush(&self) -> bool {
+        self.ask(Request::Flush)
+    }
+
+    fn peer_progress(&self) -> Vec<Progress> {
+        self.ask(Request::PeerProgress)
+    }
+
+    fn peer_clocks(&self) -> Vec<i64> {
+        let Some((member, view)) = self.member.upgrade().zip(self.view()) else { return Vec::new() };
+        let clocks = member.stats.peers.clocks().filter(|(id, _)| view.state.cluster.member(*id).is_some());
+        clocks.map(|(_, offset_us)| offset_us).collect()
+    }
+
+    fn has_v2_keys(&self) -> bool {
+        self.member.upgrade().is_some_and(|member| member.v2.store().has_user_data())
+    }
+
+    fn record(&self, event: Event) {
+        let seconds = |us: i64| us as f64 / 1e6;
+        match event {
+            Event::TimelineStarted(timeline, at) => {
+                tracing::info!(%timeline, revision = at.revision, "started a backup timeline");
+            }
+            Event::TimelineFound(timeline, at) => {
+                tracing::info!(%timeline, revision = at.revision, "continuing a backup timeline");
+            }
+            Event::BaseArchived(name, size) => {
+                tracing::info!(name, size = log::size(size), "archived a base snapshot");
+                if self.has_v2_keys() {
+                    tracing::warn!("v2 keys are not archived; back them up with etcdutl backup --data-dir");
+                }
+            }
+            Event::Pruned(objects) => tracing::info!(objects, "deleted expired backups"),
+            Event::Failed(error) if is_warning_due(&self.warned_at) => {
+                tracing::warn!(%error, "failed to archive");
+            }
+            Event::Resumed if self.warned_at.take().is_some() => tracing::info!("resumed archiving"),
+            Event::HistoryLost(error) => tracing::error!(
+                error,
+                "backup history was lost; the archive goes on from the current state, but older points may no longer \
+                 restore: check the target's mount, lifecycle rules and clean-up jobs"
+            ),
+            Event::OtherHistory(timeline)
+                if is_warning_due(self.others_warned_at.borrow_mut().entry(timeline).or_default()) =>
+            {
+                tracing::warn!(
+                    %timeline,
+                    "another history uses this --backup-url, so a restore needs --timeline; if this member was started \
+                     empty by mistake, restore it; otherwise give the other cluster its own URL and delete its timeline"
+                );
+            }
+            Event::ClockStepped(us) => tracing::warn!(
+                "step-seconds" = seconds(us),
+                "the clock was stepped; the backup notes that, and a restore to a time that it makes ambiguous fails"
+            ),
+            Event::ClockOverruled(us) => tracing::warn!(
+                "ahead-seconds" = seconds(us),
+                "this host's clock differs from the other members'; the backup uses theirs"
+            ),
+            Event::Unencrypted => tracing::warn!(
+                "the backup was encrypted so far, and this member writes it unencrypted; set --backup-recipients on every member"
+            ),
+            _ => {}
+        }
+    }
+}
+
+fn is_warning_due(last: &Cell<Option<Instant>>) -> bool {
+    let is_due = last.get().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    if is_due {
+        last.set(Some(Instant::now()));
+    }
+    is_due
+}
+
+/// Serves the archiver's requests, and warns of lag, which the archiver cannot while the target blocks it.
+pub(super) async fn serve(
+    local: Rc<Local>,
+    mut requests: UnboundedReceiver<Request>,
+    feed: Arc<Feed>,
+    max_lag: Duration,
+) {
+    let warned_at = Cell::new(None);
+    loop {
+        let _archiver_may_be_gone = match timeout(max_lag / 2, requests.recv()).await {
+            Ok(Some(Request::CatchUp(reply))) => {
+                reply.send(service::read::linearizable_view(&*local).await.is_ok()).is_ok()
+            }
+            Ok(Some(Request::Flush(reply))) => {
+                reply.send(service::read::flush(&*local).await.is_ok()).is_ok()
+            }
+            Ok(Some(Request::PeerProgress(reply))) => {
+                reply.send(peer_progress(&local, max_lag / 20).await).is_ok()
+            }
+            Ok(None) => return,
+            Err(_) => true,
+        };
+        let status = feed.status(monotonic_ns());
+        let lag = Duration::from_nanos(status.lag_ns);
+        // A loss has its own log line, and nothing to catch up with.
+        let is_behind = lag > max_lag && status.problem != Some(Problem::HistoryLost);
+        if is_behind && is_warning_due(&warned_at) {
+            let problem = status.problem.map(Problem::name);
+            tracing::warn!(?lag, problem, "archived-revision" = status.revision, "backup is behind");
+        } else if lag <= max_lag && warned_at.take().is_some() {
+            tracing::info!("archived-revision" = status.revision, "backup has caught up");
+        }
+    }
+}
+
+/// Asks all peers at once. Go etcd responds 404.
+async fn peer_progress(local: &Rc<Local>, limit: Duration) -> Vec<Progress> {
+    let Some(view) = local.member().view() else { return Vec::new() };
+    let peers = view.state.cluster.members().filter(|peer| peer.id != local.member().id);
+    let ask = |url: &String| {
+        let (local, url, mut request) = (local.clone(), url.clone(), http::Request::new(Bytes::new()));
+        *request.uri_mut() = http::Uri::from_static(etcdhttp::BACKUP_PROGRESS_PATH);
+        unwind::spawn_local(async move {
+            let response =
+                timeout(limit, local.client().ask(&url, request, PROGRESS_BYTES_MAX)).await.ok()?.ok()?;
+            Progress::parse(std::str::from_utf8(response.body()).ok()?).filter(|_| response.status() == 200)
+        })
+    };
+    let asked: Vec<_> = peers.flat_map(|peer| &peer.peer_urls).map(ask).collect();
+    drop(view);
+    let mut all = Vec::new();
+    for response in asked {
+        all.extend(response.await.ok().flatten());
+    }
+    all
+}

@@ -1,0 +1,109 @@
+//! The database at the point that `--to-revision` or `--to-time` names, for the commands that use one.
+
+use super::source::{IDENTITY, RETRY_FOR, Source, TIMELINE, Terminal, now_us, time_text};
+use crate::cli::{Failure, Flag, Flags, Progress, warn};
+use archive::{Cause, Restoration, Target};
+use std::path::Path;
+use std::time::Duration;
+
+pub(super) const FLAGS: &[Flag] = &[
+    IDENTITY,
+    RETRY_FOR,
+    TIMELINE,
+    Flag::int("to-revision", "use the last state that had this revision (default: the newest)"),
+    Flag::text("to-time", "use the state at this time, such as 2026-01-31T14:05:00Z or \"10m ago\""),
+];
+
+pub(super) fn target(flags: &Flags) -> Result<Target, Failure> {
+    match (flags.is_given("to-revision"), flags.is_given("to-time")) {
+        (true, true) => Err(Failure::arguments("give either --to-revision or --to-time")),
+        (true, _) if flags.int("to-revision") < 1 => {
+            Err(Failure::arguments("--to-revision must be at least 1"))
+        }
+        (true, _) => Ok(Target::Revision(flags.int("to-revision"))),
+        (_, true) => super::time::parse("--to-time", &flags.text("to-time"), now_us())
+            .map(Target::Time)
+            .map_err(Failure::arguments),
+        _ => Ok(Target::Latest),
+    }
+}
+
+/// Builds the database at `target` in the file `path`. For a recent time it waits until a running member has archived that.
+pub(super) fn build(
+    source: &mut Source,
+    target: Target,
+    path: &Path,
+    checks_digest: bool,
+) -> Result<Restoration, Failure> {
+    let (mut terminal, mut has_waited, began_us) = (Terminal::default(), false, now_us());
+    loop {
+        let mut recovery = source.recovery(path, &mut terminal);
+        if !checks_digest {
+            recovery.skip_hash_check();
+        }
+        let error = match recovery.restore_to(&source.timelines, target) {
+            Ok(restoration) => return Ok(restoration),
+            Err(error) => error,
+        };
+        let (Cause::NotYetHeld { complete_us, next_us }, Target::Time(time_us)) = (error.cause(), target)
+        else {
+            return Err(Failure::error(error));
+        };
+        if time_us > began_us || now_us() >= next_us {
+            return Err(Failure::error(error));
+        }
+        if !std::mem::replace(&mut has_waited, true) {
+            Progress::erase();
+            warn(format!(
+                "The archive is complete up to {}; waiting for a member to confirm the rest",
+                time_text(complete_us)
+            ));
+        }
+        let pause = Duration::from_micros(next_us.saturating_sub(complete_us) / 20)
+            .clamp(Duration::from_millis(100), Duration::from_secs(5));
+        Progress::during("waiting", || std::thread::sleep(pause));
+        source
+            .timelines
+            .iter_mut()
+            .try_for_each(|timeline| timeline.refresh(&*source.store))
+            .map_err(Failure::error)?;
+    }
+}
+
+/// Says what the database holds. `is_member` if its alarms were dropped for a new member.
+pub(super) fn describe(
+    Restoration { label, point, contents, had_v2_keys, .. }: &Restoration,
+    is_member: bool,
+) {
+    let count = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    warn(format!(
+        "Restored revision {} of {} from timeline {label}: {}, {}, {} and {}; auth is {}.",
+        point.revision,
+        time_text(point.time_us),
+        count(contents.keys, "key"),
+        count(contents.leases, "lease"),
+        count(contents.users, "user"),
+        count(contents.roles, "role"),
+        if contents.has_auth { "enabled" } else { "disabled" },
+    ));
+    warn(
+        format!("Not restored: the old membership, {}v2 keys.", if is_member { "alarms and " } else { "" })
+            .replace(", v2", " and v2"),
+    );
+    if *had_v2_keys {
+        warn(
+            "Warning: the cluster had v2 keys, which a continuous backup does not hold; see etcdutl backup --data-dir",
+        );
+    }
+    if !contents.alarms.is_empty() {
+        let fate = if is_member {
+            "it was not restored, but its cause may remain"
+        } else {
+            "clear it with etcdctl alarm disarm"
+        };
+        warn(format!(
+            "Warning: the cluster had the alarm {} at this point; {fate}",
+            contents.alarms.join(" and ")
+        ));
+    }
+}

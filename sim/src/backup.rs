@@ -1,0 +1,263 @@
+//! Continuous backup under wrong clocks, copies of the cluster, several writers and a failing target.
+//!
+//! A seed draws a series of incidents. After each, the cluster runs undisturbed for a while, and then the [`oracle`]
+//! restores random points and compares them with what the clusters really held.
+
+pub(crate) mod oracle;
+mod site;
+pub(crate) mod target;
+
+use crate::cluster::rot::Counts;
+use site::{Error, Site};
+use std::sync::Arc;
+use stdx::prng::Prng;
+use target::{Fault, Objects};
+
+const SECOND_NS: u64 = 1_000_000_000;
+const STEP_NS: u64 = SECOND_NS / 5;
+const MAX_LAG_NS: u64 = 2 * SECOND_NS;
+/// Long enough for every member to check the archive and send a heartbeat.
+const SETTLE_SECONDS: u64 = 30;
+const INCIDENTS: u64 = 6;
+/// The true time at the start, in Unix microseconds.
+const EPOCH_US: u64 = 1_700_000_000_000_000;
+const DAY_S: i64 = 86_400;
+
+/// Whether the archive can tell which cluster has the newest state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Newest {
+    Clear,
+    Ambiguous,
+    /// It depends on what the members had recorded when their volumes were copied.
+    Either,
+}
+
+struct World {
+    rng: Prng,
+    /// True nanoseconds since the start.
+    now: u64,
+    store: Arc<Objects>,
+    settings: archive::Settings,
+    /// Every cluster that has run, also those that have ended.
+    sites: Vec<Site>,
+    /// The one that the operator cares about.
+    production: usize,
+    newest: Newest,
+    /// Of each hundred steps, in so many a running cluster gets a request.
+    load: u64,
+    counts: Counts,
+}
+
+/// Runs the incidents of `seed`, and returns what happened.
+///
+/// # Errors
+/// In words, the first restore that was wrong, or that failed without the right reason.
+pub fn run(seed: u64) -> Result<Counts, String> {
+    let mut rng = Prng::new(seed);
+    let mut settings = archive::Settings::default();
+    (settings.max_lag_ns, settings.min_lease_ttl, settings.target) = (MAX_LAG_NS, 2, 1);
+    settings.base_interval_ns = [20, 60, 3600][rng.below(3) as usize] * SECOND_NS;
+    settings.retention_ns = [0, 0, 150][rng.below(3) as usize] * SECOND_NS;
+    settings.compresses = rng.chance(3, 4);
+    settings.recipients = rng.chance(1, 3).then(|| Arc::new(target::Mask) as _);
+    let (store, sites, counts) = Default::default();
+    let mut world =
+        World { rng, now: 0, store, settings, sites, production: 0, newest: Newest::Clear, load: 0, counts };
+    let mut incidents = Vec::new();
+    let mut run = || {
+        world.found(Site::empty(0), Error::NONE)?;
+        for _ in 0..INCIDENTS {
+            world.load = [2, 10, 30][world.rng.below(3) as usize];
+            world.pass(2, 10)?;
+            let incident = world.incident()?;
+            incidents.push(format!("{incident} until {} s", world.now / SECOND_NS));
+            world.count(incident);
+            world.pass(2, 10)?;
+            world.load = 0;
+            world.pass(SETTLE_SECONDS, SETTLE_SECONDS)?;
+            world.check_restores()?;
+        }
+        Ok(())
+    };
+    run().map_err(|error: String| format!("seed {seed}, after {}: {error}", incidents.join(", ")))?;
+    Ok(world.counts)
+}
+
+impl World {
+    fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    fn site(&mut self) -> &mut Site {
+        &mut self.sites[self.production]
+    }
+
+    /// Starts another cluster, and returns its number.
+    fn found(&mut self, mut site: Site, clock: Error) -> Result<usize, String> {
+        site.writers = 1 + self.rng.below(3) as usize;
+        site.boot(self.now, &self.store, &self.settings, clock, &mut self.rng)?;
+        self.sites.push(site);
+        Ok(self.sites.len() - 1)
+    }
+
+    fn reboot(&mut self, clock: Error) -> Result<(), String> {
+        self.sites[self.production].boot(self.now, &self.store, &self.settings, clock, &mut self.rng)
+    }
+
+    /// Lets between `least` and `most` seconds pass.
+    fn pass(&mut self, least: u64, most: u64) -> Result<(), String> {
+        for _ in 0..(least + self.rng.below(most - least + 1)) * SECOND_NS / STEP_NS {
+            self.now += STEP_NS / 2;
+            for site in self.sites.iter_mut().filter(|site| site.is_running()) {
+                if self.rng.chance(self.load, 100) {
+                    site.request(self.now, &mut self.rng)?;
+                }
+            }
+            self.now += STEP_NS / 2;
+            self.sites.iter_mut().for_each(|site| site.step(self.now));
+        }
+        Ok(())
+    }
+
+    fn halt(&mut self, site: usize) {
+        let is_graceful = self.rng.chance(1, 2);
+        self.sites[site].halt(self.now, is_graceful);
+    }
+
+    /// Seconds by which a clock is wrong.
+    fn clock_error(&mut self) -> i64 {
+        [4, 25, 100, 3600, 30 * DAY_S][self.rng.below(5) as usize]
+            * if self.rng.chance(1, 2) { 1 } else { -1 }
+    }
+
+    fn incident(&mut self) -> Result<&'static str, String> {
+        match self.rng.below(12) {
+            0..=3 => self.clock_incident(),
+            4..=7 => self.copy_incident(),
+            8 => {
+                self.halt(self.production);
+                self.pass(0, 20)?;
+                self.reboot(Error::NONE).map(|()| "restarts")
+            }
+            9 => {
+                let writer = self.rng.below(3) as usize;
+                self.site().pause(Some(writer));
+                self.pass(3, 30)?;
+                self.site().pause(None);
+                Ok("paused writers")
+            }
+            _ => {
+                let fault = [Fault::Down, Fault::Full, Fault::LosesResponses, Fault::RejectsBases]
+                    [self.rng.below(4) as usize];
+                // A long one outlasts the WAL.
+                self.load = [10, 100][self.rng.below(2) as usize];
+                self.store.set(fault);
+                self.pass(1, 60)?;
+                self.store.set(Fault::None);
+                self.load = 10;
+                // Failed bases are retried after a growing pause.
+                self.pass(60, 60).map(|()| "target faults")
+            }
+        }
+    }
+
+    fn clock_incident(&mut self) -> Result<&'static str, String> {
+        let (seconds, kind, began) = (self.clock_error(), self.rng.below(4), self.now);
+        let error = Error { seconds, has_peers: kind == 3 };
+        match kind {
+            0 | 3 => {
+                self.site().clock = error;
+                self.pass(1, 30)?;
+                self.site().clock = Error::NONE;
+                Ok(if kind == 0 { "clocks wrong for a moment" } else { "clocks overruled by peers" })
+            }
+            1 => {
+                self.halt(self.production);
+                self.pass(0, 5)?;
+                self.reboot(error)?;
+                self.pass(1, 10)?;
+                let now = self.now;
+                self.site().doubt(began, now, seconds);
+                self.site().clock = Error::NONE;
+                Ok("clocks set after boot")
+            }
+            _ => {
+                self.halt(self.production);
+                self.reboot(Error { seconds: seconds.signum() * 30 * DAY_S, ..error })?;
+                self.pass(1, 10)?;
+                self.halt(self.production);
+                let now = self.now;
+                self.site().doubt(began, now, 0);
+                self.reboot(Error::NONE)?;
+                // Only a later change shows that the clock was wrong.
+                let (now, production) = (self.now + 1000, self.production);
+                self.sites[production].request(now, &mut self.rng).map(|()| "clocks wrong until a restart")
+            }
+        }
+    }
+
+    fn copy_incident(&mut self) -> Result<&'static str, String> {
+        let (kind, number, old) = (self.rng.below(5), self.sites.len(), self.production);
+        match kind {
+            0 | 1 => {
+                let copy = if kind == 0 { self.restored(number)? } else { self.sites[old].copy(number) };
+                let copy = self.found(copy, Error::NONE)?;
+                for site in [old, copy] {
+                    self.sites[site].put(self.now + 1000, &mut self.rng)?;
+                }
+                self.pass(2 * SETTLE_SECONDS, 2 * SETTLE_SECONDS)?;
+                self.halt(copy);
+                self.newest = Newest::Ambiguous;
+                Ok(if kind == 0 { "drills" } else { "clones" })
+            }
+            2 => {
+                self.halt(old);
+                self.pass(1, 10)?;
+                let restored = self.restored(number)?;
+                (self.production, self.newest) = (self.found(restored, Error::NONE)?, Newest::Clear);
+                Ok("restored clusters")
+            }
+            3 => {
+                self.halt(old);
+                self.pass(1, 10)?;
+                (self.production, self.newest) =
+                    (self.found(Site::empty(number), Error::NONE)?, Newest::Ambiguous);
+                Ok("empty restarts")
+            }
+            _ => {
+                let copy = self.sites[old].copy(number);
+                self.sites[old].put(self.now + 1000, &mut self.rng)?;
+                self.pass(5, 20)?;
+                self.halt(old);
+                self.pass(1, 10)?;
+                self.production = self.found(copy, Error::NONE)?;
+                if self.sites[old].has_changed_timeline_since(&self.sites[self.production]) {
+                    self.newest = Newest::Either;
+                }
+                Ok("volumes rolled back")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn restores_are_exact_or_fail_for_the_right_reason() {
+        let mut total = super::Counts::new();
+        for seed in 1..=20 {
+            let counts = super::run(seed)
+                .unwrap_or_else(|error| panic!("{error}\nagain: cargo xtask sim --backup --seed {seed}"));
+            counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
+        }
+        for what in [
+            "exact restores",
+            "refusals for several histories",
+            "refusals for an uncertain time",
+            "clones",
+            "drills",
+        ] {
+            assert!(total.contains_key(what), "{what}: {total:?}");
+        }
+    }
+}

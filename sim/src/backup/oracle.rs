@@ -1,0 +1,369 @@
+//! What a restore must give: the true state, or a refusal that the history of the run justifies.
+
+use super::site::Site;
+use super::target::{Fault, Mask, Objects};
+use super::{EPOCH_US, Newest, SECOND_NS, SETTLE_SECONDS, World};
+use crate::shape::{DATA_DIR, Shape};
+use archive::{Cause, Error, Recovery, Restoration, Retrying, Store, StoreError, Target, Timeline};
+use node::{Member, View};
+use prost::Message;
+use proto::mvccpb::KeyValue;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use vfs::mem::MemDisk;
+use vfs::{Disk, Job, drive};
+
+/// Restores after each incident, besides those of the newest state.
+const SAMPLES: u64 = 18;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct State {
+    pub revision: i64,
+    pub pairs: Vec<KeyValue>,
+    leases: Vec<i64>,
+    roles: Vec<String>,
+}
+
+impl State {
+    pub fn of_member(member: &Member, view: &View) -> Result<Self, String> {
+        let applier = member.applier();
+        let mut leases: Vec<_> = applier.leases().iter().map(|lease| lease.id).collect();
+        leases.sort_unstable();
+        let pairs = crate::state::range(view, &crate::state::everything())?.kvs;
+        Ok(Self {
+            revision: applier.revision(),
+            pairs,
+            leases,
+            roles: applier.auth().roles().map(str::to_owned).collect(),
+        })
+    }
+
+    /// Reads the records of a database, without the key index.
+    pub fn of_file(disk: &MemDisk, path: &Path) -> bolt::Result<Self> {
+        let (root, mut pairs) = (bolt::Root::open_read_only(disk, path)?, BTreeMap::new());
+        let records = |name: &str| {
+            let (mut cursor, mut all) =
+                (root.bucket(name.as_bytes()).expect("it has every bucket").cursor(&[]), Vec::new());
+            while let Some((key, value)) = cursor.next()? {
+                all.push((key.to_vec(), value.to_vec()));
+            }
+            Ok::<_, bolt::Error>(all)
+        };
+        for (revision, record) in records("key")? {
+            let pair = KeyValue::decode(&record[..]).expect("a record is a key-value pair");
+            match types::Revision::from_key(&revision) {
+                Some((_, true)) => pairs.remove(&pair.key),
+                _ => pairs.insert(pair.key.clone(), pair),
+            };
+        }
+        let lease_id =
+            |(key, _): (Vec<u8>, _)| i64::from_be_bytes(key.try_into().expect("a lease ID has 8 bytes"));
+        Ok(Self {
+            revision: node::position_of(&root)?.1,
+            pairs: pairs.into_values().collect(),
+            leases: records("lease")?.into_iter().map(lease_id).collect(),
+            roles: records("authRoles")?
+                .into_iter()
+                .map(|(name, _)| String::from_utf8_lossy(&name).into())
+                .collect(),
+        })
+    }
+}
+
+/// Discards what a restore reports, and waits in virtual time.
+#[derive(Default)]
+pub(crate) struct Quiet(AtomicU64);
+
+impl archive::Report for Quiet {
+    fn progress(&mut self, _: &'static str, _: u64, _: u64) {}
+
+    fn warn(&mut self, _: &str) {}
+
+    fn time(&self, time_us: u64) -> String {
+        format!("{} ms", time_us.cast_signed().wrapping_sub_unsigned(EPOCH_US) / 1000)
+    }
+}
+
+impl archive::Waiter for Quiet {
+    fn now(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    fn wait(&self, _: &StoreError, pause_ns: u64, _: u64, _: u64) {
+        self.0.fetch_add(pause_ns, Ordering::Relaxed);
+    }
+}
+
+type Restored = Result<(State, Restoration), Error>;
+
+fn scratch() -> PathBuf {
+    Path::new(DATA_DIR).join("scratch")
+}
+
+/// Restores from `timelines`, or one branch of them, while every third request fails.
+fn restore_on(
+    disk: &MemDisk,
+    store: &Arc<Objects>,
+    (timelines, branch): (&[Timeline], usize),
+    target: Target,
+) -> Restored {
+    disk.create_dir_all(Path::new(DATA_DIR), 0o700).expect("the disk has no faults");
+    let (retrying, path, mut quiet) = (
+        Retrying::new(store.clone(), Arc::new(Quiet::default()), 300 * SECOND_NS),
+        scratch(),
+        Quiet::default(),
+    );
+    let mut recovery = Recovery::new(&retrying, Arc::new(disk.clone()), &path, &mut quiet);
+    recovery.decrypt_with(&Mask);
+    if branch > 0 {
+        recovery.choose_branch(branch);
+    }
+    store.set(Fault::Flaky);
+    let restored = recovery.restore_to(timelines, target);
+    store.set(Fault::None);
+    restored
+        .map(|restoration| (State::of_file(disk, &path).expect("a restored database is sound"), restoration))
+}
+
+fn restore(store: &Arc<Objects>, timelines: &[Timeline], target: Target) -> Restored {
+    restore_on(&MemDisk::new(), store, (timelines, 0), target)
+}
+
+fn wall_us(now: u64) -> u64 {
+    EPOCH_US + now / 1000
+}
+
+fn state_at(site: &Site, now: u64) -> Option<&State> {
+    site.states.iter().rfind(|(at, _)| *at <= now).map(|(_, state)| &**state)
+}
+
+fn states_of(site: &Site, revision: i64) -> impl DoubleEndedIterator<Item = &State> {
+    site.states.iter().map(|(_, state)| &**state).filter(move |state| state.revision == revision)
+}
+
+fn holds(timeline: &Timeline, revision: i64) -> bool {
+    timeline.ranges().iter().any(|range| (range.first.revision..=range.last.revision).contains(&revision))
+}
+
+impl World {
+    fn timelines(&self) -> Result<Vec<Timeline>, String> {
+        archive::timelines(&*self.store).map_err(|error| error.to_string())
+    }
+
+    fn writers_of(&self, timeline: &Timeline) -> impl Iterator<Item = &Site> {
+        self.sites.iter().filter(|site| site.timelines.contains(&timeline.name))
+    }
+
+    /// A cluster restored from a random revision of production's newest timeline.
+    pub(super) fn restored(&mut self, number: usize) -> Result<Site, String> {
+        let (all, disk) = (self.timelines()?, MemDisk::new());
+        let own = all
+            .iter()
+            .rposition(|it| self.sites[self.production].timelines.contains(&it.name) && !it.bases.is_empty());
+        let timelines = &all[own.ok_or("production has no timeline")?..][..1];
+        let range = timelines[0].ranges().pop().ok_or("a timeline with a base has no range")?;
+        let back = self.rng.below(1 + (range.last.revision - range.first.revision).cast_unsigned());
+        let target = Target::Revision(range.last.revision - back.cast_signed());
+        let mut attempts = (0..3).map(|branch| restore_on(&disk, &self.store, (timelines, branch), target));
+        let (_, restoration) =
+            attempts.find_map(Result::ok).ok_or_else(|| format!("{target:?} does not restore"))?;
+        let boot = Shape::small().config(0);
+        let config = node::RestoreConfig {
+            snapshot: scratch(),
+            data_dir: boot.data_dir.clone(),
+            wal_dir: None,
+            name: boot.name,
+            initial_cluster: boot.initial_cluster,
+            token: boot.token,
+            checks_digest: false,
+            revisions_added: 0,
+            segment_size_bytes: 4 << 10,
+        };
+        let (shared, contents) = (Arc::new(disk.clone()), restoration.contents.clone());
+        let job = Job::new(async move |cx| node::restore_point(&cx, shared, config, &contents).await);
+        let member = drive(&disk, job).map_err(|error| error.to_string())?;
+        restoration.record_origin(&disk, &boot.data_dir, &member).map_err(|error| error.to_string())?;
+        Ok(Site::with_disk(number, disk))
+    }
+
+    /// Production is idle, and has had time to archive everything.
+    pub(super) fn check_restores(&mut self) -> Result<(), String> {
+        let (all, production) = (self.timelines()?, &self.sites[self.production]);
+        if production.lag_ns(self.now) > 0 {
+            return Err("production reports lag although its target is healthy".into());
+        }
+        let current = state_at(production, self.now).expect("it runs");
+        match (restore(&self.store, &all, Target::Latest), self.newest) {
+            (Ok((state, _)), Newest::Clear | Newest::Either) if state == *current => {
+                self.count("exact restores")
+            }
+            (Err(error), Newest::Ambiguous | Newest::Either) if error.cause() == Cause::SeveralHistories => {
+                self.count("refusals for several histories");
+                let own = all.iter().filter(|it| self.sites[self.production].timelines.contains(&it.name));
+                let mut choices =
+                    own.flat_map(|it| (0..3).map(move |branch| (std::slice::from_ref(it), branch)));
+                let current = state_at(&self.sites[self.production], self.now);
+                if !choices.any(|it| {
+                    restore_on(&MemDisk::new(), &self.store, it, Target::Latest)
+                        .is_ok_and(|it| Some(&it.0) == current)
+                }) {
+                    return Err(format!("no choice restores production's state: {error}"));
+                }
+            }
+            // The rival has expired, or the original noticed nothing of a clone that never wrote.
+            (Ok((state, _)), Newest::Ambiguous) if state == *current && self.settings.retention_ns > 0 => {
+                self.count("exact restores")
+            }
+            (other, newest) => {
+                return Err(format!(
+                    "the newest state is {newest:?}, but restores as {:?}",
+                    other.map(|it| it.1)
+                ));
+            }
+        }
+        for _ in 0..SAMPLES {
+            let one = self.rng.below(all.len() as u64) as usize;
+            let chosen = if self.rng.chance(1, 2) { &all[..] } else { &all[one..=one] };
+            let outcome = if self.rng.chance(1, 3) {
+                let end = all[one].segments.last().map_or(1, |last| last.to.revision);
+                let revision = 1 + self.rng.below(end.cast_unsigned() + 1).cast_signed();
+                self.check_revision(chosen, revision).map_err(|error| format!("revision {revision}: {error}"))
+            } else {
+                let born = self.writers_of(&all[one]).map(|site| site.born).min().unwrap_or(0);
+                let at = born + self.rng.below(self.now - born) / 1000 * 1000;
+                self.check_time(chosen, at).map_err(|error| format!("time {} ms: {error}", at / 1_000_000))
+            };
+            let names: Vec<_> = chosen.iter().map(|it| it.name.number).collect();
+            self.count(outcome.map_err(|error| format!("from timelines {names:?}, {error}"))?);
+        }
+        self.check_damage(&all)
+    }
+
+    fn check_revision(&self, timelines: &[Timeline], revision: i64) -> Result<&'static str, String> {
+        let holders = timelines.iter().filter(|it| holds(it, revision));
+        let sites: Vec<_> = holders.flat_map(|it| self.writers_of(it)).collect();
+        match restore(&self.store, timelines, Target::Revision(revision)) {
+            Ok((state, restoration)) => {
+                let used =
+                    timelines.iter().find(|it| it.name == restoration.timeline).expect("it is one of them");
+                // At the end of a log, later changes without a revision may be missing.
+                let is_end = used.segments.last().is_some_and(|last| last.to.revision == revision)
+                    || restoration.label.contains('+');
+                let is_true = |site: &Site| {
+                    states_of(site, revision).next_back() == Some(&state)
+                        || is_end && states_of(site, revision).any(|it| *it == state)
+                };
+                if !self.writers_of(used).any(is_true) {
+                    return Err(format!("{restoration:?} is not the true state"));
+                }
+                let sole_writers =
+                    timelines.iter().filter(|it| holds(it, revision) && self.writers_of(it).count() == 1);
+                let mut others = sole_writers
+                    .flat_map(|it| self.writers_of(it))
+                    .flat_map(|site| states_of(site, revision));
+                if others.any(|other| other.pairs != state.pairs) {
+                    return Err(format!(
+                        "{restoration:?} was chosen although another cluster had other keys"
+                    ));
+                }
+                Ok("exact restores")
+            }
+            Err(error) => {
+                let all_writers = || timelines.iter().flat_map(|it| self.writers_of(it));
+                let is_shared = |sites: &mut dyn Iterator<Item = &Site>| {
+                    sites.map(|site| site.born).collect::<std::collections::BTreeSet<_>>().len() > 1
+                };
+                let lacks_base = timelines.iter().any(|it| it.missing_base().is_some());
+                match error.cause() {
+                    Cause::NotHeld if sites.is_empty() => Ok("refusals of points outside the archive"),
+                    Cause::Corrupt if sites.is_empty() && lacks_base => {
+                        Ok("refusals of points outside the archive")
+                    }
+                    Cause::SeveralHistories
+                        if is_shared(&mut sites.iter().copied())
+                            || lacks_base && is_shared(&mut all_writers()) =>
+                    {
+                        Ok("refusals for several histories")
+                    }
+                    _ => Err(format!("refused without reason: {error}")),
+                }
+            }
+        }
+    }
+
+    fn check_time(&self, timelines: &[Timeline], at: u64) -> Result<&'static str, String> {
+        let sites: Vec<_> = self
+            .sites
+            .iter()
+            .filter(|site| timelines.iter().any(|it| site.timelines.contains(&it.name)))
+            .collect();
+        let begun: Vec<_> = sites.iter().filter(|site| site.born <= at).collect();
+        let is_doubtful =
+            sites.iter().flat_map(|site| &site.doubts).any(|doubt| (doubt.0..=doubt.1).contains(&at));
+        // By revisions alone: some timeline has the state before the time and a later one, or is still being written.
+        let is_held = timelines.iter().any(|timeline| {
+            self.writers_of(timeline).any(|site| {
+                let Some(state) = state_at(site, at).filter(|_| site.born < at) else { return false };
+                let is_followed = site.is_running() && site.timelines.last() == Some(&timeline.name);
+                let is_recent = at + SETTLE_SECONDS * SECOND_NS > self.now;
+                holds(timeline, state.revision - 1)
+                    && (holds(timeline, state.revision + 1) || is_followed && !is_recent)
+            })
+        });
+        match restore(&self.store, timelines, Target::Time(wall_us(at))) {
+            Ok((state, restoration)) => {
+                let used =
+                    timelines.iter().find(|it| it.name == restoration.timeline).expect("it is one of them");
+                if !self.writers_of(used).any(|site| state_at(site, at) == Some(&state)) {
+                    let revisions: Vec<_> =
+                        self.writers_of(used).map(|site| state_at(site, at).map(|it| it.revision)).collect();
+                    return Err(format!("{restoration:?} is not the true state, of revision {revisions:?}"));
+                }
+                Ok("exact restores")
+            }
+            Err(error) => match error.cause() {
+                Cause::UncertainTime if is_doubtful => Ok("refusals for an uncertain time"),
+                Cause::UncertainTime | Cause::NotHeld | Cause::NotYetHeld { .. } if !is_held => {
+                    Ok("refusals of points outside the archive")
+                }
+                Cause::Corrupt if !is_held && timelines.iter().any(|it| it.missing_base().is_some()) => {
+                    Ok("refusals of points outside the archive")
+                }
+                Cause::SeveralHistories if begun.len() > 1 || sites.len() > 1 && is_doubtful => {
+                    Ok("refusals for several histories")
+                }
+                _ => Err(format!("refused without reason: {error}")),
+            },
+        }
+    }
+
+    /// With one object corrupt or missing, a restore gives the same state as before or names the damage.
+    fn check_damage(&mut self, all: &[Timeline]) -> Result<(), String> {
+        let timelines = &all[self.rng.below(all.len() as u64) as usize..][..1];
+        let Ok((expected, _)) = restore(&self.store, timelines, Target::Latest) else { return Ok(()) };
+        let Timeline { name, bases, segments } = &timelines[0];
+        let paths: Vec<_> =
+            bases.iter().map(|it| it.path(*name)).chain(segments.iter().map(|it| it.path(*name))).collect();
+        let path = &paths[self.rng.below(paths.len() as u64) as usize];
+        let sound = self.store.objects.lock().remove(path).expect("it was listed");
+        if self.rng.chance(1, 2) {
+            let mut flipped = sound.to_vec();
+            flipped[self.rng.below(sound.len() as u64) as usize] ^= 1;
+            self.store
+                .create(path, sound.len() as u64, &mut std::iter::once(Ok(flipped.into())))
+                .expect("it is up");
+        }
+        let restored = restore(&self.store, timelines, Target::Latest);
+        self.store.objects.lock().insert(path.clone(), sound);
+        match restored {
+            Ok((state, _)) if state == expected => self.count("exact restores"),
+            Err(error) if error.cause() == Cause::Corrupt || error.cause() == Cause::Expired => {
+                self.count("refusals for damage")
+            }
+            other => return Err(format!("with {path} damaged: {:?}", other.map(|it| it.1))),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,347 @@
+//! One cluster: a real member, up to three archivers that take it for the leader or for followers, and its true history.
+
+use super::oracle::State;
+use super::target::Objects;
+use super::{EPOCH_US, SECOND_NS};
+use crate::machine::{Driving, Machine, Pace, Seen};
+use crate::shape::{DATA_DIR, Shape};
+use archive::{Archiver, Chore, Event, Feed, Progress, TimelineName};
+use node::{Input, View};
+use prost::Message;
+use proto::etcdserverpb::{
+    AuthRoleAddRequest, CompactionRequest, DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest,
+    LeaseRevokeRequest, PutRequest, RequestHeader,
+};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use stdx::prng::Prng;
+use types::MemberId;
+use vfs::mem::MemDisk;
+
+/// How the clock of a cluster's host is wrong.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Error {
+    pub seconds: i64,
+    /// Peers with the right time respond to probes.
+    pub has_peers: bool,
+}
+
+impl Error {
+    pub const NONE: Self = Self { seconds: 0, has_peers: false };
+
+    fn wall_us(self, now: u64) -> u64 {
+        (EPOCH_US + now / 1000).saturating_add_signed(self.seconds * 1_000_000)
+    }
+}
+
+struct Writer {
+    archiver: Archiver,
+    feed: Arc<Feed>,
+    chore: Option<Chore>,
+}
+
+struct Process {
+    machine: Machine,
+    view: Arc<View>,
+    writers: Vec<Writer>,
+}
+
+pub(super) struct Site {
+    number: usize,
+    disk: MemDisk,
+    process: Option<Process>,
+    boots: u64,
+    pub writers: usize,
+    paused: Option<usize>,
+    pub clock: Error,
+    /// Each state that it has had, with the true time from which on; first those that it was copied with.
+    pub states: Vec<(u64, Arc<State>)>,
+    /// When it first ran.
+    pub born: u64,
+    /// The timelines that its archivers have followed.
+    pub timelines: BTreeSet<TimelineName>,
+    /// The timeline of the cluster that it was copied from, at that time.
+    copied_on: Option<TimelineName>,
+    /// The true times whose states the archive may be unable to tell.
+    pub doubts: Vec<(u64, u64)>,
+    /// Since when a crash has left changes unarchived.
+    undated_since: Option<u64>,
+}
+
+/// A member as an archiver sees it during one step.
+struct Host<'a> {
+    now: u64,
+    clock: Error,
+    view: Arc<View>,
+    peers: Vec<Progress>,
+    events: &'a RefCell<Vec<Event>>,
+}
+
+impl archive::Host for Host<'_> {
+    fn now(&self) -> u64 {
+        self.now
+    }
+
+    fn wall_us(&self) -> u64 {
+        self.clock.wall_us(self.now)
+    }
+
+    fn view(&self) -> Option<Arc<View>> {
+        Some(self.view.clone())
+    }
+
+    fn catch_up(&self) -> bool {
+        true
+    }
+
+    /// The member commits within each request's step.
+    fn flush(&self) -> bool {
+        true
+    }
+
+    fn record(&self, event: Event) {
+        self.events.borrow_mut().push(event);
+    }
+
+    fn peer_progress(&self) -> Vec<Progress> {
+        self.peers.clone()
+    }
+
+    fn peer_clocks(&self) -> Vec<i64> {
+        vec![EPOCH_US.cast_signed(); if self.clock.has_peers { 2 } else { 0 }]
+    }
+}
+
+/// Lets the member do all that is due soon, and returns its last new view.
+fn drive(machine: &mut Machine) -> Option<Arc<View>> {
+    let (until, mut view) = (machine.now() + SECOND_NS / 10, None);
+    loop {
+        while let Some(seen) = machine.poll() {
+            if let Seen::View(newer) = seen {
+                view = Some(newer.into());
+            }
+        }
+        if machine.next_due().is_none_or(|due| due > until) || !machine.step() {
+            return view;
+        }
+    }
+}
+
+impl Site {
+    pub fn empty(number: usize) -> Self {
+        Self::with_disk(number, MemDisk::new())
+    }
+
+    pub fn with_disk(number: usize, disk: MemDisk) -> Self {
+        let (states, timelines, doubts) = Default::default();
+        Self {
+            number,
+            disk,
+            process: None,
+            boots: 0,
+            writers: 1,
+            paused: None,
+            clock: Error::NONE,
+            states,
+            born: 0,
+            timelines,
+            copied_on: None,
+            doubts,
+            undated_since: None,
+        }
+    }
+
+    /// A cluster on a snapshot of this one's volume.
+    pub fn copy(&self, number: usize) -> Self {
+        let (states, doubts) = (self.states.clone(), self.doubts.clone());
+        let copied_on = self.timelines.last().copied();
+        let undated_since = self.oldest_unarchived().or(self.undated_since);
+        Self { states, doubts, copied_on, undated_since, ..Self::with_disk(number, self.disk.kill()) }
+    }
+
+    pub fn has_changed_timeline_since(&self, copy: &Self) -> bool {
+        self.timelines.last().copied() != copy.copied_on
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
+    pub fn pause(&mut self, writer: Option<usize>) {
+        self.paused = writer;
+    }
+
+    pub fn boot(
+        &mut self,
+        now: u64,
+        store: &Arc<Objects>,
+        settings: &archive::Settings,
+        clock: Error,
+        rng: &mut Prng,
+    ) -> Result<(), String> {
+        (self.boots, self.clock) = (self.boots + 1, clock);
+        let mut shape = Shape::small();
+        shape.flags.segment_size_bytes = 4 << 10;
+        let config = shape.config(100 * self.number as u64 + self.boots);
+        let driving = Driving {
+            pace: Pace { stall_one_in: u64::MAX, ..Pace::steady() },
+            planted: None,
+            rng: Prng::new(rng.next_u64()),
+        };
+        let (mut machine, info) =
+            Machine::boot(&self.disk, config, driving).map_err(|error| error.to_string())?;
+        let view = drive(&mut machine).ok_or("a member publishes no view")?;
+        let events = RefCell::default();
+        let host = Host { now, clock, view: view.clone(), peers: Vec::new(), events: &events };
+        let writer = |rank: usize| {
+            let (feed, mut settings) = (Arc::<Feed>::default(), settings.clone());
+            (settings.member, settings.cluster) = (MemberId(info.member.0 + rank as u64), info.cluster);
+            // Only the first has the real member's data directory.
+            let directory =
+                Path::new(DATA_DIR).join(if rank == 0 { "member".into() } else { format!("other-{rank}") });
+            settings.snap_dir = directory.join("snap");
+            vfs::Disk::create_dir_all(&self.disk, &settings.snap_dir, 0o700).expect("the disk has no faults");
+            feed.booted(machine.member());
+            feed.record(machine.member(), now, clock.wall_us(now) * 1000);
+            let archiver =
+                Archiver::new(settings, store.clone(), Arc::new(self.disk.clone()), feed.clone(), &host);
+            Writer { archiver, feed, chore: None }
+        };
+        let writers = (0..self.writers).map(writer).collect();
+        self.process = Some(Process { machine, view, writers });
+        if self.boots == 1 {
+            self.born = now;
+        }
+        self.doubts.extend(self.undated_since.take().map(|since| (since, now + SECOND_NS)));
+        self.note_state(now)
+    }
+
+    /// The time of the last change that is known to be archived, if a later one is not.
+    fn oldest_unarchived(&self) -> Option<u64> {
+        let statuses = self.process.as_ref()?.writers.iter().map(|writer| writer.feed.status(u64::MAX));
+        let status = statuses.max_by_key(|status| status.revision).filter(|status| status.lag_ns > 0)?;
+        let archived = self.states.iter().rfind(|(_, state)| state.revision < status.revision);
+        Some(archived.map_or(0, |(at, _)| *at))
+    }
+
+    pub fn halt(&mut self, now: u64, is_graceful: bool) {
+        if let Some(process) = self.process.as_mut().filter(|_| is_graceful) {
+            let events = RefCell::default();
+            let host = Host {
+                now,
+                clock: self.clock,
+                view: process.view.clone(),
+                peers: Vec::new(),
+                events: &events,
+            };
+            process.writers.iter_mut().for_each(|writer| writer.archiver.finish(&host));
+        }
+        self.undated_since = self.undated_since.or(self.oldest_unarchived());
+        self.disk = self.disk.kill();
+        self.process = None;
+    }
+
+    /// From `began` to `ended` the clock was wrong by `seconds`, and the archive cannot know which clock was right.
+    pub fn doubt(&mut self, began: u64, ended: u64, seconds: i64) {
+        let before = self
+            .states
+            .iter()
+            .rfind(|(at, _)| *at < began.saturating_sub(5 * SECOND_NS))
+            .map_or(0, |(at, _)| *at);
+        let shifted = |at: u64| at.saturating_add_signed(seconds.saturating_mul(1_000_000_000));
+        // Until the next change, which is not known yet; `note_state` closes it.
+        self.doubts.extend([(shifted(began), shifted(ended + SECOND_NS)), (before, u64::MAX)]);
+    }
+
+    fn note_state(&mut self, now: u64) -> Result<(), String> {
+        let process = self.process.as_ref().expect("only a running cluster changes");
+        let state = State::of_member(process.machine.member(), &process.view)?;
+        if self.states.last().is_none_or(|(_, last)| **last != state) {
+            self.states.push((now, Arc::new(state)));
+            let is_right = self.clock.seconds == 0;
+            self.doubts
+                .iter_mut()
+                .filter(|doubt| doubt.1 == u64::MAX && is_right)
+                .for_each(|doubt| doubt.1 = now + SECOND_NS);
+        }
+        Ok(())
+    }
+
+    pub fn put(&mut self, now: u64, rng: &mut Prng) -> Result<(), String> {
+        let (key, value) = (format!("k{}", rng.below(8)).into(), format!("{:060}", rng.next_u64()).into());
+        let put = Some(PutRequest { key, value, ..Default::default() });
+        self.propose(now, InternalRaftRequest { put, ..Default::default() })
+    }
+
+    pub fn request(&mut self, now: u64, rng: &mut Prng) -> Result<(), String> {
+        let revision = self.states.last().map_or(1, |(_, state)| state.revision);
+        let (mut request, id) = (InternalRaftRequest::default(), 1 + rng.below(3).cast_signed());
+        let key = format!("k{}", rng.below(8)).into();
+        match rng.below(12) {
+            0 => request.lease_grant = Some(LeaseGrantRequest { id, ttl: 1_000_000 }),
+            1 => request.lease_revoke = Some(LeaseRevokeRequest { id }),
+            2 => request.auth_role_add = Some(AuthRoleAddRequest { name: format!("r{}", rng.below(20)) }),
+            3 => request.compaction = Some(CompactionRequest { revision, physical: false }),
+            4 => {
+                request.delete_range =
+                    Some(DeleteRangeRequest { key, range_end: "k5".into(), prev_kv: false })
+            }
+            5 => request.put = Some(PutRequest { key, lease: id, ..Default::default() }),
+            _ => return self.put(now, rng),
+        }
+        self.propose(now, request)
+    }
+
+    fn propose(&mut self, now: u64, request: InternalRaftRequest) -> Result<(), String> {
+        let Process { machine, view, writers } =
+            self.process.as_mut().expect("only a running cluster gets requests");
+        let id = machine.request_id();
+        let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
+        machine.tell(Input::Propose {
+            id,
+            data: InternalRaftRequest { header, ..request }.encode_to_vec().into(),
+        });
+        *view = drive(machine).ok_or("a request is not applied")?;
+        for writer in writers {
+            writer.feed.record(machine.member(), now, self.clock.wall_us(now) * 1000);
+        }
+        self.note_state(now)
+    }
+
+    pub fn step(&mut self, now: u64) {
+        let (Some(Process { view, writers, .. }), events) = (&mut self.process, RefCell::default()) else {
+            return;
+        };
+        for rank in (0..writers.len()).filter(|rank| self.paused != Some(*rank)) {
+            let others = writers.iter().enumerate().filter(|(other, _)| *other != rank);
+            let peers = others.filter_map(|(_, writer)| writer.feed.progress()).collect();
+            let host = Host { now, clock: self.clock, view: view.clone(), peers, events: &events };
+            let Writer { archiver, chore, .. } = &mut writers[rank];
+            if let Some(chore) = chore.take() {
+                archiver.chore_done(chore.run(), &host);
+            }
+            *chore = archiver.step(&host);
+        }
+        for event in events.into_inner() {
+            match event {
+                Event::TimelineStarted(name, _) | Event::TimelineFound(name, _) => {
+                    _ = self.timelines.insert(name)
+                }
+                Event::HistoryLost(what) => panic!("a member reports a loss that did not happen: {what}"),
+                _ => {}
+            }
+        }
+    }
+
+    /// The greatest lag that its members report.
+    pub fn lag_ns(&self, now: u64) -> u64 {
+        self.process
+            .iter()
+            .flat_map(|it| &it.writers)
+            .map(|writer| writer.feed.status(now).lag_ns)
+            .max()
+            .unwrap_or(0)
+    }
+}

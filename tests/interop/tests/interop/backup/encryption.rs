@@ -1,0 +1,60 @@
+//! `--backup-recipients`, with keys of the real `age`.
+
+use super::fixture::{Archive, PROGRAMS, archived, content, wait_until};
+use crate::clusters::ask;
+use interop::{Place, Programs};
+use std::process::Command;
+
+#[test]
+fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    if Command::new("age").arg("--version").output().is_err() {
+        return interop::skip("age is not installed");
+    }
+    let keygen = |arguments: &[&str]| {
+        programs.run_command(Command::new("age-keygen").args(arguments)).expect_success()
+    };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-age"));
+    let endpoint = place.endpoint();
+    let [old, new] = ["old.key", "new.key"].map(|name| place.path().join(name).display().to_string());
+    let write = |key: Option<&str>, value: &str| {
+        let public = key.map_or_else(String::new, |key| {
+            keygen(&["-o", key]);
+            keygen(&["-y", key])
+        });
+        let mut server = archive.start(&place, &[&format!("--backup-recipients={public}")]);
+        server.wait_for("archived a base snapshot");
+        ask(&programs, &endpoint, &["put", value, value]);
+        archived(&endpoint);
+        let content = content(&programs, &endpoint);
+        server.stop();
+        content
+    };
+    let plain = write(None, "plain");
+    let unencrypted = [archive.files("db"), archive.files("log")].concat();
+    let (middle, newest) = (write(Some(&old), "hunter2"), write(Some(&new), "hunter3"));
+    for (path, (_, bytes)) in interop::contents(&archive.path()) {
+        let is_data =
+            path.extension().is_some_and(|it| it == "db" || it == "log") && !unencrypted.contains(&path);
+        assert!(!is_data || bytes.starts_with(b"age-encryption.org/v1"), "{}", path.display());
+        assert!(!bytes.windows(6).any(|window| window == b"hunter"), "{}", path.display());
+    }
+
+    assert_eq!(archive.ranges(), [(1, 4)]);
+    assert!(archive.restore_error(&[]).contains("--identity"));
+    let error = archive.restore_error(&["--identity", &old]);
+    assert!(error.contains("other keys") && !error.contains("corrupt"), "{error}");
+    assert_eq!(archive.content(&["--identity", &new]), newest);
+    assert_eq!(archive.content(&["--identity", &old, "--identity", &new, "--to-revision=3"]), middle);
+    assert_eq!(archive.content(&["--identity", &old, "--to-revision=2"]), plain);
+    archive.run("verify", &["--identity", &old, "--identity", &new]).expect_success();
+    let mut age = Command::new("age");
+    age.args(["-d", "-i", &new, "-o"])
+        .arg(place.path().join("segment"))
+        .arg(archive.files("log").pop().unwrap());
+    programs.run_command(&mut age).expect_success();
+    assert!(std::fs::read(place.path().join("segment")).unwrap().starts_with(b"oxetcdlg"));
+
+    let server = archive.start(&place, &[]);
+    wait_until("a member without recipients warns", || server.log().contains("writes it unencrypted"));
+}
