@@ -5,6 +5,7 @@
 mod encoding;
 mod keys;
 mod node;
+mod own;
 mod scalar;
 pub(crate) mod yaml;
 
@@ -20,6 +21,7 @@ use node::go_type;
 
 /// Sets in `settings` what `text` says, and returns the warnings. As in etcd keys are case-insensitive and types are
 /// strict: durations are whole nanoseconds. `yes`, `no`, `on` and `off` are booleans where one is wanted.
+/// oxetcd's own keys also take the syntax of their flags.
 pub(crate) fn read(text: &str, settings: &mut Settings) -> Result<Vec<Notice>, Error> {
     let file = yaml::parse(text).map_err(Error::FileSyntax)?;
     let mut warnings = Vec::new();
@@ -55,6 +57,10 @@ fn read_section(
                 Notice::warn(UNKNOWN).text("key", key).text("hint", "write nested keys instead of dots"),
             );
         } else if let Some(flag) = keys::flag_of(&key).filter(|_| !is_cors_map) {
+            if own::takes_flag_syntax(flag, node) {
+                warnings.extend(own::set(flag, &key, node, settings)?);
+                continue;
+            }
             match set(flag, &key, node, settings) {
                 Ok(()) => {}
                 Err(error)

@@ -20,6 +20,7 @@ mod flags;
 mod gates;
 mod go;
 mod help;
+mod limits;
 mod logging;
 mod notice;
 mod settings;
@@ -102,6 +103,9 @@ pub fn parse(
             });
         }
     };
+    if let Err(text) = limits::check_backup(&settings) {
+        return Err(reject(&text, notices, logging));
+    }
     let mut config = Config::from_settings(settings, logging);
     match check::check(&mut config, &mut notices) {
         Ok(()) => Ok((Action::Run(Box::new(config)), notices)),
@@ -172,12 +176,17 @@ fn raise_raft_timeouts(settings: &mut Settings, notices: &mut Vec<Notice>) {
     }
 }
 
-fn refuse(error: &Error, mut notices: Vec<Notice>, logging: Logging) -> Failure {
+fn refuse(error: &Error, notices: Vec<Notice>, logging: Logging) -> Failure {
     let text = error.to_string();
-    notices.push(Notice::warn("failed to verify flags").text("error", &text));
+    let mut failure = reject(&text, notices, logging);
     if *error == Error::AdvertiseClientMissing {
-        notices.push(Notice::warn("advertise client URLs are not set").text("error", &text));
+        failure.notices.push(Notice::warn("advertise client URLs are not set").text("error", &text));
     }
+    failure
+}
+
+fn reject(text: &str, mut notices: Vec<Notice>, logging: Logging) -> Failure {
+    notices.push(Notice::warn("failed to verify flags").text("error", text));
     Failure { exit_code: 1, stderr: String::new(), notices, logging }
 }
 

@@ -9,6 +9,7 @@ use crate::flag::{Flag, Kind};
 use crate::flags;
 use crate::gates::Gates;
 use crate::go::{GoDuration, quote};
+use crate::limits::Limit;
 use crate::url::Url;
 
 /// The value of a flag.
@@ -165,7 +166,11 @@ impl Settings {
     /// Gives `flag` a value. The error is the text behind `invalid value "V" for flag -X: `.
     pub(crate) fn set(&mut self, flag: &'static Flag, text: &str, origin: Origin) -> Result<(), String> {
         let setting = self.by_name.get_mut(flag.name).expect("every flag of the table has a setting");
-        setting.value = Value::parse(flag.kind, text, &setting.value)?;
+        let parsed = Value::parse(flag.kind, text, &setting.value);
+        setting.value = match Limit::of(flag) {
+            Some(limit) => limit.check(text, parsed)?,
+            None => parsed?,
+        };
         setting.text = text.to_owned();
         setting.origin = origin;
         Ok(())

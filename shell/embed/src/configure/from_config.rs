@@ -74,7 +74,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
             .uint("bootstrap-defrag-threshold-megabytes")
             .saturating_mul(1 << 20),
         compaction_pause: config.compaction_sleep_interval,
-        net_threads: net_threads(config)?,
+        net_threads: net_threads(config),
         never_sync: config.unsafe_no_fsync,
         locks_pages: config.settings.bool("memory-mlock"),
     })
@@ -248,13 +248,12 @@ fn progress_interval(config: &Config) -> Duration {
 
 /// `--network-threads`. The default is capped because each thread with watchers decodes every write, and each one with
 /// waiting clients costs the Raft thread a wake-up per batch.
-fn net_threads(config: &Config) -> Result<NonZeroUsize, String> {
+fn net_threads(config: &Config) -> NonZeroUsize {
     let threads = match config.settings.uint("network-threads") {
         0 => std::thread::available_parallelism().map_or(1, |cpus| cpus.get().min(8)),
-        threads @ 1..=256 => threads as usize,
-        threads => return Err(format!("--network-threads is {threads}; use 1 to 256, or 0 for the default")),
+        threads => threads as usize,
     };
-    Ok(NonZeroUsize::new(threads).unwrap_or(NonZeroUsize::MIN))
+    NonZeroUsize::new(threads).unwrap_or(NonZeroUsize::MIN)
 }
 
 fn boot_config(config: &Config) -> Result<BootConfig, String> {
