@@ -4,6 +4,7 @@ mod list;
 mod restore;
 mod scratch;
 mod source;
+mod time;
 mod verify;
 
 use crate::cli::{Command, Failure, Flag, Invocation};

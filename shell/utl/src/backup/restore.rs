@@ -64,7 +64,10 @@ fn target(flags: &Flags) -> Result<Target, Failure> {
             Err(Failure::arguments("--to-revision must be at least 1"))
         }
         (true, _) => Ok(Target::Revision(flags.int("to-revision"))),
-        (_, true) => parse_time(&flags.text("to-time")).map(Target::Time).map_err(Failure::arguments),
+        (_, true) => parse_time(&flags.text("to-time"))
+            .or_else(|_| super::time::parse("--to-time", &flags.text("to-time"), os::clock::wall_ns() / 1000))
+            .map(Target::Time)
+            .map_err(Failure::arguments),
         _ => Ok(Target::Latest),
     }
 }
