@@ -1,6 +1,7 @@
 //! `backup`. Its subcommands read a continuous backup; alone it is etcd 3.5's command, which also copies the v2 store.
 
 mod list;
+mod recover;
 mod restore;
 mod scratch;
 mod source;
@@ -15,7 +16,7 @@ use vfs::{Disk, Job, drive};
 pub(crate) const COMMAND: Command = Command {
     name: "backup",
     about: "Restores from a continuous backup, or copies a data directory with its v2 store",
-    commands: &[list::COMMAND, restore::COMMAND, verify::COMMAND],
+    commands: &[list::COMMAND, recover::COMMAND, restore::COMMAND, verify::COMMAND],
     flags: &[
         Flag::text("backup-dir", "data directory to create"),
         Flag::text("backup-wal-dir", "WAL directory to create"),

@@ -4,5 +4,6 @@ mod acceptance;
 mod corruption;
 mod fixture;
 mod outages;
+mod recover;
 mod restore;
 mod timelines;

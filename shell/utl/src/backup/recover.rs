@@ -1,0 +1,113 @@
+//! `backup recover`: puts the keys that a prefix had at some point back into a live cluster.
+
+mod archived;
+mod batch;
+mod connect;
+mod plan;
+mod rejection;
+mod report;
+mod transfer;
+
+use super::scratch::Scratch;
+use super::source::{self, TIMELINE, Terminal};
+use crate::cli::{Command, Failure, Flag, Invocation, Kind};
+use archive::{Recovery, Target};
+use archived::Archived;
+use bolt::Root;
+use os::RealDisk;
+use report::Report;
+use std::path::PathBuf;
+use std::sync::Arc;
+use transfer::Transfer;
+
+pub(super) const COMMAND: Command = Command {
+    name: "recover",
+    usage: "<URL> --prefix P (--to-revision N | --to-time T) --endpoints LIST [options]",
+    about: "Puts missing keys back into a live cluster from a continuous backup",
+    details: "Rebuilds the keys at a revision or time in TMPDIR, and puts those under --prefix that the cluster lacks. It \
+              deletes nothing, and can be interrupted and rerun. The connection flags are those of etcdctl, and \
+              default to its ETCDCTL_* variables.",
+    flags: &[
+        Flag::text("auth-jwt-token", "JWT to authenticate with, instead of --user and --password"),
+        Flag::text("cacert", "CA bundle to verify server certificates with"),
+        Flag::text("cert", "TLS client certificate file"),
+        Flag::duration("command-timeout", "5s", "timeout of each request"),
+        Flag::duration("dial-timeout", "2s", "timeout of a connection attempt"),
+        Flag::switch("dry-run", "report what would be done, and write nothing"),
+        Flag {
+            kind: Kind::List,
+            ..Flag::text("endpoints", "comma-separated client endpoints of the cluster")
+        },
+        Flag::switch("insecure-skip-tls-verify", "skip verification of server certificates (insecure)"),
+        Flag::switch("insecure-transport", "connect without TLS unless an endpoint or TLS flag asks for it")
+            .default("true"),
+        Flag::text("key", "private key for --cert"),
+        Flag::switch("list-all", "list every key, not only the first 20 of each outcome"),
+        Flag::switch("overwrite", "also replace keys that now have another value"),
+        Flag::text("password", "the password of --user, which then is the name alone"),
+        Flag::text("prefix", "recover the keys with this prefix; '' for all keys"),
+        Flag::duration("retry-timeout", "1m", "how long to retry while the cluster is unavailable"),
+        Flag::text("user", "authenticate as username[:password]; prompts for a missing password"),
+        Flag::switch("without-expired-leases", "put keys whose lease has expired back without a lease"),
+    ],
+    shared_flags: &[
+        TIMELINE,
+        Flag::int("to-revision", "take the keys of this revision"),
+        Flag::text("to-time", "take the keys at this time, such as 2026-01-31T14:05:00Z or '10m ago'"),
+    ],
+    required: &["prefix"],
+    run: Some(run),
+    ..Command::EMPTY
+};
+
+fn run(invocation: &Invocation) -> Result<(), Failure> {
+    let flags = &invocation.flags;
+    if !flags.is_given("to-revision") && !flags.is_given("to-time") {
+        return Err(Failure::arguments(
+            "give --to-revision or --to-time, with a point before the keys were lost",
+        ));
+    }
+    let mut report = Report::new(flags)?;
+    let (prefix, config) = (flags.bytes("prefix"), connect::config(flags)?);
+    let scratch = Scratch::new()?;
+    // Rebuilding the database can take minutes, and should not end with a wrong password.
+    connect::check(&config, &prefix)?;
+    let (path, revision) = restore_to_file(invocation, &scratch)?;
+    let root = Root::open_read_only(&RealDisk::new(), &path).map_err(Failure::error)?;
+    // The open file stays readable, and no kind of exit can leave it behind.
+    drop(scratch);
+    let archived = Archived::find(&root, &prefix)?;
+    if archived.count() == 0 {
+        return Err(Failure::error(format!(
+            "no key had the prefix \"{}\" at revision {revision}; check --prefix, or choose a point before the keys \
+             were deleted",
+            usage::text::escape(&prefix)
+        )));
+    }
+    report.begin(revision, archived.count());
+    let result = connect::with_client(&config, async |client| {
+        Transfer::new(client, flags, &mut report).run(archived.key_values()).await
+    });
+    report.finish(result)
+}
+
+/// The database at the point that the flags name, and its revision.
+fn restore_to_file(invocation: &Invocation, scratch: &Scratch) -> Result<(PathBuf, i64), Failure> {
+    let flags = &invocation.flags;
+    let target = match (flags.is_given("to-time"), flags.int("to-revision")) {
+        (true, _) if flags.is_given("to-revision") => {
+            Err("give either --to-revision or --to-time".to_owned())
+        }
+        (true, _) => super::time::parse("--to-time", &flags.text("to-time"), os::clock::wall_ns() / 1000)
+            .map(Target::Time),
+        (false, ..1) => Err("--to-revision must be at least 1".to_owned()),
+        (false, revision) => Ok(Target::Revision(revision)),
+    };
+    let target = target.map_err(Failure::arguments)?;
+    let (store, timelines) = source::open(invocation)?;
+    let path = scratch.place_in(&std::env::temp_dir())?;
+    let mut terminal = Terminal::default();
+    let mut recovery = Recovery::new(&*store, Arc::new(RealDisk::without_syncs()), &path, &mut terminal);
+    let (_, point) = recovery.restore(&timelines, target).map_err(Failure::error)?;
+    Ok((path, point.revision))
+}
