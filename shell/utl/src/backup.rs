@@ -4,6 +4,7 @@ mod export;
 mod list;
 mod log;
 mod point;
+mod recover;
 mod restore;
 mod scratch;
 mod source;
@@ -18,7 +19,14 @@ use vfs::{Disk, Job, drive};
 pub(crate) const COMMAND: Command = Command {
     name: "backup",
     about: "Restores from a continuous backup, or copies a data directory with its v2 store",
-    commands: &[export::COMMAND, list::COMMAND, log::COMMAND, restore::COMMAND, verify::COMMAND],
+    commands: &[
+        export::COMMAND,
+        list::COMMAND,
+        log::COMMAND,
+        recover::COMMAND,
+        restore::COMMAND,
+        verify::COMMAND,
+    ],
     flags: &[
         Flag::text("backup-dir", "data directory to create"),
         Flag::text("backup-wal-dir", "WAL directory to create"),

@@ -10,7 +10,7 @@ pub(super) const FLAGS: &[Flag] = &[
     IDENTITY,
     RETRY_FOR,
     TIMELINE,
-    Flag::int("to-revision", "use the last state that had this revision (default: the newest)"),
+    Flag::int("to-revision", "use the last state that had this revision"),
     Flag::text("to-time", "use the state at this time, such as 2026-01-31T14:05:00Z or \"10m ago\""),
 ];
 

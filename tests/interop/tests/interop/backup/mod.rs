@@ -6,5 +6,6 @@ mod encryption;
 mod fixture;
 mod log;
 mod outages;
+mod recover;
 mod restore;
 mod timelines;
