@@ -14,7 +14,7 @@ use std::process::{Child, Command, Stdio};
 const PROGRAMS: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const RUSTFLAGS: &str = "-Ctarget-feature=+crt-static";
-const ETCD_BYTES_MAX: u64 = 25_000_000;
+const ETCD_BYTES_MAX: u64 = 40_000_000;
 
 /// A CPU architecture, as Debian, OCI and etcd's releases name it.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
