@@ -9,6 +9,7 @@ mod temporary;
 use crate::object::{self, Pieces};
 use archive::{Store, StoreError, StoreResult};
 use parking_lot::Mutex;
+use rustix::io::Errno;
 use std::collections::BTreeSet;
 use std::fs::{self, DirEntry, File};
 use std::io::{self, ErrorKind, Read};
@@ -180,5 +181,42 @@ fn failure(action: &str, path: &Path, error: &io::Error) -> StoreError {
         ErrorKind::PermissionDenied => "run as the user who owns the backup directory",
         _ => "check the backup directory and its mount",
     };
-    StoreError::Failed(format!("cannot {action} {}: {}; {remedy}", path.display(), os::words(error)))
+    let text = format!("cannot {action} {}: {}; {remedy}", path.display(), os::words(error));
+    // What NFS, CIFS and FUSE mounts report while their server is away.
+    match Errno::from_io_error(error) {
+        Some(
+            Errno::CONNREFUSED | Errno::HOSTDOWN | Errno::HOSTUNREACH | Errno::NETDOWN | Errno::NETUNREACH,
+        ) => StoreError::Unreachable(text),
+        Some(
+            Errno::AGAIN
+            | Errno::BUSY
+            | Errno::CONNABORTED
+            | Errno::CONNRESET
+            | Errno::INTR
+            | Errno::IO
+            | Errno::NETRESET
+            | Errno::NOTCONN
+            | Errno::REMOTEIO
+            | Errno::STALE
+            | Errno::TIMEDOUT,
+        ) => StoreError::Unavailable(text),
+        _ => StoreError::Failed(text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_faults_of_a_mount_are_worth_waiting_for() {
+        let error = |errno: Errno| failure("read", Path::new("x"), &errno.into());
+        for errno in [Errno::IO, Errno::STALE, Errno::TIMEDOUT, Errno::NOTCONN] {
+            assert!(matches!(error(errno), StoreError::Unavailable(_)), "{errno}");
+        }
+        assert!(matches!(error(Errno::HOSTDOWN), StoreError::Unreachable(_)));
+        for errno in [Errno::NOSPC, Errno::ACCESS, Errno::ROFS, Errno::NOTDIR] {
+            assert!(matches!(error(errno), StoreError::Failed(_)), "{errno}");
+        }
+    }
 }

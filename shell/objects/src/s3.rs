@@ -4,6 +4,7 @@ mod connection;
 mod credentials;
 mod download;
 mod failure;
+mod issuer;
 mod profile;
 mod response;
 mod runtime;
@@ -59,10 +60,7 @@ impl S3Store {
 
     fn error(&self, action: &str, name: &str, failure: &Failure) -> StoreError {
         let Bucket { name: bucket, prefix, .. } = &self.bucket;
-        StoreError::Failed(format!(
-            "cannot {action} s3://{bucket}/{prefix}{}: {failure}",
-            name.escape_debug()
-        ))
+        failure.clone().into_error(&format!("cannot {action} s3://{bucket}/{prefix}{}", name.escape_debug()))
     }
 
     fn read_error(&self, name: &str, failure: &Failure) -> StoreError {
@@ -166,7 +164,13 @@ impl Store for S3Store {
         let mut outage = None;
         let results = objects.iter().map_while(|(name, _)| {
             let result = outage.clone().or_else(|| reads.next())?;
-            if matches!(result, Err(Failure::Timeout(_) | Failure::Network(_) | Failure::Credentials(_))) {
+            if matches!(
+                result,
+                Err(Failure::Timeout(_)
+                    | Failure::Unreachable(_)
+                    | Failure::Network(_)
+                    | Failure::Credentials { .. })
+            ) {
                 outage = Some(result.clone());
             }
             Some(result.map_err(|failure| self.read_error(name, &failure)))

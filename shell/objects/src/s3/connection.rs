@@ -1,6 +1,6 @@
 //! An HTTP/1.1 connection that times out when no bytes move. `httpclient`'s timeout would include a whole upload.
 
-use super::failure::Failure;
+use super::failure::{Failure, describe};
 use bytes::Bytes;
 use dial::{Address, Proxies, RequestTarget, Route, SocketOptions};
 use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
@@ -11,9 +11,10 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use object_store::client::{HttpRequest, HttpRequestBody};
 use parking_lot::Mutex;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -40,11 +41,11 @@ impl Connection {
         let is_tls = uri.scheme_str() == Some("https");
         let address =
             Address::of_url(&uri.to_string(), if is_tls { 443 } else { 80 }).ok_or("invalid endpoint")?;
-        let route = Route::http(&address, is_tls, proxies).await.map_err(|error| Failure::network(&error))?;
-        let io =
-            tokio::time::timeout(timeout, route.connect(SocketOptions::default(), &tls::Handshaker(tls)))
-                .await;
-        let io = io.map_err(|_| Failure::Timeout(timeout))?.map_err(|error| Failure::network(&error))?;
+        let route = Route::http(&address, is_tls, proxies).await;
+        let route = route.map_err(|error| Failure::Unreachable(describe(&error)))?;
+        let tls = Handshaker { inner: tls::Handshaker(tls), has_failed: AtomicBool::new(false) };
+        let io = tokio::time::timeout(timeout, route.connect(SocketOptions::default(), &tls)).await;
+        let io = io.map_err(|_| Failure::Timeout(timeout))?.map_err(|error| tls.failure(&error))?;
         let last_write = Arc::new(Mutex::new(Instant::now()));
         let (requests, driver) =
             handshake(TokioIo::new(Observed { io, last_write: last_write.clone() })).await?;
@@ -100,6 +101,35 @@ impl Drop for Connection {
 pub(super) async fn next_piece(body: &mut Incoming, timeout: Duration) -> Result<Option<Bytes>, Failure> {
     let frame = tokio::time::timeout(timeout, body.frame()).await.map_err(|_| Failure::Timeout(timeout))?;
     Ok(frame.transpose()?.map(|frame| frame.into_data().unwrap_or_default()))
+}
+
+/// Tells a failed TLS handshake from a failure to connect, which `dial` reports alike.
+struct Handshaker<'a> {
+    inner: tls::Handshaker<'a>,
+    has_failed: AtomicBool,
+}
+
+impl Handshaker<'_> {
+    fn failure(&self, error: &io::Error) -> Failure {
+        let text = describe(error);
+        match error.kind() {
+            _ if !self.has_failed.load(Ordering::Relaxed) => Failure::Unreachable(text),
+            // The certificate, the protocol or the system's CAs.
+            ErrorKind::InvalidData | ErrorKind::Other => Failure::Tls(text),
+            _ => Failure::Network(text),
+        }
+    }
+}
+
+impl dial::Tls for Handshaker<'_> {
+    fn handshake<'a>(&'a self, io: dial::Stream, host: &'a str) -> dial::Handshake<'a> {
+        Box::pin(async move {
+            self.inner
+                .handshake(io, host)
+                .await
+                .inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))
+        })
+    }
 }
 
 struct Observed {

@@ -1,16 +1,18 @@
 //! Chooses the source of credentials, and checks its values: `object_store` panics on one that fits in no header.
 
 use super::failure::Failure;
+use super::issuer::Issuer;
 use super::profile;
 use super::settings::{Env, aws_endpoint};
 use crate::location::{self, is_token};
 use object_store::CredentialProvider;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};
 use std::fmt;
 use std::io::Read;
 use std::sync::Arc;
 
 const REMEDY: &str = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+const ROLE_REMEDY: &str = "check the IAM role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
 const KEYS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -23,7 +25,7 @@ pub(super) enum Credentials {
     },
     Role {
         source: Source,
-        provider: AwsCredentialProvider,
+        issuer: Issuer<AwsCredential>,
     },
 }
 
@@ -54,33 +56,40 @@ impl Credentials {
             }
         }
         let (source, builder) = role(env, web_identity, region, builder)?;
-        Ok(Self::Role {
-            source,
-            provider: builder.build().map_err(|error| error.to_string())?.credentials().clone(),
-        })
+        let provider = builder.build().map_err(|error| error.to_string())?.credentials().clone();
+        let issuer = |name| Issuer::new(name, ROLE_REMEDY, provider);
+        let issuer = match source {
+            Source::WebIdentity { .. } => issuer("STS"),
+            Source::PodIdentity { .. } => issuer("the Pod Identity agent"),
+            Source::Task => issuer("the ECS agent"),
+            Source::Instance => issuer("the instance metadata service").last_resort(),
+        };
+        Ok(Self::Role { source, issuer })
     }
 
-    async fn current(&self) -> Result<Arc<AwsCredential>, String> {
-        let (source, provider) = match self {
-            Self::Static(credential) => return Ok(credential.clone()),
-            Self::Profile { file, name } => return from_profile(file, name),
-            Self::Role { source, provider } => (source, provider),
-        };
-        let source = match source {
-            Source::WebIdentity { token_file } if is_token(read(token_file)?.trim()) => "STS",
-            Source::PodIdentity { token_file } if is_token(&read(token_file)?) => "the Pod Identity agent",
-            Source::WebIdentity { token_file } | Source::PodIdentity { token_file } => {
-                return Err(format!("{token_file} must hold one token, without line breaks"));
+    async fn current(&self) -> Result<Arc<AwsCredential>, Failure> {
+        match self {
+            Self::Static(credential) => Ok(credential.clone()),
+            Self::Profile { file, name } => from_profile(file, name),
+            Self::Role { source, issuer } => {
+                source.check_token_file().map_err(Failure::credentials)?;
+                checked(issuer.get().await?)
             }
-            Source::Task => "the ECS agent",
-            Source::Instance => "the instance metadata service",
-        };
-        checked(provider.get_credential().await.map_err(|error| {
-            // The failure's own remedy is about S3.
-            let failure = Failure::from(error).to_string();
-            let cause = failure.rsplit_once("; ").map_or(&*failure, |(cause, _)| cause);
-            format!("no credentials from {source}: {cause}; check the IAM role, or {REMEDY}")
-        })?)
+        }
+        .map_err(Failure::credentials)
+    }
+}
+
+impl Source {
+    fn check_token_file(&self) -> Result<(), String> {
+        match self {
+            Self::WebIdentity { token_file } if is_token(read(token_file)?.trim()) => Ok(()),
+            Self::PodIdentity { token_file } if is_token(&read(token_file)?) => Ok(()),
+            Self::WebIdentity { token_file } | Self::PodIdentity { token_file } => {
+                Err(format!("{token_file} must hold one token, without line breaks"))
+            }
+            Self::Task | Self::Instance => Ok(()),
+        }
     }
 }
 
@@ -155,9 +164,7 @@ impl CredentialProvider for Credentials {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let wrap =
-            |text| object_store::Error::Generic { store: "S3", source: Box::new(Failure::Credentials(text)) };
-        self.current().await.map_err(wrap)
+        Ok(self.current().await?)
     }
 }
 

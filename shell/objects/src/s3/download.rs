@@ -12,6 +12,7 @@ pub(super) struct Download {
     client: AmazonS3,
     key: Path,
     body: BoxStream<'static, object_store::Result<Bytes>>,
+    e_tag: Option<String>,
     size: u64,
     offset: u64,
 }
@@ -19,14 +20,25 @@ pub(super) struct Download {
 impl Download {
     pub async fn start(client: AmazonS3, key: Path) -> Result<Self, Failure> {
         let response = client.get_opts(&key, GetOptions::default()).await?;
-        Ok(Self { client, key, size: response.meta.size, body: response.into_stream(), offset: 0 })
+        let (e_tag, size) = (response.meta.e_tag.clone(), response.meta.size);
+        Ok(Self { client, key, e_tag, size, body: response.into_stream(), offset: 0 })
     }
 
     pub async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         let mut piece = self.body.try_next().await;
         if piece.is_err() {
+            if self.offset == self.size {
+                return Ok(None);
+            }
             let options = GetOptions { range: Some(GetRange::Offset(self.offset)), ..GetOptions::default() };
-            self.body = self.client.get_opts(&self.key, options).await?.into_stream();
+            let rest = self.client.get_opts(&self.key, options).await?;
+            // Two members may upload one name with different bytes, and the halves of those do not fit together.
+            let has_other_tag =
+                rest.meta.e_tag.as_ref().zip(self.e_tag.as_ref()).is_some_and(|(a, b)| a != b);
+            if has_other_tag || rest.meta.size != self.size {
+                return Err(Failure::Replaced);
+            }
+            self.body = rest.into_stream();
             piece = self.body.try_next().await;
         }
         let piece = piece?;

@@ -1,6 +1,7 @@
 //! Why a request failed. Servers echo credentials in error bodies and `object_store` quotes those, so the text of
 //! neither is shown.
 
+use archive::StoreError;
 use object_store::client::{HttpError, HttpErrorKind};
 use std::error::Error;
 use std::time::Duration;
@@ -12,36 +13,69 @@ pub(super) enum Failure {
     Rejected { status: u16, code: String },
     #[error("timeout: no progress for {0:?}; check the server, or raise the URL parameter timeout")]
     Timeout(Duration),
-    #[error("{0}; check the endpoint, the network and, for a private CA, the URL parameter ca-file")]
+    #[error("{0}; check the endpoint and the network")]
+    Unreachable(String),
+    /// An open connection broke.
+    #[error("{0}; check the endpoint and the network")]
     Network(String),
+    #[error("{0}; check the endpoint and, for a private CA, the URL parameter ca-file")]
+    Tls(String),
     #[error(
         "the response is malformed or too large; check that the endpoint serves the S3 API with ListObjectsV2"
     )]
     Malformed,
-    #[error("{0}")]
-    Credentials(String),
+    #[error("the object was replaced during the download; try again")]
+    Replaced,
+    #[error("{text}")]
+    Credentials { text: String, is_temporary: bool },
     #[error("{0}")]
     Other(&'static str),
 }
 
 impl Failure {
-    pub fn network(error: &(dyn Error + 'static)) -> Self {
-        Self::Network(tls::describe(error).chars().filter(|it| !it.is_control()).take(400).collect())
+    /// The variant that tells a caller whether to wait for the store.
+    pub fn into_error(self, context: &str) -> StoreError {
+        let text = format!("{context}: {self}");
+        match self {
+            Self::Unreachable(_) => StoreError::Unreachable(text),
+            _ if self.is_temporary() => StoreError::Unavailable(text),
+            _ => StoreError::Failed(text),
+        }
+    }
+
+    /// Credentials that the operator must correct.
+    pub fn credentials(text: String) -> Self {
+        Self::Credentials { text, is_temporary: false }
     }
 
     pub fn is_missing_object(&self) -> bool {
         matches!(self, Self::Rejected { status: 404, code } if code == "NoSuchKey")
     }
 
+    /// Whether it may pass without the operator.
+    pub fn is_temporary(&self) -> bool {
+        self.is_transient()
+            || matches!(self, Self::Malformed | Self::Replaced | Self::Credentials { is_temporary: true, .. })
+    }
+
+    /// Whether it is worth repeating the request at once.
     pub fn is_transient(&self) -> bool {
         match self {
+            // A missing feature, or a full bucket.
+            Self::Rejected { status: 501 | 505 | 507, .. } => false,
             // 200: a multipart upload failed after the status was sent. 409: concurrent conditional puts.
             Self::Rejected { status, code } => {
-                matches!(status, 200 | 408 | 409 | 429 | 500 | 502..=504) || code == "RequestTimeout"
+                matches!(status, 200 | 408 | 409 | 429 | 500..=599)
+                    || matches!(&**code, "RequestTimeout" | "SlowDown")
             }
-            _ => matches!(self, Self::Timeout(_) | Self::Network(_)),
+            _ => matches!(self, Self::Timeout(_) | Self::Unreachable(_) | Self::Network(_)),
         }
     }
+}
+
+/// The text of a network error, fit for a log.
+pub(super) fn describe(error: &(dyn Error + 'static)) -> String {
+    tls::describe(error).chars().filter(|it| !it.is_control()).take(400).collect()
 }
 
 fn remedy(status: u16, code: &str) -> &'static str {
@@ -71,13 +105,19 @@ impl From<&'static str> for Failure {
 
 impl From<hyper::Error> for Failure {
     fn from(error: hyper::Error) -> Self {
-        Self::network(error.source().unwrap_or(&error))
+        Self::Network(describe(error.source().unwrap_or(&error)))
     }
 }
 
 impl From<Failure> for HttpError {
     fn from(failure: Failure) -> Self {
         Self::new(HttpErrorKind::Unknown, failure)
+    }
+}
+
+impl From<Failure> for object_store::Error {
+    fn from(failure: Failure) -> Self {
+        Self::Generic { store: "backup", source: Box::new(failure) }
     }
 }
 

@@ -3,9 +3,10 @@
 
 mod directory;
 mod s3_faults;
+mod script;
 mod settings;
 
-use archive::{Store, StoreResult};
+use archive::{Store, StoreError, StoreResult};
 use std::path::PathBuf;
 
 fn put(store: &dyn Store, name: &str, size: usize) -> StoreResult<()> {
@@ -28,6 +29,16 @@ fn env(more: &[(&str, &str)]) -> Vec<(String, String)> {
         ("AWS_EC2_METADATA_DISABLED", "true"),
     ];
     usual.iter().chain(more).map(|&(name, value)| (name.into(), value.into())).collect()
+}
+
+fn kind<T>(result: &StoreResult<T>) -> &'static str {
+    match result {
+        Ok(_) => "success",
+        Err(StoreError::Unavailable(_)) => "unavailable",
+        Err(StoreError::Unreachable(_)) => "unreachable",
+        Err(StoreError::Failed(_)) => "failed",
+        Err(_) => "not found",
+    }
 }
 
 #[track_caller]

@@ -1,50 +1,29 @@
 //! The `s3://` store against a scripted server on loopback, for what SeaweedFS does not do.
 
-use crate::{assert_fails, env, put, scratch};
+use crate::script::{CLOSE, closed_port, error, listing, response, serve};
+use crate::{assert_fails, env, kind, put, scratch};
 use archive::Store;
 use objects::Target;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::Receiver;
 
-fn response(status: u16, body: &str) -> String {
-    format!(
-        "HTTP/1.1 {status} X\r\nconnection: close\r\netag: e\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    )
+fn open(endpoint: &str, query: &str, more: &[(&str, &str)]) -> Arc<dyn Store> {
+    Target::parse(&format!("s3://b/p?endpoint={endpoint}&{query}"))
+        .unwrap()
+        .open_with_env(&env(more))
+        .unwrap()
 }
 
-fn error(status: u16, code: &str) -> String {
-    response(status, &format!("<Error><Code>{code}</Code><Message>HushToken\x1b[2J</Message></Error>"))
-}
-
-fn listing(content: &str) -> String {
-    response(200, &format!("<ListBucketResult>{content}</ListBucketResult>"))
-}
-
-/// A store whose requests get `responses` in turn, and the heads of those requests. An incomplete response stalls.
+/// A store whose requests get `responses` in turn, and the heads of those requests.
 fn scripted(
     query: &str,
     more: &[(&str, &str)],
     responses: Vec<String>,
 ) -> (Arc<dyn Store>, Receiver<String>) {
-    let (listener, (sender, requests)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
-    let url = format!("s3://b/p?endpoint=http://{}&{query}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        let (mut responses, mut open) = (responses.into_iter(), Vec::new());
-        for socket in listener.incoming() {
-            let (mut socket, mut head) = (BufReader::new(socket.unwrap()), String::new());
-            while socket.read_line(&mut head).unwrap() > 2 {}
-            let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            socket.read_exact(&mut vec![0; length.unwrap_or(0)]).unwrap();
-            let _ = sender.send(head);
-            let _ =
-                socket.get_mut().write_all(responses.next().unwrap_or(error(418, "Unexpected")).as_bytes());
-            open.push(socket);
-        }
-    });
-    (Target::parse(&url).unwrap().open_with_env(&env(more)).unwrap(), requests)
+    let (endpoint, requests) = serve(responses);
+    (open(&endpoint, query, more), requests)
 }
 
 #[test]
@@ -139,4 +118,88 @@ fn keys_in_a_credentials_file_can_be_rotated() {
     assert!(requests.recv().unwrap().contains("Credential=second/"));
     write("Hush\x01");
     assert_fails(store.directories(), "one line");
+}
+
+#[test]
+fn an_overloaded_server_is_unavailable_and_a_rejection_is_final() {
+    for (response, expected) in [
+        (error(503, "SlowDown"), "unavailable"),
+        (error(400, "RequestTimeout"), "unavailable"),
+        (response(408, ""), "unavailable"),
+        (response(429, ""), "unavailable"),
+        (response(522, "<html>"), "unavailable"),
+        (response(200, "<html>"), "unavailable"),
+        (listing("cut").replace("cut", "") + CLOSE, "unavailable"),
+        ("no HTTP\r\n\r\n".into(), "unavailable"),
+        (CLOSE.into(), "unavailable"),
+        (error(403, "AccessDenied"), "failed"),
+        (error(404, "NoSuchBucket"), "failed"),
+        (error(501, "NotImplemented"), "failed"),
+        (error(507, "Full"), "failed"),
+    ] {
+        assert_eq!(
+            kind(&scripted("", &[], vec![response.clone(); 3]).0.directories()),
+            expected,
+            "{response}"
+        );
+    }
+    assert_eq!(kind(&scripted("timeout=20ms", &[], vec![String::new(); 3]).0.directories()), "unavailable");
+}
+
+#[test]
+fn a_closed_port_is_unreachable_and_a_tls_mismatch_is_final() {
+    let (address, _held) = closed_port();
+    for scheme in ["http", "https"] {
+        assert_eq!(kind(&open(&format!("{scheme}://{address}"), "", &[]).directories()), "unreachable");
+    }
+    let ca = scratch("tls").join("ca.pem");
+    std::fs::write(&ca, rcgen::generate_simple_self_signed([]).unwrap().cert.pem()).unwrap();
+    for (greeting, expected) in [("HTTP/1.1 400 X\r\n\r\n", "failed"), ("", "unavailable")] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("https://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for mut socket in listener.incoming().map(Result::unwrap) {
+                let _ = socket.read(&mut [0; 8192]).and_then(|_| socket.write_all(greeting.as_bytes()));
+            }
+        });
+        assert_eq!(kind(&open(&endpoint, &format!("ca-file={}", ca.display()), &[]).directories()), expected);
+    }
+}
+
+#[test]
+fn a_credential_service_is_waited_for_unless_it_is_only_a_guess() {
+    let token = scratch("agent").join("token");
+    std::fs::write(&token, "HushToken").unwrap();
+    let (address, _held) = closed_port();
+    let (closed, serving) =
+        (format!("http://{address}"), |status| serve(vec![response(status, "Hush"); 3]).0);
+    let (agent, metadata) = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_EC2_METADATA_SERVICE_ENDPOINT");
+    for (variable, url, expected) in [
+        (agent, serving(503), "unavailable"),
+        (agent, closed.clone(), "unavailable"),
+        (agent, serving(401), "failed"),
+        (metadata, serving(503), "unavailable"),
+        (metadata, closed.clone(), "failed"),
+    ] {
+        let more = [
+            ("AWS_ACCESS_KEY_ID", ""),
+            ("AWS_SECRET_ACCESS_KEY", ""),
+            ("AWS_EC2_METADATA_DISABLED", ""),
+            ("HOME", token.to_str().unwrap()),
+            ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token.to_str().unwrap()),
+            (variable, &url),
+        ];
+        let result = open(&closed, "", &more).directories();
+        assert_eq!(kind(&result), expected, "{variable}: {result:?}");
+        assert_fails(result, "no credentials from");
+    }
+}
+
+#[test]
+fn a_download_does_not_resume_in_another_upload_of_the_name() {
+    let rest = response(206, "xyz").replace("etag: e", "etag: other\r\ncontent-range: bytes 3-5/6");
+    let (store, _) = scripted("", &[], vec![response(200, "123456").replace("456", CLOSE), rest]);
+    let result = store.read_many(&[("t/x".into(), 6)]).remove(0);
+    assert_eq!(kind(&result), "unavailable");
+    assert_fails(result, "replaced");
 }

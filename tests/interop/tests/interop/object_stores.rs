@@ -43,6 +43,14 @@ fn assert_fails<T>(result: StoreResult<T>, expected: &str) {
     );
 }
 
+fn assert_unavailable<T>(result: StoreResult<T>, expected: &str) {
+    let error = result.err();
+    assert!(
+        matches!(&error, Some(StoreError::Unavailable(text)) if text.contains(expected)),
+        "{expected}: {error:?}"
+    );
+}
+
 fn contract(store: &dyn Store) {
     assert_eq!((store.directories(), list(store, "t", "")), (Ok(vec![]), vec![]));
     let names = [
@@ -183,7 +191,7 @@ fn encryption(server: &S3Server) {
 fn outages(server: &S3Server) {
     let (store, content) = (open(server, &server.url("outage"), &[]), large(8));
     let mut interrupted = [Ok(content.clone().into())].into_iter().inspect(|_| server.set_reachable(false));
-    assert_fails(store.create("t/x", content.len() as u64, &mut interrupted), "check the endpoint");
+    assert_unavailable(store.create("t/x", content.len() as u64, &mut interrupted), "check the endpoint");
     assert_eq!(incomplete_uploads(server), 1);
     server.set_reachable(true);
     assert_eq!(list(&*store, "t", ""), []);
@@ -192,8 +200,8 @@ fn outages(server: &S3Server) {
 
     server.set_stalled(true);
     let hurried = open(server, &(server.url("outage") + "&timeout=20ms"), &[]);
-    assert_fails(put(&*hurried, "t/y", &large(7)), "no progress");
-    assert_fails(hurried.directories(), "no progress");
+    assert_unavailable(put(&*hurried, "t/y", &large(7)), "no progress");
+    assert_unavailable(hurried.directories(), "no progress");
     server.set_stalled(false);
     assert!(get(&*store, "t/x").unwrap() == content);
 }

@@ -1,0 +1,48 @@
+//! A service that issues short-lived credentials, and what its failures mean.
+
+use super::failure::Failure;
+use object_store::CredentialProvider;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+pub(crate) struct Issuer<C> {
+    provider: Arc<dyn CredentialProvider<Credential = C>>,
+    name: &'static str,
+    remedy: &'static str,
+    is_known_to_exist: AtomicBool,
+}
+
+impl<C> Issuer<C> {
+    /// A service that the operator has configured.
+    pub fn new(
+        name: &'static str,
+        remedy: &'static str,
+        provider: Arc<dyn CredentialProvider<Credential = C>>,
+    ) -> Self {
+        Self { provider, name, remedy, is_known_to_exist: AtomicBool::new(true) }
+    }
+
+    /// Marks the service that is asked for lack of other credentials. Until it has issued some, its silence means that the
+    /// operator forgot them, so a caller should not wait.
+    pub fn last_resort(self) -> Self {
+        Self { is_known_to_exist: AtomicBool::new(false), ..self }
+    }
+
+    pub async fn get(&self) -> Result<Arc<C>, Failure> {
+        let credential = self.provider.get_credential().await.map_err(|error| self.failure(&error.into()))?;
+        self.is_known_to_exist.store(true, Ordering::Relaxed);
+        Ok(credential)
+    }
+
+    fn failure(&self, failure: &Failure) -> Failure {
+        let exists =
+            self.is_known_to_exist.load(Ordering::Relaxed) || matches!(failure, Failure::Rejected { .. });
+        // The failure's own remedy is about the bucket.
+        let text = failure.to_string();
+        let cause = text.rsplit_once("; ").map_or(&*text, |(cause, _)| cause);
+        Failure::Credentials {
+            text: format!("no credentials from {}: {cause}; {}", self.name, self.remedy),
+            is_temporary: exists && failure.is_temporary(),
+        }
+    }
+}
