@@ -6,7 +6,7 @@ mod publish;
 mod reserve;
 mod temporary;
 
-use crate::object::{self, Pieces};
+use crate::object::{self, Pieces, Size};
 use archive::{Store, StoreError, StoreResult};
 use parking_lot::Mutex;
 use rustix::io::Errno;
@@ -44,6 +44,44 @@ impl FileStore {
             *next = now + SWEEP_INTERVAL;
         }
         is_due
+    }
+
+    fn write(&self, name: &str, size: Size, pieces: Pieces<'_>) -> StoreResult<()> {
+        let path = self.path(name)?;
+        let failed = |error| failure("write", &path, &error);
+        if self.is_sweep_due() {
+            temporary::remove_stale(&self.root);
+        }
+        publish::create_directories(&self.root).map_err(|error| failure("create", &self.root, &error))?;
+        // An upper limit may be far above the real size, so only the bytes up to the next check are counted against it.
+        let check_space = |written: u64| {
+            let next = (size.max() - written).min(2 * WRITEBACK_BYTES as u64);
+            reserve::check(&self.root, &self.data_dirs, size.min().saturating_sub(written).max(next))
+                .map_err(failed)
+        };
+        check_space(0)?;
+        let (temporary, mut file) = Temporary::create(&self.root).map_err(failed)?;
+        let (mut written, mut dirty) = (0, 0);
+        object::consume(name, size, pieces, &mut |piece| {
+            for chunk in piece.chunks(WRITEBACK_BYTES) {
+                if dirty >= WRITEBACK_BYTES {
+                    publish::write_back(&file).map_err(failed)?;
+                    check_space(written)?;
+                    dirty = 0;
+                }
+                io::Write::write_all(&mut file, chunk).map_err(failed)?;
+                dirty += chunk.len();
+                written += chunk.len() as u64;
+            }
+            Ok(())
+        })?;
+        file.sync_all().map_err(failed)?;
+        // CIFS may not rename an open file.
+        drop(file);
+        publish::publish(temporary.path(), &path).map_err(failed)?;
+        drop(temporary);
+        // All of them: the member that created one may have been killed before its fsync.
+        self.parents(&path).chain([&*self.root]).try_for_each(publish::sync_directory).map_err(failed)
     }
 
     /// The directories between `path` and the root, innermost first.
@@ -87,35 +125,11 @@ impl Store for FileStore {
     }
 
     fn create(&self, name: &str, size: u64, pieces: Pieces<'_>) -> StoreResult<()> {
-        let path = self.path(name)?;
-        let failed = |error| failure("write", &path, &error);
-        if self.is_sweep_due() {
-            temporary::remove_stale(&self.root);
-        }
-        publish::create_directories(&self.root).map_err(|error| failure("create", &self.root, &error))?;
-        reserve::check(&self.root, &self.data_dirs, size).map_err(failed)?;
-        let (temporary, mut file) = Temporary::create(&self.root).map_err(failed)?;
-        let (mut left, mut dirty) = (size, 0);
-        object::consume(name, size, pieces, &mut |piece| {
-            for chunk in piece.chunks(WRITEBACK_BYTES) {
-                if dirty >= WRITEBACK_BYTES {
-                    publish::write_back(&file).map_err(failed)?;
-                    reserve::check(&self.root, &self.data_dirs, left).map_err(failed)?;
-                    dirty = 0;
-                }
-                io::Write::write_all(&mut file, chunk).map_err(failed)?;
-                dirty += chunk.len();
-                left -= chunk.len() as u64;
-            }
-            Ok(())
-        })?;
-        file.sync_all().map_err(failed)?;
-        // CIFS may not rename an open file.
-        drop(file);
-        publish::publish(temporary.path(), &path).map_err(failed)?;
-        drop(temporary);
-        // All of them: the member that created one may have been killed before its fsync.
-        self.parents(&path).chain([&*self.root]).try_for_each(publish::sync_directory).map_err(failed)
+        self.write(name, Size::Exact(size), pieces)
+    }
+
+    fn create_at_most(&self, name: &str, size_max: u64, pieces: Pieces<'_>) -> StoreResult<()> {
+        self.write(name, Size::AtMost(size_max), pieces)
     }
 
     fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()> {

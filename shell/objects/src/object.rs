@@ -1,10 +1,28 @@
-//! The checks of names and sizes that both stores apply.
+//! The checks of names and sizes that all stores apply.
 
 use crate::location::is_relative_name;
 use archive::{StoreError, StoreResult};
 use bytes::Bytes;
 
 pub(crate) type Pieces<'a> = &'a mut dyn Iterator<Item = StoreResult<Bytes>>;
+
+/// What the caller declares about the length of an object, in bytes.
+#[derive(Clone, Copy)]
+pub(crate) enum Size {
+    Exact(u64),
+    AtMost(u64),
+}
+
+impl Size {
+    pub fn min(self) -> u64 {
+        if let Self::Exact(size) = self { size } else { 0 }
+    }
+
+    pub fn max(self) -> u64 {
+        let (Self::Exact(size) | Self::AtMost(size)) = self;
+        size
+    }
+}
 
 /// Rejects a name that could leave the archive.
 pub(crate) fn check_name(name: &str) -> StoreResult<()> {
@@ -23,20 +41,27 @@ pub(crate) fn prefix_of(directory: &str) -> StoreResult<String> {
     }
 }
 
-/// Passes all `pieces` to `each`, and fails unless they add up to `size`.
+/// Passes all `pieces` to `each`, and fails unless they fit `size`.
 pub(crate) fn consume(
     name: &str,
-    size: u64,
+    size: Size,
     pieces: Pieces<'_>,
     each: &mut dyn FnMut(&[u8]) -> StoreResult<()>,
 ) -> StoreResult<()> {
-    let mismatch =
-        || StoreError::Failed(format!("the content of {name} does not have the declared {size} bytes"));
-    let mut left = size;
+    let mismatch = || {
+        StoreError::Failed(match size {
+            Size::Exact(size) => format!("the content of {name} does not have the declared {size} bytes"),
+            Size::AtMost(size) => format!("the content of {name} exceeds {size} bytes"),
+        })
+    };
+    let mut total = 0;
     for piece in pieces {
         let piece = piece?;
-        left = left.checked_sub(piece.len() as u64).ok_or_else(mismatch)?;
+        total += piece.len() as u64;
+        if total > size.max() {
+            return Err(mismatch());
+        }
         each(&piece)?;
     }
-    if left == 0 { Ok(()) } else { Err(mismatch()) }
+    if total >= size.min() { Ok(()) } else { Err(mismatch()) }
 }

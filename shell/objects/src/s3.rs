@@ -13,7 +13,7 @@ mod transport;
 mod upload;
 
 use crate::location::{Bucket, is_relative_name};
-use crate::object::{self, Pieces};
+use crate::object::{self, Pieces, Size};
 use archive::{Store, StoreError, StoreResult};
 use bytes::Bytes;
 use download::Download;
@@ -138,7 +138,11 @@ impl Store for S3Store {
     }
 
     fn create(&self, name: &str, size: u64, pieces: Pieces<'_>) -> StoreResult<()> {
-        self.upload(name, size, pieces)
+        self.upload(name, Size::Exact(size), pieces)
+    }
+
+    fn create_at_most(&self, name: &str, size_max: u64, pieces: Pieces<'_>) -> StoreResult<()> {
+        self.upload(name, Size::AtMost(size_max), pieces)
     }
 
     fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()> {

@@ -3,8 +3,8 @@
 use super::failure::Failure;
 use super::runtime::Pending;
 use super::{S3Store, TOKEN_LEN_MAX};
-use crate::object::{self, Pieces};
-use archive::StoreResult;
+use crate::object::{self, Pieces, Size};
+use archive::{StoreError, StoreResult};
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 use parking_lot::Mutex;
@@ -12,6 +12,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const PART_BYTES_MIN: u64 = 8 << 20;
+/// Bounds memory whatever size is declared. Enough for objects of 1.2 TiB.
+const PART_BYTES_MAX: u64 = 128 << 20;
 /// S3's limit. Parts grow for objects over 78 GiB.
 const PARTS_MAX: u64 = 10_000;
 const PARTS_IN_FLIGHT: usize = 3;
@@ -23,32 +25,122 @@ pub(super) struct State {
     abandoned: Mutex<Option<(String, String)>>,
 }
 
-impl S3Store {
-    pub(super) fn upload(&self, name: &str, size: u64, pieces: Pieces<'_>) -> StoreResult<()> {
-        let failed = |failure| self.error("write", name, &failure);
-        if size <= PART_BYTES_MIN {
-            let mut content = Vec::with_capacity(size as usize);
-            object::consume(name, size, pieces, &mut |piece| {
-                content.extend_from_slice(piece);
-                Ok(())
-            })?;
-            return self.put(name, &content.into()).map_err(failed);
+/// An object being written. One that outgrows a part becomes a multipart upload.
+struct Upload<'a> {
+    store: &'a S3Store,
+    name: &'a str,
+    part_size: usize,
+    stage: Stage,
+    buffer: Vec<u8>,
+    in_flight: VecDeque<Pending<PartId>>,
+    parts: Vec<PartId>,
+}
+
+enum Stage {
+    FirstPart,
+    Multipart {
+        id: String,
+    },
+    /// The object exists, so the content is only checked.
+    Discarding,
+}
+
+impl Upload<'_> {
+    fn run(&mut self, size: Size, pieces: Pieces<'_>) -> StoreResult<()> {
+        if size.min() > self.part_size as u64 {
+            self.stage = self.store.begin(self.name).map_err(|failure| self.error(&failure))?;
         }
-        if self.exists(name).map_err(failed)? {
-            return object::consume(name, size, pieces, &mut |_| Ok(()));
+        object::consume(self.name, size, pieces, &mut |piece| {
+            self.push(piece).map_err(|failure| self.error(&failure))
+        })?;
+        self.finish().map_err(|failure| self.error(&failure))
+    }
+
+    fn error(&self, failure: &Failure) -> StoreError {
+        self.store.error("write", self.name, failure)
+    }
+
+    fn push(&mut self, mut piece: &[u8]) -> Result<(), Failure> {
+        while !piece.is_empty() {
+            if self.buffer.len() == self.part_size {
+                self.send_part()?;
+            }
+            let room = self.part_size - self.buffer.len();
+            let (head, tail) = piece.split_at(room.min(piece.len()));
+            self.buffer.reserve_exact(room);
+            self.buffer.extend_from_slice(head);
+            piece = tail;
+        }
+        Ok(())
+    }
+
+    fn send_part(&mut self) -> Result<(), Failure> {
+        if matches!(self.stage, Stage::FirstPart) {
+            self.stage = self.store.begin(self.name)?;
+        }
+        let content = std::mem::take(&mut self.buffer);
+        let Stage::Multipart { id } = &self.stage else { return Ok(()) };
+        let (id, index) = (id.clone(), self.parts.len() + self.in_flight.len());
+        self.in_flight.push_back(self.store.start(self.name, |client, key| async move {
+            Ok(client.put_part(&key, &id, index, content.into()).await?)
+        }));
+        self.wait_for_parts(PARTS_IN_FLIGHT - 1)
+    }
+
+    fn wait_for_parts(&mut self, in_flight_max: usize) -> Result<(), Failure> {
+        while self.in_flight.len() > in_flight_max {
+            self.parts.extend(self.in_flight.pop_front().map(Pending::wait).transpose()?);
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<(), Failure> {
+        match &self.stage {
+            Stage::FirstPart => self.store.put(self.name, &std::mem::take(&mut self.buffer).into()),
+            Stage::Discarding => Ok(()),
+            Stage::Multipart { id } => {
+                let id = id.clone();
+                self.send_part()?;
+                self.wait_for_parts(0)?;
+                self.store.complete(self.name, id, std::mem::take(&mut self.parts))
+            }
+        }
+    }
+
+    fn abort(self) {
+        // S3 may keep a part that arrives after the abort.
+        self.in_flight.into_iter().for_each(|part| drop(part.wait()));
+        if let Stage::Multipart { id } = &self.stage {
+            self.store.abort(self.name, id);
+        }
+    }
+}
+
+impl S3Store {
+    pub(super) fn upload(&self, name: &str, size: Size, pieces: Pieces<'_>) -> StoreResult<()> {
+        let mut upload = Upload {
+            store: self,
+            name,
+            part_size: part_size(size.max()).min(size.max()) as usize,
+            stage: Stage::FirstPart,
+            buffer: Vec::new(),
+            in_flight: VecDeque::new(),
+            parts: Vec::new(),
+        };
+        upload.run(size, pieces).inspect_err(|_| upload.abort())
+    }
+
+    fn begin(&self, name: &str) -> Result<Stage, Failure> {
+        if self.exists(name)? {
+            return Ok(Stage::Discarding);
         }
         let abandoned = self.uploads.abandoned.lock().take();
         if let Some((name, id)) = abandoned {
             self.abort(&name, &id);
         }
-        let id = self.start(name, |client, key| async move { Ok(client.create_multipart(&key).await?) });
-        let id = id.wait().map_err(failed)?;
-        if id.len() > TOKEN_LEN_MAX {
-            return Err(failed(Failure::Malformed));
-        }
-        self.put_parts(name, &id, size, pieces)
-            .and_then(|parts| self.complete(name, id.clone(), parts).map_err(failed))
-            .inspect_err(|_| self.abort(name, &id))
+        let id =
+            self.start(name, |client, key| async move { Ok(client.create_multipart(&key).await?) }).wait()?;
+        if id.len() > TOKEN_LEN_MAX { Err(Failure::Malformed) } else { Ok(Stage::Multipart { id }) }
     }
 
     fn put(&self, name: &str, content: &PutPayload) -> Result<(), Failure> {
@@ -81,44 +173,13 @@ impl S3Store {
         }
     }
 
-    fn put_parts(&self, name: &str, id: &str, size: u64, pieces: Pieces<'_>) -> StoreResult<Vec<PartId>> {
-        let wait = |part: Pending<PartId>| part.wait().map_err(|failure| self.error("write", name, &failure));
-        let (mut parts, mut in_flight, mut buffer, mut unsent) =
-            (Vec::new(), VecDeque::new(), Vec::new(), size);
-        let sent = object::consume(name, size, pieces, &mut |mut piece| {
-            while !piece.is_empty() {
-                let room = part_size(size).min(unsent) as usize - buffer.len();
-                let (head, tail) = piece.split_at(room.min(piece.len()));
-                buffer.reserve_exact(room);
-                buffer.extend_from_slice(head);
-                piece = tail;
-                if head.len() == room {
-                    unsent -= buffer.len() as u64;
-                    let (id, index, content) =
-                        (id.to_owned(), parts.len() + in_flight.len(), std::mem::take(&mut buffer));
-                    in_flight.push_back(self.start(name, |client, key| async move {
-                        Ok(client.put_part(&key, &id, index, content.into()).await?)
-                    }));
-                }
-                if in_flight.len() == PARTS_IN_FLIGHT {
-                    parts.extend(in_flight.pop_front().map(wait).transpose()?);
-                }
-            }
-            Ok(())
-        });
-        // Also after an error: S3 may keep a part that arrives after the abort.
-        let last: Vec<_> = in_flight.into_iter().map(wait).collect();
-        sent?;
-        parts.into_iter().map(Ok).chain(last).collect()
-    }
-
     fn complete(&self, name: &str, id: String, parts: Vec<PartId>) -> Result<(), Failure> {
         let completed = self.start(name, |client, key| async move {
             Ok(client.complete_multipart(&key, &id, parts).await.map(drop)?)
         });
         match completed.wait() {
-            // The response to an earlier attempt was lost.
-            Err(Failure::Rejected { status: 404, .. }) if self.exists(name)? => Ok(()),
+            // The response to an earlier attempt was lost, or another member has finished first.
+            Err(Failure::Rejected { status: 400..=499, .. }) if self.exists(name)? => Ok(()),
             result => result,
         }
     }
@@ -134,7 +195,7 @@ impl S3Store {
 }
 
 fn part_size(size: u64) -> u64 {
-    size.div_ceil(PARTS_MAX).max(PART_BYTES_MIN)
+    size.div_ceil(PARTS_MAX).clamp(PART_BYTES_MIN, PART_BYTES_MAX)
 }
 
 #[cfg(test)]

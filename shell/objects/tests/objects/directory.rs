@@ -98,3 +98,23 @@ fn room_for_a_copy_of_the_backend_is_kept_also_during_a_write() {
     assert_eq!([entries(&root), entries(&root.join("t"))], [["t"], ["fits"]]);
     fs::remove_dir_all(data).unwrap();
 }
+
+#[test]
+fn a_size_limit_is_streamed_and_only_real_bytes_count_against_the_reserve() {
+    let [root, data] = ["limit", "limit-data"].map(scratch);
+    let store = target(&root).protecting(std::slice::from_ref(&data)).open().unwrap();
+    let written = || entries(&root).iter().map(|name| root.join(name).metadata().unwrap().len()).sum::<u64>();
+    let mut pieces = (0..3).map(|n| {
+        assert_eq!(written(), n << 20);
+        Ok(vec![0; 1 << 20].into())
+    });
+    store.create_at_most("t/fits", u64::MAX, &mut pieces).unwrap();
+    fs::create_dir_all(data.join("member/snap")).unwrap();
+    let (sparse, space) =
+        (File::create(data.join("member/snap/db")).unwrap(), rustix::fs::statvfs(&root).unwrap());
+    let fill = |_: &_| sparse.set_len(space.f_blocks * space.f_frsize).unwrap();
+    let mut pieces = [Ok(vec![0; 3 << 20].into())].into_iter().inspect(fill);
+    assert_fails(store.create_at_most("t/late", u64::MAX, &mut pieces), "are reserved for");
+    assert_eq!([entries(&root), entries(&root.join("t"))], [["t"], ["fits"]]);
+    fs::remove_dir_all(data).unwrap();
+}

@@ -203,3 +203,19 @@ fn a_download_does_not_resume_in_another_upload_of_the_name() {
     assert_eq!(kind(&result), "unavailable");
     assert_fails(result, "replaced");
 }
+
+#[test]
+fn content_of_unknown_size_is_sent_while_it_is_produced() {
+    let mut script = vec![response(404, ""), response(200, "<R><UploadId>u</UploadId></R>")];
+    script.extend(vec![response(200, "<R><ETag>e</ETag></R>"); 7]);
+    let (store, requests) = scripted("", &[], script);
+    let mut parts_sent = 0;
+    let mut pieces = (0..5).map(|part| {
+        parts_sent += requests.try_iter().filter(|it| it.contains("partNumber")).count();
+        assert!(part <= parts_sent + 3, "{part} parts are produced and {parts_sent} sent");
+        Ok(vec![0; 8 << 20].into())
+    });
+    store.create_at_most("t/x", 1 << 30, &mut pieces).unwrap();
+    store.create_at_most("t/y", u64::MAX, &mut [Ok("small".into())].into_iter()).unwrap();
+    assert!(requests.try_iter().last().unwrap().starts_with("PUT /b/p/t/y "));
+}

@@ -116,6 +116,34 @@ fn contract(store: &dyn Store) {
     store.delete(&["t/empty", "t/none", "t/large"].map(String::from)).unwrap();
     store.delete(&names.map(String::from)[1..]).unwrap();
     assert_eq!(list(store, "", ""), all[..1]);
+    unknown_sizes(store);
+}
+
+fn unknown_sizes(store: &dyn Store) {
+    let (content, before) = (large(16), list(store, "", ""));
+    let create = |name: &str, size_max, content: &[u8]| {
+        store.create_at_most(
+            name,
+            size_max,
+            &mut content.chunks(999_983).map(|piece| Ok(piece.to_vec().into())),
+        )
+    };
+    for size in [0, 1, 8 << 20, (8 << 20) + 1, 16 << 20] {
+        let name = format!("t/note/{size}");
+        if let Some(too_few) = (size as u64).checked_sub(1) {
+            assert_fails(create(&name, too_few, &content[..size]), "exceeds");
+        }
+        assert_eq!(list(store, "t/note", ""), []);
+        create(&name, 1 << 30, &content[..size]).unwrap();
+        create(&name, 1 << 30, &content[1..size + 2]).unwrap();
+        assert_eq!(list(store, "t/note", ""), [(name.clone(), size as u64)]);
+        assert!(
+            store.read_many(&[(name.clone(), size as u64)])[0].as_ref().unwrap() == &content[..size],
+            "{size}"
+        );
+        store.delete(&[name]).unwrap();
+    }
+    assert_eq!(list(store, "", ""), before);
 }
 
 #[test]
