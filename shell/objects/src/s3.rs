@@ -86,10 +86,16 @@ impl S3Store {
                 (self.client.clone(), options.clone(), [&self.bucket.prefix, prefix].concat());
             let page =
                 self.runtime.spawn(async move { Ok(client.list_paginated(Some(&keys), request).await?) });
-            let page = page.wait().map_err(|failure| self.error("list", prefix, &failure))?;
-            // An empty object may be a folder marker, whose final slash `object_store` has removed.
-            let last = page.result.objects.last().filter(|last| last.size > 0 && options.delimiter.is_none());
-            let last = last.map(|last| last.location.to_string());
+            let mut page = page.wait().map_err(|failure| self.error("list", prefix, &failure))?;
+            // `object_store` removes the final slash of a folder marker. So a marker can seem to be out of order, and it
+            // is listed again after itself.
+            let last = match &page.result.objects[..] {
+                _ if options.delimiter.is_some() => None,
+                [.., before, last] if last.size == 0 && last.location < before.location => None,
+                [only] if only.size == 0 => None,
+                objects => objects.last().map(|last| last.location.to_string()),
+            };
+            page.result.objects.retain(|object| Some(object.location.as_ref()) != options.offset.as_deref());
             each(page.result);
             let Some(token) = page.page_token.filter(|token| !token.is_empty()) else { return Ok(()) };
             let advances = match &last {

@@ -219,3 +219,26 @@ fn content_of_unknown_size_is_sent_while_it_is_produced() {
     store.create_at_most("t/y", u64::MAX, &mut [Ok("small".into())].into_iter()).unwrap();
     assert!(requests.try_iter().last().unwrap().starts_with("PUT /b/p/t/y "));
 }
+
+#[test]
+fn a_page_that_ends_with_an_empty_object_continues_after_its_key() {
+    let page = |keys: &[&str], more: &str| {
+        let object = |key| {
+            format!(
+                "<Contents><Key>p/{key}</Key><Size>0</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+            )
+        };
+        listing(&(keys.iter().map(object).collect::<String>() + more))
+    };
+    let more = "<NextContinuationToken>n</NextContinuationToken>";
+    let script =
+        vec![page(&["t/a", "t/b/"], more), page(&["t/b/", "t/c-d", "t/c/"], more), page(&["t/e"], "")];
+    let ((store, requests), mut names) = (scripted("", &[], script), Vec::new());
+    store.list("t", "", &mut |name, _| names.push(name.to_owned())).unwrap();
+    assert_eq!(names, ["t/a", "t/b", "t/c-d", "t/c", "t/e"]);
+    let requests: Vec<_> = requests.try_iter().collect();
+    assert!(
+        requests[1].contains("start-after=p%2Ft%2Fb ") && requests[2].contains("token=n"),
+        "{requests:?}"
+    );
+}

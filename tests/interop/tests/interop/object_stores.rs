@@ -176,11 +176,16 @@ fn incomplete_uploads(server: &S3Server) -> usize {
     server.curl("?uploads=", &[]).expect_success().matches("<UploadId>").count()
 }
 
+/// Every other object is empty, so pages end with both kinds.
 fn paging(store: &dyn Store) {
-    let all: Vec<_> = (0..1100).map(|n| (format!("t/log/{}/{:02}/{n:04}", n / 350, n / 70), 1)).collect();
+    let all: Vec<_> = (0..1100)
+        .map(|n| (format!("t/log/{}/{:02}/{n:04}", n / 350, n / 70), u64::from(n % 2 == 0)))
+        .collect();
     std::thread::scope(|threads| {
         for share in all.chunks(275) {
-            threads.spawn(move || share.iter().for_each(|(name, _)| put(store, name, b"x").unwrap()));
+            threads.spawn(move || {
+                share.iter().for_each(|(name, size)| put(store, name, &b"x"[..*size as usize]).unwrap())
+            });
         }
     });
     for directory in ["t", "t/log"] {
