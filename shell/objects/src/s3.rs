@@ -1,5 +1,6 @@
 //! An archive in an S3 bucket. `object_store` builds, signs and parses requests; `transport` sends and retries them.
 
+mod checksum;
 mod connection;
 mod credentials;
 mod download;

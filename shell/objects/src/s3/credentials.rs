@@ -67,7 +67,7 @@ impl Credentials {
         Ok(Self::Role { source, issuer })
     }
 
-    async fn current(&self) -> Result<Arc<AwsCredential>, Failure> {
+    pub async fn current(&self) -> Result<Arc<AwsCredential>, Failure> {
         match self {
             Self::Static(credential) => Ok(credential.clone()),
             Self::Profile { file, name } => from_profile(file, name),

@@ -1,5 +1,6 @@
 //! Configures the S3 client from URL parameters and, where those are absent, the environment.
 
+use super::checksum::WithChecksum;
 use super::credentials::Credentials;
 use super::transport::{Service, Transport};
 use crate::location::{self, Bucket};
@@ -53,9 +54,12 @@ pub(super) fn client(bucket: &Bucket, env: Env<'_>) -> Result<AmazonS3, String> 
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
     let for_roles =
         builder.clone().with_http_connector(Transport::new(Service::Credentials, tls.clone(), timeout));
-    let builder = builder
-        .with_credentials(Arc::new(Credentials::choose(env, region, for_roles)?))
-        .with_http_connector(Transport::new(Service::S3, tls, timeout));
+    let credentials = Arc::new(Credentials::choose(env, region, for_roles)?);
+    let builder = builder.with_credentials(credentials.clone()).with_http_connector(WithChecksum {
+        transport: Transport::new(Service::S3, tls, timeout),
+        credentials,
+        region: region.to_owned(),
+    });
     let (sse, kms_key) = (
         setting("sse", &["AWS_SERVER_SIDE_ENCRYPTION"])?,
         setting("sse-kms-key-id", &["AWS_SSE_KMS_KEY_ID"])?,

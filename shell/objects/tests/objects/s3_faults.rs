@@ -242,3 +242,30 @@ fn a_page_that_ends_with_an_empty_object_continues_after_its_key() {
         "{requests:?}"
     );
 }
+
+#[test]
+fn every_put_and_part_has_the_signed_checksum_that_object_lock_needs() {
+    let ok = || response(200, "<R><UploadId>u</UploadId><ETag>e</ETag></R>");
+    let (store, requests) = scripted("", &[], vec![ok(), ok(), response(404, ""), ok(), ok(), ok(), ok()]);
+    for size in [0, 1, 9 << 20] {
+        put(&*store, "t/x", size).unwrap();
+    }
+    let mut sums = Vec::new();
+    for request in requests.try_iter().filter(|it| it.starts_with("PUT")) {
+        assert!(
+            request.contains("SignedHeaders=content-md5;") && !request.contains("x-amz-checksum"),
+            "{request}"
+        );
+        sums.extend(request.lines().find_map(|line| line.strip_prefix("content-md5: ")).map(str::to_owned));
+    }
+    sums.sort();
+    // `head -c SIZE /dev/zero | openssl md5 -binary | base64`
+    let mut expected = [
+        "1B2M2Y8AsgTpgAmY7PhCfg==",
+        "k7iFrf4NoInN9jSQT9WfcQ==",
+        "lplbWNTL9qqpBBtPAMf2rg==",
+        "ttgbNgpWctgMJ0MPORU+LA==",
+    ];
+    expected.sort_unstable();
+    assert_eq!(sums, expected);
+}
