@@ -6,7 +6,7 @@
 mod location;
 #[path = "../../shell/objects/src/s3/profile.rs"]
 mod profile;
-#[path = "../../shell/objects/src/s3/response.rs"]
+#[path = "../../shell/objects/src/bucket/response.rs"]
 mod response;
 
 use fuzz::Outcome;

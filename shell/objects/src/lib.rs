@@ -2,6 +2,7 @@
 //!
 //! Layer: shell, above `dial`, `tls` and `os`. `docs/backup-targets.md` describes the URLs.
 
+mod bucket;
 mod file;
 mod location;
 mod object;
@@ -54,7 +55,7 @@ impl Target {
     pub fn open_with_env(&self, env: &[(String, String)]) -> Result<Arc<dyn Store>, String> {
         Ok(match &self.location {
             Location::Directory(root) => Arc::new(file::FileStore::new(root.clone(), self.data_dirs.clone())),
-            Location::Bucket(bucket) => Arc::new(s3::S3Store::open(bucket, env)?),
+            Location::Bucket(bucket) => Arc::new(bucket::BucketStore::open(bucket, env)?),
         })
     }
 }

@@ -1,212 +1,152 @@
-//! An archive in an S3 bucket. `object_store` builds, signs and parses requests; `transport` sends and retries them.
+//! Configures the S3 client from URL parameters and, where those are absent, the environment.
 
 mod checksum;
-mod connection;
 mod credentials;
-mod download;
-mod failure;
-mod issuer;
 mod profile;
-mod response;
-mod runtime;
-mod settings;
-mod transport;
-mod upload;
 
-use crate::location::{Bucket, is_relative_name};
-use crate::object::{self, Pieces, Size};
-use archive::{Store, StoreError, StoreResult};
-use bytes::Bytes;
-use download::Download;
-use failure::Failure;
-use object_store::aws::AmazonS3;
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
-use object_store::path::Path;
-use object_store::{ListResult, ObjectStoreExt};
-use runtime::{Pending, Runtime};
-use std::collections::VecDeque;
+use crate::bucket::{Service, Transport};
+use crate::location::{self, Bucket};
+use checksum::WithChecksum;
+use credentials::Credentials;
+use object_store::RetryConfig;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use std::sync::Arc;
+use std::time::Duration;
 
-/// Requests in flight for one call of `read_many` or `delete`.
-const CONCURRENCY: usize = 16;
-/// For continuation tokens and upload IDs: `object_store` panics on an overlong URL.
-const TOKEN_LEN_MAX: usize = 8 << 10;
+const TIMEOUT: Duration = Duration::from_secs(5);
+const CUSTOMER_KEY: &str = "AWS_SSE_CUSTOMER_KEY_BASE64";
 
-pub(crate) struct S3Store {
-    client: AmazonS3,
-    runtime: Runtime,
-    bucket: Bucket,
-    uploads: upload::State,
-}
+#[derive(Clone, Copy)]
+pub(crate) struct Env<'a>(pub &'a [(String, String)]);
 
-impl S3Store {
-    pub fn open(bucket: &Bucket, env: &[(String, String)]) -> Result<Self, String> {
-        Ok(Self {
-            client: settings::client(bucket, settings::Env(env))?,
-            runtime: Runtime::start().map_err(|error| format!("cannot start the S3 client: {error}"))?,
-            bucket: bucket.clone(),
-            uploads: upload::State::default(),
-        })
+impl<'a> Env<'a> {
+    /// Trimmed, since Kubernetes secrets often end in a newline. Empty means unset.
+    pub fn get(self, name: &str) -> Option<&'a str> {
+        self.0.iter().rfind(|it| it.0 == name).map(|it| it.1.trim()).filter(|value| !value.is_empty())
     }
 
-    /// Starts a request for the object `name`.
-    fn start<T, F>(&self, name: &str, request: impl FnOnce(AmazonS3, Path) -> F) -> Pending<T>
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T, Failure>> + Send + 'static,
-    {
-        let key = Path::parse([&self.bucket.prefix, name].concat()).ok().filter(|_| is_relative_name(name));
-        let request = key.map(|key| request(self.client.clone(), key));
-        self.runtime.spawn(async { request.ok_or(Failure::from("not a valid object name"))?.await })
-    }
-
-    fn error(&self, action: &str, name: &str, failure: &Failure) -> StoreError {
-        let Bucket { name: bucket, prefix, .. } = &self.bucket;
-        failure.clone().into_error(&format!("cannot {action} s3://{bucket}/{prefix}{}", name.escape_debug()))
-    }
-
-    fn read_error(&self, name: &str, failure: &Failure) -> StoreError {
-        if failure.is_missing_object() {
-            StoreError::NotFound(name.to_owned())
-        } else {
-            self.error("read", name, failure)
-        }
-    }
-
-    fn name_of<'a>(&self, key: &'a Path) -> Option<&'a str> {
-        key.as_ref().strip_prefix(&self.bucket.prefix).filter(|name| is_relative_name(name))
-    }
-
-    fn pages(
-        &self,
-        prefix: &str,
-        mut options: PaginatedListOptions,
-        each: &mut dyn FnMut(ListResult),
-    ) -> StoreResult<()> {
-        loop {
-            let (client, request, keys) =
-                (self.client.clone(), options.clone(), [&self.bucket.prefix, prefix].concat());
-            let page =
-                self.runtime.spawn(async move { Ok(client.list_paginated(Some(&keys), request).await?) });
-            let mut page = page.wait().map_err(|failure| self.error("list", prefix, &failure))?;
-            // `object_store` removes the final slash of a folder marker. So a marker can seem to be out of order, and it
-            // is listed again after itself.
-            let last = match &page.result.objects[..] {
-                _ if options.delimiter.is_some() => None,
-                [.., before, last] if last.size == 0 && last.location < before.location => None,
-                [only] if only.size == 0 => None,
-                objects => objects.last().map(|last| last.location.to_string()),
-            };
-            page.result.objects.retain(|object| Some(object.location.as_ref()) != options.offset.as_deref());
-            each(page.result);
-            let Some(token) = page.page_token.filter(|token| !token.is_empty()) else { return Ok(()) };
-            let advances = match &last {
-                Some(key) => last > options.offset && key.len() <= TOKEN_LEN_MAX,
-                None => options.page_token.as_ref() != Some(&token) && token.len() <= TOKEN_LEN_MAX,
-            };
-            if !advances {
-                return Err(self.error("list", prefix, &Failure::Malformed));
-            }
-            // The last key is preferred: with a token from SeaweedFS 4.09, the listing silently ends early.
-            (options.page_token, options.offset) = (last.is_none().then_some(token), last);
-        }
+    /// The first of `names` that is set, checked like the URL parameter `key`.
+    pub fn checked(self, key: &str, names: &[&str]) -> Result<Option<&'a str>, String> {
+        let Some((name, value)) = names.iter().find_map(|name| Some((name, self.get(name)?))) else {
+            return Ok(None);
+        };
+        location::check_parameter(key, value).map_err(|expected| format!("{name} must be {expected}"))?;
+        Ok(Some(value))
     }
 }
 
-impl Store for S3Store {
-    fn directories(&self) -> StoreResult<Vec<String>> {
-        let mut names = Vec::new();
-        self.pages(
-            "",
-            PaginatedListOptions { delimiter: Some("/".into()), ..Default::default() },
-            &mut |page| {
-                names.extend(
-                    page.common_prefixes.iter().filter_map(|key| self.name_of(key)).map(str::to_owned),
-                );
-            },
-        )?;
-        Ok(names)
-    }
-
-    fn list(&self, directory: &str, after: &str, each: &mut dyn FnMut(&str, u64)) -> StoreResult<()> {
-        let prefix = object::prefix_of(directory)?;
-        // SeaweedFS skips a directory that start-after names, so start a little earlier, and only inside the prefix.
-        let start = after.trim_end_matches('/').strip_suffix(|_| true).unwrap_or_default();
-        let is_inside = start.len() > prefix.len() && start.starts_with(&prefix);
-        let offset = is_inside.then(|| [&self.bucket.prefix, start].concat());
-        self.pages(&prefix, PaginatedListOptions { offset, ..Default::default() }, &mut |page| {
-            for object in &page.objects {
-                if let Some(name) =
-                    self.name_of(&object.location).filter(|name| *name > after && name.starts_with(&prefix))
-                {
-                    each(name, object.size);
-                }
-            }
-        })
-    }
-
-    fn create(&self, name: &str, size: u64, pieces: Pieces<'_>) -> StoreResult<()> {
-        self.upload(name, Size::Exact(size), pieces)
-    }
-
-    fn create_at_most(&self, name: &str, size_max: u64, pieces: Pieces<'_>) -> StoreResult<()> {
-        self.upload(name, Size::AtMost(size_max), pieces)
-    }
-
-    fn read(&self, name: &str, each: &mut dyn FnMut(&[u8]) -> StoreResult<()>) -> StoreResult<()> {
-        let failed = |failure| self.read_error(name, &failure);
-        let mut download = self.start(name, Download::start).wait().map_err(failed)?;
-        loop {
-            let next =
-                self.runtime.spawn(async move { Ok(download.next().await?.map(|piece| (piece, download))) });
-            let Some((piece, rest)) = next.wait().map_err(failed)? else { return Ok(()) };
-            each(&piece)?;
-            download = rest;
-        }
-    }
-
-    fn read_many(&self, objects: &[(String, u64)]) -> Vec<StoreResult<Bytes>> {
-        let mut reads = concurrently(objects.iter().map(|&(ref name, size)| {
-            self.start(
-                name,
-                |client, key| async move { Download::start(client, key).await?.whole(size).await },
-            )
-        }));
-        // After an outage, the remaining objects fail without each waiting for its own timeout.
-        let mut outage = None;
-        let results = objects.iter().map_while(|(name, _)| {
-            let result = outage.clone().or_else(|| reads.next())?;
-            if matches!(
-                result,
-                Err(Failure::Timeout(_)
-                    | Failure::Unreachable(_)
-                    | Failure::Network(_)
-                    | Failure::Credentials { .. })
-            ) {
-                outage = Some(result.clone());
-            }
-            Some(result.map_err(|failure| self.read_error(name, &failure)))
-        });
-        results.collect()
-    }
-
-    fn delete(&self, names: &[String]) -> StoreResult<()> {
-        let deletes = names
-            .iter()
-            .map(|name| self.start(name, |client, key| async move { Ok(client.delete(&key).await?) }));
-        concurrently(deletes).zip(names).try_for_each(|(result, name)| match result {
-            Err(failure) if !failure.is_missing_object() => Err(self.error("delete", name, &failure)),
-            _ => Ok(()),
-        })
-    }
+pub(crate) fn client(bucket: &Bucket, env: Env<'_>) -> Result<AmazonS3, String> {
+    let setting = |key: &str, variables: &[&str]| match bucket.parameters.get(key) {
+        Some(value) => Ok(Some(value.as_str())),
+        None => env.checked(key, variables),
+    };
+    let region = setting("region", &["AWS_REGION", "AWS_DEFAULT_REGION"])?.unwrap_or("us-east-1");
+    let endpoint = setting("endpoint", &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"])?;
+    let url = bucket_url(&bucket.name, region, endpoint, setting("path-style", &[])?.map(|it| it == "true"))
+        .ok_or("bucket, region and endpoint form no valid host name; check them, or set path-style=true")?;
+    let timeout = setting("timeout", &[])?.and_then(location::timeout).unwrap_or(TIMEOUT);
+    let tls = setting("ca-file", &["AWS_CA_BUNDLE"])?.map(trusting).transpose()?;
+    let builder = AmazonS3Builder::new()
+        .with_bucket_name(&bucket.name)
+        .with_region(region)
+        // Together: the URL already names the bucket.
+        .with_endpoint(url)
+        .with_virtual_hosted_style_request(true)
+        // Not every server has DeleteObjects, and `object_store` panics on an unexpected key in its response.
+        .with_disable_bulk_delete(true)
+        // The transport retries. Retries are also all that `object_store` logs about requests.
+        .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
+    let for_roles =
+        builder.clone().with_http_connector(Transport::new(Service::Credentials, tls.clone(), timeout));
+    let credentials = Arc::new(Credentials::choose(env, region, for_roles)?);
+    let builder = builder.with_credentials(credentials.clone()).with_http_connector(WithChecksum {
+        transport: Transport::new(Service::S3, tls, timeout),
+        credentials,
+        region: region.to_owned(),
+    });
+    let (sse, kms_key) = (
+        setting("sse", &["AWS_SERVER_SIDE_ENCRYPTION"])?,
+        setting("sse-kms-key-id", &["AWS_SSE_KMS_KEY_ID"])?,
+    );
+    // The customer key is the only setting left that can fail, and the error would quote a byte of it.
+    encrypting(builder, sse, kms_key, env.get(CUSTOMER_KEY))?.build().map_err(|_| invalid_customer_key())
 }
 
-/// The results of `requests` in order, with up to [`CONCURRENCY`] started ahead.
-fn concurrently<T: 'static>(
-    mut requests: impl Iterator<Item = Pending<T>>,
-) -> impl Iterator<Item = Result<T, Failure>> {
-    let mut in_flight = VecDeque::new();
-    std::iter::from_fn(move || {
-        in_flight.extend(requests.by_ref().take(CONCURRENCY - in_flight.len()));
-        in_flight.pop_front().map(Pending::wait)
+fn aws_endpoint(service: &str, region: &str) -> String {
+    format!("https://{service}.{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" })
+}
+
+fn bucket_url(
+    bucket: &str,
+    region: &str,
+    endpoint: Option<&str>,
+    path_style: Option<bool>,
+) -> Option<String> {
+    let server = location::endpoint(endpoint.unwrap_or(&aws_endpoint("s3", region)))?;
+    // AWS's wildcard certificate covers one DNS label.
+    let is_dns_label = bucket.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    location::endpoint(&if path_style.unwrap_or(endpoint.is_some() || !is_dns_label) {
+        format!("{server}/{bucket}")
+    } else {
+        server.replacen("://", &format!("://{bucket}."), 1)
     })
+}
+
+fn trusting(ca_file: &str) -> Result<Arc<tls::Client>, String> {
+    let options = tls::ClientOptions { trust: tls::Trust::File(ca_file.into()), ..Default::default() };
+    tls::Client::new(options)
+        .map(Arc::new)
+        .map_err(|error| format!("cannot use ca-file or AWS_CA_BUNDLE: {error}"))
+}
+
+/// A key implies its kind of encryption, so that it is never silently ignored.
+fn encrypting(
+    mut builder: AmazonS3Builder,
+    sse: Option<&str>,
+    kms_key: Option<&str>,
+    customer_key: Option<&str>,
+) -> Result<AmazonS3Builder, String> {
+    let sse = sse.or(kms_key.and(Some("aws:kms"))).or(customer_key.and(Some("sse-c")));
+    if kms_key.is_some() && !matches!(sse, Some("aws:kms" | "aws:kms:dsse")) {
+        return Err("a KMS key needs sse=aws:kms or sse=aws:kms:dsse".into());
+    }
+    match (sse == Some("sse-c"), customer_key.map(|key| key.trim_end_matches('=').len())) {
+        (true, Some(43)) | (false, None) => {}
+        (true, _) => return Err(invalid_customer_key()),
+        (false, _) => {
+            return Err(format!("{CUSTOMER_KEY} conflicts with another kind of encryption; set only one"));
+        }
+    }
+    for (key, value) in [
+        ("server_side_encryption", sse),
+        ("sse_kms_key_id", kms_key),
+        ("sse_customer_key_base64", customer_key),
+    ] {
+        if let Some(value) = value {
+            builder = builder.with_config(key.parse().expect("object_store has this setting"), value);
+        }
+    }
+    Ok(builder)
+}
+
+fn invalid_customer_key() -> String {
+    format!("{CUSTOMER_KEY} must hold 32 bytes in base64")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::bucket_url;
+
+    #[test]
+    fn only_aws_gets_the_bucket_in_the_host_name_by_default() {
+        for (url, expected) in [
+            (bucket_url("b", "eu-west-1", None, None), Some("https://b.s3.eu-west-1.amazonaws.com")),
+            (bucket_url("b.c", "cn-north-1", None, None), Some("https://s3.cn-north-1.amazonaws.com.cn/b.c")),
+            (bucket_url("b", "r", Some("HTTPS://S3.test:443/"), None), Some("https://s3.test/b")),
+            (bucket_url("b", "r", Some("http://s3.test:9"), Some(false)), Some("http://b.s3.test:9")),
+            (bucket_url("b", "r", Some("http://127.0.0.1"), Some(false)), None),
+        ] {
+            assert_eq!(url.as_deref(), expected);
+        }
+    }
 }

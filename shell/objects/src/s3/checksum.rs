@@ -3,8 +3,7 @@
 //! `object_store` offers only `x-amz-checksum-*`, which some S3-compatible servers reject.
 
 use super::credentials::Credentials;
-use super::failure::Failure;
-use super::transport::Transport;
+use crate::bucket::{Failure, Transport};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::{HeaderValue, Method};

@@ -1,9 +1,8 @@
 //! Chooses the source of credentials, and checks its values: `object_store` panics on one that fits in no header.
 
-use super::failure::Failure;
-use super::issuer::Issuer;
 use super::profile;
-use super::settings::{Env, aws_endpoint};
+use super::{Env, aws_endpoint};
+use crate::bucket::{Failure, Issuer};
 use crate::location::{self, is_token};
 use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};

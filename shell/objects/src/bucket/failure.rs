@@ -7,7 +7,7 @@ use std::error::Error;
 use std::time::Duration;
 
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// `code` is empty if the response has none that is safe to show.
     #[error("the server responded {}; {}", format!("{status} {code}").trim_end(), remedy(*status, code))]
     Rejected { status: u16, code: String },

@@ -2,7 +2,7 @@
 
 use super::failure::Failure;
 use super::runtime::Pending;
-use super::{S3Store, TOKEN_LEN_MAX};
+use super::{BucketStore, TOKEN_LEN_MAX};
 use crate::object::{self, Pieces, Size};
 use archive::{StoreError, StoreResult};
 use object_store::multipart::{MultipartStore, PartId};
@@ -27,7 +27,7 @@ pub(super) struct State {
 
 /// An object being written. One that outgrows a part becomes a multipart upload.
 struct Upload<'a> {
-    store: &'a S3Store,
+    store: &'a BucketStore,
     name: &'a str,
     part_size: usize,
     stage: Stage,
@@ -116,7 +116,7 @@ impl Upload<'_> {
     }
 }
 
-impl S3Store {
+impl BucketStore {
     pub(super) fn upload(&self, name: &str, size: Size, pieces: Pieces<'_>) -> StoreResult<()> {
         let mut upload = Upload {
             store: self,

@@ -26,14 +26,14 @@ const COMPLETION_BYTES_PER_TIMEOUT: usize = 2 << 10;
 const UPLOAD_BYTES_PER_TIMEOUT: usize = 4 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Service {
+pub(crate) enum Service {
     S3,
     Credentials,
 }
 
 /// Sends requests to one server.
 #[derive(Clone)]
-pub(super) struct Transport {
+pub(crate) struct Transport {
     service: Service,
     tls: Option<Arc<tls::Client>>,
     timeout: Duration,
