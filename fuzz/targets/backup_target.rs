@@ -1,7 +1,9 @@
-//! Text as a backup URL, an AWS credentials file and an S3 response.
+//! Text as a backup URL, an AWS credentials file, an Azure connection string and the response of a cloud service.
 #![no_main]
 
 // By path, which spares the fuzz build `object_store`.
+#[path = "../../shell/objects/src/azure/connection_string.rs"]
+mod connection_string;
 #[path = "../../shell/objects/src/location.rs"]
 mod location;
 #[path = "../../shell/objects/src/s3/profile.rs"]
@@ -29,13 +31,24 @@ fn run(input: &[u8]) -> Outcome {
     }
     let (code, key) = (response::error_code(&text), profile::value(&text, "p", "k"));
     assert!(!code.is_some_and(|code| code.contains(char::is_control)));
-    Outcome::of(parsed.is_ok() | response::is_listing(&text) | code.is_some() | key.is_some())
+    let (setting, token) = (connection_string::value(&text, "k"), response::access_token(&text));
+    assert!(!setting.is_some_and(|setting| setting.contains(';')));
+    if let Some((_, Some(lifetime))) = token {
+        assert!(std::time::Instant::now().checked_add(lifetime).is_some());
+    }
+    let is_listing = response::is_listing(&text) | response::is_blob_listing(&text);
+    Outcome::of(parsed.is_ok() | is_listing | code.or(key).or(setting).is_some() | token.is_some())
 }
 
 fn seeds() -> Vec<(String, Vec<u8>)> {
     let seeds = [
         ("file", "file:///Hush/a%20b"),
         ("s3", "s3://Hush/Hush?endpoint=https://Hush:1/a&region=Hush&sse=aws:kms&timeout=1m&path-style=true"),
+        ("gs", "gs://Hush/Hush?endpoint=http://Hush:1&ca-file=Hush"),
+        ("az", "az://Hush/Hush?account=abc"),
+        ("abfss", "abfss://Hush@abc.dfs.core.windows.net/Hush"),
+        ("connection", "a=b;K=Hush==;"),
+        ("token", r#"{"access_token":"Hush","expires_in":3599,"expires_on":"1800000000"}"#),
         ("profile", "[p]\nk = Hush\n"),
         ("error", "<Error><Code>NoSuchKey</Code></Error>"),
         ("listing", "<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>a</"),

@@ -135,7 +135,7 @@ pub fn go_reference(name: &str) -> anyhow::Result<PathBuf> {
     Ok(bin.join(name))
 }
 
-/// The directory that all tools are put in: `bin/`, `venv/`, `rust-client/`, `java/`, `node/`.
+/// The directory that all tools are put in: `bin/`, `venv/`, `rust-client/`, `java/`, `node/`, `azurite/`.
 pub fn directory() -> PathBuf {
     process::root().join("target/interop")
 }
@@ -169,8 +169,11 @@ pub fn run() -> anyhow::Result<()> {
     if has("mvn", "the test with the Java client jetcd")? {
         make_java()?;
     }
-    if has("npm", "the test with the Node client etcd3")? {
+    if has("npm", "the tests with the Node client etcd3 and with Azurite")? {
         make_node()?;
+        // Later versions need Node 21.
+        let azurite = npm_packages("azurite")?.join("node_modules/.bin/azurite-blob");
+        write_script("azurite", &format!("exec node '{}' \"$@\"", azurite.display()))?;
     }
     if process::is_installed("weed") || has("micromamba", "the tests with the S3 server SeaweedFS")? {
         // 4.18 holds back writes for its first 15 s.
@@ -264,23 +267,30 @@ fn make_java() -> anyhow::Result<()> {
     write_script("java-client", &format!("exec java -cp '{}:{all}' Tour \"$@\"", classes.display()))
 }
 
-/// The packages that `package-lock.json` names beside the script that uses them, and one in `bin/` that runs it.
+/// The Node client: its packages, the script that uses them, and one in `bin/` that runs it.
 fn make_node() -> anyhow::Result<()> {
-    let source = process::root().join("tests/interop/node");
-    let node = directory().join("node");
-    std::fs::create_dir_all(&node)?;
-    for file in ["package.json", "package-lock.json", "tour.js"] {
-        std::fs::copy(source.join(file), node.join(file))?;
+    let script = npm_packages("node")?.join("tour.js");
+    std::fs::copy(process::root().join("tests/interop/node/tour.js"), &script)?;
+    write_script("node-client", &format!("exec node '{}' \"$@\"", script.display()))
+}
+
+/// Installs what `tests/interop/NAME/package-lock.json` pins, and returns the directory.
+fn npm_packages(name: &str) -> anyhow::Result<PathBuf> {
+    let source = process::root().join("tests/interop").join(name);
+    let installed = directory().join(name);
+    std::fs::create_dir_all(&installed)?;
+    for file in ["package.json", "package-lock.json"] {
+        std::fs::copy(source.join(file), installed.join(file))?;
     }
     let pins = std::fs::read_to_string(source.join("package-lock.json"))?;
-    let made = directory().join("made/node");
+    let made = directory().join("made").join(name);
     if !std::fs::read_to_string(&made).is_ok_and(|text| text == pins) {
-        eprintln!("interop: fetching the Node client");
+        eprintln!("interop: fetching the npm packages of tests/interop/{name}");
         let fetch = ["ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"];
-        process::run(Command::new("npm").current_dir(&node).args(fetch))?;
+        process::run(Command::new("npm").current_dir(&installed).args(fetch))?;
         record(&made, &pins)?;
     }
-    write_script("node-client", &format!("exec node '{}' \"$@\"", node.join("tour.js").display()))
+    Ok(installed)
 }
 
 /// A program in `bin/` that is a line for the shell.

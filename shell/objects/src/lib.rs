@@ -1,15 +1,18 @@
-//! Backup targets: [`archive::Store`] on a directory or an S3 bucket.
+//! Backup targets: [`archive::Store`] on a directory, S3, Google Cloud Storage or Azure Blob Storage.
 //!
 //! Layer: shell, above `dial`, `tls` and `os`. `docs/backup-targets.md` describes the URLs.
 
+mod azure;
 mod bucket;
 mod file;
+mod gcs;
 mod location;
 mod object;
 mod s3;
 
 use archive::Store;
-use location::Location;
+use bucket::{BucketStore, Env, Settings};
+use location::{Cloud, Location};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,7 +25,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Parses `file:///DIR` or `s3://BUCKET/PREFIX?PARAMETERS`, without I/O.
+    /// Parses `file:///DIR`, or an `s3://`, `gs://` or `az://` URL such as `s3://BUCKET/PREFIX?PARAMETERS`, without I/O.
     ///
     /// # Errors
     /// The text quotes no part of the URL, which may contain a secret by mistake.
@@ -37,7 +40,7 @@ impl Target {
         self
     }
 
-    /// The store, configured by the URL and the `AWS_*` variables. Sends no request and creates no file.
+    /// The store, configured by the URL and its cloud's environment variables. Sends no request and creates no file.
     ///
     /// # Errors
     /// A setting is invalid, or names a file that cannot be used.
@@ -48,14 +51,22 @@ impl Target {
         )
     }
 
-    /// As [`Target::open`], with `env` in place of the process's `AWS_*` variables. The last value of a name wins.
+    /// As [`Target::open`], with `env` in place of the process's environment. The last value of a name wins.
     ///
     /// # Errors
     /// As [`Target::open`].
     pub fn open_with_env(&self, env: &[(String, String)]) -> Result<Arc<dyn Store>, String> {
         Ok(match &self.location {
             Location::Directory(root) => Arc::new(file::FileStore::new(root.clone(), self.data_dirs.clone())),
-            Location::Bucket(bucket) => Arc::new(bucket::BucketStore::open(bucket, env)?),
+            Location::Bucket(bucket) => {
+                let settings = Settings { bucket, env: Env(env) };
+                let client = match bucket.cloud {
+                    Cloud::S3 => s3::client(settings),
+                    Cloud::Gcs => gcs::client(settings),
+                    Cloud::Azure => azure::client(settings),
+                };
+                Arc::new(BucketStore::new(bucket, client?)?)
+            }
         })
     }
 }
@@ -65,7 +76,13 @@ impl fmt::Display for Target {
         match &self.location {
             Location::Directory(root) => write!(f, "file://{}", root.display()),
             Location::Bucket(bucket) => {
-                write!(f, "s3://{}/{}", bucket.name, bucket.prefix.trim_end_matches('/'))
+                write!(
+                    f,
+                    "{}://{}/{}",
+                    bucket.cloud.scheme(),
+                    bucket.name,
+                    bucket.prefix.trim_end_matches('/')
+                )
             }
         }
     }

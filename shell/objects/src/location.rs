@@ -5,10 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use url::Url;
 
-const PARAMETERS: [&str; 7] =
-    ["endpoint", "region", "path-style", "ca-file", "sse", "sse-kms-key-id", "timeout"];
-const FORMS: &str = "expected file:///DIR or s3://BUCKET/PREFIX";
-const CREDENTIALS: &str = "credentials belong in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+const FORMS: &str = "expected file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
 /// S3's limit for a key.
 const NAME_LEN_MAX: usize = 1024;
 
@@ -20,11 +17,45 @@ pub(crate) enum Location {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Bucket {
+    pub cloud: Cloud,
     pub name: String,
     /// Empty, or with a final slash.
     pub prefix: String,
     /// Each has passed [`check_parameter`].
     pub parameters: BTreeMap<&'static str, String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cloud {
+    S3,
+    Gcs,
+    Azure,
+}
+
+impl Cloud {
+    pub fn scheme(self) -> &'static str {
+        match self {
+            Self::S3 => "s3",
+            Self::Gcs => "gs",
+            Self::Azure => "az",
+        }
+    }
+
+    fn parameters(self) -> &'static [&'static str] {
+        match self {
+            Self::S3 => &["endpoint", "region", "path-style", "ca-file", "sse", "sse-kms-key-id", "timeout"],
+            Self::Gcs => &["endpoint", "ca-file", "timeout"],
+            Self::Azure => &["account", "endpoint", "ca-file", "timeout"],
+        }
+    }
+
+    fn where_credentials_belong(self) -> &'static str {
+        match self {
+            Self::S3 => "credentials belong in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            Self::Gcs => "credentials belong in the file that GOOGLE_APPLICATION_CREDENTIALS names",
+            Self::Azure => "credentials belong in AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN",
+        }
+    }
 }
 
 impl Location {
@@ -41,16 +72,31 @@ impl Location {
             }
             "file" if !query.is_empty() => Err("a file URL takes no parameters; write ? as %3F".into()),
             "file" => Ok(Self::Directory(decode(path)?.into())),
-            "s3" => bucket(host, &decode(path)?, query).map(Self::Bucket),
+            "s3" => bucket(Cloud::S3, host, &decode(path)?, query).map(Self::Bucket),
+            "gs" | "gcs" => bucket(Cloud::Gcs, host, &decode(path)?, query).map(Self::Bucket),
+            "az" | "azure" => bucket(Cloud::Azure, host, &decode(path)?, query).map(Self::Bucket),
+            "abfs" | "abfss" | "wasbs" => hadoop_container(host, &decode(path)?, query).map(Self::Bucket),
             _ => Err(format!("unsupported URL scheme; {FORMS}")),
         }
     }
 }
 
-fn bucket(name: &str, path: &str, query: &str) -> Result<Bucket, String> {
+/// Hadoop's form of an Azure URL, which has the account in the host name.
+fn hadoop_container(host: &str, path: &str, query: &str) -> Result<Bucket, String> {
+    let host =
+        [".dfs.core.windows.net", ".blob.core.windows.net"].iter().find_map(|end| host.strip_suffix(end));
+    let (container, account) =
+        host.and_then(|host| host.split_once('@')).filter(|(_, account)| is_account(account)).ok_or(
+            "expected CONTAINER@ACCOUNT.dfs.core.windows.net; or write az://CONTAINER/PREFIX?account=ACCOUNT",
+        )?;
+    bucket(Cloud::Azure, container, path, &format!("{query}&account={account}"))
+}
+
+fn bucket(cloud: Cloud, name: &str, path: &str, query: &str) -> Result<Bucket, String> {
+    let (scheme, known, credentials) = (cloud.scheme(), cloud.parameters(), cloud.where_credentials_belong());
     if !is_label(name) {
         return Err(format!(
-            "invalid bucket name in s3://BUCKET/PREFIX; a server belongs in ?endpoint=URL, and {CREDENTIALS}"
+            "invalid bucket name in {scheme}://BUCKET/PREFIX; a server belongs in ?endpoint=URL, and {credentials}"
         ));
     }
     let prefix = match path.trim_matches('/') {
@@ -61,8 +107,8 @@ fn bucket(name: &str, path: &str, query: &str) -> Result<Bucket, String> {
     let mut parameters = BTreeMap::new();
     for (index, parameter) in query.split('&').filter(|it| !it.is_empty()).enumerate() {
         let (key, value) = parameter.split_once('=').unwrap_or((parameter, ""));
-        let key = PARAMETERS.into_iter().find(|known| *known == key).ok_or_else(|| {
-            format!("URL parameter {} is unknown; use {} ({CREDENTIALS})", index + 1, PARAMETERS.join(", "))
+        let key = known.iter().copied().find(|known| *known == key).ok_or_else(|| {
+            format!("URL parameter {} is unknown; use {} ({credentials})", index + 1, known.join(", "))
         })?;
         let value = decode(value)?;
         check_parameter(key, &value).map_err(|expected| format!("URL parameter {key} must be {expected}"))?;
@@ -70,7 +116,7 @@ fn bucket(name: &str, path: &str, query: &str) -> Result<Bucket, String> {
             return Err(format!("URL parameter {key} is given twice"));
         }
     }
-    Ok(Bucket { name: name.to_owned(), prefix, parameters })
+    Ok(Bucket { cloud, name: name.to_owned(), prefix, parameters })
 }
 
 /// The error says what the value must be.
@@ -78,6 +124,9 @@ pub(crate) fn check_parameter(key: &str, value: &str) -> Result<(), &'static str
     let (is_valid, expected) = match key {
         "endpoint" => {
             (endpoint(value).is_some(), "http://HOST[:PORT] or https://HOST[:PORT], without credentials")
+        }
+        "account" => {
+            (is_account(value), "the name of a storage account: 3 to 24 lower-case letters and digits")
         }
         "region" => (is_label(value), "a name such as eu-west-1"),
         "path-style" => (matches!(value, "true" | "false"), "true or false"),
@@ -115,7 +164,11 @@ pub(crate) fn is_token(text: &str) -> bool {
     (1..=16 << 10).contains(&text.len()) && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
 }
 
-fn is_label(text: &str) -> bool {
+fn is_account(text: &str) -> bool {
+    (3..=24).contains(&text.len()) && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9'))
+}
+
+pub(crate) fn is_label(text: &str) -> bool {
     text.len() <= 255
         && text.starts_with(|first: char| first.is_ascii_alphanumeric())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))

@@ -4,48 +4,33 @@ mod checksum;
 mod credentials;
 mod profile;
 
-use crate::bucket::{Service, Transport};
-use crate::location::{self, Bucket};
+use crate::bucket::{Api, Client, Settings, no_retries};
+use crate::location;
 use checksum::WithChecksum;
 use credentials::Credentials;
-use object_store::RetryConfig;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use std::sync::Arc;
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(5);
 const CUSTOMER_KEY: &str = "AWS_SSE_CUSTOMER_KEY_BASE64";
 
-#[derive(Clone, Copy)]
-pub(crate) struct Env<'a>(pub &'a [(String, String)]);
-
-impl<'a> Env<'a> {
-    /// Trimmed, since Kubernetes secrets often end in a newline. Empty means unset.
-    pub fn get(self, name: &str) -> Option<&'a str> {
-        self.0.iter().rfind(|it| it.0 == name).map(|it| it.1.trim()).filter(|value| !value.is_empty())
-    }
-
-    /// The first of `names` that is set, checked like the URL parameter `key`.
-    pub fn checked(self, key: &str, names: &[&str]) -> Result<Option<&'a str>, String> {
-        let Some((name, value)) = names.iter().find_map(|name| Some((name, self.get(name)?))) else {
-            return Ok(None);
-        };
-        location::check_parameter(key, value).map_err(|expected| format!("{name} must be {expected}"))?;
-        Ok(Some(value))
+impl Client for AmazonS3 {
+    fn api(&self) -> &dyn Api {
+        self
     }
 }
 
-pub(crate) fn client(bucket: &Bucket, env: Env<'_>) -> Result<AmazonS3, String> {
-    let setting = |key: &str, variables: &[&str]| match bucket.parameters.get(key) {
-        Some(value) => Ok(Some(value.as_str())),
-        None => env.checked(key, variables),
-    };
-    let region = setting("region", &["AWS_REGION", "AWS_DEFAULT_REGION"])?.unwrap_or("us-east-1");
-    let endpoint = setting("endpoint", &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"])?;
-    let url = bucket_url(&bucket.name, region, endpoint, setting("path-style", &[])?.map(|it| it == "true"))
-        .ok_or("bucket, region and endpoint form no valid host name; check them, or set path-style=true")?;
-    let timeout = setting("timeout", &[])?.and_then(location::timeout).unwrap_or(TIMEOUT);
-    let tls = setting("ca-file", &["AWS_CA_BUNDLE"])?.map(trusting).transpose()?;
+pub(crate) fn client(settings: Settings<'_>) -> Result<Arc<dyn Client>, String> {
+    let Settings { bucket, env } = settings;
+    let region = settings.get("region", &["AWS_REGION", "AWS_DEFAULT_REGION"])?.unwrap_or("us-east-1");
+    let endpoint = settings.get("endpoint", &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"])?;
+    let url = bucket_url(
+        &bucket.name,
+        region,
+        endpoint,
+        settings.get("path-style", &[])?.map(|it| it == "true"),
+    )
+    .ok_or("bucket, region and endpoint form no valid host name; check them, or set path-style=true")?;
+    let [transport, for_roles] = settings.transports(&["AWS_CA_BUNDLE"])?;
     let builder = AmazonS3Builder::new()
         .with_bucket_name(&bucket.name)
         .with_region(region)
@@ -54,22 +39,21 @@ pub(crate) fn client(bucket: &Bucket, env: Env<'_>) -> Result<AmazonS3, String> 
         .with_virtual_hosted_style_request(true)
         // Not every server has DeleteObjects, and `object_store` panics on an unexpected key in its response.
         .with_disable_bulk_delete(true)
-        // The transport retries. Retries are also all that `object_store` logs about requests.
-        .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
-    let for_roles =
-        builder.clone().with_http_connector(Transport::new(Service::Credentials, tls.clone(), timeout));
+        .with_retry(no_retries());
+    let for_roles = builder.clone().with_http_connector(for_roles);
     let credentials = Arc::new(Credentials::choose(env, region, for_roles)?);
     let builder = builder.with_credentials(credentials.clone()).with_http_connector(WithChecksum {
-        transport: Transport::new(Service::S3, tls, timeout),
+        transport,
         credentials,
         region: region.to_owned(),
     });
     let (sse, kms_key) = (
-        setting("sse", &["AWS_SERVER_SIDE_ENCRYPTION"])?,
-        setting("sse-kms-key-id", &["AWS_SSE_KMS_KEY_ID"])?,
+        settings.get("sse", &["AWS_SERVER_SIDE_ENCRYPTION"])?,
+        settings.get("sse-kms-key-id", &["AWS_SSE_KMS_KEY_ID"])?,
     );
     // The customer key is the only setting left that can fail, and the error would quote a byte of it.
-    encrypting(builder, sse, kms_key, env.get(CUSTOMER_KEY))?.build().map_err(|_| invalid_customer_key())
+    let client = encrypting(builder, sse, kms_key, env.get(CUSTOMER_KEY))?.build();
+    Ok(Arc::new(client.map_err(|_| invalid_customer_key())?))
 }
 
 fn aws_endpoint(service: &str, region: &str) -> String {
@@ -90,13 +74,6 @@ fn bucket_url(
     } else {
         server.replacen("://", &format!("://{bucket}."), 1)
     })
-}
-
-fn trusting(ca_file: &str) -> Result<Arc<tls::Client>, String> {
-    let options = tls::ClientOptions { trust: tls::Trust::File(ca_file.into()), ..Default::default() };
-    tls::Client::new(options)
-        .map(Arc::new)
-        .map_err(|error| format!("cannot use ca-file or AWS_CA_BUNDLE: {error}"))
 }
 
 /// A key implies its kind of encryption, so that it is never silently ignored.

@@ -4,20 +4,24 @@
 //! linked. `cargo xtask interop` builds what the tests start. A test whose programs are missing says so on standard
 //! error and passes, unless the variable `CI` is `true`: then it fails.
 
+mod azure_server;
 mod browser;
 mod certificates;
 mod cluster;
 mod directory;
+mod gcs_mock;
 mod place;
 mod program;
 mod relay;
 mod s3_server;
 mod server;
 
+pub use azure_server::AzureServer;
 pub use browser::Browser;
 pub use certificates::{Authority, Certificate};
 pub use cluster::Cluster;
 pub use directory::{Scratch, contents, copy};
+pub use gcs_mock::GcsMock;
 pub use place::{Place, free_ports};
 pub use program::{Outcome, Programs, ours, skip};
 pub use s3_server::S3Server;

@@ -1,15 +1,16 @@
 //! Reads an object, and resumes after a broken connection as long as each one makes progress.
 
+use super::client::Client;
 use super::failure::Failure;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::stream::BoxStream;
-use object_store::aws::AmazonS3;
 use object_store::path::Path;
-use object_store::{GetOptions, GetRange, ObjectStore};
+use object_store::{GetOptions, GetRange};
+use std::sync::Arc;
 
 pub(super) struct Download {
-    client: AmazonS3,
+    client: Arc<dyn Client>,
     key: Path,
     body: BoxStream<'static, object_store::Result<Bytes>>,
     e_tag: Option<String>,
@@ -18,8 +19,8 @@ pub(super) struct Download {
 }
 
 impl Download {
-    pub async fn start(client: AmazonS3, key: Path) -> Result<Self, Failure> {
-        let response = client.get_opts(&key, GetOptions::default()).await?;
+    pub async fn start(client: Arc<dyn Client>, key: Path) -> Result<Self, Failure> {
+        let response = client.api().get_opts(&key, GetOptions::default()).await?;
         let (e_tag, size) = (response.meta.e_tag.clone(), response.meta.size);
         Ok(Self { client, key, e_tag, size, body: response.into_stream(), offset: 0 })
     }
@@ -31,7 +32,7 @@ impl Download {
                 return Ok(None);
             }
             let options = GetOptions { range: Some(GetRange::Offset(self.offset)), ..GetOptions::default() };
-            let rest = self.client.get_opts(&self.key, options).await?;
+            let rest = self.client.api().get_opts(&self.key, options).await?;
             // Two members may upload one name with different bytes, and the halves of those do not fit together.
             let has_other_tag =
                 rest.meta.e_tag.as_ref().zip(self.e_tag.as_ref()).is_some_and(|(a, b)| a != b);

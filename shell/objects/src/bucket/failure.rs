@@ -1,6 +1,7 @@
 //! Why a request failed. Servers echo credentials in error bodies and `object_store` quotes those, so the text of
 //! neither is shown.
 
+use crate::location::Cloud;
 use archive::StoreError;
 use object_store::client::{HttpError, HttpErrorKind};
 use std::error::Error;
@@ -9,8 +10,8 @@ use std::time::Duration;
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// `code` is empty if the response has none that is safe to show.
-    #[error("the server responded {}; {}", format!("{status} {code}").trim_end(), remedy(*status, code))]
-    Rejected { status: u16, code: String },
+    #[error("the server responded {}; {}", format!("{status} {code}").trim_end(), remedy(*cloud, *status, code))]
+    Rejected { cloud: Cloud, status: u16, code: String },
     #[error("timeout: no progress for {0:?}; check the server, or raise the URL parameter timeout")]
     Timeout(Duration),
     #[error("{0}; check the endpoint and the network")]
@@ -21,7 +22,7 @@ pub(crate) enum Failure {
     #[error("{0}; check the endpoint and, for a private CA, the URL parameter ca-file")]
     Tls(String),
     #[error(
-        "the response is malformed or too large; check that the endpoint serves the S3 API with ListObjectsV2"
+        "the response is malformed or too large; check that the endpoint serves the API that the URL names (for S3, with ListObjectsV2)"
     )]
     Malformed,
     #[error("the object was replaced during the download; try again")]
@@ -49,7 +50,17 @@ impl Failure {
     }
 
     pub fn is_missing_object(&self) -> bool {
-        matches!(self, Self::Rejected { status: 404, code } if code == "NoSuchKey")
+        matches!(self, Self::Rejected { status: 404, code, .. } if matches!(&**code, "NoSuchKey" | "BlobNotFound"))
+    }
+
+    /// Whether a conditional put was rejected because the name is taken.
+    pub fn is_existing_object(&self) -> bool {
+        match self {
+            Self::Rejected { cloud: Cloud::Azure, code, .. } => {
+                matches!(&**code, "BlobAlreadyExists" | "ConditionNotMet")
+            }
+            _ => matches!(self, Self::Rejected { status: 304 | 412, .. }),
+        }
     }
 
     /// Whether it may pass without the operator.
@@ -63,8 +74,10 @@ impl Failure {
         match self {
             // A missing feature, or a full bucket.
             Self::Rejected { status: 501 | 505 | 507, .. } => false,
+            // The state of a blob or container, such as an immutability policy.
+            Self::Rejected { cloud: Cloud::Azure, status: 409, .. } => false,
             // 200: a multipart upload failed after the status was sent. 409: concurrent conditional puts.
-            Self::Rejected { status, code } => {
+            Self::Rejected { status, code, .. } => {
                 matches!(status, 200 | 408 | 409 | 429 | 500..=599)
                     || matches!(&**code, "RequestTimeout" | "SlowDown")
             }
@@ -78,21 +91,30 @@ pub(super) fn describe(error: &(dyn Error + 'static)) -> String {
     tls::describe(error).chars().filter(|it| !it.is_control()).take(400).collect()
 }
 
-fn remedy(status: u16, code: &str) -> &'static str {
+fn remedy(cloud: Cloud, status: u16, code: &str) -> &'static str {
     match (status, code) {
         (_, "NoSuchBucket") => "the bucket does not exist: create it, or correct the URL",
+        (_, "ContainerNotFound") => "the container does not exist: create it, or correct the URL",
+        (_, "AuthenticationFailed") => {
+            "check the account's name, the key or SAS token, and this host's clock"
+        }
+        (_, "BlobImmutableDueToPolicy" | "RetentionPolicyNotMet") => {
+            "a retention policy protects the object; use versioning instead"
+        }
         (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") => {
             "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
         }
         (_, "ExpiredToken" | "InvalidToken") => "renew the session token",
         (_, "RequestTimeTooSkewed") => "correct this host's clock",
-        (_, "InvalidObjectState") => "restore the object from its archival storage class",
-        (300..=399, _) | (_, "AuthorizationHeaderMalformed") => {
+        (_, "InvalidObjectState" | "BlobArchived") => "restore the object from its archival storage class",
+        (300..=399, _) | (_, "AuthorizationHeaderMalformed") if cloud == Cloud::S3 => {
             "set the URL parameter region or endpoint to the bucket's"
         }
         (507, _) | (_, "QuotaExceeded") => "free space in the bucket, or shorten --backup-retention",
         (401 | 403, _) => "check the credentials and their permissions on the bucket and its encryption key",
-        (400, _) => "check the endpoint's scheme, the region and the encryption settings",
+        (400, _) if cloud == Cloud::S3 => {
+            "check the endpoint's scheme, the region and the encryption settings"
+        }
         _ => "check the endpoint and the server's log",
     }
 }

@@ -2,6 +2,7 @@
 
 use super::failure::Failure;
 use object_store::CredentialProvider;
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,7 +13,13 @@ pub(crate) struct Issuer<C> {
     is_known_to_exist: AtomicBool,
 }
 
-impl<C> Issuer<C> {
+/// A credential as it comes from outside.
+pub(crate) trait Credential: Send + Sync {
+    /// `object_store` panics on one that does not.
+    fn fits_in_header(&self) -> bool;
+}
+
+impl<C: Credential> Issuer<C> {
     /// A service that the operator has configured.
     pub fn new(
         name: &'static str,
@@ -30,6 +37,9 @@ impl<C> Issuer<C> {
 
     pub async fn get(&self) -> Result<Arc<C>, Failure> {
         let credential = self.provider.get_credential().await.map_err(|error| self.failure(&error.into()))?;
+        if !credential.fits_in_header() {
+            return Err(self.failure(&Failure::Malformed));
+        }
         self.is_known_to_exist.store(true, Ordering::Relaxed);
         Ok(credential)
     }
@@ -44,5 +54,20 @@ impl<C> Issuer<C> {
             text: format!("no credentials from {}: {cause}; {}", self.name, self.remedy),
             is_temporary: exists && failure.is_temporary(),
         }
+    }
+}
+
+#[async_trait::async_trait]
+impl<C: Credential> CredentialProvider for Issuer<C> {
+    type Credential = C;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<C>> {
+        Ok(self.get().await?)
+    }
+}
+
+impl<C> fmt::Debug for Issuer<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
     }
 }

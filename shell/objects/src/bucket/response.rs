@@ -1,5 +1,7 @@
 //! Checks of response bodies that `object_store` does not make.
 
+use std::time::Duration;
+
 /// The code of an XML error, such as `NoSuchKey`, if it has that form.
 pub(crate) fn error_code(body: &str) -> Option<&str> {
     element(body, "Code").filter(|code| {
@@ -20,6 +22,24 @@ pub(crate) fn is_listing(body: &str) -> bool {
 pub(crate) fn is_metadata_value(body: &str) -> bool {
     body.len() <= 4096
         && body.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=,.@_-:".contains(&byte))
+}
+
+/// As [`is_listing`], for Azure.
+pub(crate) fn is_blob_listing(body: &str) -> bool {
+    body.ends_with("</EnumerationResults>")
+}
+
+/// The access token in an OAuth response, and its lifetime if stated as such. `object_store` panics on an absurd expiry.
+pub(crate) fn access_token(body: &str) -> Option<(String, Option<Duration>)> {
+    let fields: serde_json::Map<_, _> = serde_json::from_str(body).ok()?;
+    let seconds = |name| match fields.get(name) {
+        None => Some(None),
+        Some(value) => {
+            value.as_u64().or_else(|| value.as_str()?.parse().ok()).filter(|it| *it < 1 << 40).map(Some)
+        }
+    };
+    seconds("expires_on")?;
+    Some((fields.get("access_token")?.as_str()?.to_owned(), seconds("expires_in")?.map(Duration::from_secs)))
 }
 
 fn element<'a>(body: &'a str, name: &str) -> Option<&'a str> {

@@ -16,7 +16,7 @@ impl Runtime {
     pub fn start() -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (sender, mut requests) = unbounded_channel();
-        unwind::spawn_thread("backup-s3", move || {
+        unwind::spawn_thread("backup-store", move || {
             tokio::task::LocalSet::new().block_on(&runtime, async {
                 while let Some(request) = requests.recv().await {
                     unwind::spawn_local(request);
@@ -40,6 +40,6 @@ impl Runtime {
 
 impl<T: 'static> Pending<T> {
     pub fn wait(self) -> Result<T, Failure> {
-        *self.0.recv().ok().and_then(|result| result.downcast().ok()).ok_or("the S3 client panicked")?
+        *self.0.recv().ok().and_then(|result| result.downcast().ok()).ok_or("the storage client panicked")?
     }
 }

@@ -3,6 +3,7 @@
 use super::connection::{Connection, next_piece};
 use super::failure::Failure;
 use super::response;
+use crate::location::Cloud;
 use dial::Proxies;
 use http::Method;
 use http_body_util::StreamBody;
@@ -27,13 +28,14 @@ const UPLOAD_BYTES_PER_TIMEOUT: usize = 4 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Service {
-    S3,
+    Storage,
     Credentials,
 }
 
 /// Sends requests to one server.
 #[derive(Clone)]
 pub(crate) struct Transport {
+    cloud: Cloud,
     service: Service,
     tls: Option<Arc<tls::Client>>,
     timeout: Duration,
@@ -41,8 +43,25 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub fn new(service: Service, tls: Option<Arc<tls::Client>>, timeout: Duration) -> Self {
-        Self { service, tls, timeout, idle: Arc::default() }
+    pub fn new(cloud: Cloud, service: Service, tls: Option<Arc<tls::Client>>, timeout: Duration) -> Self {
+        Self { cloud, service, tls, timeout, idle: Arc::default() }
+    }
+
+    /// Every request that the store makes is safe to repeat. A timeout is retried once, with twice the time.
+    pub async fn send(&self, request: &HttpRequest) -> Result<HttpResponse, Failure> {
+        let (mut delays, mut timeout) = (RETRY_DELAYS.into_iter(), self.timeout);
+        loop {
+            let failure = match self.attempt(request, timeout).await {
+                Err(failure) if failure.is_transient() => failure,
+                result => return result,
+            };
+            // The other connections probably share the fault.
+            self.idle.lock().clear();
+            if matches!(failure, Failure::Timeout(_)) {
+                timeout *= 2;
+            }
+            tokio::time::sleep(delays.next().filter(|_| timeout <= 2 * self.timeout).ok_or(failure)?).await;
+        }
     }
 
     async fn connection(&self, request: &HttpRequest, timeout: Duration) -> Result<Connection, Failure> {
@@ -62,8 +81,8 @@ impl Transport {
         let unit = if is_post { COMPLETION_BYTES_PER_TIMEOUT } else { UPLOAD_BYTES_PER_TIMEOUT };
         let timeout = timeout * (1 + request.body().content_length() / unit) as u32;
         let (head, mut incoming) = connection.send(request, timeout).await?.into_parts();
-        let is_s3_get = self.service == Service::S3 && request.method() == Method::GET;
-        if head.status.is_success() && is_s3_get && request.uri().query().is_none() {
+        let is_get = self.service == Service::Storage && request.method() == Method::GET;
+        if head.status.is_success() && is_get && !is_listing(request) {
             return Ok(HttpResponse::from_parts(head, self.stream(incoming, connection, timeout)));
         }
         let mut body = Vec::new();
@@ -77,15 +96,33 @@ impl Transport {
         let body = body.trim();
         if !head.status.is_success() || (is_post && body.contains("<Error>")) {
             let code = response::error_code(body).filter(|code| !echoes(request, code)).unwrap_or_default();
-            return Err(Failure::Rejected { status: head.status.as_u16(), code: code.to_owned() });
+            return Err(Failure::Rejected {
+                cloud: self.cloud,
+                status: head.status.as_u16(),
+                code: code.to_owned(),
+            });
         }
-        let is_metadata = self.service == Service::Credentials
-            && ["/api/token", "/security-credentials/"].iter().any(|end| request.uri().path().ends_with(end));
-        if (is_s3_get && !response::is_listing(body)) || (is_metadata && !response::is_metadata_value(body)) {
+        if !self.is_well_formed(request, body) {
             return Err(Failure::Malformed);
         }
         self.idle.lock().push(connection);
         Ok(HttpResponse::from_parts(head, body.to_owned().into()))
+    }
+
+    /// The checks that `object_store` lacks.
+    fn is_well_formed(&self, request: &HttpRequest, body: &str) -> bool {
+        match (self.service, self.cloud) {
+            (Service::Storage, _) if !is_listing(request) => true,
+            (Service::Storage, Cloud::Azure) => response::is_blob_listing(body),
+            (Service::Storage, _) => response::is_listing(body),
+            (Service::Credentials, Cloud::S3) => {
+                let is_metadata = ["/api/token", "/security-credentials/"]
+                    .iter()
+                    .any(|end| request.uri().path().ends_with(end));
+                !is_metadata || response::is_metadata_value(body)
+            }
+            (Service::Credentials, _) => response::access_token(body).is_some(),
+        }
     }
 
     fn stream(&self, incoming: Incoming, connection: Connection, timeout: Duration) -> HttpResponseBody {
@@ -102,6 +139,10 @@ impl Transport {
     }
 }
 
+fn is_listing(request: &HttpRequest) -> bool {
+    request.uri().query().unwrap_or_default().split('&').any(|it| matches!(it, "list-type=2" | "comp=list"))
+}
+
 /// Whether `text` repeats a part of the request that may be a credential.
 fn echoes(request: &HttpRequest, text: &str) -> bool {
     let headers = request.headers().values().filter_map(|value| value.to_str().ok());
@@ -110,27 +151,14 @@ fn echoes(request: &HttpRequest, text: &str) -> bool {
 
 #[async_trait::async_trait]
 impl HttpService for Transport {
-    /// Every request that the store makes is safe to repeat. A timeout is retried once, with twice the time.
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let (mut delays, mut timeout) = (RETRY_DELAYS.into_iter(), self.timeout);
-        loop {
-            let failure = match self.attempt(&request, timeout).await {
-                Err(failure) if failure.is_transient() => failure,
-                result => return Ok(result?),
-            };
-            // The other connections probably share the fault.
-            self.idle.lock().clear();
-            if matches!(failure, Failure::Timeout(_)) {
-                timeout *= 2;
-            }
-            tokio::time::sleep(delays.next().filter(|_| timeout <= 2 * self.timeout).ok_or(failure)?).await;
-        }
+        Ok(self.send(&request).await?)
     }
 }
 
 impl HttpConnector for Transport {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Self::new(self.service, self.tls.clone(), self.timeout)))
+        Ok(HttpClient::new(Self::new(self.cloud, self.service, self.tls.clone(), self.timeout)))
     }
 }
 

@@ -5,8 +5,8 @@ use super::runtime::Pending;
 use super::{BucketStore, TOKEN_LEN_MAX};
 use crate::object::{self, Pieces, Size};
 use archive::{StoreError, StoreResult};
-use object_store::multipart::{MultipartStore, PartId};
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use object_store::multipart::PartId;
+use object_store::{ObjectStoreExt, PutMode, PutPayload};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const PART_BYTES_MIN: u64 = 8 << 20;
 /// Bounds memory whatever size is declared. Enough for objects of 1.2 TiB.
 const PART_BYTES_MAX: u64 = 128 << 20;
-/// S3's limit. Parts grow for objects over 78 GiB.
+/// The limit of S3 and Google Cloud Storage. Parts grow for objects over 78 GiB.
 const PARTS_MAX: u64 = 10_000;
 const PARTS_IN_FLIGHT: usize = 3;
 
@@ -82,7 +82,7 @@ impl Upload<'_> {
         let Stage::Multipart { id } = &self.stage else { return Ok(()) };
         let (id, index) = (id.clone(), self.parts.len() + self.in_flight.len());
         self.in_flight.push_back(self.store.start(self.name, |client, key| async move {
-            Ok(client.put_part(&key, &id, index, content.into()).await?)
+            Ok(client.api().put_part(&key, &id, index, content.into()).await?)
         }));
         self.wait_for_parts(PARTS_IN_FLIGHT - 1)
     }
@@ -138,8 +138,9 @@ impl BucketStore {
         if let Some((name, id)) = abandoned {
             self.abort(&name, &id);
         }
-        let id =
-            self.start(name, |client, key| async move { Ok(client.create_multipart(&key).await?) }).wait()?;
+        let id = self
+            .start(name, |client, key| async move { Ok(client.api().create_multipart(&key).await?) })
+            .wait()?;
         if id.len() > TOKEN_LEN_MAX { Err(Failure::Malformed) } else { Ok(Stage::Multipart { id }) }
     }
 
@@ -147,13 +148,13 @@ impl BucketStore {
         let put = |mode: PutMode| {
             let content = content.clone();
             self.start(name, |client, key| async move {
-                Ok(client.put_opts(&key, content, mode.into()).await.map(drop)?)
+                Ok(client.api().put_opts(&key, content, mode.into()).await.map(drop)?)
             })
             .wait()
         };
         if !self.uploads.lacks_conditional_put.load(Ordering::Relaxed) {
             match put(PutMode::Create) {
-                Err(Failure::Rejected { status: 304 | 412, .. }) => return Ok(()),
+                Err(failure) if failure.is_existing_object() => return Ok(()),
                 Err(Failure::Rejected { status: 400 | 501, .. }) => {}
                 result => return result,
             }
@@ -166,7 +167,10 @@ impl BucketStore {
     }
 
     fn exists(&self, name: &str) -> Result<bool, Failure> {
-        match self.start(name, |client, key| async move { Ok(client.head(&key).await.map(drop)?) }).wait() {
+        match self
+            .start(name, |client, key| async move { Ok(client.api().head(&key).await.map(drop)?) })
+            .wait()
+        {
             // Some policies turn a 404 into a 403. A real rejection recurs on the write, there with an error code.
             Err(Failure::Rejected { status: 400..=404, .. }) => Ok(false),
             result => result.map(|()| true),
@@ -175,7 +179,7 @@ impl BucketStore {
 
     fn complete(&self, name: &str, id: String, parts: Vec<PartId>) -> Result<(), Failure> {
         let completed = self.start(name, |client, key| async move {
-            Ok(client.complete_multipart(&key, &id, parts).await.map(drop)?)
+            Ok(client.api().complete_multipart(&key, &id, parts).await.map(drop)?)
         });
         match completed.wait() {
             // The response to an earlier attempt was lost, or another member has finished first.
@@ -186,8 +190,8 @@ impl BucketStore {
 
     fn abort(&self, name: &str, id: &str) {
         let upload = id.to_owned();
-        let aborted =
-            self.start(name, |client, key| async move { Ok(client.abort_multipart(&key, &upload).await?) });
+        let aborted = self
+            .start(name, |client, key| async move { Ok(client.api().abort_multipart(&key, &upload).await?) });
         if aborted.wait().is_err_and(|failure| failure.is_transient()) {
             *self.uploads.abandoned.lock() = Some((name.to_owned(), id.to_owned()));
         }

@@ -1,19 +1,17 @@
 //! Chooses the source of credentials, and checks its values: `object_store` panics on one that fits in no header.
 
+use super::aws_endpoint;
 use super::profile;
-use super::{Env, aws_endpoint};
-use crate::bucket::{Failure, Issuer};
+use crate::bucket::{Credential, Env, Failure, Issuer, read_credentials};
 use crate::location::{self, is_token};
 use object_store::CredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};
 use std::fmt;
-use std::io::Read;
 use std::sync::Arc;
 
 const REMEDY: &str = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
 const ROLE_REMEDY: &str = "check the IAM role, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
 const KEYS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 pub(super) enum Credentials {
     Static(Arc<AwsCredential>),
@@ -72,7 +70,7 @@ impl Credentials {
             Self::Profile { file, name } => from_profile(file, name),
             Self::Role { source, issuer } => {
                 source.check_token_file().map_err(Failure::credentials)?;
-                checked(issuer.get().await?)
+                Ok(issuer.get().await?)
             }
         }
         .map_err(Failure::credentials)
@@ -82,8 +80,8 @@ impl Credentials {
 impl Source {
     fn check_token_file(&self) -> Result<(), String> {
         match self {
-            Self::WebIdentity { token_file } if is_token(read(token_file)?.trim()) => Ok(()),
-            Self::PodIdentity { token_file } if is_token(&read(token_file)?) => Ok(()),
+            Self::WebIdentity { token_file } if is_token(read_credentials(token_file)?.trim()) => Ok(()),
+            Self::PodIdentity { token_file } if is_token(&read_credentials(token_file)?) => Ok(()),
             Self::WebIdentity { token_file } | Self::PodIdentity { token_file } => {
                 Err(format!("{token_file} must hold one token, without line breaks"))
             }
@@ -133,7 +131,7 @@ fn role(
 }
 
 fn from_profile(file: &str, name: &str) -> Result<Arc<AwsCredential>, String> {
-    let text = read(file)?;
+    let text = read_credentials(file)?;
     complete(KEYS.map(|key| profile::value(&text, name, key)))
         .map_err(|error| format!("profile {name:?} in {file}: {error}"))
 }
@@ -146,16 +144,16 @@ fn complete(keys: [Option<&str>; 3]) -> Result<Arc<AwsCredential>, String> {
 }
 
 fn checked(credential: Arc<AwsCredential>) -> Result<Arc<AwsCredential>, String> {
-    if is_token(&credential.key_id) && credential.token.as_deref().is_none_or(is_token) {
+    if credential.fits_in_header() {
         return Ok(credential);
     }
     Err("the access key ID and the session token must each be one line of ASCII".into())
 }
 
-fn read(path: &str) -> Result<String, String> {
-    std::fs::File::open(path)
-        .and_then(|file| std::io::read_to_string(file.take(FILE_BYTES_MAX)))
-        .map_err(|error| format!("cannot read credentials from {path}: {}", os::words(&error)))
+impl Credential for AwsCredential {
+    fn fits_in_header(&self) -> bool {
+        is_token(&self.key_id) && self.token.as_deref().is_none_or(is_token)
+    }
 }
 
 #[async_trait::async_trait]

@@ -1,7 +1,9 @@
 //! What is particular to each store. Their common contract is an interop test, as it needs an S3 server.
 #![cfg(test)]
 
+mod azure;
 mod directory;
+mod gcs;
 mod s3_faults;
 mod script;
 mod settings;
@@ -27,6 +29,9 @@ fn env(more: &[(&str, &str)]) -> Vec<(String, String)> {
         ("AWS_SECRET_ACCESS_KEY", "HushKey"),
         ("AWS_SESSION_TOKEN", "HushToken"),
         ("AWS_EC2_METADATA_DISABLED", "true"),
+        ("GOOGLE_OAUTH_ACCESS_TOKEN", "HushToken"),
+        ("NO_GCE_CHECK", "true"),
+        ("AZURE_STORAGE_KEY", "Hush"),
     ];
     usual.iter().chain(more).map(|&(name, value)| (name.into(), value.into())).collect()
 }

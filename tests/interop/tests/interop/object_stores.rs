@@ -1,8 +1,8 @@
-//! The contract of `archive::Store`, on a directory and on a real S3 server.
+//! The contract of `archive::Store`, on a directory, a real S3 server, Azure's emulator and a model of Google Cloud Storage.
 #![cfg(test)]
 
 use archive::{Store, StoreError, StoreResult};
-use interop::{Programs, S3Server, Scratch};
+use interop::{AzureServer, GcsMock, Programs, S3Server, Scratch};
 use objects::Target;
 use std::sync::Arc;
 
@@ -237,4 +237,55 @@ fn outages(server: &S3Server) {
     assert_unavailable(hurried.directories(), "no progress");
     server.set_stalled(false);
     assert!(get(&*store, "t/x").unwrap() == content);
+}
+
+fn open_with(url: &str, name: &str, value: &str) -> Arc<dyn Store> {
+    Target::parse(url).unwrap().open_with_env(&[(name.into(), value.into())]).unwrap()
+}
+
+#[test]
+fn azurite_keeps_the_store_contract_with_a_key_or_a_sas_token() {
+    let Some(_) = Programs::find(&["azurite"]) else { return };
+    let server = AzureServer::start();
+    let with_key = |url: &str| open_with(url, "AZURE_STORAGE_KEY", AzureServer::KEY);
+    let store = with_key(&server.url("a/b%20c"));
+    contract(&*store);
+    let (signed, content) =
+        (open_with(&server.url("sas"), "AZURE_STORAGE_SAS_TOKEN", AzureServer::SAS), large(8));
+    put(&*signed, "t/x", &content).unwrap();
+    assert!(get(&*signed, "t/x").unwrap() == content);
+    signed.delete(&["t/x".into()]).unwrap();
+    assert_eq!(list(&*signed, "t", ""), []);
+    let connection =
+        format!("AccountName=oxetcd;AccountKey={};BlobEndpoint={};", AzureServer::KEY, server.endpoint());
+    assert_eq!(
+        open_with("az://backups", "AZURE_STORAGE_CONNECTION_STRING", &connection).directories().unwrap(),
+        ["a"]
+    );
+    // Azurite ignores startFrom, so after these pages the store lists by levels.
+    let paged = with_key(&server.url("paging"));
+    paging(&*paged);
+    let all = list(&*paged, "", "");
+    for (directory, after) in
+        [("", "t/log/1"), ("t", "t/log/1/"), ("t/log/1", "t/log/1/07/05"), ("t", "t/log/1/99/0")]
+    {
+        let mut expected = all.clone();
+        expected.retain(|(name, _)| name.starts_with(directory) && **name > *after);
+        assert_eq!(list(&*paged, directory, after), expected, "{directory} after {after}");
+    }
+    assert_fails(open_with(&server.url("a"), "AZURE_STORAGE_KEY", "AAAA").directories(), "responded 403");
+    let missing = with_key(&server.url("a").replace("backups", "missing"));
+    assert_fails(missing.directories(), "the container does not exist");
+    assert_fails(get(&*missing, "t/x"), "the container does not exist");
+}
+
+#[test]
+fn a_model_of_google_cloud_storage_keeps_the_store_contract() {
+    let server = GcsMock::start();
+    let with_token = |url: &str, token| open_with(url, "GOOGLE_OAUTH_ACCESS_TOKEN", token);
+    contract(&*with_token(&server.url("a/b%20c"), GcsMock::TOKEN));
+    paging(&*with_token(&server.url("paging"), GcsMock::TOKEN));
+    assert_fails(with_token(&server.url("a"), "wrong").directories(), "401 AuthenticationRequired");
+    let missing = with_token(&server.url("a").replace("backups", "missing"), GcsMock::TOKEN);
+    assert_fails(get(&*missing, "t/x"), "the bucket does not exist");
 }
