@@ -55,6 +55,7 @@ const SHELL: &[&str] = &[
     "etcdhttp",
     "httpclient",
     "objects",
+    "encryption",
     "v2discovery",
     "v2proxy",
     "embed",

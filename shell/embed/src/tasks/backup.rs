@@ -43,7 +43,7 @@ impl BackupFlags {
         settings.base_interval_ns = at_least("backup-base-interval", MAX_LAG_MIN)?;
         settings.retention_ns = at_least("backup-retention", Duration::ZERO)?;
         settings.target = stdx::fnv::fnv1a_64(target.to_string().as_bytes());
-        settings.recipients = objects::recipients(config.settings.text("backup-recipients"))
+        settings.recipients = encryption::recipients(config.settings.text("backup-recipients"))
             .map_err(|error| format!("--backup-recipients: {error}"))?;
         settings.compresses = match config.settings.text("backup-compression") {
             "lz4" => true,

@@ -1,11 +1,14 @@
 //! What is particular to each store. Their common contract is an interop test, as it needs an S3 server.
 #![cfg(test)]
 
+mod azure;
 mod directory;
+mod gcs;
 mod s3_faults;
+mod script;
 mod settings;
 
-use archive::{Store, StoreResult};
+use archive::{Store, StoreError, StoreResult};
 use std::path::PathBuf;
 
 fn put(store: &dyn Store, name: &str, size: usize) -> StoreResult<()> {
@@ -26,8 +29,21 @@ fn env(more: &[(&str, &str)]) -> Vec<(String, String)> {
         ("AWS_SECRET_ACCESS_KEY", "HushKey"),
         ("AWS_SESSION_TOKEN", "HushToken"),
         ("AWS_EC2_METADATA_DISABLED", "true"),
+        ("GOOGLE_OAUTH_ACCESS_TOKEN", "HushToken"),
+        ("NO_GCE_CHECK", "true"),
+        ("AZURE_STORAGE_KEY", "Hush"),
     ];
     usual.iter().chain(more).map(|&(name, value)| (name.into(), value.into())).collect()
+}
+
+fn kind<T>(result: &StoreResult<T>) -> &'static str {
+    match result {
+        Ok(_) => "success",
+        Err(StoreError::Unavailable(_)) => "unavailable",
+        Err(StoreError::Unreachable(_)) => "unreachable",
+        Err(StoreError::Failed(_)) => "failed",
+        Err(_) => "not found",
+    }
 }
 
 #[track_caller]

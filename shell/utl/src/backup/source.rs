@@ -2,7 +2,7 @@
 
 use crate::cli::{Failure, Flag, Invocation, Kind, Progress, warn};
 use archive::{Recovery, Retrying, Store, StoreError, Timeline};
-use objects::PrivateKeys;
+use encryption::PrivateKeys;
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::Arc;

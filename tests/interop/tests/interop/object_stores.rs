@@ -1,8 +1,8 @@
-//! The contract of `archive::Store`, on a directory and on a real S3 server.
+//! The contract of `archive::Store`, on a directory, a real S3 server, Azure's emulator and a model of Google Cloud Storage.
 #![cfg(test)]
 
 use archive::{Store, StoreError, StoreResult};
-use interop::{Programs, S3Server, Scratch};
+use interop::{AzureServer, GcsMock, Programs, S3Server, Scratch};
 use objects::Target;
 use std::sync::Arc;
 
@@ -39,6 +39,14 @@ fn assert_fails<T>(result: StoreResult<T>, expected: &str) {
     let error = result.err();
     assert!(
         matches!(&error, Some(StoreError::Failed(text)) if text.contains(expected)),
+        "{expected}: {error:?}"
+    );
+}
+
+fn assert_unavailable<T>(result: StoreResult<T>, expected: &str) {
+    let error = result.err();
+    assert!(
+        matches!(&error, Some(StoreError::Unavailable(text)) if text.contains(expected)),
         "{expected}: {error:?}"
     );
 }
@@ -108,6 +116,34 @@ fn contract(store: &dyn Store) {
     store.delete(&["t/empty", "t/none", "t/large"].map(String::from)).unwrap();
     store.delete(&names.map(String::from)[1..]).unwrap();
     assert_eq!(list(store, "", ""), all[..1]);
+    unknown_sizes(store);
+}
+
+fn unknown_sizes(store: &dyn Store) {
+    let (content, before) = (large(16), list(store, "", ""));
+    let create = |name: &str, size_max, content: &[u8]| {
+        store.create_at_most(
+            name,
+            size_max,
+            &mut content.chunks(999_983).map(|piece| Ok(piece.to_vec().into())),
+        )
+    };
+    for size in [0, 1, 8 << 20, (8 << 20) + 1, 16 << 20] {
+        let name = format!("t/note/{size}");
+        if let Some(too_few) = (size as u64).checked_sub(1) {
+            assert_fails(create(&name, too_few, &content[..size]), "exceeds");
+        }
+        assert_eq!(list(store, "t/note", ""), []);
+        create(&name, 1 << 30, &content[..size]).unwrap();
+        create(&name, 1 << 30, &content[1..size + 2]).unwrap();
+        assert_eq!(list(store, "t/note", ""), [(name.clone(), size as u64)]);
+        assert!(
+            store.read_many(&[(name.clone(), size as u64)])[0].as_ref().unwrap() == &content[..size],
+            "{size}"
+        );
+        store.delete(&[name]).unwrap();
+    }
+    assert_eq!(list(store, "", ""), before);
 }
 
 #[test]
@@ -140,11 +176,16 @@ fn incomplete_uploads(server: &S3Server) -> usize {
     server.curl("?uploads=", &[]).expect_success().matches("<UploadId>").count()
 }
 
+/// Every other object is empty, so pages end with both kinds.
 fn paging(store: &dyn Store) {
-    let all: Vec<_> = (0..1100).map(|n| (format!("t/log/{}/{:02}/{n:04}", n / 350, n / 70), 1)).collect();
+    let all: Vec<_> = (0..1100)
+        .map(|n| (format!("t/log/{}/{:02}/{n:04}", n / 350, n / 70), u64::from(n % 2 == 0)))
+        .collect();
     std::thread::scope(|threads| {
         for share in all.chunks(275) {
-            threads.spawn(move || share.iter().for_each(|(name, _)| put(store, name, b"x").unwrap()));
+            threads.spawn(move || {
+                share.iter().for_each(|(name, size)| put(store, name, &b"x"[..*size as usize]).unwrap())
+            });
         }
     });
     for directory in ["t", "t/log"] {
@@ -183,7 +224,7 @@ fn encryption(server: &S3Server) {
 fn outages(server: &S3Server) {
     let (store, content) = (open(server, &server.url("outage"), &[]), large(8));
     let mut interrupted = [Ok(content.clone().into())].into_iter().inspect(|_| server.set_reachable(false));
-    assert_fails(store.create("t/x", content.len() as u64, &mut interrupted), "check the endpoint");
+    assert_unavailable(store.create("t/x", content.len() as u64, &mut interrupted), "check the endpoint");
     assert_eq!(incomplete_uploads(server), 1);
     server.set_reachable(true);
     assert_eq!(list(&*store, "t", ""), []);
@@ -192,8 +233,59 @@ fn outages(server: &S3Server) {
 
     server.set_stalled(true);
     let hurried = open(server, &(server.url("outage") + "&timeout=20ms"), &[]);
-    assert_fails(put(&*hurried, "t/y", &large(7)), "no progress");
-    assert_fails(hurried.directories(), "no progress");
+    assert_unavailable(put(&*hurried, "t/y", &large(7)), "no progress");
+    assert_unavailable(hurried.directories(), "no progress");
     server.set_stalled(false);
     assert!(get(&*store, "t/x").unwrap() == content);
+}
+
+fn open_with(url: &str, name: &str, value: &str) -> Arc<dyn Store> {
+    Target::parse(url).unwrap().open_with_env(&[(name.into(), value.into())]).unwrap()
+}
+
+#[test]
+fn azurite_keeps_the_store_contract_with_a_key_or_a_sas_token() {
+    let Some(_) = Programs::find(&["azurite"]) else { return };
+    let server = AzureServer::start();
+    let with_key = |url: &str| open_with(url, "AZURE_STORAGE_KEY", AzureServer::KEY);
+    let store = with_key(&server.url("a/b%20c"));
+    contract(&*store);
+    let (signed, content) =
+        (open_with(&server.url("sas"), "AZURE_STORAGE_SAS_TOKEN", AzureServer::SAS), large(8));
+    put(&*signed, "t/x", &content).unwrap();
+    assert!(get(&*signed, "t/x").unwrap() == content);
+    signed.delete(&["t/x".into()]).unwrap();
+    assert_eq!(list(&*signed, "t", ""), []);
+    let connection =
+        format!("AccountName=oxetcd;AccountKey={};BlobEndpoint={};", AzureServer::KEY, server.endpoint());
+    assert_eq!(
+        open_with("az://backups", "AZURE_STORAGE_CONNECTION_STRING", &connection).directories().unwrap(),
+        ["a"]
+    );
+    // Azurite ignores startFrom, so after these pages the store lists by levels.
+    let paged = with_key(&server.url("paging"));
+    paging(&*paged);
+    let all = list(&*paged, "", "");
+    for (directory, after) in
+        [("", "t/log/1"), ("t", "t/log/1/"), ("t/log/1", "t/log/1/07/05"), ("t", "t/log/1/99/0")]
+    {
+        let mut expected = all.clone();
+        expected.retain(|(name, _)| name.starts_with(directory) && **name > *after);
+        assert_eq!(list(&*paged, directory, after), expected, "{directory} after {after}");
+    }
+    assert_fails(open_with(&server.url("a"), "AZURE_STORAGE_KEY", "AAAA").directories(), "responded 403");
+    let missing = with_key(&server.url("a").replace("backups", "missing"));
+    assert_fails(missing.directories(), "the container does not exist");
+    assert_fails(get(&*missing, "t/x"), "the container does not exist");
+}
+
+#[test]
+fn a_model_of_google_cloud_storage_keeps_the_store_contract() {
+    let server = GcsMock::start();
+    let with_token = |url: &str, token| open_with(url, "GOOGLE_OAUTH_ACCESS_TOKEN", token);
+    contract(&*with_token(&server.url("a/b%20c"), GcsMock::TOKEN));
+    paging(&*with_token(&server.url("paging"), GcsMock::TOKEN));
+    assert_fails(with_token(&server.url("a"), "wrong").directories(), "401 AuthenticationRequired");
+    let missing = with_token(&server.url("a").replace("backups", "missing"), GcsMock::TOKEN);
+    assert_fails(get(&*missing, "t/x"), "the bucket does not exist");
 }

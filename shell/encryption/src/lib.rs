@@ -1,4 +1,6 @@
-//! Client-side encryption of an archive with age. Errors never quote a key: it may be a private one by mistake.
+//! Client-side encryption of an archive with age.
+//!
+//! Layer: shell, above `os`. Errors never quote a key: it may be a private one by mistake.
 #![expect(deprecated, reason = "X25519 keys are what age-keygen makes by default")]
 
 use age::{Decryptor, Encryptor, pq, x25519};
