@@ -43,6 +43,8 @@ struct World {
     /// The one that the operator cares about.
     production: usize,
     newest: Newest,
+    /// Some timeline never took the place of another.
+    has_had_rivals: bool,
     /// Of each hundred steps, in so many a running cluster gets a request.
     load: u64,
     counts: Counts,
@@ -61,8 +63,18 @@ pub fn run(seed: u64) -> Result<Counts, String> {
     settings.compresses = rng.chance(3, 4);
     settings.recipients = rng.chance(1, 3).then(|| Arc::new(target::Mask) as _);
     let (store, sites, counts) = Default::default();
-    let mut world =
-        World { rng, now: 0, store, settings, sites, production: 0, newest: Newest::Clear, load: 0, counts };
+    let mut world = World {
+        rng,
+        now: 0,
+        store,
+        settings,
+        sites,
+        production: 0,
+        newest: Newest::Clear,
+        has_had_rivals: false,
+        load: 0,
+        counts,
+    };
     let mut incidents = Vec::new();
     let mut run = || {
         world.found(Site::empty(0), Error::NONE)?;
@@ -72,6 +84,7 @@ pub fn run(seed: u64) -> Result<Counts, String> {
             let incident = world.incident()?;
             incidents.push(format!("{incident} until {} s", world.now / SECOND_NS));
             world.count(incident);
+            world.has_had_rivals |= world.newest != Newest::Clear;
             world.pass(2, 10)?;
             world.load = 0;
             world.pass(SETTLE_SECONDS, SETTLE_SECONDS)?;

@@ -141,6 +141,8 @@ pub struct Archiver {
     trusts_peers: bool,
     /// The timeline that it followed last, or was restored from.
     origin: Option<Origin>,
+    /// The one that its cluster followed before that.
+    predecessor: Option<TimelineName>,
     /// The newest timeline whose relation to this member's is settled.
     checked: Option<TimelineName>,
     notes: notes::Outbox,
@@ -180,6 +182,7 @@ impl Archiver {
             streak: (0, 0),
             trusts_peers: false,
             checked: None,
+            predecessor: None,
             notes: notes::Outbox::default(),
             is_alone: false,
             unsent: None,

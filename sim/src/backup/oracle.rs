@@ -302,13 +302,16 @@ impl World {
         let begun: Vec<_> = sites.iter().filter(|site| site.born <= at).collect();
         let is_doubtful =
             sites.iter().flat_map(|site| &site.doubts).any(|doubt| (doubt.0..=doubt.1).contains(&at));
+        let has_left_out = timelines.len() < self.timelines()?.len();
         // By revisions alone: some timeline has the state before the time and a later one, or is still being written.
         let is_held = timelines.iter().any(|timeline| {
             self.writers_of(timeline).any(|site| {
                 let Some(state) = state_at(site, at).filter(|_| site.born < at) else { return false };
                 let is_followed = site.is_running() && site.timelines.last() == Some(&timeline.name);
                 let is_recent = at + SETTLE_SECONDS * SECOND_NS > self.now;
-                holds(timeline, state.revision - 1)
+                // The revisions in a timeline that a clone shares may be the clone's.
+                (is_followed || self.writers_of(timeline).count() == 1)
+                    && holds(timeline, state.revision - 1)
                     && (holds(timeline, state.revision + 1) || is_followed && !is_recent)
             })
         });
@@ -331,7 +334,10 @@ impl World {
                 Cause::Corrupt if !is_held && timelines.iter().any(|it| it.missing_base().is_some()) => {
                     Ok("refusals of points outside the archive")
                 }
-                Cause::SeveralHistories if begun.len() > 1 || sites.len() > 1 && is_doubtful => {
+                Cause::SeveralHistories
+                    if begun.len() > 1 && (self.has_had_rivals || has_left_out)
+                        || sites.len() > 1 && is_doubtful =>
+                {
                     Ok("refusals for several histories")
                 }
                 _ => Err(format!("refused without reason: {error}")),

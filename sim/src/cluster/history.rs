@@ -212,6 +212,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_longer_log_of_the_same_term_is_fenced_by_an_idle_quorum() {
+        run(3_110_043).unwrap();
+    }
+
+    #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
         let mut total = Counts::new();
         for seed in 1..=16 {

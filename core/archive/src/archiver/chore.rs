@@ -233,10 +233,11 @@ impl Archiver {
         }))
     }
 
-    /// An audit, if one is due. A member that cannot even start a timeline audits the one that it followed before.
+    /// An audit, if one is due. A member that finds no room for a new timeline or its base audits the one before.
     pub(super) fn next_audit(&mut self, host: &dyn Host) -> Option<Chore> {
         let followed = self.origin.filter(|it| it.revision == 0).map(|it| it.timeline);
-        let timeline = self.head.map(|head| head.name).or(followed)?;
+        let baseless = self.head.filter(|head| head.base.is_none()).and(self.predecessor);
+        let timeline = baseless.or(self.head.map(|head| head.name)).or(followed)?;
         let is_troubled = self.is_failing() || self.chores.base_failures > 0;
         let is_wanted = is_troubled || self.is_in_charge() && self.head?.base.is_some();
         if !is_wanted || self.chores.running.is_some() || host.now() < self.chores.audit_at {

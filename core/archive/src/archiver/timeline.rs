@@ -4,6 +4,7 @@ use super::{Archiver, Event, Host};
 use crate::attach::{Head, Relation, relate};
 use crate::base::failed;
 use crate::catalog;
+use crate::history::History;
 use crate::log_reader::Seek;
 use crate::name::{Point, TimelineName};
 use crate::note::{Note, Notes};
@@ -85,6 +86,8 @@ impl Archiver {
         };
         let head = Head { name, end: Point { link, ..pinned.at }, base: None, log_bytes: 0 };
         let descent = parent.map(|parent| self.parent_note(parent)).transpose()?.flatten();
+        let has_lost_log =
+            parent.map(|it| Head::list(&*self.store, it.timeline)).transpose()?.flatten().is_none();
         let mut notes: Vec<_> = [Note::Start].into_iter().chain(descent).collect();
         // By restoring, the operator has chosen between the timelines that there were.
         if let Some(Note::Parent { timeline: parent, revision: 1.., .. }) = descent {
@@ -101,19 +104,20 @@ impl Archiver {
         if self.head.is_some() {
             (self.pinned, self.notes.is_unborn) = (Some(pinned), false);
             host.record(Event::TimelineStarted(name, head.end));
-            if let Some(lost) = parent.filter(|it| descent.is_none() && self.is_own(it)) {
-                self.report_loss(host, format!("timeline {} has disappeared", lost.timeline));
+            self.predecessor = parent.filter(|it| self.is_own(it)).map(|it| it.timeline);
+            if let Some(lost) = self.predecessor.filter(|_| has_lost_log) {
+                self.report_loss(host, format!("the log of timeline {lost} has disappeared"));
             }
             self.follow(name, host);
         }
         Ok(())
     }
 
-    /// `None` if the archive has no log of `parent`.
+    /// `None` if the archive has nothing of `parent`.
     fn parent_note(&self, parent: Origin) -> StoreResult<Option<Note>> {
         let Origin { timeline, revision, .. } = parent;
-        let head = Head::list(&*self.store, timeline)?;
-        Ok(head.map(|head| Note::Parent { timeline, end: head.end.link.index, revision }))
+        let old = Some(History::outline(&*self.store, timeline)?).filter(|old| !old.is_empty());
+        Ok(old.map(|old| Note::Parent { timeline, end: old.end().link.index, revision }))
     }
 
     /// Follows `head`, and records which of the older timelines among `names` it continues.
@@ -141,6 +145,10 @@ impl Archiver {
         self.notes.switch_to(head.name, notes.into_iter().filter(|note| !known.has(*note)));
         (self.unattached, self.unsent, self.pinned, self.is_writer) = (None, None, None, false);
         (self.check_at, self.streak, self.trusts_peers) = (0, (0, 0), false);
+        self.predecessor = known.0.iter().find_map(|note| match *note {
+            Note::Parent { timeline, revision: 0, .. } => Some(timeline),
+            _ => None,
+        });
         self.adopt_encryption(head, &known, host);
         self.set_head(head, host);
         host.record(Event::TimelineFound(head.name, head.end));

@@ -54,7 +54,7 @@ impl Encoder {
         }
         if encoding.compresses {
             input = Box::new(FrameEncoder::with_frame_info(
-                FrameInfo::new().block_size(BlockSize::Max256KB),
+                FrameInfo::new().block_size(BlockSize::Max256KB).block_checksums(true),
                 input,
             ));
         }

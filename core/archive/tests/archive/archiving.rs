@@ -218,13 +218,16 @@ fn retention_keeps_the_whole_window_and_the_last_base_and_other_clusters() {
     for _ in 0..20 {
         world.write_for(7);
         let oldest = Target::Time(world.node.wall_us() - 30_000_000);
-        assert_eq!(world.store.restore(oldest).unwrap(), world.history[&(world.revision() - 29)]);
+        assert_eq!(
+            world.store.restore_from(&world.store.timelines()[1..], oldest).unwrap(),
+            world.history[&(world.revision() - 29)]
+        );
     }
     world.pass(300);
     let timelines = world.store.timelines();
     assert_eq!((timelines.len(), timelines[1].bases.len(), timelines[1].segments.len()), (2, 1, 1));
     assert!(world.store.names("").starts_with(&foreign));
-    assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
+    assert_eq!(world.store.restore_from(&timelines[1..], Target::Latest), Ok(world.content()));
 }
 
 #[test]

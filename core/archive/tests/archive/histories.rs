@@ -18,12 +18,9 @@ fn an_empty_restart_neither_hides_nor_expires_the_old_data() {
         world.pass(5);
         let old = world.content();
         world.boot(MemDisk::new());
-        world.write_for(200);
+        world.write_for(if is_format_1 { 10 } else { 200 });
         assert!(has_warned(&world) && world.status(0).other_histories == 1);
         if is_format_1 {
-            world.store.drop_notes();
-            world.boot(MemDisk::new());
-            world.pass(5);
             world.store.drop_notes();
         }
         let error = world.store.restore(Target::Latest).unwrap_err();

@@ -167,7 +167,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "backup-url",
         Kind::Text,
         "",
-        "Archive base snapshots and the Raft log continuously to file:///DIR or s3://BUCKET/PREFIX.",
+        "Archive base snapshots and the Raft log continuously to file:///DIR, or to an s3://, gs:// or az:// URL.",
     ),
     Flag::new(
         Section::Own,

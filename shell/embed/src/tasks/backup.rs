@@ -17,7 +17,6 @@ use v3rpc::Local;
 
 /// How long a stopping member waits for its last upload.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-const MAX_LAG_MIN: Duration = Duration::from_millis(10);
 
 /// The checked `--backup-*` flags.
 #[derive(Clone)]
@@ -34,14 +33,11 @@ impl BackupFlags {
             return Ok(None);
         }
         let target = objects::Target::parse(url).map_err(|error| format!("--backup-url: {error}"))?;
-        let at_least = |name: &str, least: Duration| match config.settings.duration(name).as_duration() {
-            value if value < least => Err(format!("--{name} must be at least {least:?}")),
-            value => Ok(nanoseconds(value)),
-        };
+        let duration = |name: &str| nanoseconds(config.settings.duration(name).as_duration());
         let mut settings = archive::Settings::default();
-        settings.max_lag_ns = at_least("backup-max-lag", MAX_LAG_MIN)?;
-        settings.base_interval_ns = at_least("backup-base-interval", MAX_LAG_MIN)?;
-        settings.retention_ns = at_least("backup-retention", Duration::ZERO)?;
+        settings.max_lag_ns = duration("backup-max-lag");
+        settings.base_interval_ns = duration("backup-base-interval");
+        settings.retention_ns = duration("backup-retention");
         settings.target = stdx::fnv::fnv1a_64(target.to_string().as_bytes());
         settings.recipients = encryption::recipients(config.settings.text("backup-recipients"))
             .map_err(|error| format!("--backup-recipients: {error}"))?;

@@ -283,7 +283,7 @@ fn a_member_that_missed_auth_enable_is_not_ready_before_it_has_that() {
 }
 
 /// Three members restored from snapshots with `k=other`, `k=right` and `k=right`, all at revision 2.
-fn restored_with_one_stranger(programs: &Programs, name: &str, flags: &[&str]) -> Cluster {
+fn restored_with_one_stranger(programs: &Programs, name: &str, flags: &[&'static str]) -> Cluster {
     let (etcd, scratch) = (ours("etcd"), Scratch::new(name));
     let mut cluster = Cluster::start(name, &[&*etcd; 3], flags);
     let other = snapshots(programs, &cluster, &scratch, &[&["put", "k", "other"]]).remove(0);

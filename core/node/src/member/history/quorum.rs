@@ -61,7 +61,10 @@ impl Electorate<'_> {
         let differing = || self.voting_peers().filter_map(|(id, peer)| Some((id, peer, peer.difference()?)));
         for (id, peer, difference) in differing() {
             let allies = differing().filter(|&(other, other_peer, other_difference)| {
-                let index = difference.index().max(other_difference.index()).0;
+                // The difference may be that their logs end before this member's.
+                let heads =
+                    peer.head().zip(other_peer.head()).map_or(u64::MAX, |(a, b)| a.index.max(b.index));
+                let index = difference.index().max(other_difference.index()).0.min(heads);
                 let has_agreed = peer.agreements().iter().any(|it| it.member == other.0 && it.index >= index);
                 // A hash covers only the keys up to one revision. Peers that send reports must agree by digest.
                 let is_same_hash = other_peer.report.is_none()
