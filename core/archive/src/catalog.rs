@@ -139,7 +139,9 @@ impl Timeline {
             if let Some(range) = ranges.last_mut() {
                 range.bases += 1;
                 range.size = range.size.saturating_add(base.size);
-                range.last.time_us = range.last.time_us.max(base.at.time_us);
+                if base.at.link.index == range.last.link.index {
+                    range.last.time_us = range.last.time_us.max(base.at.time_us);
+                }
             }
         }
         ranges

@@ -14,6 +14,7 @@ use doubt::Doubts;
 
 /// After so many segments a search gives up on narrowing its result.
 const READS_MAX: usize = 64;
+const OUTLIER_ROUNDS: usize = 16;
 
 /// Where in a history a time lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -160,7 +161,8 @@ impl<'a> Search<'a> {
             (if item.mark.is_late { 0 } else { low }, high)
         };
         let mut times: Vec<_> = items.iter().map(dated).collect();
-        let has_outlier = doubt::undate_outliers(&mut times);
+        // Without one stretch of outliers, its neighbour may be plainly right.
+        let has_outlier = (0..OUTLIER_ROUNDS).take_while(|_| doubt::undate_outliers(&mut times)).count() > 0;
         let later = times.iter().position(|(low, _)| *low > time_us).unwrap_or(times.len());
         let earlier = times[..later].iter().rposition(|(_, high)| *high <= time_us);
         Self { history, items, doubts, times, has_outlier, time_us, later, earlier }

@@ -48,6 +48,8 @@ impl History {
     /// The oldest state that it has any trace of, so that one without its base is not passed over in silence.
     pub fn start(&self) -> Point {
         let (base, first) = (self.timeline.bases.first().map(|base| base.at), self.timeline.segments.first());
+        // The segment that reaches the oldest base outlives the base before it.
+        let first = first.filter(|first| base.is_none_or(|base| first.to.link.index < base.link.index));
         let first = first.map(|first| Point { revision: first.from_revision, ..first.to });
         let both = base
             .zip(first)

@@ -5,7 +5,7 @@ use crate::branches;
 use crate::catalog::Timeline;
 use crate::history::History;
 use crate::lineage::{Descent, Lineage};
-use crate::name::Link;
+use crate::name::{Link, Point};
 use crate::segment::Segment;
 use std::collections::BTreeMap;
 
@@ -45,7 +45,13 @@ impl Recovery<'_> {
                     read.extend(segment.map(|segment| (name, known(segment))));
                 }
             }
-            all.extend(branches::split(history, &read));
+            let mut branches = branches::split(history, &read);
+            for position in 1..branches.len() {
+                let forks =
+                    branches[..position].iter().map(|older| self.exact_fork(older, &branches[position]));
+                branches[position].fork = forks.collect::<Result<Vec<_>, _>>()?.into_iter().max().flatten();
+            }
+            all.extend(branches);
         }
         if let Some(branch) = self.branch {
             all.retain(|history| history.branch == branch);
@@ -54,6 +60,31 @@ impl Recovery<'_> {
             }
         }
         Ok(all)
+    }
+
+    /// The last state that `branch` shares with an `older` one. The split knows only the last common segment.
+    fn exact_fork(&self, older: &History, branch: &History) -> Result<Option<Point>, Error> {
+        let Some(mut fork) = branch.fork else { return Ok(None) };
+        let next = |history: &History, index: u64| {
+            let name = history.timeline.after(index).iter().find(|name| name.from_index <= index);
+            Ok::<_, Error>(
+                name.map(|name| unless_locked(self.read_one(&history.timeline, name))).transpose()?.flatten(),
+            )
+        };
+        while let (Some(theirs), Some(own)) = (next(older, fork.link.index)?, next(branch, fork.link.index)?)
+        {
+            let pairs = [&theirs, &own]
+                .map(|it| links(it).skip_while(|link| link.index <= fork.link.index).collect::<Vec<_>>());
+            let common = pairs[0].iter().zip(&pairs[1]).take_while(|(a, b)| a == b).last();
+            let Some((&link, _)) = common else { break };
+            let marks = own.marks.iter().chain(&theirs.marks).filter(|mark| mark.index <= link.index);
+            fork = Point {
+                link,
+                revision: marks.map(|mark| mark.revision).fold(fork.revision, i64::max),
+                ..fork
+            };
+        }
+        Ok(Some(fork))
     }
 
     /// Members that start a timeline at the same moment leave two of one history, and perhaps no note on that.

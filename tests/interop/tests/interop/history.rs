@@ -302,7 +302,9 @@ fn a_repair_takes_no_snapshot_from_a_peer_of_another_history() {
     let (etcd, mut cluster) =
         (ours("etcd"), restored_with_one_stranger(&programs, "repair-stranger", &FLAGS));
     start(&mut cluster, &[(1, &etcd), (2, &etcd)]);
-    (1..3).for_each(|index| drop(cluster.stop(index)));
+    for index in 1..3 {
+        cluster.stop(index);
+    }
     fs::remove_file(cluster.data(1).join("member/snap/db")).unwrap();
     (0..2).for_each(|index| cluster.spawn_with_flags(index, &etcd, &[]));
     cluster.server(0).wait_for("a peer has another history");
