@@ -84,15 +84,21 @@ fn is_after_outage(new: &History, old: &History) -> bool {
 /// The histories that hold different states for a time, given its place in each.
 pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> Vec<usize> {
     let covers = |it: usize| matches!(places[it], Place::Between(..));
-    let has_begun = |it: &usize| match (places[*it], all[*it].fork) {
-        (Place::Before, _) => false,
-        (Place::Between(_, high), Some(fork)) => high.index > fork.link.index,
-        _ => true,
-    };
-    let mut left: Vec<_> = (0..all.len()).filter(has_begun).collect();
+    let mut left: Vec<_> = (0..all.len()).filter(|it| places[*it] != Place::Before).collect();
     let is_usable = |it: usize| covers(it) && !all[it].timeline.bases.is_empty();
+    // Two branches, of which `other` dates the time at least as well.
+    let precedes_fork =
+        |own: usize, other: usize| match (places[own], places[other], all[own.max(other)].fork) {
+            (Place::Between(low, high), Place::Between(other_low, other_high), Some(fork)) => {
+                low.index.max(other_low.index) <= fork.link.index
+                    && high.revision == other_high.revision
+                    && high.index >= other_high.index
+            }
+            _ => false,
+        };
     let gives_way =
         |own: usize, other: usize| match (lineage.descent(other, own), lineage.descent(own, other)) {
+            _ if all[own].name() == all[other].name() => precedes_fork(own, other),
             (Descent::Contains, _) => is_usable(other) || !is_usable(own),
             (_, Descent::Contains) => is_usable(other) && !is_usable(own),
             // If both cover the time, one of the clocks was wrong.
