@@ -130,6 +130,17 @@ pub(crate) fn corrected(history: &History) -> impl Fn(u64, u64) -> u64 + use<> {
     move |index, time_us| doubts.corrected(index, time_us, false)
 }
 
+/// The latest time at which each base can have been taken.
+pub(crate) fn base_times(history: &History) -> Vec<u64> {
+    let doubts = Doubts::new(history, &items(history));
+    history
+        .timeline
+        .bases
+        .iter()
+        .map(|base| doubts.interval(base.at.link.index, base.at.time_us, true, 0).1)
+        .collect()
+}
+
 /// The last time at which the archive is known to have been written or complete.
 pub(crate) fn last_seen(history: &History) -> u64 {
     let items = items(history);

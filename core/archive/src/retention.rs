@@ -25,11 +25,10 @@ impl Births {
     /// Learns of new bases. A base is as old as both the wall clock and the gaps between the later bases say, and at
     /// least as old as the time since it was first listed.
     pub fn update(&mut self, history: &History, now: Now) {
-        let (known, corrected) = (std::mem::take(&mut self.0), dating::corrected(history));
+        let known = std::mem::take(&mut self.0);
         let (mut next_us, mut summed_us, mut dated_us) = (now.wall_us, 0_u64, 0);
         let mut birth = now.monotonic_us.cast_signed();
-        for base in history.timeline.bases.iter().rev() {
-            let time_us = corrected(base.at.link.index, base.at.time_us);
+        for (base, time_us) in history.timeline.bases.iter().zip(dating::base_times(history)).rev() {
             let gap_us = next_us.saturating_sub(time_us);
             summed_us = summed_us.saturating_add(if gap_us <= now.gap_max_us { gap_us } else { 0 });
             (next_us, dated_us) = (time_us, dated_us.max(now.wall_us.saturating_sub(time_us)));

@@ -59,17 +59,20 @@ impl Doubts {
         time_us.saturating_add_signed(certain.map_or(0, |it| it.shift_us))
     }
 
-    /// The earliest and the latest time of a mark, in a search for `target_us`.
+    /// The earliest and the latest time of a mark, in a search for `target_us`. A state at the index where the clock went
+    /// back may be from either side of the step.
     pub fn interval(&self, index: u64, time_us: u64, is_state: bool, target_us: u64) -> Interval {
-        let Some(it) = self.find(index, time_us, is_state) else { return (time_us, time_us) };
-        let shifted_us = time_us.saturating_add_signed(it.shift_us);
-        if it.is_certain {
-            (shifted_us, shifted_us)
-        } else if self.is_believed(it, target_us) {
-            (time_us, time_us)
-        } else {
-            (time_us.min(shifted_us), time_us.max(shifted_us))
-        }
+        let readings = self.all.iter().filter(|it| applies(it, index, time_us, is_state)).map(|it| {
+            let shifted_us = time_us.saturating_add_signed(it.shift_us);
+            if it.is_certain {
+                (shifted_us, shifted_us)
+            } else if self.is_believed(it, target_us) {
+                (time_us, time_us)
+            } else {
+                (time_us.min(shifted_us), time_us.max(shifted_us))
+            }
+        });
+        readings.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))).unwrap_or((time_us, time_us))
     }
 
     /// If a clock showed `target_us`, and was then set back to before it: the last entry before that step.

@@ -60,18 +60,23 @@ impl Electorate<'_> {
         }
         let differing = || self.voting_peers().filter_map(|(id, peer)| Some((id, peer, peer.difference()?)));
         for (id, peer, difference) in differing() {
-            let allies = differing().filter(|&(other, other_peer, other_difference)| {
+            let allies = self.voting_peers().filter(|&(other, other_peer)| {
                 // The difference may be that their logs end before this member's.
                 let heads =
                     peer.head().zip(other_peer.head()).map_or(u64::MAX, |(a, b)| a.index.max(b.index));
-                let index = difference.index().max(other_difference.index()).0.min(heads);
+                let own = other_peer.difference().map_or(0, |it| it.index().0);
+                let index = difference.index().0.max(own).min(heads);
                 let has_agreed = peer.agreements().iter().any(|it| it.member == other.0 && it.index >= index);
                 // A hash covers only the keys up to one revision. Peers that send reports must agree by digest.
                 let is_same_hash = other_peer.report.is_none()
+                    && other_peer.difference().is_some()
                     && other_peer.hashes.last.is_some_and(|it| Some(it) == peer.hashes.last);
-                other != id && (has_agreed || is_same_hash)
+                // A Go member that this one cannot compare itself with counts by the peer's word.
+                let may_count = other_peer.difference().is_some()
+                    || other_peer.report.is_none() && !other_peer.agrees_at(index);
+                other != id && may_count && (has_agreed || is_same_hash)
             });
-            let group: Vec<_> = [id].into_iter().chain(allies.map(|(other, ..)| other)).collect();
+            let group: Vec<_> = [id].into_iter().chain(allies.map(|(other, _)| other)).collect();
             if group.len() > self.voters.len() / 2 {
                 return Verdict::Outvoted(group, difference);
             }
