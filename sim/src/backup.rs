@@ -127,7 +127,7 @@ impl World {
                 }
             }
             self.now += STEP_NS / 2;
-            self.sites.iter_mut().for_each(|site| site.step(self.now));
+            self.sites.iter_mut().try_for_each(|site| site.step(self.now))?;
         }
         Ok(())
     }
@@ -258,7 +258,8 @@ mod tests {
     #[test]
     fn restores_are_exact_or_fail_for_the_right_reason() {
         let mut total = super::Counts::new();
-        for seed in 1..=20 {
+        // The last two once raised a false alarm and restored a wrong state.
+        for seed in (1..=40).chain([229, 429]) {
             let counts = super::run(seed)
                 .unwrap_or_else(|error| panic!("{error}\nagain: cargo xtask sim --backup --seed {seed}"));
             counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);

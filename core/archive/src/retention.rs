@@ -17,6 +17,8 @@ pub(crate) struct Now {
     pub monotonic_us: u64,
     /// The earliest time that the wall clock suggests.
     pub wall_us: u64,
+    /// What the wall clock shows.
+    pub shown_us: u64,
     /// A longer time between two bases may be a step of a clock, and does not count.
     pub gap_max_us: u64,
 }
@@ -52,7 +54,7 @@ impl Births {
         let Some(first) = timeline.bases.first() else { return false };
         let is_young = |birth: &i64| retention_us == 0 || Self::age_us(*birth, now) < retention_us / 2;
         // Another member may have known these bases for longer, so the wall clock must agree.
-        let is_recent = retention_us == 0 || now.wall_us.abs_diff(first.at.time_us) < retention_us / 2;
+        let is_recent = retention_us == 0 || now.shown_us.abs_diff(first.at.time_us) < retention_us / 2;
         self.0.keys().next().is_some_and(|oldest| oldest < first)
             && self.0.get(first).is_some_and(is_young)
             && is_recent

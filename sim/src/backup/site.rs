@@ -310,9 +310,9 @@ impl Site {
         self.note_state(now)
     }
 
-    pub fn step(&mut self, now: u64) {
+    pub fn step(&mut self, now: u64) -> Result<(), String> {
         let (Some(Process { view, writers, .. }), events) = (&mut self.process, RefCell::default()) else {
-            return;
+            return Ok(());
         };
         for rank in (0..writers.len()).filter(|rank| self.paused != Some(*rank)) {
             let others = writers.iter().enumerate().filter(|(other, _)| *other != rank);
@@ -329,10 +329,13 @@ impl Site {
                 Event::TimelineStarted(name, _) | Event::TimelineFound(name, _) => {
                     _ = self.timelines.insert(name)
                 }
-                Event::HistoryLost(what) => panic!("a member reports a loss that did not happen: {what}"),
+                Event::HistoryLost(what) => {
+                    return Err(format!("a false alarm at {} s: {what}", now / SECOND_NS));
+                }
                 _ => {}
             }
         }
+        Ok(())
     }
 
     /// The greatest lag that its members report.

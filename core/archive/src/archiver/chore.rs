@@ -247,6 +247,7 @@ impl Archiver {
         let now = Now {
             monotonic_us: host.now() / 1000,
             wall_us: self.time_us(host).min(self.feed.clock(|clock| clock.earliest(host.now(), window_ns))),
+            shown_us: self.time_us(host),
             gap_max_us: self.base_interval_ns().saturating_add(self.settings.max_lag_ns) / 500,
         };
         let known = self.chores.audited.clone().filter(|known| known.0 == timeline);

@@ -14,6 +14,9 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use vfs::Disk;
 
+/// Within this time of the last change, a member with the default flags writes its first heartbeat.
+const FIRST_HEARTBEAT_US: u64 = 15_000_000;
+
 /// What a restore has left in the scratch file.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -136,7 +139,8 @@ impl Recovery<'_> {
             let end = Bound { index: end.link.index, revision: end.revision };
             return Ok((history, Some((end, end))));
         }
-        let next_us = complete_us.saturating_add(interval_us.unwrap_or(0).saturating_mul(3) / 2);
+        let next_us =
+            complete_us.saturating_add(interval_us.unwrap_or(FIRST_HEARTBEAT_US).saturating_mul(3) / 2);
         let text = format!(
             "the archive is complete only up to {complete}, so {name} may have had later changes; leave out --to-time to \
              restore the newest archived state, revision {}",

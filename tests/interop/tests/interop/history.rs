@@ -340,7 +340,8 @@ fn two_wiped_members_do_not_outvote_the_one_with_the_data() {
         &[&FLAGS[..], &["--initial-cluster-state=new"]].concat(),
     );
     ask(&programs, &cluster.endpoint(0), &["put", "k", "kept"]);
-    (0..3).for_each(|index| cluster.kill(index));
+    cluster.stop(0);
+    (1..3).for_each(|index| cluster.kill(index));
     (1..3).for_each(|index| fs::remove_dir_all(cluster.data(index)).unwrap());
     start(&mut cluster, &[(1, &etcd), (2, &etcd)]);
     cluster.spawn_with_flags(0, &etcd, &["--auto-rejoin"]);

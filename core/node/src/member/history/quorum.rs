@@ -44,19 +44,15 @@ impl Electorate<'_> {
 
     pub fn verdict(&self) -> Verdict {
         let Some(index) = self.disputed_index() else { return Verdict::Clear };
-        if self
-            .voting_peers()
-            .any(|(_, peer)| peer.difference().is_some() && peer.faces_empty_store(self.revision))
-        {
-            // Members that were wiped and started as a new cluster are no quorum against the data.
-            return if self.revision > 1 && self.has_quorum_with(|peer| peer.agrees_at(index)) {
-                Verdict::Clear
-            } else {
-                Verdict::Disputed
-            };
-        }
-        if self.has_quorum_with(|peer| peer.agrees_at(index)) {
+        // Members that were wiped and started as a new cluster are no quorum against the data.
+        let faces_empty =
+            |(_, peer): (_, &Peer)| peer.difference().is_some() && peer.faces_empty_store(self.revision);
+        let (is_uneven, is_empty) = (self.voting_peers().any(faces_empty), self.revision == 1);
+        if self.has_quorum_with(|peer| peer.agrees_at(index)) && !(is_uneven && is_empty) {
             return Verdict::Clear;
+        }
+        if is_uneven && !is_empty {
+            return Verdict::Disputed;
         }
         let differing = || self.voting_peers().filter_map(|(id, peer)| Some((id, peer, peer.difference()?)));
         for (id, peer, difference) in differing() {
@@ -82,7 +78,7 @@ impl Electorate<'_> {
             }
         }
         let is_about_terms = differing().all(|(.., difference)| matches!(difference, Difference::Log { .. }));
-        if self.is_led && is_about_terms { Verdict::Clear } else { Verdict::Disputed }
+        if self.is_led && is_about_terms && !is_uneven { Verdict::Clear } else { Verdict::Disputed }
     }
 }
 
