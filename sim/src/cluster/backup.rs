@@ -87,7 +87,8 @@ impl Cluster {
     pub(super) fn step_archivers(&mut self) -> Result<(), Text> {
         let Some(store) = self.archive.clone() else { return Ok(()) };
         let is_down = self.fault_at.is_some() && self.now / SECOND_NS % 7 == 5;
-        let fault = if self.now / SECOND_NS % 2 == 0 { Fault::Down } else { Fault::LosesResponses };
+        let fault =
+            if (self.now / SECOND_NS).is_multiple_of(2) { Fault::Down } else { Fault::LosesResponses };
         store.set(if is_down { fault } else { Fault::None });
         for place in 0..self.nodes.len() {
             let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != place);

@@ -17,6 +17,9 @@ use vfs::Disk;
 /// Within this time of the last change, a member with the default flags writes its first heartbeat.
 const FIRST_HEARTBEAT_US: u64 = 15_000_000;
 
+/// The first and the last entry after which the state may be that at a time.
+type Bounds = (Bound, Bound);
+
 /// What a restore has left in the scratch file.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -86,7 +89,7 @@ impl Recovery<'_> {
         &mut self,
         all: &'h [History],
         target: Target,
-    ) -> Result<(&'h History, Option<(Bound, Bound)>), Error> {
+    ) -> Result<(&'h History, Option<Bounds>), Error> {
         let (lineage, mut dated) = (self.lineage(all)?, Vec::new());
         let candidates = if let Target::Time(time_us) = target {
             dated = all.iter().map(|history| self.locate(history, time_us)).collect::<Result<_, _>>()?;
@@ -209,7 +212,7 @@ impl Recovery<'_> {
         &mut self,
         history: &History,
         walk: &mut Walk,
-        (low, high): (Bound, Bound),
+        (low, high): Bounds,
         target: Target,
     ) -> Result<(), Error> {
         let (before, at) = (walk.replay.state_version(), walk.at);
