@@ -154,6 +154,10 @@ pub struct Archiver {
     pinned: Option<Pinned>,
     /// Since when no timeline fits, and the end of the one that might.
     unattached: Option<(u64, Option<Link>)>,
+    /// An archived end after which the WAL lacks entries, as when the member was sent a snapshot.
+    dead_end: Option<Link>,
+    /// When it may start another timeline, and the pause before the one after that.
+    next_start: (u64, u64),
     paused_until: u64,
     check_at: u64,
     chores: chore::Schedule,
@@ -188,6 +192,8 @@ impl Archiver {
             unsent: None,
             pinned: None,
             unattached: None,
+            dead_end: None,
+            next_start: (0, 0),
             paused_until: 0,
             check_at: 0,
             chores: chore::Schedule::default(),
@@ -297,6 +303,7 @@ impl Archiver {
 
     fn set_head(&mut self, head: Head, host: &dyn Host) {
         if self.head.replace(head).is_none_or(|old| old.end != head.end) {
+            self.feed.health(|health| health.clear(Problem::CutOff));
             // Soon after the last change, a heartbeat shows that it was the last.
             let quiet_ns =
                 if self.is_in_charge() { self.tenths(20).min(self.round_ns()) } else { self.round_ns() };

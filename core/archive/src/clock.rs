@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 /// Clocks that differ by less are taken as equal.
 pub(crate) const TOLERANCE_US: u64 = 1_000_000;
+/// More than two probes.
+const PEERS_SETTLE_NS: u64 = 10_000_000_000;
 const SPANS_MAX: usize = 64;
 const RUNS_MAX: usize = 32;
 
@@ -51,6 +53,8 @@ pub(crate) struct Clock {
     steps: u64,
     /// The offset that most peers agree on, if they are a quorum.
     peers_us: Option<i64>,
+    /// From when on that is believed: probes take a while to show that the peers were stepped again.
+    peers_from_ns: u64,
     /// How far this host's clock is ahead of that.
     skew_us: i64,
     /// The index ranges whose objects carry this clock's times.
@@ -62,13 +66,15 @@ impl Clock {
     pub fn read(&mut self, now_ns: u64, wall_us: u64, applied: u64) -> u64 {
         let now_us = now_ns / 1000;
         let own_us = wall_us.cast_signed().saturating_sub_unsigned(now_us);
-        let offset_us =
-            self.peers_us.filter(|peers_us| peers_us.abs_diff(own_us) > 2 * TOLERANCE_US).unwrap_or(own_us);
+        let offset_us = self
+            .peers_us
+            .filter(|peers_us| peers_us.abs_diff(own_us) > 2 * TOLERANCE_US && now_ns >= self.peers_from_ns)
+            .unwrap_or(own_us);
         self.skew_us = own_us.saturating_sub(offset_us);
         let time_us = now_us.saturating_add_signed(offset_us);
         match self.spans.last_mut() {
             Some(span) if are_equal(span.offset_us, offset_us) => {
-                (span.offset_us, span.ended_us) = (offset_us, span.ended_us.max(now_us));
+                span.ended_us = span.ended_us.max(now_us);
                 (span.from_us, span.to_us) = (span.from_us.min(time_us), span.to_us.max(time_us));
             }
             last => {
@@ -84,11 +90,15 @@ impl Clock {
     }
 
     /// Takes the peers' wall clocks minus this host's monotonic one, in a cluster of so many `members`.
-    pub fn set_peers(&mut self, offsets_us: &[i64], members: usize) {
+    pub fn set_peers(&mut self, offsets_us: &[i64], members: usize, now_ns: u64) {
         let is_shared = |offset_us: &&i64| {
             offsets_us.iter().filter(|other_us| are_equal(**other_us, **offset_us)).count() > members / 2
         };
-        self.peers_us = offsets_us.iter().find(is_shared).copied();
+        let shared = offsets_us.iter().find(is_shared).copied();
+        if self.peers_us.is_some_and(|old_us| shared.is_none_or(|new_us| !are_equal(old_us, new_us))) {
+            self.peers_from_ns = now_ns.saturating_add(PEERS_SETTLE_NS);
+        }
+        self.peers_us = shared;
     }
 
     /// How far this host's clock is ahead of the quorum's; 0 while the host's is used.
@@ -204,9 +214,9 @@ mod tests {
 
     #[test]
     fn a_quorum_of_clocks_overrules_the_hosts() {
-        let mut clock = Clock::default();
-        let mut read = |peers: &[i64], members| {
-            clock.set_peers(&peers.iter().map(|it| it * 1_000_000).collect::<Vec<_>>(), members);
+        let read = |peers: &[i64], members| {
+            let mut clock = Clock::default();
+            clock.set_peers(&peers.iter().map(|it| it * 1_000_000).collect::<Vec<_>>(), members, 0);
             clock.read(0, 500 * SECOND_US, 0) / SECOND_US
         };
         assert_eq!([read(&[90, 90], 3), read(&[90, 90, 7, 90], 5)], [90, 90]);

@@ -44,7 +44,8 @@ pub(crate) struct Dated {
 struct Item {
     from: u64,
     mark: Mark,
-    is_base: bool,
+    /// A base or a heartbeat.
+    is_state: bool,
     /// Its position in the timeline.
     segment: Option<usize>,
     is_unread: bool,
@@ -70,7 +71,7 @@ fn items(history: &History) -> Vec<Item> {
                 is_late: true,
             };
             if items.is_empty() || mark.index > reach {
-                items.push(Item { from: mark.index, mark, is_base: true, segment: None, is_unread: false });
+                items.push(Item { from: mark.index, mark, is_state: true, segment: None, is_unread: false });
             }
         }
     };
@@ -84,12 +85,33 @@ fn items(history: &History) -> Vec<Item> {
         if name.from_index <= reach && (reach < index || items.is_empty()) {
             let mark = Mark { index, revision: name.to.revision, time_us: name.to.time_us, is_late: false };
             let is_unread = reach < index;
-            items.push(Item { from: reach, mark, is_base: !is_unread, segment: Some(position), is_unread });
+            items.push(Item { from: reach, mark, is_state: !is_unread, segment: Some(position), is_unread });
             reach = index;
         }
     }
     add_bases(&mut items, reach, u64::MAX);
-    items
+    with_heartbeats(history, items)
+}
+
+/// A heartbeat is an item without entries: those before it precede its time, and those after it follow.
+fn with_heartbeats(history: &History, items: Vec<Item>) -> Vec<Item> {
+    let mut beats: Vec<_> = history.notes.heartbeats().map(|beat| (beat.at.index, beat.time_us)).collect();
+    beats.sort_unstable();
+    let (mut beats, mut all, count) = (beats.into_iter().peekable(), Vec::new(), items.len());
+    for (position, item) in items.into_iter().enumerate() {
+        all.push(item);
+        let until = if position + 1 == count { u64::MAX } else { item.mark.index };
+        while let Some((index, time_us)) = beats.next_if(|(index, _)| *index <= until) {
+            // A base of an idle cluster may be much later than a heartbeat at its index.
+            if index >= item.mark.index
+                && (!item.is_state || index > item.mark.index || time_us >= item.mark.time_us)
+            {
+                let mark = Mark { index, time_us, is_late: false, ..item.mark };
+                all.push(Item { from: index, mark, is_state: true, is_unread: false, ..item });
+            }
+        }
+    }
+    all
 }
 
 /// Finds `time_us` in `history`. `read` returns the marks of a segment, or `None` if it is corrupt or missing.
@@ -144,11 +166,9 @@ pub(crate) fn base_times(history: &History) -> Vec<u64> {
 /// The last time at which the archive is known to have been written or complete.
 pub(crate) fn last_seen(history: &History) -> u64 {
     let items = items(history);
-    let doubts = Doubts::new(history, &items);
-    let Some(last) = items.last() else { return 0 };
-    let beats = history.notes.heartbeats().filter(|beat| beat.at.index >= last.mark.index);
-    let beats = beats.map(|beat| doubts.corrected(beat.at.index, beat.time_us, true));
-    beats.fold(doubts.corrected(last.mark.index, last.mark.time_us, last.is_base), u64::max)
+    let (doubts, end) = (Doubts::new(history, &items), history.end().link.index);
+    let last = items.iter().rev().take_while(|item| item.mark.index >= end);
+    last.map(|item| doubts.corrected(item.mark.index, item.mark.time_us, item.is_state)).max().unwrap_or(0)
 }
 
 struct Search<'a> {
@@ -158,116 +178,114 @@ struct Search<'a> {
     times: Vec<Interval>,
     has_outlier: bool,
     time_us: u64,
-    /// The first item that certainly follows the time, or the number of items.
-    later: usize,
-    /// The last item before that one that certainly precedes the time.
+    /// The last item that certainly precedes the time.
     earlier: Option<usize>,
+    /// The first item after that one that certainly follows the time, or the number of items.
+    later: usize,
+    /// The item at which times go backwards the most without an explanation, and by how much.
+    fall: Option<(u64, usize)>,
 }
 
 impl<'a> Search<'a> {
+    /// Where times go backwards, either clock may be the wrong one, so the items that they overlap in prove nothing.
     fn new(history: &'a History, items: &'a [Item], time_us: u64) -> Self {
         let doubts = Doubts::new(history, items);
         let dated = |item: &Item| {
-            let (low, high) = doubts.interval(item.mark.index, item.mark.time_us, item.is_base, time_us);
+            let (low, high) = doubts.interval(item.mark.index, item.mark.time_us, item.is_state, time_us);
             (if item.mark.is_late { 0 } else { low }, high)
         };
         let mut times: Vec<_> = items.iter().map(dated).collect();
         // Without one stretch of outliers, its neighbour may be plainly right.
         let has_outlier = (0..OUTLIER_ROUNDS).take_while(|_| doubt::undate_outliers(&mut times)).count() > 0;
-        let later = times.iter().position(|(low, _)| *low > time_us).unwrap_or(times.len());
-        let earlier = times[..later].iter().rposition(|(_, high)| *high <= time_us);
-        Self { history, items, doubts, times, has_outlier, time_us, later, earlier }
-    }
-
-    /// The last item that precedes the time although an earlier one follows it: the clocks showed that time twice.
-    fn contradiction(&self) -> Option<usize> {
-        let mut highest = 0;
-        let contradicts = |position: &usize| {
-            let (low, high) = self.times[*position];
+        let (mut highest, mut earlier, mut fall) = (0_u64, None, None);
+        for (position, &(low, high)) in times.iter().enumerate() {
+            let back_us = highest.saturating_sub(high);
+            if back_us > TOLERANCE_US {
+                fall = fall.max(Some((back_us, position)));
+            } else if high <= time_us && highest <= time_us {
+                earlier = Some(position);
+            }
             highest = highest.max(low);
-            high <= self.time_us && high.saturating_add(TOLERANCE_US) < highest
-        };
-        (self.later..self.items.len()).filter(contradicts).last()
+        }
+        let (mut lowest, mut later) = (u64::MAX, times.len());
+        for (position, &(low, high)) in times.iter().enumerate().skip(earlier.map_or(0, |it| it + 1)).rev() {
+            if low > time_us && low.saturating_sub(lowest) <= TOLERANCE_US {
+                later = position;
+            }
+            lowest = lowest.min(high);
+        }
+        Self { history, items, doubts, times, has_outlier, time_us, earlier, later, fall }
     }
 
     /// A segment whose marks may change the result.
     fn unread(&self) -> Option<usize> {
-        if self.times.iter().all(|(_, high)| high.saturating_sub(self.time_us) > 0) && self.is_far_before() {
+        let first = self.times.first().map_or(u64::MAX, |(_, high)| *high);
+        if first.saturating_sub(TOLERANCE_US) > self.time_us
+            && self.times.iter().all(|it| it.1.saturating_add(TOLERANCE_US) >= first)
+        {
             return None;
         }
         let own = self.items.get(self.later).and_then(|item| item.segment);
         let next = (self.later..self.items.len()).find(|position| self.items[*position].segment != own);
-        let falls = (self.later + 1..self.items.len()).filter(|position| {
-            let high = self.times[*position].1;
-            high > self.time_us && high.saturating_add(TOLERANCE_US) < self.times[position - 1].1
-        });
+        // A segment's name has only its last time. After a fall its first may be much lower.
+        let falls = (1..self.items.len())
+            .filter(|it| self.times[*it].1.saturating_add(TOLERANCE_US) < self.times[it - 1].1);
         let around =
-            [self.earlier.map(|it| it + 1), Some(self.later), next, self.contradiction().map(|it| it + 1)];
-        around
-            .into_iter()
-            .flatten()
-            .chain(falls)
-            .find(|it| self.items.get(*it).is_some_and(|it| it.is_unread))
-    }
-
-    /// Whether the first item rules the time out, and no clock went back after it.
-    fn is_far_before(&self) -> bool {
-        let first = self.times.first().map_or(u64::MAX, |(_, high)| *high);
-        first.saturating_sub(TOLERANCE_US) > self.time_us
-            && self.times.iter().all(|(_, high)| high.saturating_add(TOLERANCE_US) >= first)
-    }
-
-    /// The lowest index from `low` on of which a heartbeat says that nothing followed it until the time.
-    fn quiet_at(&self, low: u64) -> Option<u64> {
-        let holds = |beat: &crate::note::Heartbeat| {
-            let earliest = self.doubts.interval(beat.at.index, beat.time_us, true, self.time_us).0;
-            let next = self.items.partition_point(|item| item.mark.index <= beat.at.index);
-            let is_in_order =
-                self.times.get(next).is_none_or(|next| earliest <= next.1.saturating_add(TOLERANCE_US));
-            beat.at.index >= low && earliest >= self.time_us && is_in_order
-        };
-        self.history.notes.heartbeats().filter(holds).map(|beat| beat.at.index).min()
+            [self.earlier, self.earlier.map(|it| it + 1), Some(self.later), next].into_iter().flatten();
+        around.chain(falls.take(READS_MAX / 2)).find(|it| self.items.get(*it).is_some_and(|it| it.is_unread))
     }
 
     fn bound(&self, index: u64) -> Bound {
         let known = &self.items[..self.items.partition_point(|item| item.mark.index <= index)];
-        let revision = known.iter().map(|item| item.mark.revision).max().unwrap_or(0);
-        Bound { index, revision }
+        Bound { index, revision: known.iter().map(|item| item.mark.revision).max().unwrap_or(0) }
     }
 
     fn result(&self) -> Dated {
         let outlier = self
             .has_outlier
             .then(|| "some changes in this archive have impossible times, which were ignored".into());
-        Dated { place: self.place(), warning: self.doubts.warning(self.time_us).or(outlier) }
+        let fall = self.fall.map(|(back_us, position)| {
+            format!(
+                "times in this archive go back by {} s around revision {}, so those before or after it are off by that much",
+                back_us / 1_000_000,
+                self.items[position].mark.revision
+            )
+        });
+        Dated { place: self.place(), warning: self.doubts.warning(self.time_us).or(fall).or(outlier) }
     }
 
     fn place(&self) -> Place {
-        let twice =
-            self.contradiction().map(|it| self.items[it].mark.index).max(self.doubts.repeated(self.time_us));
-        let Some(earlier) = self.earlier else {
-            let first = self.items.first().map_or(0, |item| item.mark.index);
-            let may_precede = |item: &Item| {
-                self.doubts.interval(item.mark.index, item.mark.time_us, item.is_base, self.time_us).0
-                    <= self.time_us
-            };
-            let possible = self.items.iter().take(1).filter(|item| may_precede(item)).map(|_| {
-                self.items.get(self.later).or(self.items.last()).map_or(first, |item| item.mark.index)
-            });
-            return match possible.chain(twice).max() {
-                Some(high) => Place::Between(Bound { index: first, revision: 0 }, self.bound(high)),
-                None => Place::Before,
-            };
-        };
-        let low = self.items[earlier].mark.index;
-        let is_exact = self.times[earlier].1 == self.time_us;
         let next = self.items.get(self.later).map(|item| item.from);
-        match [next, self.quiet_at(low), is_exact.then_some(low)].into_iter().flatten().min() {
-            Some(high) => Place::Between(self.bound(low), self.bound(high.max(twice.unwrap_or(0)))),
-            None if earlier + 1 < self.items.len() => {
-                Place::Between(self.bound(low), self.bound(self.history.timeline.end().link.index))
+        let end = self.history.end().link.index;
+        let Some(earlier) = self.earlier else {
+            let Some(first) = self.items.first() else { return Place::Before };
+            let earliest =
+                self.doubts.interval(first.mark.index, first.mark.time_us, first.is_state, self.time_us).0;
+            if earliest > self.time_us && self.times.iter().all(|(_, high)| *high > self.time_us) {
+                return Place::Before;
             }
-            None => Place::After(last_seen(self.history)),
+            return Place::Between(
+                Bound { index: first.mark.index, revision: 0 },
+                self.bound(next.unwrap_or(end)),
+            );
+        };
+        let (mut low, doubtful) = (self.items[earlier].mark.index, &self.items[earlier + 1..self.later]);
+        let is_exact = self.times[earlier].1 == self.time_us && self.fall.is_none();
+        let Some(mut high) =
+            is_exact.then_some(low).or(next).or((!doubtful.is_empty()).then_some(end.max(low)))
+        else {
+            return Place::After(last_seen(self.history));
+        };
+        let has_restart = doubtful.iter().any(|item| item.mark.is_late);
+        if let Some(step) = self.doubts.step_back(self.time_us, (low, self.times[earlier].1), has_restart) {
+            let before = self
+                .items
+                .iter()
+                .zip(&self.times)
+                .rfind(|(item, time)| item.mark.index <= step && time.1 <= self.time_us);
+            (low, high) =
+                (before.map_or(self.items[0].mark.index, |(item, _)| item.mark.index), high.max(step));
         }
+        Place::Between(self.bound(low), self.bound(high))
     }
 }

@@ -18,6 +18,8 @@ const MARKS_MAX: usize = 1 << 16;
 /// A follower without a leader for this long may have missed entries, which it then applies late.
 const CUT_OFF_NS: u64 = 5_000_000_000;
 
+const FROZEN_NS: u64 = 2_000_000_000;
+
 /// The state of a member's backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -63,6 +65,10 @@ struct State {
     leaderless_since: Option<u64>,
     /// Until when a follower that was cut off is taken to be catching up.
     catches_up_until: u64,
+    /// When the process was last known to run, if its driver says so.
+    awake_at: Option<u64>,
+    /// A commit index that is not applied yet, and since when it is known.
+    backlog: Option<(LogIndex, u64)>,
 }
 
 impl State {
@@ -76,16 +82,31 @@ impl State {
 
     /// Whether what `member` has just applied may have been committed long before.
     fn is_catching_up(&mut self, member: &Member, now: u64) -> bool {
-        let raft = member.status();
+        let (raft, applied) = (member.status(), member.applier().applied().0);
+        self.wake(now);
+        let is_slow = self.backlog.is_some_and(|(_, since)| now.saturating_sub(since) > 1000 * TOLERANCE_US);
+        let backlog = self.backlog.filter(|(commit, _)| applied < *commit);
+        self.backlog = backlog.or((applied < raft.commit).then_some((raft.commit, now)));
         if raft.leader.is_none() {
             self.leaderless_since.get_or_insert(now);
         } else if self.leaderless_since.take().is_some_and(|since| now.saturating_sub(since) >= CUT_OFF_NS)
             && raft.own_term_start > raft.last
-            || now < self.catches_up_until && member.applier().applied().0 < raft.commit
+            || now < self.catches_up_until && applied < raft.commit
         {
             self.catches_up_until = now + 1000 * TOLERANCE_US;
         }
-        now < self.catches_up_until
+        // Nothing is committed without a sole voter, and it responds only after it has applied.
+        (now < self.catches_up_until || is_slow) && member.applier().cluster().voters().nth(1).is_some()
+    }
+
+    /// After a freeze, the member applies what the others have committed meanwhile.
+    fn wake(&mut self, now: u64) {
+        if let Some(awake_at) = &mut self.awake_at {
+            if now.saturating_sub(*awake_at) > FROZEN_NS {
+                self.catches_up_until = now + 1000 * TOLERANCE_US;
+            }
+            *awake_at = now.max(*awake_at);
+        }
     }
 }
 
@@ -115,6 +136,13 @@ impl Feed {
             }
             state.marks.push_back((mark, now));
         }
+    }
+
+    /// To be called at least twice a second, by a thread that the target cannot block. A longer pause shows a frozen process.
+    pub fn pulse(&self, now: u64) {
+        let mut state = self.0.lock();
+        state.wake(now);
+        state.awake_at.get_or_insert(now);
     }
 
     /// The state at the monotonic time `now`; it is current also while the archiver is blocked.

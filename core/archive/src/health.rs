@@ -13,11 +13,13 @@ pub enum Problem {
     Base,
     /// Objects disappeared from the archive within the last hour.
     HistoryLost,
+    /// The member cannot reach a quorum, which may be committing without it.
+    CutOff,
 }
 
 impl Problem {
     /// Every kind.
-    pub const ALL: &[Self] = &[Self::Target, Self::Base, Self::HistoryLost];
+    pub const ALL: &[Self] = &[Self::Target, Self::Base, Self::HistoryLost, Self::CutOff];
 
     /// Its label in metrics and logs.
     pub fn name(self) -> &'static str {
@@ -25,13 +27,14 @@ impl Problem {
             Self::Target => "target_failing",
             Self::Base => "base_failing",
             Self::HistoryLost => "history_lost",
+            Self::CutOff => "no_quorum",
         }
     }
 }
 
 /// For each problem, when it was first and last raised.
 #[derive(Default)]
-pub(crate) struct Health([Option<(u64, u64)>; 3]);
+pub(crate) struct Health([Option<(u64, u64)>; 4]);
 
 impl Health {
     pub fn raise(&mut self, problem: Problem, now: u64) {

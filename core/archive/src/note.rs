@@ -45,6 +45,11 @@ pub(crate) enum Note {
         index: u64,
         fingerprint: u64,
     },
+    /// This member has encrypted to the recipients with this fingerprint.
+    Encrypts {
+        member: u64,
+        fingerprint: u64,
+    },
     /// The cluster has v2 keys.
     V2,
 }
@@ -64,6 +69,7 @@ impl Note {
                 format!("clock_{after}_{last}_{from_us}_{to_us}_{shift_us}_{is_certain}_{serial}")
             }
             Self::Key { index, fingerprint } => format!("key_{index}_{fingerprint}"),
+            Self::Encrypts { member, fingerprint } => format!("encrypts_{member}_{fingerprint}"),
             Self::V2 => "v2".into(),
         };
         format!("{timeline}/note/{name}")
@@ -101,6 +107,7 @@ impl Note {
                 serial: next(it)?,
             }),
             "key" => Self::Key { index: next(it)?, fingerprint: next(it)? },
+            "encrypts" => Self::Encrypts { member: next(it)?, fingerprint: next(it)? },
             "v2" => Self::V2,
             _ => return None,
         };

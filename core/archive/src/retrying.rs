@@ -104,6 +104,18 @@ impl Store for Retrying {
             let pending: Vec<_> = (0..objects.len()).filter(|it| is_pending(&results[*it])).collect();
             let read =
                 self.store.read_many(&pending.iter().map(|it| objects[*it].clone()).collect::<Vec<_>>());
+            // As from a proxy that sends its own page with status 200.
+            let checked =
+                pending.iter().zip(read).map(|(position, result)| match (&objects[*position], result) {
+                    ((name, size), Ok(object)) if object.len() as u64 != *size => {
+                        Err(StoreError::Unavailable(format!(
+                            "{} bytes arrived for the {size} of {name}",
+                            object.len()
+                        )))
+                    }
+                    (_, result) => result,
+                });
+            let read: Vec<_> = checked.collect();
             let has_progressed = read.iter().any(Result::is_ok);
             pending.into_iter().zip(read).for_each(|(position, result)| results[position] = result);
             (

@@ -52,6 +52,24 @@ impl Signals {
         Ok(Self { set })
     }
 
+    /// As [`Signals::block`], and takes SIGHUP for SIGTERM unless it is ignored, as under `nohup`.
+    ///
+    /// # Errors
+    /// What the system reports.
+    pub fn block_with_hangup() -> io::Result<Self> {
+        let mut signals = Self::block()?;
+        // SAFETY: SIGHUP gets its previous action back, which is the default or to ignore it. The set is initialised.
+        unsafe {
+            let previous = libc::signal(libc::SIGHUP, libc::SIG_IGN);
+            libc::signal(libc::SIGHUP, previous);
+            if previous != libc::SIG_IGN {
+                libc::sigaddset(&raw mut signals.set, libc::SIGHUP);
+            }
+        }
+        change_mask(libc::SIG_BLOCK, &signals.set)?;
+        Ok(signals)
+    }
+
     /// Waits for one of them.
     ///
     /// # Errors
@@ -63,7 +81,7 @@ impl Signals {
             let code = unsafe { libc::sigwait(&raw const self.set, &raw mut number) };
             match (code, number) {
                 (0, libc::SIGINT) => return Ok(Signal::Interrupt),
-                (0, libc::SIGTERM) => return Ok(Signal::Terminate),
+                (0, libc::SIGTERM | libc::SIGHUP) => return Ok(Signal::Terminate),
                 (0 | libc::EINTR, _) => {}
                 (code, _) => return Err(io::Error::from_raw_os_error(code)),
             }

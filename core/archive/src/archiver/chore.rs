@@ -130,9 +130,9 @@ impl Archiver {
                 self.feed.count(|status| status.uploaded_bytes += base.size);
                 if let Some(head) = head {
                     self.set_head(Head { base: Some(at), log_bytes: 0, ..head }, host);
-                    let fingerprint = self.settings.recipients.as_ref().map(|it| it.fingerprint());
-                    if let Some(fingerprint) = fingerprint {
+                    if let Some(own @ Note::Encrypts { fingerprint, .. }) = self.encryption_note() {
                         self.notes.add(Note::Key { index: at.link.index, fingerprint });
+                        self.notes.add(own);
                     }
                 }
                 host.record(Event::BaseArchived(base.path.clone(), base.size));
@@ -199,14 +199,23 @@ impl Archiver {
         }
     }
 
-    /// A member with other recipients than the newest base has takes another base, so that its keys suffice for a restore.
+    /// A member whose recipients have changed takes a base. After the last member's, the new keys suffice for a restore.
     pub(super) fn adopt_encryption(&mut self, head: Head, notes: &Notes, host: &dyn Host) {
-        let Some(base) = head.base else { return };
-        match (&self.settings.recipients, notes.key_of(base.link.index)) {
-            (None, Some(_)) => host.record(Event::Unencrypted),
-            (Some(own), theirs) if theirs != Some(own.fingerprint()) => self.chores.of_other_key = Some(base),
+        let theirs = head.base.and_then(|base| notes.key_of(base.link.index));
+        match self.encryption_note() {
+            None if theirs.is_some() => host.record(Event::Unencrypted),
+            Some(own @ Note::Encrypts { fingerprint, .. })
+                if theirs != Some(fingerprint) || !notes.has(own) =>
+            {
+                self.chores.of_other_key = head.base;
+            }
             _ => {}
         }
+    }
+
+    fn encryption_note(&self) -> Option<Note> {
+        let fingerprint = self.settings.recipients.as_ref()?.fingerprint();
+        Some(Note::Encrypts { member: self.settings.member.0, fingerprint })
     }
 
     pub(super) fn next_chore(&mut self, host: &dyn Host) -> StoreResult<Option<Chore>> {

@@ -111,6 +111,7 @@ impl Archiver {
             let Some((entries, link)) =
                 self.log.read(from.link, step.map_or(until, |step| step.min(until)))?
             else {
+                self.dead_end = Some(from.link);
                 self.detach();
                 return Ok(false);
             };

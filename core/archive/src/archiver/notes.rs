@@ -2,6 +2,7 @@
 
 use super::{Archiver, Event, Host};
 use crate::clock::Correction;
+use crate::health::Problem;
 use crate::name::TimelineName;
 use crate::note::{Heartbeat, Note};
 use crate::store::StoreResult;
@@ -47,7 +48,7 @@ impl Archiver {
     /// Reads the clock, so that a step is noticed also while nothing is applied.
     pub(super) fn watch_clock(&mut self, members: usize, host: &dyn Host) {
         let peers = host.peer_clocks();
-        self.feed.clock(|clock| clock.set_peers(&peers, members));
+        self.feed.clock(|clock| clock.set_peers(&peers, members, host.now()));
         self.time_us(host);
         let ((steps, step_us), skew_us) = self.feed.clock(|clock| (clock.steps(), clock.skew_us()));
         let logged = std::mem::replace(&mut self.notes.logged, (steps, skew_us != 0));
@@ -90,8 +91,10 @@ impl Archiver {
         let time_us = self.time_us(host);
         // After a linearizable read the member has applied all that was committed by that time.
         if host.catch_up() {
+            self.feed.health(|health| health.clear(Problem::CutOff));
             self.write_heartbeat(time_us, host)
         } else {
+            self.feed.health(|health| health.raise(Problem::CutOff, host.now()));
             self.notes.heartbeat_at = host.now().saturating_add(self.tenths(10));
             Ok(())
         }

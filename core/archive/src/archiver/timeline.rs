@@ -23,16 +23,21 @@ impl Archiver {
         for head in own.filter_map(|name| Head::list(&*store, *name).transpose()).take(CANDIDATES) {
             let head = head?;
             match relate(head.end.link, &mut self.log, &self.feed, host)? {
-                Relation::Same => return self.join(head, &names, host),
+                Relation::Same if self.dead_end != Some(head.end.link) => {
+                    return self.join(head, &names, host);
+                }
                 Relation::Later => {
                     self.pause(host, 1);
                     return Ok(());
                 }
-                Relation::Unknown => unknown = unknown.or(Some(head)),
+                Relation::Same | Relation::Unknown => unknown = unknown.or(Some(head)),
                 Relation::Other => {}
             }
         }
-        if self.rank > 0 && self.leaves_timeline_to_others(unknown, host) || self.chores.is_uploading() {
+        if self.rank > 0 && self.leaves_timeline_to_others(unknown, host)
+            || self.chores.is_uploading()
+            || host.now() < self.next_start.0
+        {
             self.pause(host, 1);
             return Ok(());
         }
@@ -104,6 +109,11 @@ impl Archiver {
         if self.head.is_some() {
             (self.pinned, self.notes.is_unborn) = (Some(pinned), false);
             host.record(Event::TimelineStarted(name, head.end));
+            // A target that lists nothing would otherwise get a timeline at each step.
+            let is_repeated = host.now() < self.next_start.0.saturating_add(self.round_ns());
+            let pause_ns =
+                if is_repeated { 2 * self.next_start.1 } else { 0 }.max(self.tenths(10)).min(self.round_ns());
+            self.next_start = (host.now().saturating_add(pause_ns), pause_ns);
             self.predecessor = parent.filter(|it| self.is_own(it)).map(|it| it.timeline);
             if let Some(lost) = self.predecessor.filter(|_| has_lost_log) {
                 self.report_loss(host, format!("the log of timeline {lost} has disappeared"));

@@ -42,7 +42,9 @@ pub(crate) fn download(
         fault = if len == 0 && piece.starts_with(cipher::MAGIC) && identities.is_none() {
             Some(Fault::NoKey)
         } else if len + piece.len() as u64 > size {
-            Some(Fault::Corrupt("it is longer than listed".into()))
+            Some(Fault::Store(StoreError::Unavailable(format!(
+                "more than the {size} bytes of {name} arrived"
+            ))))
         } else {
             object.write_at(len, piece).err().map(Fault::Local)
         };

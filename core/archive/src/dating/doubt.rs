@@ -6,6 +6,8 @@ use crate::history::History;
 
 /// A clock that ran this long before it was stepped is believed, with a warning.
 const LONG_US: u64 = 3600 * 1_000_000;
+/// Members notice one step of their clocks within this time: each may wait for its probes of the others.
+const SAME_STEP_US: u64 = 5_000_000;
 /// Times are outliers only if they are off by this multiple of the gap between their neighbours.
 const OUTLIER_FACTOR: u64 = 10;
 
@@ -24,7 +26,7 @@ fn applies(it: &Correction, index: u64, time_us: u64, is_state: bool) -> bool {
 }
 
 impl Doubts {
-    /// Settles a doubtful correction if only its shifted times can follow what was archived before.
+    /// Settles a doubtful correction if only one of its readings fits what was archived before and after.
     pub fn new(history: &History, items: &[Item]) -> Self {
         let mut all: Vec<_> = history.notes.corrections().collect();
         let newest = all.clone();
@@ -38,12 +40,33 @@ impl Doubts {
         let mut doubts = Self { all, birth };
         for position in 0..doubts.all.len() {
             let it = doubts.all[position];
+            // A later clock that continues the old setting outvotes the step.
+            let mut later =
+                items.iter().filter(|item| item.mark.index > it.last).map(|item| item.mark.time_us);
+            let refuting = it.to_us..it.to_us.saturating_add_signed(it.shift_us).saturating_sub(TOLERANCE_US);
+            let is_corrected = |time_us: &u64| {
+                doubts
+                    .all
+                    .iter()
+                    .any(|other| other.is_certain && (other.from_us..=other.to_us).contains(time_us))
+            };
+            // So does another member whose clock was stepped at the same moment, and then set back.
+            let was_undone = |other: &Correction| {
+                other.is_certain && other.shift_us == 0 && other.to_us.abs_diff(it.to_us) <= SAME_STEP_US
+            };
+            if !it.is_certain
+                && (doubts.all.iter().any(was_undone)
+                    || later.any(|time_us| refuting.contains(&time_us) && !is_corrected(&time_us)))
+            {
+                doubts.all[position] = Correction { shift_us: 0, is_certain: true, ..it };
+                continue;
+            }
             let before = items[..items.partition_point(|item| item.mark.index <= it.after)]
                 .iter()
-                .rfind(|item| !applies(&it, item.mark.index, item.mark.time_us, item.is_base));
-            let Some(Item { mark, is_base, .. }) = before.filter(|_| !it.is_certain) else { continue };
+                .rfind(|item| !applies(&it, item.mark.index, item.mark.time_us, item.is_state));
+            let Some(Item { mark, is_state, .. }) = before.filter(|_| !it.is_certain) else { continue };
             let previous_us =
-                doubts.corrected(mark.index, mark.time_us, *is_base).saturating_sub(TOLERANCE_US);
+                doubts.corrected(mark.index, mark.time_us, *is_state).saturating_sub(TOLERANCE_US);
             doubts.all[position].is_certain =
                 it.to_us < previous_us && previous_us <= it.to_us.saturating_add_signed(it.shift_us);
         }
@@ -75,12 +98,18 @@ impl Doubts {
         readings.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))).unwrap_or((time_us, time_us))
     }
 
-    /// If a clock showed `target_us`, and was then set back to before it: the last entry before that step.
-    pub fn repeated(&self, target_us: u64) -> Option<u64> {
-        let is_repeated = |it: &&Correction| {
-            self.is_believed(it, target_us) && it.to_us.saturating_add_signed(it.shift_us) <= target_us
+    /// The last entry before a step back that leaves `target_us` on either side of it. Either the clock showed that time
+    /// twice, or the member restarted around it, perhaps with the old setting, before the new one had made up for the step.
+    /// `found` is the last entry that seems to precede the time, with its own.
+    pub fn step_back(&self, target_us: u64, found: (u64, u64), has_restart: bool) -> Option<u64> {
+        let is_open = |it: &&Correction| {
+            let is_repeated =
+                self.is_believed(it, target_us) && it.to_us.saturating_add_signed(it.shift_us) <= target_us;
+            let may_be_undone =
+                has_restart && it.last < found.0 && found.1 < it.to_us && it.to_us <= target_us;
+            !it.is_certain && it.after < it.last && it.shift_us < 0 && (is_repeated || may_be_undone)
         };
-        self.all.iter().filter(is_repeated).map(|it| it.last).max()
+        self.all.iter().filter(is_open).map(|it| it.last).min()
     }
 
     pub fn warning(&self, target_us: u64) -> Option<String> {
@@ -99,7 +128,10 @@ impl Doubts {
         // A clock that was behind showed times at which the cluster really had older states, unless it did not exist.
         let is_only_reading =
             !shows(it.shift_us) && (it.shift_us < 0 || self.birth.is_some_and(|birth| it.after <= birth));
-        !it.is_certain && shows(0) && (is_only_reading || it.to_us.saturating_sub(it.from_us) >= LONG_US)
+        !it.is_certain
+            && it.after < it.last
+            && shows(0)
+            && (is_only_reading || it.to_us.saturating_sub(it.from_us) >= LONG_US)
     }
 }
 

@@ -102,7 +102,7 @@ impl Recovery<'_> {
             [] => {
                 return Err(Error::new(
                     Cause::NotHeld,
-                    format!("the archive does not hold {name}; {}", self.summary(all)),
+                    format!("the archive does not hold {name}; it has:{}", self.choices(all)),
                 ));
             }
             [chosen] => chosen,
@@ -239,7 +239,7 @@ impl Recovery<'_> {
                 "it was at one of the revisions {first} to {last}: find it with etcdutl backup log, and use --to-revision"
             )
         };
-        let why = "a clock was wrong or stepped around then, or a member archived those changes only after a restart";
+        let why = "a clock was wrong or stepped around then, or a member archived those changes only after a restart, a freeze or a partition";
         let text =
             format!("the archive does not tell {} exactly, because {why}; {choices}", self.name(target));
         Err(Error::new(Cause::UncertainTime, text))

@@ -104,3 +104,16 @@ fn three_members_cost_less_than_seven_dollars_a_month_at_any_rate() {
         assert!(dollars < 7.0);
     }
 }
+
+#[test]
+fn a_target_that_forgets_everything_gets_few_timelines() {
+    let mut world = World::new(|_| {});
+    for _ in 0..600 {
+        world.put("v");
+        world.step(1);
+        world.store.objects.lock().clear();
+    }
+    let starts =
+        world.node.events.borrow().iter().filter(|it| matches!(it, Event::TimelineStarted(..))).count();
+    assert!((2..=18).contains(&starts), "{starts}");
+}

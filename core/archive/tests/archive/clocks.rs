@@ -101,3 +101,39 @@ fn retention_is_neither_stopped_by_a_clock_set_after_boot_nor_hastened_by_a_boot
     early.write_for(15);
     early.assert_restores([2]);
 }
+
+#[test]
+fn a_clock_that_a_restart_corrects_never_gives_a_wrong_state() {
+    let cases = [20_000_000, -20_000_000, 8_000_000, -8_000_000, HOUR_US, -HOUR_US];
+    for (error_us, is_stepped) in cases.into_iter().flat_map(|error_us| [(error_us, false), (error_us, true)])
+    {
+        let mut world = world();
+        let before = write(&mut world, 0, 30);
+        world.pass(1);
+        world.node.clock_error_us = error_us;
+        if !is_stepped {
+            world.restart();
+        }
+        let during = write(&mut world, error_us, 2);
+        world.pass(4);
+        world.node.clock_error_us = 0;
+        world.restart();
+        let after = write(&mut world, 0, 40);
+        world.pass(20);
+        for (time_us, content) in [&before[..], &during, &after].concat() {
+            let restored = world.store.restore(Target::Time(time_us));
+            let is_right =
+                restored.as_ref().map_or_else(|error| error.contains("exactly"), |it| *it == content);
+            assert!(is_right, "{error_us} {is_stepped} {time_us}");
+        }
+        assert_exact(&world, &after[if error_us == HOUR_US { 0 } else { 30 }..]);
+    }
+}
+
+#[test]
+fn one_step_leaves_one_note_although_the_clock_jitters() {
+    let mut world = world();
+    write(&mut world, 0, 8);
+    (0..20).for_each(|jitter| drop(write(&mut world, HOUR_US + jitter, 1)));
+    assert_eq!(world.store.names("").iter().filter(|name| name.contains("/clock_")).count(), 1);
+}

@@ -3,7 +3,7 @@
 mod host;
 
 use archive::{Archiver, Feed};
-use host::{Host, serve};
+use host::{Host, pulse, serve};
 use os::clock::monotonic_ns;
 use shared::Member;
 use shared::stats::nanoseconds;
@@ -100,7 +100,10 @@ impl OpenedBackup {
             drop(running);
         })?;
         let backup = Backup { stop, ended, feed: feed.clone() };
-        Ok((backup, move |local| drop(unwind::spawn_local(serve(local, received, feed, max_lag)))))
+        Ok((backup, move |local| {
+            drop(unwind::spawn_local(pulse(feed.clone())));
+            drop(unwind::spawn_local(serve(local, received, feed, max_lag)));
+        }))
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Scratch(Arc<Mutex<Created>>);
 impl Scratch {
     /// To be called before any thread is started.
     pub fn new() -> Result<Self, Failure> {
-        let signals = Signals::block().map_err(Failure::error)?;
+        let signals = Signals::block_with_hangup().map_err(Failure::error)?;
         let created = Arc::<Mutex<Created>>::default();
         let shared = created.clone();
         let wait = move || {

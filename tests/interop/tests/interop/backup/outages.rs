@@ -109,3 +109,33 @@ fn verify_tells_an_idle_archive_from_a_dead_one() {
     archive.run("verify", &[]).expect_success();
     assert!(archive.restore_error(&["--to-time=now"]).contains("complete only up to"));
 }
+
+#[test]
+fn a_frozen_or_cut_off_archiver_neither_dates_changes_nor_reports_health() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, go) = (Archive::on_disk(&programs), programs.path("etcd-3.7"));
+    let mut cluster = interop::Cluster::start("backup-frozen", &[&*go; 3], &[]);
+    cluster.stop(2);
+    cluster.spawn(2, &interop::ours("etcd"), &archive.variables());
+    cluster.server(2).wait_for("archived a base snapshot");
+    let (other, own) = (cluster.endpoint(0), cluster.endpoint(2));
+
+    cluster.server(2).signal(Signal::STOP);
+    let began = std::time::Instant::now();
+    put(&programs, &other, "first");
+    let now =
+        programs.run_command(std::process::Command::new("date").arg("+--to-time=@%s.%N")).expect_success();
+    wait_until("the freeze is long", || {
+        put(&programs, &other, "more");
+        began.elapsed().as_secs() > 2
+    });
+    cluster.server(2).signal(Signal::CONT);
+    put(&programs, &own, "last");
+    archived(&own);
+    assert!(archive.restore_error(&[now.trim()]).contains("freeze"));
+
+    (0..2).for_each(|index| cluster.kill(index));
+    wait_until("the member reports its isolation", || {
+        metric(&own, "oxetcd_backup_problem{problem=\"no_quorum\"}") == 1.0
+    });
+}

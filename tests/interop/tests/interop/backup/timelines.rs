@@ -122,3 +122,24 @@ fn retention_deletes_old_history_but_not_that_of_another_cluster() {
     assert_eq!(archive.content(&["--timeline=2"]), content(&programs, &endpoint));
     archive.restore_error(&["--timeline=2", &to_revision(first - 1)]);
 }
+
+#[test]
+fn a_member_with_its_own_archive_goes_on_after_it_was_sent_a_snapshot() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, etcd) = (Archive::on_disk(&programs), ours("etcd"));
+    let mut cluster = Cluster::start(
+        "backup-sent-snapshot",
+        &[&*etcd; 3],
+        &["--snapshot-count=20", "--snapshot-catchup-entries=5"],
+    );
+    for round in 0..2 {
+        cluster.stop(2);
+        programs.probe(&["fill", "--endpoint", &cluster.endpoint(0), "--ops", "100"]);
+        cluster.spawn(2, &etcd, &archive.variables());
+        cluster.server(2).wait_for("ready to serve client requests");
+        put(&programs, &cluster.endpoint(2), &round.to_string());
+        archived(&cluster.endpoint(2));
+    }
+    assert_eq!(archive.ranges().len(), 2);
+    assert_eq!(archive.content(&[]), content(&programs, &cluster.endpoint(2)));
+}
