@@ -107,7 +107,7 @@ impl Pinned {
             size += piece.len() as u64;
         });
         store.create_at_most(path, Encoder::size_max(self.size + DIGEST_BYTES), &mut pieces)?;
-        Ok(Uploaded { path: path.into(), size, digest: stored.finish().as_ref().into() })
+        Ok(Uploaded { path: path.into(), size, digest: short(stored) })
     }
 }
 
@@ -116,13 +116,17 @@ impl Pinned {
 pub(crate) struct Uploaded {
     pub path: String,
     pub size: u64,
-    /// SHA-256 of the object, which needs no private key to check.
-    digest: Vec<u8>,
+    /// Of the object as stored, so that checking it needs no private key.
+    pub digest: u64,
+}
+
+fn short(digest: Context) -> u64 {
+    u64::from_be_bytes(*digest.finish().as_ref().first_chunk().expect("a SHA-256 has 32 bytes"))
 }
 
 impl Uploaded {
-    /// Reads the base back, and deletes it if it is corrupt. Returns whether it is there and sound.
-    pub fn read_back(&self, store: &dyn Store) -> StoreResult<bool> {
+    /// Reads the base, and returns whether it is there and unchanged.
+    pub fn is_intact(&self, store: &dyn Store) -> StoreResult<bool> {
         let (mut digest, mut size) = (Context::new(&SHA256), 0);
         let read = store.read(&self.path, &mut |piece| {
             digest.update(piece);
@@ -132,8 +136,12 @@ impl Uploaded {
         match read {
             Err(StoreError::NotFound(_)) => Ok(false),
             Err(error) if size <= self.size => Err(error),
-            _ if digest.finish().as_ref() == self.digest => Ok(true),
-            _ => store.delete(std::slice::from_ref(&self.path)).map(|()| false),
+            _ => Ok(short(digest) == self.digest),
         }
+    }
+
+    /// [`Uploaded::is_intact`] for a new base, which is deleted if it is not.
+    pub fn read_back(&self, store: &dyn Store) -> StoreResult<bool> {
+        Ok(self.is_intact(store)? || store.delete(std::slice::from_ref(&self.path)).map(|()| false)?)
     }
 }

@@ -45,6 +45,13 @@ pub(crate) enum Note {
         index: u64,
         fingerprint: u64,
     },
+    /// The base of this index and time was stored with this size and these first 8 bytes of a SHA-256.
+    Stored {
+        index: u64,
+        time_us: u64,
+        size: u64,
+        digest: u64,
+    },
     /// This member has encrypted to the recipients with this fingerprint.
     Encrypts {
         member: u64,
@@ -70,6 +77,9 @@ impl Note {
             }
             Self::Key { index, fingerprint } => format!("key_{index}_{fingerprint}"),
             Self::Encrypts { member, fingerprint } => format!("encrypts_{member}_{fingerprint}"),
+            Self::Stored { index, time_us, size, digest } => {
+                format!("stored_{index}_{time_us}_{size}_{digest}")
+            }
             Self::V2 => "v2".into(),
         };
         format!("{timeline}/note/{name}")
@@ -108,6 +118,9 @@ impl Note {
             }),
             "key" => Self::Key { index: next(it)?, fingerprint: next(it)? },
             "encrypts" => Self::Encrypts { member: next(it)?, fingerprint: next(it)? },
+            "stored" => {
+                Self::Stored { index: next(it)?, time_us: next(it)?, size: next(it)?, digest: next(it)? }
+            }
             "v2" => Self::V2,
             _ => return None,
         };

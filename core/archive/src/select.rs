@@ -40,7 +40,11 @@ pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) ->
             let is_open = history.reached() > history.end().link.index;
             first.revision <= revision && (revision <= history.end().revision || is_open)
         }
-        Target::Index(index) => (history.start().link.index..=history.end().link.index).contains(&index),
+        Target::Index(index) => {
+            let first = history.timeline.bases.first().map_or(history.start(), |base| base.at);
+            (history.fork.map_or(first.link.index, |fork| fork.link.index + 1)..=history.reached())
+                .contains(&index)
+        }
         _ => true,
     };
     let mut holders: Vec<_> = (0..all.len()).filter(|it| holds(&all[*it])).collect();

@@ -1,10 +1,12 @@
 //! The audit of an archive by a member that writes it: what is lost, what has expired, and who else writes there.
 
+use crate::base::Uploaded;
 use crate::catalog::{self, Timeline};
 use crate::dating;
 use crate::history::History;
 use crate::lineage::{self, Descent, Lineage};
-use crate::name::{Link, Point, TimelineName};
+use crate::name::{BaseName, Link, Point, TimelineName};
+use crate::note::Note;
 use crate::retention::{self, Births, Now};
 use crate::store::{Store, StoreResult};
 use std::collections::BTreeSet;
@@ -16,7 +18,7 @@ pub(super) struct Audit {
     pub now: Now,
     pub retention_us: u64,
     pub births: Births,
-    /// The indexes after which the last audit found the log missing.
+    /// The indexes at which the last audit found the log missing or a base changed.
     pub gaps: Option<BTreeSet<u64>>,
 }
 
@@ -42,9 +44,8 @@ impl Audit {
             own = History::of(store, Timeline::list(store, name)?)?;
         }
         let ends = own.timeline.ranges().into_iter().map(|range| range.last.link.index);
-        let gaps: BTreeSet<u64> = ends.clone().filter(|end| *end < own.end().link.index).collect();
-        let is_broken = ends.max().is_none_or(|end| end < own.end().link.index);
-        let broken_base = own.timeline.bases.last().map(|base| base.at).filter(|_| is_broken);
+        let mut gaps: BTreeSet<u64> = ends.clone().filter(|end| *end < own.end().link.index).collect();
+        let mut is_broken = ends.max().is_none_or(|end| end < own.end().link.index);
         // The first audit of a process does not repeat an old loss that a later base has made up for.
         let is_new = |gap: &&u64| self.gaps.as_ref().map_or(is_broken, |known| !known.contains(gap));
         let mut lost =
@@ -53,6 +54,21 @@ impl Audit {
             lost = Some("base snapshots have disappeared before their expiry".into());
         }
         self.births.update(&own, self.now);
+        let mut kept =
+            self.births.newest_of_age(self.retention_us, self.now).filter(|_| self.retention_us > 0);
+        for (position, base) in own.timeline.bases.iter().enumerate() {
+            // Before older bases go, the one that replaces them is read once more.
+            if has_changed(store, &own, base, position > 0 && kept == Some(*base))? {
+                if gaps.insert(base.at.link.index)
+                    && self.gaps.as_ref().is_none_or(|known| !known.contains(&base.at.link.index))
+                {
+                    lost = Some(format!("{} has changed since its upload", base.path(name)));
+                }
+                is_broken |= position + 1 == own.timeline.bases.len();
+                kept = kept.filter(|kept| kept != base);
+            }
+        }
+        let broken_base = own.timeline.bases.last().map(|base| base.at).filter(|_| is_broken);
 
         let names = catalog::names(store)?;
         let older = names.iter().filter(|it| **it < name).map(|it| History::outline(store, *it));
@@ -60,14 +76,19 @@ impl Audit {
         let (lineage, newest) = (Lineage::new(&all, &[]), all.len() - 1);
         let is_other = |it: &usize| !all[*it].timeline.bases.is_empty() && !lineage.supersedes(newest, *it);
         let others = (0..newest).filter(is_other).map(|it| (all[it].name(), all[it].end().link)).collect();
-        let deleted = if is_broken { Ok(0) } else { self.prune(store, &all, &lineage) };
+        let deleted = if is_broken { Ok(0) } else { self.prune(store, &all, &lineage, kept) };
         Ok(Findings { births: self.births, gaps, lost, broken_base, names, others, deleted })
     }
 
     /// The last of `all` is the timeline being written. Of the others, only relatives that it has taken the place of expire.
-    fn prune(&self, store: &dyn Store, all: &[History], lineage: &Lineage) -> StoreResult<usize> {
+    fn prune(
+        &self,
+        store: &dyn Store,
+        all: &[History],
+        lineage: &Lineage,
+        kept: Option<BaseName>,
+    ) -> StoreResult<usize> {
         let (own, newest) = (all.last().expect("it has the own timeline"), all.len() - 1);
-        let kept = self.births.newest_of_age(self.retention_us, self.now).filter(|_| self.retention_us > 0);
         let expired = retention::expired(own, kept.map_or(0, |base| base.at.link.index));
         assert_keeps_newest_state(&own.timeline, &expired);
         let mut deleted = delete(store, &expired)?;
@@ -89,6 +110,19 @@ impl Audit {
         }
         Ok(deleted)
     }
+}
+
+/// Whether `base` is not as it was stored: by its size, and if `reads` also by its content.
+fn has_changed(store: &dyn Store, history: &History, base: &BaseName, reads: bool) -> StoreResult<bool> {
+    for note in &history.notes.0 {
+        if let Note::Stored { index, time_us, size, digest } = *note
+            && (index, time_us) == (base.at.link.index, base.at.time_us)
+        {
+            let stored = Uploaded { path: base.path(history.name()), size, digest };
+            return Ok(size != base.size || reads && !stored.is_intact(store)?);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the number of bases and segments.

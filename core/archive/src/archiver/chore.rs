@@ -130,6 +130,8 @@ impl Archiver {
                 self.feed.count(|status| status.uploaded_bytes += base.size);
                 if let Some(head) = head {
                     self.set_head(Head { base: Some(at), log_bytes: 0, ..head }, host);
+                    let (index, time_us) = (at.link.index, at.time_us);
+                    self.notes.add(Note::Stored { index, time_us, size: base.size, digest: base.digest });
                     if let Some(own @ Note::Encrypts { fingerprint, .. }) = self.encryption_note() {
                         self.notes.add(Note::Key { index: at.link.index, fingerprint });
                         self.notes.add(own);

@@ -201,6 +201,12 @@ impl Recovery<'_> {
                     format!("the log ends before revision {revision}; {last}"),
                 ));
             }
+            (Ok(false), Target::Index(index)) => {
+                return Err(Error::new(
+                    Cause::NotHeld,
+                    format!("the log ends before Raft index {index}; {last}"),
+                ));
+            }
             (Ok(false), _) => {}
         }
         walk.replay.commit().map_err(Error::local)?;

@@ -117,3 +117,24 @@ fn a_target_that_forgets_everything_gets_few_timelines() {
         world.node.events.borrow().iter().filter(|it| matches!(it, Event::TimelineStarted(..))).count();
     assert!((2..=18).contains(&starts), "{starts}");
 }
+
+#[test]
+fn a_base_that_has_changed_raises_the_alert_and_does_not_outlive_the_sound_ones() {
+    for is_truncated in [true, false] {
+        let mut world = World::new(|it| {
+            (it.settings.base_interval_ns, it.settings.retention_ns) = (20 * SECOND, 100 * SECOND)
+        });
+        world.write_for(10);
+        world.pass(30);
+        let newest = world.store.names(".db").pop().unwrap();
+        world
+            .store
+            .objects
+            .lock()
+            .entry(newest)
+            .and_modify(|object| if is_truncated { object.truncate(100) } else { object[100] ^= 1 });
+        world.pass(300);
+        assert_eq!(world.status(0).problem, Some(Problem::HistoryLost));
+        assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
+    }
+}

@@ -10,11 +10,18 @@ pub(super) const FLAGS: &[Flag] = &[
     IDENTITY,
     RETRY_FOR,
     TIMELINE,
+    Flag::uint("to-index", "use the state after this Raft index, as an earlier restore has printed it"),
     Flag::int("to-revision", "use the last state that had this revision"),
     Flag::text("to-time", "use the state at this time, such as 2026-01-31T14:05:00Z or \"10m ago\""),
 ];
 
 pub(super) fn target(flags: &Flags) -> Result<Target, Failure> {
+    if flags.is_given("to-index") {
+        let is_alone = !flags.is_given("to-revision") && !flags.is_given("to-time");
+        return is_alone
+            .then(|| Target::Index(flags.uint("to-index")))
+            .ok_or_else(|| Failure::arguments("give --to-index without --to-revision and --to-time"));
+    }
     match (flags.is_given("to-revision"), flags.is_given("to-time")) {
         (true, true) => Err(Failure::arguments("give either --to-revision or --to-time")),
         (true, _) if flags.int("to-revision") < 1 => {

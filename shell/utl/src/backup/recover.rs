@@ -56,7 +56,7 @@ pub(super) const COMMAND: Command = Command {
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
-    if !flags.is_given("to-revision") && !flags.is_given("to-time") {
+    if !["to-revision", "to-time", "to-index"].iter().any(|name| flags.is_given(name)) {
         return Err(Failure::arguments(
             "give --to-revision or --to-time, with a point before the keys were lost",
         ));

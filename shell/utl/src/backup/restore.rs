@@ -42,9 +42,9 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     point::describe(&restoration, true);
     if restored.members.len() > 1 {
         warn(format!(
-            "Restore the other members from the same archive with --timeline {} --to-revision {}. The cluster ID must be {} \
+            "Restore the other members from the same archive with --timeline {} --to-index {}. The cluster ID must be {} \
              for each: members that were restored to different points get different IDs, and do not join.",
-            restoration.label, restoration.point.revision, restored.cluster
+            restoration.label, restoration.point.link.index, restored.cluster
         ));
     }
     let fields = [

@@ -190,3 +190,33 @@ fn only_equal_states_get_equal_cluster_ids_and_alarms_stay_behind() {
     let _server = restored.start(&programs.path("etcd-3.7"), QUICK_ELECTIONS);
     put(&programs, &restored.endpoint(), "writable");
 }
+
+#[test]
+fn the_printed_flags_give_the_other_members_the_same_state() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, place) = (Archive::on_disk(&programs), Place::new("backup-hint"));
+    let (server, endpoint) = (archive.start(&place, &[]), place.endpoint());
+    archived(&endpoint);
+    put(&programs, &endpoint, "key");
+    let now = programs.run_command(Command::new("date").arg("+--to-time=@%s.%N")).expect_success();
+    ask(&programs, &endpoint, &["lease", "grant", "600"]);
+    server.stop();
+
+    let restore = |name: &str, point: &[&str]| {
+        let member = [
+            format!("--name={name}"),
+            format!("--data-dir={}", place.path().join(name).display()),
+            format!("--initial-advertise-peer-urls=http://127.0.0.1:{name}"),
+            "--initial-cluster=1=http://127.0.0.1:1,2=http://127.0.0.1:2".into(),
+        ];
+        let stderr = archive.run("restore", &[&member.each_ref().map(String::as_str), point].concat()).stderr;
+        stderr
+            .lines()
+            .find(|line| line.starts_with("Restore the other"))
+            .unwrap_or_else(|| panic!("{stderr}"))
+            .to_owned()
+    };
+    let hint = restore("1", &[now.trim()]);
+    let flags: Vec<_> = hint.split([' ', '.']).skip_while(|word| *word != "--timeline").take(4).collect();
+    assert_eq!(restore("2", &flags), hint);
+}

@@ -134,7 +134,9 @@ fn a_member_with_its_own_archive_goes_on_after_it_was_sent_a_snapshot() {
     );
     for round in 0..2 {
         cluster.stop(2);
-        programs.probe(&["fill", "--endpoint", &cluster.endpoint(0), "--ops", "100"]);
+        if round == 1 {
+            programs.probe(&["fill", "--endpoint", &cluster.endpoint(0), "--ops", "200"]);
+        }
         cluster.spawn(2, &etcd, &archive.variables());
         cluster.server(2).wait_for("ready to serve client requests");
         put(&programs, &cluster.endpoint(2), &round.to_string());
