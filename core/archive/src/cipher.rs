@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 pub(crate) const MAGIC: &[u8] = b"age-encryption.org/";
 
 /// The public keys that a member encrypts to.
-pub trait Recipients: Send + Sync + std::fmt::Debug {
+pub trait Recipients: Send + Sync + std::panic::RefUnwindSafe + std::fmt::Debug {
     /// Equal for equal sets of keys.
     fn fingerprint(&self) -> u64;
 

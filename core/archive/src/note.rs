@@ -10,7 +10,7 @@ use bytes::Bytes;
 pub(crate) struct Heartbeat {
     pub at: Link,
     pub time_us: u64,
-    /// When the next one is due.
+    /// When the next one is due; 0 if the member has stopped.
     pub interval_us: u64,
     pub member: u64,
 }

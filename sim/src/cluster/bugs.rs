@@ -97,10 +97,10 @@ impl Bug {
             Self::IndexApartFromData | Self::UncheckedVote => 2,
             Self::OldImage | Self::SnapshotsMixed | Self::SnapshotReplaysEvents => 9,
             Self::DeadRenewal => 50,
-            Self::EarlierAnswer => 34,
+            Self::EarlierAnswer => 41,
             Self::RemovalForgotten => 42,
             Self::LateLeaderRevokes => 159,
-            Self::PromotionForgotten => 180,
+            Self::PromotionForgotten => 279,
         }
     }
 

@@ -92,7 +92,7 @@ impl Archiver {
         // After a linearizable read the member has applied all that was committed by that time.
         if host.catch_up() {
             self.feed.health(|health| health.clear(Problem::CutOff));
-            self.write_heartbeat(time_us, host)
+            self.write_heartbeat(time_us, self.round_ns(), host)
         } else {
             self.feed.health(|health| health.raise(Problem::CutOff, host.now()));
             self.notes.heartbeat_at = host.now().saturating_add(self.tenths(10));
@@ -100,11 +100,11 @@ impl Archiver {
         }
     }
 
-    fn write_heartbeat(&mut self, time_us: u64, host: &dyn Host) -> StoreResult<()> {
+    fn write_heartbeat(&mut self, time_us: u64, interval_ns: u64, host: &dyn Host) -> StoreResult<()> {
         let Some(head) = self.head.filter(|head| head.end.link.index >= self.feed.applied().0.0) else {
             return Ok(());
         };
-        let (at, interval_us, member) = (head.end.link, self.round_ns() / 1000, self.settings.member.0);
+        let (at, interval_us, member) = (head.end.link, interval_ns / 1000, self.settings.member.0);
         let note = Note::Alive(Heartbeat { at, time_us, interval_us, member });
         self.feed.clock(|clock| clock.dates(at.index, at.index));
         self.send_notes(host)?;
@@ -128,6 +128,6 @@ impl Archiver {
         self.check_newer(head, false, host)?;
         self.send_notes(host)?;
         // Without this member, no other can have committed anything.
-        if self.is_alone { self.write_heartbeat(time_us, host) } else { Ok(()) }
+        if self.is_alone { self.write_heartbeat(time_us, 0, host) } else { Ok(()) }
     }
 }

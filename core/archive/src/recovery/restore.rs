@@ -133,7 +133,10 @@ impl Recovery<'_> {
             );
             return Err(Error::new(Cause::NotHeld, text));
         }
-        let interval_us = history.notes.heartbeats().map(|beat| beat.interval_us).max();
+        // The last heartbeat of a member that has stopped says nothing about a later run.
+        let beats =
+            history.notes.heartbeats().filter(|beat| beat.interval_us > 0 || beat.at.index >= end.link.index);
+        let interval_us = beats.max().map(|beat| beat.interval_us);
         if interval_us.is_none() && !history.notes.has(Note::Start) {
             // Format 1 has no heartbeats.
             self.report.warn(&format!(
