@@ -67,9 +67,10 @@ impl Electorate<'_> {
                 let is_same_hash = other_peer.report.is_none()
                     && other_peer.difference().is_some()
                     && other_peer.hashes.last.is_some_and(|it| Some(it) == peer.hashes.last);
-                // A Go member that this one cannot compare itself with counts by the peer's word.
-                let may_count = other_peer.difference().is_some()
-                    || other_peer.report.is_none() && !other_peer.agrees_at(index);
+                // One that this member cannot compare itself with counts by the peer's word, and its own if it can give that.
+                let confirms = other_peer.report.is_none()
+                    || other_peer.agreements().iter().any(|it| it.member == id.0 && it.index >= index);
+                let may_count = other_peer.difference().is_some() || confirms && !other_peer.agrees_at(index);
                 other != id && may_count && (has_agreed || is_same_hash)
             });
             let group: Vec<_> = [id].into_iter().chain(allies.map(|(other, _)| other)).collect();
