@@ -258,8 +258,8 @@ mod tests {
     #[test]
     fn restores_are_exact_or_fail_for_the_right_reason() {
         let mut total = super::Counts::new();
-        // The last two once raised a false alarm and restored a wrong state.
-        for seed in (1..=40).chain([229, 429]) {
+        // The later ones have rare cases: a wrong clock at a base or between two writers, and an upload that ends late.
+        for seed in (1..=40).chain([229, 429, 10_047, 10_067, 10_252, 10_274]) {
             let counts = super::run(seed)
                 .unwrap_or_else(|error| panic!("{error}\nagain: cargo xtask sim --backup --seed {seed}"));
             counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);

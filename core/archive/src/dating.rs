@@ -277,14 +277,16 @@ impl<'a> Search<'a> {
             return Place::After(last_seen(self.history));
         };
         let has_restart = doubtful.iter().any(|item| item.mark.is_late);
-        if let Some(step) = self.doubts.step_back(self.time_us, (low, self.times[earlier].1), has_restart) {
+        if let Some((step, last_step)) =
+            self.doubts.step_back(self.time_us, (low, self.times[earlier].1), has_restart)
+        {
             let before = self
                 .items
                 .iter()
                 .zip(&self.times)
                 .rfind(|(item, time)| item.mark.index <= step && time.1 <= self.time_us);
             (low, high) =
-                (before.map_or(self.items[0].mark.index, |(item, _)| item.mark.index), high.max(step));
+                (before.map_or(self.items[0].mark.index, |(item, _)| item.mark.index), high.max(last_step));
         }
         Place::Between(self.bound(low), self.bound(high))
     }

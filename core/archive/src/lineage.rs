@@ -69,6 +69,16 @@ pub(crate) fn family(all: &[History], own: usize) -> Vec<usize> {
     family
 }
 
+/// Whether `new` is the same cluster's timeline after a gap.
+pub(crate) fn is_after_outage(new: &History, old: &History) -> bool {
+    let is_restored = new.notes.0.iter().any(|note| matches!(note, Note::Parent { revision: 1.., .. }));
+    let (start, end) = (new.start(), old.end());
+    new.name().cluster == old.name().cluster
+        && !is_restored
+        && start.link.index >= end.link.index
+        && start.revision >= end.revision
+}
+
 fn direct(new: &History, old: &History) -> Descent {
     if new.name() <= old.name() {
         return Descent::None;
@@ -92,7 +102,8 @@ fn direct(new: &History, old: &History) -> Descent {
     let has_seen =
         old.notes.0.iter().any(|note| matches!(note, Note::Saw(seen) if *seen >= new.name().number));
     match ended_at {
-        Some(ended_at) if end <= ended_at && !has_seen => Descent::Replaces,
+        // After an outage, a member may still finish an upload to the old timeline.
+        Some(ended_at) if (end <= ended_at || is_after_outage(new, old)) && !has_seen => Descent::Replaces,
         Some(_) => Descent::Rivals,
         None if !new.notes.has(Note::Start) && !has_seen && follows_in_format_1(new, old) => {
             Descent::Replaces

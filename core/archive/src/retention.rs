@@ -1,6 +1,7 @@
 //! Which objects are no longer needed. A wrong clock may delay expiry, but must neither stop nor hasten it.
 
 use crate::catalog::Timeline;
+use crate::clock::TOLERANCE_US;
 use crate::dating;
 use crate::history::History;
 use crate::name::BaseName;
@@ -47,6 +48,19 @@ impl Births {
     /// The newest base that is at least `age_us` old.
     pub fn newest_of_age(&self, age_us: u64, now: Now) -> Option<BaseName> {
         self.0.iter().rfind(|(_, birth)| Self::age_us(**birth, now) >= age_us).map(|(base, _)| *base)
+    }
+
+    /// The oldest base to keep. If its time is out of order, an older one stays too, for up to another `retention_us`:
+    /// only its neighbours show that the time is wrong.
+    pub fn kept(&self, history: &History, retention_us: u64, now: Now) -> Option<BaseName> {
+        let (bases, times) = (&history.timeline.bases, dating::base_times(history));
+        let newest = self.newest_of_age(retention_us, now).filter(|_| retention_us > 0)?;
+        let is_in_order = |it: &usize| {
+            times[..*it].iter().all(|old| *old <= times[*it].saturating_add(TOLERANCE_US))
+                && times[*it..].iter().all(|new| times[*it] <= new.saturating_add(TOLERANCE_US))
+        };
+        let in_order = (0..bases.partition_point(|base| *base <= newest)).rfind(is_in_order);
+        in_order.map(|it| bases[it]).max(self.newest_of_age(retention_us.saturating_mul(2), now))
     }
 
     /// Whether `timeline` has lost its oldest known base although no member can have found that expired.

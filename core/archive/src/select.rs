@@ -2,7 +2,7 @@
 
 use crate::dating::Place;
 use crate::history::History;
-use crate::lineage::{Descent, Lineage};
+use crate::lineage::{Descent, Lineage, is_after_outage};
 use crate::name::Point;
 use crate::note::Note;
 
@@ -73,16 +73,6 @@ pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) ->
         }
     }
     holders
-}
-
-/// Whether `new` is the same cluster's timeline after a gap.
-fn is_after_outage(new: &History, old: &History) -> bool {
-    let is_restored = new.notes.0.iter().any(|note| matches!(note, Note::Parent { revision: 1.., .. }));
-    let (start, end) = (new.start(), old.end());
-    new.name().cluster == old.name().cluster
-        && !is_restored
-        && start.link.index >= end.link.index
-        && start.revision >= end.revision
 }
 
 /// The histories that hold different states for a time, given its place in each.

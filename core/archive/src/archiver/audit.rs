@@ -54,8 +54,7 @@ impl Audit {
             lost = Some("base snapshots have disappeared before their expiry".into());
         }
         self.births.update(&own, self.now);
-        let mut kept =
-            self.births.newest_of_age(self.retention_us, self.now).filter(|_| self.retention_us > 0);
+        let mut kept = self.births.kept(&own, self.retention_us, self.now);
         for (position, base) in own.timeline.bases.iter().enumerate() {
             // Before older bases go, the one that replaces them is read once more.
             if has_changed(store, &own, base, position > 0 && kept == Some(*base))? {

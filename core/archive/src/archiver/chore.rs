@@ -235,7 +235,8 @@ impl Archiver {
         let encoding =
             Encoding { compresses: self.settings.compresses, recipients: self.settings.recipients.clone() };
         let Some((pinned, head)) = self.prepare_base(host)?.zip(self.head) else { return Ok(None) };
-        self.feed.clock(|clock| clock.dates(pinned.at.link.index, pinned.at.link.index));
+        let applied = self.feed.applied().0.0;
+        self.feed.clock(|clock| clock.dates(applied, applied));
         self.chores.running = Some(Running::Base);
         Ok(Some(Chore {
             store: self.store.clone(),

@@ -18,11 +18,9 @@ pub(super) struct Doubts {
     birth: Option<u64>,
 }
 
-/// A state, unlike an entry, may be dated at the index with which a correction begins.
+/// A state may be dated long after its last entry.
 fn applies(it: &Correction, index: u64, time_us: u64, is_state: bool) -> bool {
-    (it.after < index || is_state && it.after == index)
-        && index <= it.last
-        && (it.from_us..=it.to_us).contains(&time_us)
+    (it.after < index || is_state) && index <= it.last && (it.from_us..=it.to_us).contains(&time_us)
 }
 
 impl Doubts {
@@ -82,8 +80,8 @@ impl Doubts {
         time_us.saturating_add_signed(certain.map_or(0, |it| it.shift_us))
     }
 
-    /// The earliest and the latest time of a mark, in a search for `target_us`. A state at the index where the clock went
-    /// back may be from either side of the step.
+    /// The earliest and the latest time of a mark, in a search for `target_us`. A state may be from either side of a
+    /// step back.
     pub fn interval(&self, index: u64, time_us: u64, is_state: bool, target_us: u64) -> Interval {
         let readings = self.all.iter().filter(|it| applies(it, index, time_us, is_state)).map(|it| {
             let shifted_us = time_us.saturating_add_signed(it.shift_us);
@@ -98,10 +96,10 @@ impl Doubts {
         readings.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))).unwrap_or((time_us, time_us))
     }
 
-    /// The last entry before a step back that leaves `target_us` on either side of it. Either the clock showed that time
+    /// The lowest and the highest last entry before a step back that leaves `target_us` on either side of it. Either the clock showed that time
     /// twice, or the member restarted around it, perhaps with the old setting, before the new one had made up for the step.
     /// `found` is the last entry that seems to precede the time, with its own.
-    pub fn step_back(&self, target_us: u64, found: (u64, u64), has_restart: bool) -> Option<u64> {
+    pub fn step_back(&self, target_us: u64, found: (u64, u64), has_restart: bool) -> Option<(u64, u64)> {
         let is_open = |it: &&Correction| {
             let is_repeated =
                 self.is_believed(it, target_us) && it.to_us.saturating_add_signed(it.shift_us) <= target_us;
@@ -109,7 +107,8 @@ impl Doubts {
                 has_restart && it.last < found.0 && found.1 < it.to_us && it.to_us <= target_us;
             !it.is_certain && it.after < it.last && it.shift_us < 0 && (is_repeated || may_be_undone)
         };
-        self.all.iter().filter(is_open).map(|it| it.last).min()
+        let steps = self.all.iter().filter(is_open).map(|it| it.last);
+        steps.clone().min().zip(steps.max())
     }
 
     pub fn warning(&self, target_us: u64) -> Option<String> {
