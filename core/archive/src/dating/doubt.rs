@@ -149,6 +149,9 @@ pub(super) fn undate_outliers(times: &mut [Interval]) -> bool {
             times[..fall].iter().rposition(|time| !is_before(after_us, time.1)).map(|it| it + 1..fall);
         let behind =
             times[fall..].iter().position(|time| !is_before(time.1, before_us)).map(|it| fall..fall + it);
+        // Only a time that is certain shows that the clock came back.
+        let behind =
+            behind.filter(|_| times[fall..].iter().any(|time| time.0 != 0 && !is_before(time.0, before_us)));
         let is_outlier = |stretch: &std::ops::Range<usize>| {
             let (left_us, right_us) = (times[stretch.start - 1].1, times[stretch.end].1);
             let highs = || times[stretch.clone()].iter().map(|time| time.1);
