@@ -1,6 +1,6 @@
 //! Continuous backup under wrong clocks, copies of the cluster, several writers and a failing target.
 //!
-//! A seed draws a series of incidents. After each, the cluster runs undisturbed for a while, and then the [`oracle`]
+//! A seed draws a series of incidents. After each, the cluster runs undisturbed for a while, and then the oracle
 //! restores random points and compares them with what the clusters really held.
 
 pub(crate) mod oracle;
