@@ -259,7 +259,7 @@ mod tests {
     fn restores_are_exact_or_fail_for_the_right_reason() {
         let mut total = super::Counts::new();
         // The later ones have rare cases: a wrong clock at a base or between two writers, and an upload that ends late.
-        for seed in (1..=40).chain([229, 429, 10_047, 10_067, 10_252, 10_274]) {
+        for seed in (1..=40).chain([229, 429, 10_047, 10_067, 10_252, 10_274, 30_131]) {
             let counts = super::run(seed)
                 .unwrap_or_else(|error| panic!("{error}\nagain: cargo xtask sim --backup --seed {seed}"));
             counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);

@@ -14,8 +14,8 @@ const OUTLIER_FACTOR: u64 = 10;
 /// The corrections of one history.
 pub(super) struct Doubts {
     all: Vec<Correction>,
-    /// The index of the first state, if the cluster had no other timeline before.
-    birth: Option<u64>,
+    /// The index and time of the first state, if the cluster had no other timeline before.
+    birth: Option<(u64, u64)>,
 }
 
 /// A state may be dated long after its last entry.
@@ -33,8 +33,10 @@ impl Doubts {
                 .iter()
                 .any(|new| (new.from_us, new.to_us) == (it.from_us, it.to_us) && new.serial > it.serial)
         });
-        let birth =
-            items.first().map(|item| item.mark.index).filter(|_| history.notes.parents().next().is_none());
+        let birth = items
+            .first()
+            .map(|item| (item.mark.index, item.mark.time_us))
+            .filter(|_| history.notes.parents().next().is_none());
         let mut doubts = Self { all, birth };
         for position in 0..doubts.all.len() {
             let it = doubts.all[position];
@@ -125,8 +127,11 @@ impl Doubts {
                 .contains(&target_us)
         };
         // A clock that was behind showed times at which the cluster really had older states, unless it did not exist.
-        let is_only_reading =
-            !shows(it.shift_us) && (it.shift_us < 0 || self.birth.is_some_and(|birth| it.after <= birth));
+        let is_only_reading = !shows(it.shift_us)
+            && (it.shift_us < 0
+                || self.birth.is_some_and(|(index, time_us)| {
+                    it.after <= index && time_us >= it.from_us && time_us <= it.to_us
+                }));
         !it.is_certain
             && it.after < it.last
             && shows(0)
