@@ -8,6 +8,7 @@ use super::checker::Checker;
 use super::clients::Clients;
 use super::features::Drawn;
 use super::rot::Counts;
+use super::sim_node::SimNode;
 use super::{Cluster, Plan, SECOND_NS, Text};
 use crate::crash::guarded;
 use crate::machine::Seen;
@@ -17,7 +18,7 @@ use node::Input;
 use proto::etcdserverpb::RangeRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::prng::Prng;
-use types::RequestId;
+use types::{MemberId, RequestId};
 use vfs::mem::MemDisk;
 
 const KEY: Bytes = Bytes::from_static(b"owner");
@@ -34,6 +35,8 @@ pub(super) struct Oracle {
     puts: BTreeSet<(usize, RequestId)>,
     /// With the oldest revision of the key that each may return.
     reads: BTreeMap<(usize, RequestId), i64>,
+    /// The members that a peer has logged as having another history.
+    pub differing: BTreeSet<MemberId>,
 }
 
 /// Runs the cluster of `seed`.
@@ -140,9 +143,14 @@ impl Cluster {
             let serving = cluster.nodes.iter().filter(|node| node.serves());
             let mut applied = serving.clone().filter_map(|node| Some(node.view.as_ref()?.state.applied));
             let first = applied.next();
+            // Nobody can tell a Go member that it differs. Its peers ignore it, so that it never becomes ready.
+            let is_ignored = |node: &SimNode| {
+                node.is_silent
+                    && cluster.rolled_back.as_ref().is_some_and(|it| it.differing.contains(&node.id))
+            };
             applied.all(|other| Some(other) == first)
                 && serving.count() > cluster.nodes.len() / 2
-                && cluster.nodes.iter().all(|node| node.serves() || node.is_fenced)
+                && cluster.nodes.iter().all(|node| node.serves() || node.is_fenced || is_ignored(node))
         };
         self.run_until_done(self.now + 5 * SECOND_NS, is_settled)
             .map_err(|text| self.explain(text, "the members are neither in one history nor fenced"))?;
@@ -152,7 +160,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn oracle(&mut self) -> &mut Oracle {
+    pub(super) fn oracle(&mut self) -> &mut Oracle {
         self.rolled_back.as_mut().expect("the cluster was rolled back")
     }
 
@@ -214,6 +222,11 @@ mod tests {
     #[test]
     fn a_longer_log_of_the_same_term_is_fenced_by_an_idle_quorum() {
         run(3_110_043).unwrap();
+    }
+
+    #[test]
+    fn a_go_member_with_a_longer_log_is_ignored_and_never_ready() {
+        run(5_010_031).unwrap();
     }
 
     #[test]

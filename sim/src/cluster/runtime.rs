@@ -29,6 +29,10 @@ impl Cluster {
             match event {
                 HistoryEvent::Linked => self.count("digests adopted"),
                 HistoryEvent::PeerUnverified(_) | HistoryEvent::Resumed => {}
+                HistoryEvent::PeerDiffers(peer, _) if self.rolled_back.is_some() => {
+                    self.oracle().differing.insert(peer);
+                    self.count("differences found");
+                }
                 _ if self.rolled_back.is_some() => self.count("differences found"),
                 event => {
                     return Err(format!("{} raises a false alarm: {event:?}", self.nodes[place].name).into());

@@ -27,7 +27,7 @@ use peer::{Admission, Peer, Relation};
 use proto::raftpb::{Message, MessageType};
 use quorum::{Electorate, Verdict};
 use raft::ReadState;
-use report::{Agreement, Compaction, Report};
+use report::{Agreement, Compaction, Conflict, Report};
 use std::collections::BTreeMap;
 use types::{LogIndex, MemberId};
 
@@ -409,7 +409,14 @@ impl History {
             Relation::Agrees(index) => Some(Agreement { member: id.0, index }),
             _ => None,
         };
+        let conflict = |(id, peer): (&MemberId, &Peer)| match (peer.difference()?, peer.lapses_at) {
+            (Difference::Log { index }, None) => {
+                Some(Conflict { member: id.0, boot: peer.boot()?, index: index.0 })
+            }
+            _ => None,
+        };
         Report {
+            conflicts: self.peers.iter().filter_map(conflict).collect(),
             boot: self.boot,
             lineage: digest.lineage(),
             head: Some(digest.head()),

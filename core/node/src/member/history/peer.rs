@@ -127,7 +127,8 @@ impl Peer {
         *self = Self { admission, connected_since, ..Self::default() };
     }
 
-    pub fn take_report(&mut self, digest: &Digest, report: Report, now: u64) {
+    /// `conflict` is the index at which the peer has found this member's log to conflict with its own.
+    pub fn take_report(&mut self, digest: &Digest, report: Report, conflict: Option<u64>, now: u64) {
         match &self.report {
             Some(last) if last.boot != report.boot => self.forget(),
             Some(last) if last.lineage != report.lineage => (self.pending, self.link) = (None, None),
@@ -137,6 +138,10 @@ impl Peer {
         // The same process is still there.
         self.lapses_at = self.lapses_at.filter(|_| self.report.is_none());
         (self.report, self.reported_at) = (Some(report), now);
+        // First, so that equal digests overrule it.
+        if let Some(index) = conflict {
+            self.differ(Difference::Log { index: LogIndex(index.min(digest.head().index)) });
+        }
         points.into_iter().chain(head).for_each(|point| self.compare(digest, point));
         self.pending = self.pending.or(head.filter(|head| head.index > digest.head().index));
     }
@@ -182,5 +187,25 @@ impl Peer {
             let offset = point.digest.wrapping_sub(own.digest);
             self.link = Some(Link { index: point.index, revision: own.revision, lineage, offset });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_conflict_that_only_the_peer_has_seen_counts_unless_the_digests_are_equal() {
+        let head = Point { index: 337, term: 3, digest: 7, revision: 300 };
+        let digest = Digest::new(Lineage::default(), head);
+        let difference = |head, conflict| {
+            let mut peer = Peer::default();
+            peer.take_report(&digest, Report { head: Some(head), ..Report::default() }, conflict, 0);
+            peer.difference()
+        };
+        let before_the_digest = Point { index: 284, ..head };
+        assert_eq!(difference(before_the_digest, None), None);
+        assert_eq!(difference(before_the_digest, Some(259)), Some(Difference::Log { index: LogIndex(259) }));
+        assert_eq!(difference(head, Some(259)), None);
     }
 }

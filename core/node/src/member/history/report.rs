@@ -34,6 +34,19 @@ pub(crate) struct Report {
     pub last_index: u64,
     #[prost(message, optional, tag = 8)]
     pub compaction: Option<Compaction>,
+    #[prost(message, repeated, tag = 9)]
+    pub conflicts: Vec<Conflict>,
+}
+
+/// The sender ignores this boot of `member`, whose Raft log conflicts with its own. Often only one side has the evidence.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Conflict {
+    #[prost(fixed64, tag = 1)]
+    pub member: u64,
+    #[prost(fixed64, tag = 2)]
+    pub boot: u64,
+    #[prost(uint64, tag = 3)]
+    pub index: u64,
 }
 
 /// The hash that the sender's last compaction computed. It covers the stored keys, which the digest does not.

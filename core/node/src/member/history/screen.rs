@@ -90,7 +90,9 @@ impl History {
         let relation = peer.relation;
         // A fenced member asks, and has no history to compare.
         if report.head.is_some() {
-            peer.take_report(&replica.apply.digest, report, self.now);
+            let own = (replica.settings.own.0, self.boot);
+            let conflict = report.conflicts.iter().find(|it| (it.member, it.boot) == own).map(|it| it.index);
+            peer.take_report(&replica.apply.digest, report, conflict, self.now);
             peer.compare_compaction(replica.apply.compaction_hashes());
             if asked.is_none() {
                 peer.admission = Admission::Admitted;
