@@ -115,6 +115,11 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
             Some(Bar::Diverged(finding)) => {
                 format!("{finding}; to keep this history instead use --force-new-cluster")
             }
+            _ if content(disk, paths)?.is_some_and(|bytes| bytes.is_empty()) => {
+                "it must not vote, but a full disk or a crash left the file without the reason; see the server log of \
+                 the run before"
+                    .to_owned()
+            }
             _ => "its WAL was lost or rolled back".to_owned(),
         };
         return Err(paths.refused(format!("{} records that {finding}; {REMEDY}", path.display())));
@@ -293,6 +298,15 @@ mod tests {
     use super::*;
     use stdx::prng::Prng;
     use vfs::mem::{Damage, MemDisk};
+
+    #[test]
+    fn a_fence_that_a_full_disk_left_empty_names_no_wrong_cause() {
+        let (disk, paths) = (MemDisk::new(), Paths::new(Path::new("/d"), None));
+        make_dirs(&disk, &paths.member).unwrap();
+        disk.open(&paths.member.join(FENCE), OpenMode::Create { mode: 0o600 }).unwrap();
+        let error = check(&disk, &paths).unwrap_err();
+        assert!(error.is_lost_wal() && error.to_string().contains("without the reason"), "{error}");
+    }
 
     #[test]
     fn a_crash_while_files_are_set_aside_loses_none_and_leaves_no_part_to_boot() {

@@ -3,13 +3,29 @@
 use node::{Completion, HashRequest, HashResults, PeerHash};
 use service::Host;
 use std::rc::Rc;
+use std::time::Duration;
 use v3rpc::Local;
+
+/// A round that takes longer is logged.
+const SLOW: Duration = Duration::from_secs(5);
 
 /// Performs the requests one after the other, for as long as the member runs.
 pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<HashRequest>) {
     while let Some(batch) = requests.next_batch().await {
         for request in batch {
-            let results = fetch(&local, &request).await;
+            let mut fetching = std::pin::pin!(fetch(&local, &request));
+            let results = match tokio::time::timeout(SLOW, &mut fetching).await {
+                Ok(results) => results,
+                Err(_) => {
+                    let peers: Vec<_> = request.peers.iter().map(ToString::to_string).collect();
+                    tracing::warn!(
+                        "remote-peer-ids" = peers.join(","),
+                        "comparing history with peers is slow, which delays a starting member by up to 30 s; the \
+                         database is large, or a proxy holds requests for /members/hashkv"
+                    );
+                    fetching.await
+                }
+            };
             local.member().proposer.complete(Completion::Hashes(results));
         }
     }
