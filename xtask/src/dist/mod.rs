@@ -15,6 +15,12 @@ const PROGRAMS: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const RUSTFLAGS: &str = "-Ctarget-feature=+crt-static";
 const ETCD_BYTES_MAX: u64 = 40_000_000;
+/// The arguments of `cargo build` for [`Options::quick`].
+const QUICK: [&str; 3] = [
+    "--config=profile.release.lto='off'",
+    "--config=profile.release.codegen-units=16",
+    "--config=profile.release.debug=false",
+];
 
 /// A CPU architecture, as Debian, OCI and etcd's releases name it.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -65,6 +71,9 @@ pub struct Options {
     /// Then installs and runs each artifact in namespaces of its own. Needs root, skopeo and umoci.
     #[arg(long)]
     test: bool,
+    /// Builds without LTO and line tables, to test the packaging. The binaries are larger, and their size is not checked.
+    #[arg(long)]
+    quick: bool,
     /// Further arguments for `cargo build`.
     #[arg(last = true)]
     cargo: Vec<String>,
@@ -103,8 +112,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     for tool in [&arch.tool("gcc"), &arch.tool("objcopy"), &arch.runner(), "dpkg-deb"] {
         ensure!(process::is_installed(tool), "`{tool}` is not installed; see docs/install.md");
     }
-    let release =
-        Release { arch, bin: build(arch, &options.cargo)?, docs: collect_docs(arch)?, epoch: epoch()? };
+    let release = Release { arch, bin: build(arch, options)?, docs: collect_docs(arch)?, epoch: epoch()? };
     let out = process::target().join("dist");
     std::fs::create_dir_all(&out)?;
     eprintln!("dist: packing");
@@ -132,7 +140,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 /// As [`run`].
 pub fn ci() -> anyhow::Result<()> {
     if !tools::has("dpkg-deb", "packaging")? {
-        return binaries().map(drop);
+        return build(Arch::HOST, &Options { quick: true, ..Options::default() }).map(drop);
     }
     let has_tools = tools::has("skopeo", "the install tests")? && tools::has("umoci", "the install tests")?;
     let is_root = process::output(Command::new("id").arg("-u"))?.trim() == "0";
@@ -140,7 +148,7 @@ pub fn ci() -> anyhow::Result<()> {
         ensure!(std::env::var_os("CI").is_none(), "the install tests need root");
         eprintln!("dist: skipped the install tests, which need root");
     }
-    run(&Options { test: has_tools && is_root, ..Options::default() })
+    run(&Options { test: has_tools && is_root, quick: true, ..Options::default() })
 }
 
 /// A compilation of the release binaries on otherwise idle CPU time. Dropping it ends it.
@@ -152,6 +160,7 @@ impl Prebuild {
         let mut command = Command::new("nice");
         command
             .args(["-n19", "cargo", "build", "--release", "--locked"])
+            .args(QUICK)
             .args(PROGRAMS.map(|name| format!("--package={name}")));
         set_environment(&mut command, Arch::HOST);
         command.current_dir(process::root()).stderr(Stdio::null()).spawn().ok().map(Self)
@@ -169,14 +178,14 @@ impl Drop for Prebuild {
 /// # Errors
 /// When the build fails.
 pub fn binaries() -> anyhow::Result<PathBuf> {
-    build(Arch::HOST, &[])
+    build(Arch::HOST, &Options::default())
 }
 
-fn build(arch: Arch, cargo_arguments: &[String]) -> anyhow::Result<PathBuf> {
+fn build(arch: Arch, options: &Options) -> anyhow::Result<PathBuf> {
     let stage = files::empty(arch.stage())?;
     let (bin, symbols) = (stage.join("bin"), files::empty(stage.join("symbols"))?);
     let mut command = Command::new(process::root().join("build"));
-    command.args(cargo_arguments).env("BINDIR", &bin);
+    command.args(QUICK.iter().filter(|_| options.quick)).args(&options.cargo).env("BINDIR", &bin);
     set_environment(&mut command, arch);
     process::run(&mut command)?;
     for program in PROGRAMS {
@@ -186,7 +195,10 @@ fn build(arch: Arch, cargo_arguments: &[String]) -> anyhow::Result<PathBuf> {
         process::run(objcopy().args(["--strip-all", "--add-gnu-debuglink"]).args([&debug, &binary]))?;
     }
     let bytes = bin.join("etcd").metadata()?.len();
-    ensure!(bytes <= ETCD_BYTES_MAX, "etcd has {bytes} bytes, above the limit of {ETCD_BYTES_MAX}");
+    ensure!(
+        options.quick || bytes <= ETCD_BYTES_MAX,
+        "etcd has {bytes} bytes, above the limit of {ETCD_BYTES_MAX}"
+    );
     Ok(bin)
 }
 
