@@ -15,6 +15,7 @@ mod go_lint;
 mod go_tests;
 mod interop;
 mod kubernetes;
+mod mixes;
 mod oracle;
 mod patroni;
 mod process;
@@ -92,6 +93,8 @@ enum Task {
     Releases,
     /// Flips bits in stopped members, and kills members and alternates them with Go etcd; no wrong response or false alarm is allowed.
     BitFlips(bit_flips::Options),
+    /// Runs seeded mixes of clients against the release build (or OXETCD_BIN) and Go etcd in memory cgroups. Needs root.
+    Mixes(mixes::Options),
     /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
     Patroni,
     /// Migrates the cluster of a real kube-apiserver from Go etcd to the dist build (or OXETCD_BIN) and back, under load.
@@ -182,6 +185,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Restores { count, seed } => interop::restores(count, seed),
         Task::Releases => interop::releases(),
         Task::BitFlips(options) => bit_flips::run(&options),
+        Task::Mixes(options) => mixes::run(&options),
         Task::Patroni => patroni::run(),
         Task::Kubernetes { from } => kubernetes::run(&from),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),

@@ -63,8 +63,10 @@ const BENCHMARK_PROGRAMS: &[GoProgram] = &[
 ];
 
 /// Not part of CI, so built on demand.
-const BIT_FLIPS: GoProgram =
-    GoProgram { name: "bitflips", module: "interop/go/v3.7", package: "./cmd/bitflips" };
+const ON_DEMAND_PROGRAMS: &[GoProgram] = &[
+    GoProgram { name: "bitflips", module: "interop/go/v3.7", package: "./cmd/bitflips" },
+    GoProgram { name: "mixes", module: "interop/go/v3.7", package: "./cmd/mixes" },
+];
 
 /// Further patch releases for `cargo xtask releases`, built on demand.
 const PATCH_RELEASES: &[GoProgram] =
@@ -89,7 +91,8 @@ pub fn go_program(name: &str) -> anyhow::Result<PathBuf> {
         .iter()
         .chain(OWN_GO_PROGRAMS)
         .chain(BENCHMARK_PROGRAMS)
-        .chain([&LAST_RELEASE, &BIT_FLIPS]);
+        .chain(ON_DEMAND_PROGRAMS)
+        .chain([&LAST_RELEASE]);
     let program =
         programs.find(|program| program.name == name).with_context(|| format!("no Go program {name}"))?;
     let bin = directory().join("bin");
