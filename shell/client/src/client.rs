@@ -1,6 +1,6 @@
 //! The client, and calls with one answer.
 
-use crate::connections::{Connection, Connections, RECONNECT_PAUSE, Target};
+use crate::connections::{Connection, Connections, RECONNECT_PAUSE, Slot, Target};
 use crate::credentials::{Credentials, Token};
 use crate::endpoint::{ConnectionOptions, Encryption, Endpoint};
 use crate::error::{Error, Result};
@@ -81,6 +81,8 @@ impl Default for Config {
 pub struct Client {
     pub(crate) config: Arc<Config>,
     pub(crate) connections: Arc<Connections>,
+    /// See [`Client::with_require_leader`].
+    pub(crate) requires_leader: Option<bool>,
 }
 
 /// A method of the API.
@@ -91,16 +93,23 @@ pub(crate) struct Method {
     is_repeatable: bool,
     /// The answer comes in messages that make one together.
     is_stream: bool,
+    /// The server may withhold its response indefinitely.
+    is_blocking: bool,
 }
 
 /// A method that changes nothing, or nothing more when it is called again.
 pub(crate) const fn repeatable(path: &'static str) -> Method {
-    Method { path, is_repeatable: true, is_stream: false }
+    Method { path, is_repeatable: true, is_stream: false, is_blocking: false }
 }
 
 /// A method that must not be called twice for one request.
 pub(crate) const fn once(path: &'static str) -> Method {
-    Method { path, is_repeatable: false, is_stream: false }
+    Method { path, is_repeatable: false, is_stream: false, is_blocking: false }
+}
+
+/// As [`once`], for a method that waits for other clients.
+pub(crate) const fn blocking(path: &'static str) -> Method {
+    Method { is_blocking: true, ..once(path) }
 }
 
 const RANGE: Method = repeatable("/etcdserverpb.KV/Range");
@@ -123,6 +132,8 @@ const HASH_KV: Method = repeatable("/etcdserverpb.Maintenance/HashKV");
 
 /// How a member without a vote refuses most calls.
 const LEARNER: &str = "etcdserver: rpc not supported for learner";
+/// How a member without a leader rejects an RPC that requires one.
+const NO_LEADER: &str = "etcdserver: no leader";
 /// Bound of the times one read is sent.
 const ATTEMPTS_MAX: usize = 100;
 
@@ -144,7 +155,7 @@ impl Client {
             keepalive_timeout: config.keepalive_timeout,
         };
         let connections = Arc::new(Connections::new(targets, options));
-        Ok(Self { config: Arc::new(config), connections })
+        Ok(Self { config: Arc::new(config), connections, requires_leader: None })
     }
 
     /// Calls `reporter` with each endpoint and the cause of its failure when an RPC stops waiting for a connection, or has
@@ -308,7 +319,11 @@ impl Client {
         deadline: Option<Instant>,
     ) -> Result<Parts> {
         for attempt in 1.. {
-            let connection = self.connections.get().await;
+            let (connection, _slot) = if method.is_blocking {
+                self.connections.get_with_slot().await
+            } else {
+                (self.connections.get().await, Slot::default())
+            };
             let mut unanswered = Unanswered {
                 connections: &self.connections,
                 connection: Some(&connection),
@@ -327,7 +342,8 @@ impl Client {
             if error.is_unavailable() || is_at_learner {
                 self.connections.give_up(&connection);
             }
-            let may_repeat = is_at_learner || (error.is_unavailable() && method.is_repeatable);
+            let fails_fast = self.requires_leader == Some(true) && error.says(NO_LEADER);
+            let may_repeat = is_at_learner || (error.is_unavailable() && method.is_repeatable && !fails_fast);
             if !may_repeat || attempt >= ATTEMPTS_MAX {
                 return Err(error);
             }
@@ -345,6 +361,9 @@ impl Client {
         deadline: Option<Instant>,
     ) -> Result<Parts> {
         let mut request = request(message, token);
+        if self.requires_leader == Some(true) {
+            require_leader(&mut request);
+        }
         if let Some(deadline) = deadline {
             request.set_timeout(deadline.saturating_duration_since(Instant::now()));
         }
@@ -460,6 +479,11 @@ pub(crate) fn request<T>(content: T, token: &Token) -> Request<T> {
     let version = MetadataValue::try_from(ETCD_VERSION.to_string()).expect("digits and dots are ASCII");
     request.metadata_mut().insert("client-api-version", version);
     request
+}
+
+/// Makes the RPC fail while its member has no leader.
+pub(crate) fn require_leader<T>(request: &mut Request<T>) {
+    request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
 }
 
 fn is_timeout(status: &Status) -> bool {

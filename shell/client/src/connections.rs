@@ -1,7 +1,7 @@
-//! The connection that a client and all its clones use.
+//! The connection that a client and all its clones use, and further ones for streams beyond the server's limit.
 
 use crate::diagnosis::{Diagnosis, ReportOnDrop};
-use crate::endpoint::{ConnectionOptions, Endpoint};
+use crate::endpoint::{ConnectionOptions, Endpoint, Established};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,12 +30,16 @@ pub(crate) struct Connections {
     state: Mutex<State>,
     /// Held while dialling, so that callers who lack a connection wait for the same one.
     dialling: tokio::sync::Mutex<()>,
+    /// The same for overflow connections.
+    dialling_overflow: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
 struct State {
     targets: Vec<Target>,
     current: Option<Connection>,
+    /// For the long-lived RPCs that `current` has no room for.
+    overflow: Vec<Connection>,
     /// How many connections there were.
     count: u64,
     /// Where the connection led that was given up last.
@@ -49,16 +53,46 @@ pub(crate) struct Connection {
     pub channel: Channel,
     number: u64,
     endpoint: Arc<str>,
+    /// The server's limit on concurrent streams.
+    streams_max: usize,
+    /// Each [`Slot`] has a clone of the inner pointer.
+    slots: Arc<Slot>,
+}
+
+/// Counts a long-lived RPC on its connection until it is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct Slot(Arc<()>);
+
+impl Connection {
+    fn slots_taken(&self) -> usize {
+        Arc::strong_count(&self.slots.0) - 1
+    }
+
+    fn with_slot(&self) -> (Self, Slot) {
+        (self.clone(), Slot(self.slots.0.clone()))
+    }
+}
+
+impl State {
+    fn number(
+        &mut self,
+        endpoint: Arc<str>,
+        Established { channel, streams_max }: Established,
+    ) -> Connection {
+        self.count += 1;
+        Connection { channel, number: self.count, endpoint, streams_max, slots: Arc::default() }
+    }
 }
 
 impl Connections {
     pub(crate) fn new(targets: Vec<Target>, options: ConnectionOptions) -> Self {
-        let state = State { targets, current: None, count: 0, given_up: None };
+        let state = State { targets, current: None, overflow: Vec::new(), count: 0, given_up: None };
         Self {
             options,
             diagnosis: Arc::new(Diagnosis::new()),
             state: Mutex::new(state),
             dialling: tokio::sync::Mutex::default(),
+            dialling_overflow: tokio::sync::Mutex::default(),
         }
     }
 
@@ -77,6 +111,7 @@ impl Connections {
         let mut state = self.state.lock();
         let is_kept = |current: &Connection| targets.iter().any(|(to, _)| *to.text() == current.endpoint);
         state.current = state.current.take().filter(is_kept);
+        state.overflow.retain(is_kept);
         state.targets = targets;
     }
 
@@ -92,15 +127,44 @@ impl Connections {
                 return connection;
             }
             match self.dial().await {
-                Some((endpoint, channel)) => {
+                Some((endpoint, established)) => {
                     self.diagnosis.clear();
                     let mut state = self.state.lock();
-                    state.count += 1;
-                    state.current = Some(Connection { channel, number: state.count, endpoint });
+                    state.current = Some(state.number(endpoint, established));
                 }
                 None => sleep(RECONNECT_PAUSE).await,
             }
         }
+    }
+
+    /// As [`Connections::get`], for an RPC that may last indefinitely. These get half of the streams that the server allows on
+    /// the connection in use, and further connections after that, so that they block neither each other nor short RPCs.
+    pub(crate) async fn get_with_slot(&self) -> (Connection, Slot) {
+        loop {
+            let current = self.get().await;
+            if let Some(found) = self.free_slot(&current) {
+                return found;
+            }
+            let _dialling = self.dialling_overflow.lock().await;
+            if let Some(found) = self.free_slot(&current) {
+                return found;
+            }
+            if let Some((endpoint, established)) = self.dial().await {
+                let mut state = self.state.lock();
+                let found = state.number(endpoint, established).with_slot();
+                state.overflow.push(found.0.clone());
+                return found;
+            }
+        }
+    }
+
+    fn free_slot(&self, current: &Connection) -> Option<(Connection, Slot)> {
+        let mut state = self.state.lock();
+        state.overflow.retain(|connection| connection.slots_taken() > 0);
+        if current.slots_taken() < current.streams_max / 2 {
+            return Some(current.with_slot());
+        }
+        state.overflow.iter().find(|other| other.slots_taken() < other.streams_max).map(Connection::with_slot)
     }
 
     fn current(&self) -> Option<Connection> {
@@ -110,6 +174,7 @@ impl Connections {
     /// Makes the next call use a new connection, unless it would already.
     pub(crate) fn give_up(&self, connection: &Connection) {
         let mut state = self.state.lock();
+        state.overflow.retain(|other| other.number != connection.number);
         if state.current.as_ref().is_some_and(|current| current.number == connection.number) {
             state.current = None;
             state.given_up = Some(connection.endpoint.clone());
@@ -125,7 +190,7 @@ impl Connections {
 
     /// Dials every endpoint at once and keeps the first that responds. Each is retried at its own pace, so that one slow
     /// lookup does not hold up the others. `None` if the endpoints were replaced.
-    async fn dial(&self) -> Option<(Arc<str>, Channel)> {
+    async fn dial(&self) -> Option<(Arc<str>, Established)> {
         let (options, endpoints) = (self.options, self.endpoints());
         let (targets, given_up) = {
             let state = self.state.lock();
@@ -142,7 +207,7 @@ impl Connections {
                 }
                 loop {
                     match endpoint.connect(options, tls.as_deref(), &diagnosis).await {
-                        Some(channel) => return (endpoint.text().clone(), channel),
+                        Some(established) => return (endpoint.text().clone(), established),
                         None => sleep(RECONNECT_PAUSE).await,
                     }
                 }

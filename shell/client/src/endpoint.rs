@@ -68,6 +68,13 @@ pub(crate) struct ConnectionOptions {
     pub keepalive_timeout: Duration,
 }
 
+/// A new connection.
+pub(crate) struct Established {
+    pub channel: transport::Channel,
+    /// The server's limit on concurrent streams.
+    pub streams_max: usize,
+}
+
 impl Endpoint {
     /// Reads an address.
     ///
@@ -131,7 +138,7 @@ impl Endpoint {
         options: ConnectionOptions,
         tls: Option<&tls::Client>,
         diagnosis: &Diagnosis,
-    ) -> Option<transport::Channel> {
+    ) -> Option<Established> {
         let report = |text: &str| {
             if let Some(report) = options.report {
                 report(&format!("{self}: {text}"));
@@ -148,7 +155,7 @@ impl Endpoint {
         options: ConnectionOptions,
         tls: Option<&tls::Client>,
         diagnosis: &Diagnosis,
-    ) -> std::result::Result<transport::Channel, String> {
+    ) -> std::result::Result<Established, String> {
         let text = |error: std::io::Error| error.to_string();
         let proxies = if options.uses_proxy { Proxies::from_env() } else { &Proxies::default() };
         diagnosis.waits_for(&self.text, "the DNS lookup");
@@ -178,8 +185,9 @@ impl Endpoint {
         io: dial::Stream,
         dialed: Instant,
         options: ConnectionOptions,
-    ) -> std::result::Result<transport::Channel, String> {
+    ) -> std::result::Result<Established, String> {
         let io = Greeted::exchange(io).await?;
+        let streams_max = io.streams_max;
         let connecting = self
             .transport
             .clone()
@@ -191,7 +199,8 @@ impl Endpoint {
         let mut io = Some(TokioIo::new(io));
         // A lost connection is not made again here: another endpoint may be the better choice.
         let once = move |_| std::future::ready(io.take().ok_or_else(|| std::io::Error::other(ENDED)));
-        connecting.connect_with_connector(tower::service_fn(once)).await.map_err(|_| CLOSED.into())
+        let channel = connecting.connect_with_connector(tower::service_fn(once)).await.map_err(|_| CLOSED)?;
+        Ok(Established { channel, streams_max })
     }
 }
 

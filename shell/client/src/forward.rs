@@ -1,6 +1,6 @@
 //! Calls that are made for somebody else, as proxies make them.
 
-use crate::client::{Client, Config, once};
+use crate::client::{Client, Config, blocking, once};
 use crate::credentials::Credentials;
 use crate::error::Result;
 use crate::stream::{Answers, Exchange};
@@ -48,12 +48,25 @@ impl Client {
     #[must_use]
     pub fn on_behalf(&self, credentials: Option<Credentials>, call_timeout: Option<Duration>) -> Self {
         let config = Config { credentials, call_timeout, ..(*self.config).clone() };
-        Self { config: Arc::new(config), connections: self.connections.clone() }
+        Self { config: Arc::new(config), ..self.clone() }
+    }
+
+    /// A client whose RPCs fail with `etcdserver: no leader` while their member has none, or never do. By default only
+    /// watches and keep-alives require a leader. It shares the connection.
+    #[must_use]
+    pub fn with_require_leader(&self, is_required: bool) -> Self {
+        Self { requires_leader: Some(is_required), ..self.clone() }
     }
 
     /// Makes the call `/service/method` once.
     pub async fn forward(&self, path: &'static str, request: Raw) -> Result<Raw> {
         self.call(once(path), request).await
+    }
+
+    /// As [`Client::forward`], for a method such as `Lock` that may wait indefinitely. However many of these wait, they leave
+    /// other RPCs room under the server's limit on concurrent streams.
+    pub async fn forward_blocking(&self, path: &'static str, request: Raw) -> Result<Raw> {
+        self.call(blocking(path), request).await
     }
 
     /// Makes the call `/service/method`, which is answered by many messages.

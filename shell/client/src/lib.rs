@@ -45,7 +45,7 @@ pub use lock::Lock;
 pub use prefix::prefix_end;
 pub use session::Session;
 pub use snapshot::Snapshot;
-pub use stream::{Answers, Exchange};
+pub use stream::{Answers, Exchange, Sender};
 pub use survey::Survey;
 /// The status codes of gRPC, as [`Error::Status`] carries them.
 pub use tonic::Code;

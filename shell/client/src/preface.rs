@@ -27,6 +27,8 @@ pub(crate) struct Greeted {
     first_ack: FirstAck,
     /// Received, and not yet read by the library.
     unread: Vec<u8>,
+    /// The server's limit on concurrent streams.
+    pub streams_max: usize,
 }
 
 impl Greeted {
@@ -40,8 +42,19 @@ impl Greeted {
         judge(&io.read_buf(&mut bytes).await.map(drop), &bytes)?;
         let (mut first_ack, mut unread) = (FirstAck::default(), Vec::new());
         first_ack.filter(&bytes, &mut unread);
-        Ok(Self { io, magic_left: MAGIC.len(), first_ack, unread })
+        Ok(Self { io, magic_left: MAGIC.len(), first_ack, unread, streams_max: streams_max(&bytes) })
     }
+}
+
+/// SETTINGS_MAX_CONCURRENT_STREAMS in the frame that `bytes` start with. Servers write that small frame in one piece.
+fn streams_max(bytes: &[u8]) -> usize {
+    let [a, b, c, _, _, _, _, _, _, payload @ ..] = bytes else { return usize::MAX };
+    let length = u32::from_be_bytes([0, *a, *b, *c]) as usize;
+    let limit = payload[..length.min(payload.len())].chunks(6).rev().find_map(|setting| match *setting {
+        [0, 3, a, b, c, d] => Some(u32::from_be_bytes([a, b, c, d]) as usize),
+        _ => None,
+    });
+    limit.unwrap_or(usize::MAX)
 }
 
 fn judge(read: &io::Result<()>, bytes: &[u8]) -> Result<(), String> {
@@ -113,5 +126,18 @@ impl AsyncWrite for Greeted {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stream_limit_is_read_from_the_first_frame_only() {
+        let frame = |length| [0, 0, length, SETTINGS, 0, 0, 0, 0, 0, 0, 5, 0, 0, 64, 0, 0, 3, 0, 0, 0, 100];
+        assert_eq!(streams_max(&frame(12)), 100);
+        assert_eq!(streams_max(&frame(6)), usize::MAX);
+        (0..21).for_each(|length| assert_eq!(streams_max(&frame(12)[..length]), usize::MAX));
     }
 }

@@ -1,7 +1,7 @@
 //! Calls whose sides send one message after another.
 
-use crate::client::{BoxFuture, Client, decoded, encoded, request};
-use crate::connections::{Connection, Connections};
+use crate::client::{BoxFuture, Client, decoded, encoded, request, require_leader};
+use crate::connections::{Connection, Connections, Slot};
 use crate::credentials::Token;
 use crate::error::{Error, Result};
 use crate::forward::Raw;
@@ -13,7 +13,6 @@ use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
-use tonic::metadata::MetadataValue;
 use tonic_prost::ProstCodec;
 
 /// How many requests may wait for the transport.
@@ -24,6 +23,13 @@ const REQUESTS_WAITING_MAX: usize = 4;
 pub struct Exchange<Q, R> {
     requests: mpsc::Sender<Raw>,
     answers: Answers<R>,
+    of: PhantomData<fn(Q)>,
+}
+
+/// The sending half of an [`Exchange`]. Dropping it tells the server that no more requests follow.
+#[derive(Debug)]
+pub struct Sender<Q> {
+    requests: mpsc::Sender<Raw>,
     of: PhantomData<fn(Q)>,
 }
 
@@ -39,6 +45,7 @@ struct Opened {
     messages: Streaming<Raw>,
     connection: Connection,
     connections: Arc<Connections>,
+    _slot: Slot,
 }
 
 impl Client {
@@ -85,10 +92,10 @@ impl Client {
         needs_leader: bool,
     ) -> BoxFuture<'a, Result<Opened>> {
         Box::pin(async move {
-            let connection = self.connections.get().await;
+            let (connection, slot) = self.connections.get_with_slot().await;
             let mut request = request(messages, token);
-            if needs_leader {
-                request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+            if self.requires_leader.unwrap_or(needs_leader) {
+                require_leader(&mut request);
             }
             let opened = match self.ready(&connection).await {
                 Ok(mut grpc) => grpc
@@ -100,7 +107,7 @@ impl Client {
             match opened {
                 Ok(response) => {
                     let connections = Arc::clone(&self.connections);
-                    Ok(Opened { messages: response.into_inner(), connection, connections })
+                    Ok(Opened { messages: response.into_inner(), connection, connections, _slot: slot })
                 }
                 Err(error) => {
                     if error.is_unavailable() {
@@ -119,6 +126,11 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
         let _ = self.requests.send(encoded(&message)).await;
     }
 
+    /// Separates the directions, so that waiting to send does not stop receiving.
+    pub fn split(self) -> (Sender<Q>, Answers<R>) {
+        (Sender { requests: self.requests, of: PhantomData }, self.answers)
+    }
+
     /// Sends no more; what is still answered comes out of what is returned.
     pub fn finish(self) -> Answers<R> {
         self.answers
@@ -133,6 +145,13 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
             Some(message) => Ok(message),
             None => Err(Error::unavailable("the server closed the stream")),
         }
+    }
+}
+
+impl<Q: Message> Sender<Q> {
+    /// Sends one more request; if the RPC has ended, [`Answers::receive`] tells why.
+    pub async fn send(&self, message: Q) {
+        let _ = self.requests.send(encoded(&message)).await;
     }
 }
 
