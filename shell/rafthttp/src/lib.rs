@@ -11,6 +11,8 @@
 //! Source: etcd's rafthttp, as `docs/internals/formats/peer-protocol.md` has it.
 
 mod append_stats;
+#[cfg(test)]
+mod bytes_test;
 mod client;
 mod frames;
 mod headers;

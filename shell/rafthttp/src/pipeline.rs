@@ -73,7 +73,7 @@ pub(crate) async fn run(transport: Rc<Transport>, peer: Rc<Peer>) {
     }
 }
 
-async fn post(transport: &Transport, url: &str, message: &Message) -> Result<(), Error> {
+pub(crate) async fn post(transport: &Transport, url: &str, message: &Message) -> Result<(), Error> {
     let mut headers = transport.identity().request_headers(None);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/protobuf"));
     let request = request(Method::POST, "/raft", headers, Bytes::from(message.encode_to_vec()));
@@ -88,7 +88,10 @@ async fn post(transport: &Transport, url: &str, message: &Message) -> Result<(),
         );
     }
     match response.status().as_u16() {
-        204 => Ok(()),
+        204 => {
+            transport.count(MemberId(message.to), |peer| peer.sent_bytes.add(message.encoded_len() as u64));
+            Ok(())
+        }
         // Nothing else is answered so. What is passed on for somebody else says nothing about this member.
         403 => {
             if message.from == transport.identity().own.0 {
@@ -107,12 +110,14 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
         receive_failed(transport, &sender, "read");
         return text_error(400, "error reading raft message");
     };
+    let body_bytes = body.len() as u64;
     let Ok(message) = Message::decode(body) else {
         receive_failed(transport, &sender, "unmarshal");
         return text_error(400, "error unmarshalling raft message");
     };
     match transport.check(&message) {
         Ok(()) => {
+            transport.count(MemberId(message.from), |peer| peer.received_bytes.add(body_bytes));
             transport.take(message).await;
             let mut response = HttpResponse::default();
             *response.status_mut() = http::StatusCode::NO_CONTENT;

@@ -43,6 +43,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 10;
 pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnapshot>) {
     let to = MemberId(snapshot.message.to);
     let size = snapshot.file.root.image().size_bytes();
+    let message_bytes = snapshot.message.encoded_len() as u64;
     let index = snapshot.message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
     tracing::info!(
         "snapshot-index" = index,
@@ -60,7 +61,10 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
             let began = Instant::now();
             let sent = post(&transport, &url, *snapshot).await;
             transport.count(to, |peer| match &sent {
-                Ok(()) => peer.snapshots_sent.observe(nanoseconds(began)),
+                Ok(()) => {
+                    peer.sent_bytes.add(message_bytes + size);
+                    peer.snapshots_sent.observe(nanoseconds(began));
+                }
                 Err(_) => peer.snapshot_failures.add(1),
             });
             if let Some(peer) = transport.peer(to).filter(|_| sent.is_err()) {
@@ -147,6 +151,7 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
     let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
     let from = MemberId(message.from);
     let (own, message_bytes) = (transport.identity().own, message.encoded_len() as u64);
+    transport.count(from, |peer| peer.received_bytes.add(message_bytes));
     let stats = transport.transfers(from);
     let in_flight = stats.map(|stats| Raised::new(&stats.receiving));
     tracing::info!(
@@ -162,7 +167,10 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
         Ok((bytes, fsync_ns)) => {
             transport.receive_backoff.take();
             stats.into_iter().for_each(|stats| stats.fsyncs.observe(fsync_ns));
-            transport.count(from, |peer| peer.snapshots_received.observe(nanoseconds(began)));
+            transport.count(from, |peer| {
+                peer.received_bytes.add(bytes);
+                peer.snapshots_received.observe(nanoseconds(began));
+            });
             tracing::info!(
                 "local-member-id" = %own,
                 "remote-snapshot-sender-id" = %from,

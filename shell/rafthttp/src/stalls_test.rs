@@ -24,7 +24,11 @@ use crate::transport::{ToPeers, Transport};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Connects to `transport` as member 2 and sends the head of a request. The task ends with the connection.
-async fn call(transport: &Rc<Transport>, line: &str, body_bytes: usize) -> (DuplexStream, JoinHandle<()>) {
+pub(crate) async fn call(
+    transport: &Rc<Transport>,
+    line: &str,
+    body_bytes: usize,
+) -> (DuplexStream, JoinHandle<()>) {
     let mut services = Services::new();
     let serving = transport.clone();
     services.http(move |request, connection| {
@@ -44,7 +48,7 @@ async fn call(transport: &Rc<Transport>, line: &str, body_bytes: usize) -> (Dupl
     (socket, connection)
 }
 
-async fn listen() -> (TcpListener, String) {
+pub(crate) async fn listen() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     (listener, url)

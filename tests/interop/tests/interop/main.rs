@@ -41,6 +41,7 @@ mod object_stores;
 mod other_clients;
 mod outage;
 mod outage_logs;
+mod peer_bytes;
 mod preflight;
 mod promises;
 mod protocols;

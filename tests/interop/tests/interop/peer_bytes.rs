@@ -1,0 +1,47 @@
+//! Snapshots in `etcd_network_peer_*_bytes_total`, by the same steps on oxetcd and on Go etcd.
+
+use crate::top::ctl;
+use interop::{Cluster, Programs, ours};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const VALUE_BYTES: usize = 1_000_000;
+
+/// The sum of the series of the metric `etcd_network_NAME`.
+fn metric(programs: &Programs, endpoint: &str, name: &str) -> f64 {
+    let mut command = Command::new("curl");
+    command.args(["-sSf", "--noproxy", "*", &format!("http://{endpoint}/metrics")]);
+    let (page, start) =
+        (programs.run_command(&mut command).expect_success(), format!("etcd_network_{name}{{"));
+    let series = page.lines().filter(|line| line.starts_with(&start));
+    series.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+}
+
+#[test]
+fn a_snapshot_counts_in_the_peer_bytes_as_in_go() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7"]) else { return };
+    for program in [ours("etcd"), programs.path("etcd-3.7")] {
+        let flags = ["--snapshot-count=5", "--snapshot-catchup-entries=1"];
+        let mut cluster = Cluster::start("peer-bytes", &[&program], &flags);
+        let (leader, learner) = (cluster.endpoint(0), cluster.add_place("peer-bytes"));
+        let put = ["--endpoints", &leader, "put", "large"];
+        programs.run_with_input("etcdctl", &put, &"v".repeat(VALUE_BYTES)).expect_success();
+        for _ in 0..15 {
+            ctl(&programs, &leader, &["put", "small", "v"]).expect_success();
+        }
+        let urls = format!("--peer-urls={}", cluster.peer_url(learner));
+        ctl(&programs, &leader, &["member", "add", "m2", "--learner", &urls]).expect_success();
+        cluster.run(learner, &program, &[]);
+        let began = Instant::now();
+        while metric(&programs, &leader, "snapshot_send_success") == 0.0 {
+            assert!(began.elapsed() < Duration::from_secs(60), "{program:?} sent no snapshot");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        let sent = metric(&programs, &leader, "peer_sent_bytes_total");
+        let received = metric(&programs, &cluster.endpoint(learner), "peer_received_bytes_total");
+        assert!(
+            sent.min(received) > VALUE_BYTES as f64 && (sent - received).abs() < 50_000.0,
+            "{program:?} sent {sent} and received {received}"
+        );
+    }
+}
