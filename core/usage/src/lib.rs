@@ -3,22 +3,27 @@
 //! Layer: core, below the request path. Nothing here decides about a request.
 //!
 //! Each network thread feeds its [`Sample`]s to a [`Meter`]. A [`Summary`] merges the meters into the lists of a
-//! [`report::Report`]. [`Sizes`] sums up a scan of the keys. Both group keys by [`prefix`].
+//! [`report::Report`]. [`Sizes`] sums up a scan of the keys, and [`Stored`] one of all their revisions. They group keys by
+//! [`prefix`]. [`details`] extends the report, and [`trend`] keeps a member's recent figures for plots.
 
 mod cost;
+pub mod details;
 mod heavy_hitters;
 mod meter;
 pub mod prefix;
 pub mod report;
 mod sample;
 mod sizes;
+mod stored;
 mod summary;
 pub mod text;
+pub mod trend;
 mod window;
 
 pub use meter::{Meter, Rates};
 pub use sample::{Holding, Kind, Lag, Levels, Sample};
 pub use sizes::Sizes;
+pub use stored::Stored;
 pub use summary::{Summary, lagging_watchers, set_lags};
 
 /// The most rows in a list of a report.

@@ -4,6 +4,8 @@
 //! overrides, backslashes and bytes that are not UTF-8 are escaped as `\xNN`. Fields may be added in later releases.
 //!
 //! The row of a prefix includes the longer prefixes under it, so rows may overlap.
+//!
+//! Callers construct these structs, so further fields of the JSON are in [`crate::details`].
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +27,7 @@ pub struct Report {
     pub window_seconds: f64,
     /// Every member of the cluster, this one included.
     pub members: Vec<Member>,
-    /// Prefixes by the size of their live keys and values.
+    /// Prefixes by the size of their live keys and values plus that of their history.
     pub largest_prefixes: Vec<PrefixSize>,
     /// The revision that `largest_prefixes` describes; 0 until the first scan has ended.
     pub prefixes_revision: i64,
@@ -57,7 +59,7 @@ pub struct Member {
     pub alarms: Vec<String>,
     /// Committed entries that it has not applied, against the highest commit index in this report.
     pub lag_entries: Option<u64>,
-    /// `None` if it is unreachable or runs Go etcd.
+    /// `None` if it is unreachable or runs Go etcd; [`crate::details::Reachability`] tells which.
     pub vitals: Option<Vitals>,
 }
 

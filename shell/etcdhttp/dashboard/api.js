@@ -1,4 +1,4 @@
-// The member's HTTP API. The types are those of core/usage/src/report.rs.
+// The member's HTTP API. The types are those of report.rs, details.rs and trend.rs in core/usage/src.
 
 /**
  * @typedef {object} Report
@@ -24,6 +24,13 @@
  * @property {string[]} alarms
  * @property {number | null} lag_entries
  * @property {Vitals | null} vitals
+ * @property {string | null} reachability
+ * @property {number | null} rtt_ms
+ * @property {boolean | null} has_leader
+ * @property {number | null} leader_changes
+ * @property {number | null} rss_bytes
+ * @property {boolean | null} has_backup
+ * @property {number | null} backup_lag_seconds
  */
 
 /**
@@ -33,6 +40,7 @@
  * @property {number | null} fsync_p50_ms
  * @property {number | null} fsync_p99_ms
  * @property {number} db_bytes
+ * @property {number} db_in_use_bytes
  * @property {number} quota_bytes
  * @property {number} memory_used_bytes
  * @property {number} memory_budget_bytes
@@ -67,7 +75,9 @@
  * @property {number} response_bytes
  */
 
-/** @typedef {{prefix: string, keys: number, bytes: number}} PrefixSize */
+/** @typedef {Partial<Vitals & Pick<Member, "lag_entries" | "rss_bytes" | "leader_changes">>} Figures */
+/** @typedef {{time_ms: number, members: Record<string, (Figures & {age_ms: number})[]>}} Trends */
+/** @typedef {{prefix: string, keys: number, bytes: number, history_bytes: number}} PrefixSize */
 /** @typedef {{prefix: string, reads_per_second: number, writes_per_second: number, bytes_per_second: number}} PrefixLoad */
 /** @typedef {{client: string, key: string, watchers: number, lag_revisions: number}} LaggingWatcher */
 
@@ -90,7 +100,23 @@ export class ApiError extends Error {
  * @returns {Promise<Report | ApiError>}
  */
 export function fetchReport(token) {
-  return get("report", token ? { authorization: `Bearer ${token}` } : {});
+  return get("report", bearer(token));
+}
+
+/**
+ * @param {string} token Empty without a login.
+ * @returns {Promise<Trends | ApiError>}
+ */
+export function fetchTrends(token) {
+  return get("trends", bearer(token));
+}
+
+/**
+ * @param {string} token
+ * @returns {Record<string, string>}
+ */
+function bearer(token) {
+  return token ? { authorization: `Bearer ${token}` } : {};
 }
 
 /**

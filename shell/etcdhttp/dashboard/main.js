@@ -1,11 +1,12 @@
 // Polls the report, and switches between the login form, the data and the notice of a lost connection.
 
 /** @import { Report } from "./api.js" */
-import { ApiError, fetchReport, fetchToken } from "./api.js";
+import { ApiError, fetchReport, fetchToken, fetchTrends } from "./api.js";
 import { byId } from "./dom.js";
 import { clock, nameOf, number } from "./format.js";
-import { forgetHistory, record, showPlots } from "./plots.js";
-import { showTables } from "./tables.js";
+import { followsGap, forgetHistory, record } from "./history.js";
+import { showPlots } from "./plots.js";
+import { hasLeader, showTables } from "./tables.js";
 
 const INTERVAL_MS = 2000;
 const form = /** @type {HTMLFormElement} */ (byId("login"));
@@ -23,6 +24,7 @@ async function poll() {
   clearTimeout(timer);
   const own = ++polls;
   const result = await fetchReport(token);
+  const trends = result instanceof ApiError || !followsGap(result) ? undefined : await fetchTrends(token);
   if (own !== polls) return;
   if (result instanceof ApiError && (result.status === 401 || result.status === 403)) {
     // Polling stops here: each request with a bad token would log a warning on the member.
@@ -36,11 +38,11 @@ async function poll() {
     return;
   }
   result.members.sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
-  record(result);
+  record(result, trends instanceof ApiError ? undefined : trends);
   if (!isPaused) show(result);
   setStatus(isPaused ? "Paused" : "Live", isPaused ? "warning" : "good");
   byId("main").classList.remove("stale");
-  setBanner(result.members.some((member) => member.is_leader) ? "" : "This member sees no leader.");
+  setBanner(hasLeader(result) ? "" : "This member sees no leader.");
 }
 
 /** @param {Report} report */

@@ -1,52 +1,48 @@
-// Plots of the members' vitals. Members keep no history, so it begins when the page is opened.
+// Plots of the members' vitals.
 
-/** @import { Member, Report } from "./api.js" */
+/** @import { History, Point } from "./history.js" */
 import { byId, element, shape } from "./dom.js";
-import { clock, colorOf, milliseconds, nameOf, number, percent } from "./format.js";
+import { bytes, clock, colorOf, milliseconds, nameOf, number, percent } from "./format.js";
+import { currentHistory, GAP_MS } from "./history.js";
 
 /**
  * @typedef {object} Plot
  * @property {string} title
- * @property {(member: Member) => number | null | undefined} value
+ * @property {(point: Point) => number | null | undefined} value
  * @property {(value: number) => string} format
  * @property {number} topMin The axis reaches at least this, so that noise looks small.
  */
 
-/** @typedef {{timeMs: number, members: Member[]}} Sample */
-
 /** @type {Plot[]} */
 const PLOTS = [
-  { title: "Requests/s", value: ({ vitals }) => vitals?.requests_per_second, format: number, topMin: 10 },
-  { title: "Rejected requests/s", value: ({ vitals }) => vitals?.rejected_per_second, format: number, topMin: 10 },
+  { title: "Requests/s", value: (point) => point.requests_per_second, format: number, topMin: 10 },
+  { title: "Rejected requests/s", value: (point) => point.rejected_per_second, format: number, topMin: 10 },
   {
     title: "Memory budget used",
-    value: ({ vitals }) => (vitals?.memory_budget_bytes ? vitals.memory_used_bytes / vitals.memory_budget_bytes : null),
+    value: (point) => part(point.memory_used_bytes, point.memory_budget_bytes),
     format: percent,
     topMin: 1,
   },
-  { title: "WAL fsync, p99", value: ({ vitals }) => vitals?.fsync_p99_ms, format: milliseconds, topMin: 10 },
-  { title: "Lag in Raft entries", value: (member) => member.lag_entries, format: number, topMin: 10 },
+  { title: "RSS", value: (point) => point.rss_bytes, format: bytes, topMin: 1e8 },
+  { title: "WAL fsync, p99", value: (point) => point.fsync_p99_ms, format: milliseconds, topMin: 10 },
+  { title: "Lag in Raft entries", value: (point) => point.lag_entries, format: number, topMin: 10 },
+  { title: "Leader changes", value: (point) => point.leader_changes, format: number, topMin: 4 },
   {
     title: "Database quota used",
-    value: ({ vitals }) => (vitals?.quota_bytes ? vitals.db_bytes / vitals.quota_bytes : null),
+    value: (point) => part(point.db_bytes, point.quota_bytes),
     format: percent,
     topMin: 1,
   },
 ];
 
 const MINUTE_MS = 60000;
-const HISTORY_MS = 15 * MINUTE_MS;
-/** Samples further apart are not joined. */
-const GAP_MS = 7000;
 
-/** @type {Sample[]} */
-let history = [];
 /**
- * What is drawn: older than the history while paused.
+ * What is drawn: older than the current history while paused.
  *
- * @type {Sample[]}
+ * @type {History}
  */
-let shown = [];
+let shown = currentHistory();
 /**
  * The plot under the pointer, and where, from 0 to 1.
  *
@@ -72,51 +68,36 @@ const views = PLOTS.map((plot) => {
   return { plot, legend, yAxis, xAxis, svg };
 });
 
-/**
- * Adds a report to the history.
- *
- * @param {Report} report
- */
-export function record({ time_ms: timeMs, members }) {
-  // A clock that was set back drops the samples after its new time.
-  history = history.filter((sample) => sample.timeMs > timeMs - HISTORY_MS && sample.timeMs < timeMs);
-  history.push({ timeMs, members });
-}
-
-export function forgetHistory() {
-  history = [];
-}
-
 /** Draws the history as it is now. */
 export function showPlots() {
-  shown = [...history];
+  shown = currentHistory();
   draw();
 }
 
 function draw() {
-  const [first, last] = [shown[0], shown.at(-1)];
-  if (!first || !last) return;
-  const spanMs = Math.max(MINUTE_MS, last.timeMs - first.timeMs);
-  /** @param {Sample} sample */
-  const xOf = (sample) => 100 - ((last.timeMs - sample.timeMs) / spanMs) * 100;
+  const { timeMs: lastMs, series } = shown;
+  const spanMs = Math.max(MINUTE_MS, ...series.map(({ points }) => lastMs - (points[0]?.timeMs ?? lastMs)));
+  /** @param {number} timeMs */
+  const xOf = (timeMs) => 100 - ((lastMs - timeMs) / spanMs) * 100;
   for (const { plot, legend, yAxis, xAxis, svg } of views) {
-    const highest = Math.max(plot.topMin, ...shown.flatMap(({ members }) => members.map((m) => plot.value(m) ?? 0)));
-    const top = roundUp(highest);
-    const pointed = pointer?.plot === plot ? nearest(pointer.position * 100, xOf) : undefined;
-    const rules = `M0 0H100M0 50H100M0 100H100${pointed ? `M${xOf(pointed)} 0V100` : ""}`;
-    const lines = last.members.map(({ id }, position) => {
-      const d = path(xOf, (sample) => {
-        const value = valueAt(plot, sample, id);
+    const values = series.flatMap(({ points }) => points.map((point) => plot.value(point) ?? 0));
+    const top = roundUp(Math.max(plot.topMin, ...values));
+    const pointedMs = pointer?.plot === plot ? lastMs - (1 - pointer.position) * spanMs : undefined;
+    const rules = `M0 0H100M0 50H100M0 100H100${pointedMs ? `M${xOf(pointedMs)} 0V100` : ""}`;
+    const lines = series.map(({ points }, position) => {
+      const d = path(points, xOf, (point) => {
+        const value = plot.value(point) ?? undefined;
         return value === undefined ? undefined : 100 - (value / top) * 100;
       });
       return shape("path", { class: `line ${colorOf(position)}`, d });
     });
     svg.replaceChildren(shape("path", { class: "rule", d: rules }), ...lines);
     yAxis.replaceChildren(...[top, top / 2, 0].map((value) => element("span", "", plot.format(value))));
-    const times = [clock(last.timeMs - spanMs), pointed ? clock(pointed.timeMs) : "", clock(last.timeMs)];
+    const times = [clock(lastMs - spanMs), pointedMs ? clock(pointedMs) : "", clock(lastMs)];
     xAxis.replaceChildren(...times.map((time) => element("span", "", time)));
-    const entries = last.members.map((member, position) => {
-      const value = valueAt(plot, pointed ?? last, member.id);
+    const entries = series.map(({ member, points }, position) => {
+      const point = nearest(points, pointedMs ?? lastMs);
+      const value = (point && plot.value(point)) ?? undefined;
       const text = element("span", "", value === undefined ? "–" : plot.format(value));
       const name = element("span", "muted", `${nameOf(member)} `);
       return element("span", "", [element("span", `dot ${colorOf(position)}`), name, text]);
@@ -126,39 +107,43 @@ function draw() {
 }
 
 /**
- * @param {Plot} plot
- * @param {Sample} sample
- * @param {string} memberId
+ * @param {number | undefined} usedBytes
+ * @param {number | undefined} limitBytes 0 if there is no limit.
  */
-function valueAt(plot, sample, memberId) {
-  const member = sample.members.find(({ id }) => id === memberId);
-  return (member && plot.value(member)) ?? undefined;
+function part(usedBytes, limitBytes) {
+  return usedBytes !== undefined && limitBytes ? usedBytes / limitBytes : undefined;
 }
 
 /**
- * @param {number} x
- * @param {(sample: Sample) => number} xOf
- */
-function nearest(x, xOf) {
-  return shown.reduce((best, sample) => (Math.abs(xOf(sample) - x) < Math.abs(xOf(best) - x) ? sample : best));
-}
-
-/**
- * An SVG path through the samples, broken where they are missing. A lone sample is a dot.
+ * The point at `timeMs`, unless that is in a gap.
  *
- * @param {(sample: Sample) => number} xOf
- * @param {(sample: Sample) => number | undefined} yOf
+ * @param {Point[]} points At least one.
+ * @param {number} timeMs
  */
-function path(xOf, yOf) {
+function nearest(points, timeMs) {
+  /** @param {Point} point */
+  const distance = (point) => Math.abs(point.timeMs - timeMs);
+  const found = points.reduce((best, point) => (distance(point) < distance(best) ? point : best));
+  return distance(found) <= GAP_MS / 2 ? found : undefined;
+}
+
+/**
+ * An SVG path through the points, broken where they are missing. A lone point is a dot.
+ *
+ * @param {Point[]} points
+ * @param {(timeMs: number) => number} xOf
+ * @param {(point: Point) => number | undefined} yOf
+ */
+function path(points, xOf, yOf) {
   let d = "";
   let previousMs = -Infinity;
-  for (const sample of shown) {
-    const y = yOf(sample);
+  for (const point of points) {
+    const y = yOf(point);
     if (y !== undefined) {
-      const point = `${xOf(sample).toFixed(2)} ${y.toFixed(2)}`;
-      d += sample.timeMs - previousMs > GAP_MS ? `M${point}h0` : `L${point}`;
+      const place = `${xOf(point.timeMs).toFixed(2)} ${y.toFixed(2)}`;
+      d += point.timeMs - previousMs > GAP_MS ? `M${place}h0` : `L${place}`;
     }
-    previousMs = y === undefined ? -Infinity : sample.timeMs;
+    previousMs = y === undefined ? -Infinity : point.timeMs;
   }
   return d;
 }

@@ -1,6 +1,6 @@
 // The tables of the page.
 
-/** @import { Member, Report, Vitals } from "./api.js" */
+/** @import { Member, PrefixSize, Report, Vitals } from "./api.js" */
 import { byId, element, replace } from "./dom.js";
 import { bytes, clock, colorOf, milliseconds, nameOf, number, percent } from "./format.js";
 
@@ -8,7 +8,7 @@ import { bytes, clock, colorOf, milliseconds, nameOf, number, percent } from "./
  * A header, the CSS class of the column, and the content of a cell.
  *
  * @template Row
- * @typedef {[string, "name" | "text" | "figure", (row: Row) => string | HTMLElement]} Column
+ * @typedef {[string, "name" | "label" | "text" | "figure", (row: Row) => string | HTMLElement]} Column
  */
 
 /** @typedef {[warning: number, bad: number]} Limits The same as in `etcdctl top`. */
@@ -19,6 +19,29 @@ const LAG_LIMITS = [1000, 5000];
 /** @type {Limits} */
 const USE_LIMITS = [0.8, 0.95];
 const MISSING = "–";
+/** A figure that the member's release does not report. */
+const UNKNOWN = "unknown";
+/**
+ * The tone and text of a member without vitals, by its reachability.
+ *
+ * @type {Map<string | null, [string, string]>}
+ */
+const STATES = new Map([
+  ["go_etcd", ["muted", "Go etcd"]],
+  ["no_vitals", ["muted", "up"]],
+  ["not_ready", ["warning", "not ready"]],
+  ["slow", ["warning", "waiting"]],
+  ["unreachable", ["bad", "unreachable"]],
+]);
+
+/**
+ * Whether the reporting member knows a leader.
+ *
+ * @param {Report} report
+ */
+export function hasLeader(report) {
+  return report.members.some((member) => member.is_leader || (member.id === report.member_id && member.has_leader));
+}
 
 /**
  * @param {Report} report
@@ -47,11 +70,15 @@ export function showTables(report, own) {
     ["Heaviest RPC", "text", (row) => row.method],
     ["From", "text", (row) => row.address],
   ]);
-  const largest = report.largest_prefixes[0]?.bytes || 1;
+  /** @param {PrefixSize} row */
+  const total = (row) => row.bytes + row.history_bytes;
+  const largest = Math.max(1, ...report.largest_prefixes.map(total));
   table("largest", report.largest_prefixes, isScanned ? "No keys." : "The first scan is in progress.", [
     ["Prefix", "name", (row) => row.prefix],
     ["Keys", "figure", (row) => number(row.keys)],
-    ["Size", "text", (row) => bar(row.bytes / largest, bytes(row.bytes))],
+    ["Live", "figure", (row) => bytes(row.bytes)],
+    ["History", "figure", (row) => bytes(row.history_bytes)],
+    ["Total", "text", (row) => bar(total(row) / largest, bytes(total(row)))],
   ]);
   table("busiest", report.busiest_prefixes, "No recent requests for keys.", [
     ["Prefix", "name", (row) => row.prefix],
@@ -79,18 +106,31 @@ export function showTables(report, own) {
 function showMembers(report) {
   /** @type {(cell: (vitals: Vitals) => string | HTMLElement) => (member: Member) => string | HTMLElement} */
   const vital = (cell) => (member) => (member.vitals ? cell(member.vitals) : MISSING);
+  /** @type {(member: Member, value: number | null, format: (value: number) => string) => string} */
+  const detail = (member, value, format) => (value !== null ? format(value) : member.vitals ? UNKNOWN : MISSING);
+  /** @param {Member} member */
+  const backupLag = (member) =>
+    member.has_backup === false ? "off" : detail(member, member.backup_lag_seconds, (lag) => `${number(lag)} s`);
   table("members", report.members, "No members.", [
-    ["Member", "text", (member) => memberName(member, report)],
+    ["Member", "label", (member) => memberName(member, report)],
     ["Role", "text", role],
-    ["State", "text", state],
+    ["State", "text", (member) => state(member, report)],
     ["Lag", "figure", (member) => graded(member.lag_entries, number, LAG_LIMITS)],
+    ["Peer RTT", "figure", (member) => (member.rtt_ms === null ? MISSING : milliseconds(member.rtt_ms))],
+    ["Leader changes", "figure", (member) => detail(member, member.leader_changes, number)],
     ["fsync p50", "figure", vital((vitals) => graded(vitals.fsync_p50_ms, milliseconds, FSYNC_LIMITS_MS))],
     ["fsync p99", "figure", vital((vitals) => graded(vitals.fsync_p99_ms, milliseconds, FSYNC_LIMITS_MS))],
     ["Requests/s", "figure", vital((vitals) => number(vitals.requests_per_second))],
     ["Rejected/s", "figure", vital((vitals) => rejections(vitals.rejected_per_second))],
     ["Watchers", "figure", vital((vitals) => number(vitals.watchers))],
+  ]);
+  table("resources", report.members, "No members.", [
+    ["Member", "label", (member) => element("span", "", [dotOf(member, report), element("span", "", nameOf(member))])],
+    ["RSS", "figure", (member) => detail(member, member.rss_bytes, bytes)],
     ["Memory budget", "text", vital((vitals) => used(vitals.memory_used_bytes, vitals.memory_budget_bytes))],
     ["Database quota", "text", vital((vitals) => used(vitals.db_bytes, vitals.quota_bytes))],
+    ["Database in use", "figure", vital((vitals) => bytes(vitals.db_in_use_bytes))],
+    ["Backup lag", "figure", backupLag],
   ]);
 }
 
@@ -102,10 +142,18 @@ function memberName(member, report) {
   const isOwn = member.id === report.member_id;
   const url = isOwn ? undefined : dashboardOf(member);
   const name = url ? Object.assign(element("a", "", nameOf(member)), { href: url }) : element("b", "", nameOf(member));
-  const dot = element("span", `dot ${colorOf(report.members.indexOf(member))}`);
-  const cell = element("span", "member", [dot, name, element("small", "", isOwn ? "this member" : "")]);
+  const note = element("small", "", isOwn ? "this member" : "");
+  const cell = element("span", "member", [dotOf(member, report), name, note]);
   cell.title = `ID ${member.id}`;
   return cell;
+}
+
+/**
+ * @param {Member} member
+ * @param {Report} report
+ */
+function dotOf(member, report) {
+  return element("span", `dot ${colorOf(report.members.indexOf(member))}`);
 }
 
 /**
@@ -131,11 +179,17 @@ function role(member) {
   return member.is_learner ? "learner" : "follower";
 }
 
-/** @param {Member} member */
-function state(member) {
-  const badges = member.alarms.map((alarm) => element("span", "badge bad", alarm));
-  if (!member.vitals) badges.push(element("span", "badge warning", "unreachable or Go etcd"));
-  return badges.length > 0 ? element("span", "", badges) : element("span", "badge good", "ok");
+/**
+ * @param {Member} member
+ * @param {Report} report
+ */
+function state(member, report) {
+  const badges = member.alarms.map((alarm) => ["bad", alarm]);
+  if (!member.vitals) badges.unshift(STATES.get(member.reachability) ?? ["warning", "no data"]);
+  else if (!(member.has_leader ?? hasLeader(report))) badges.unshift(["bad", "no leader"]);
+  if (badges.length === 0) badges.push(["good", "ok"]);
+  const made = badges.map(([className, text]) => element("span", `badge ${className}`, text));
+  return element("span", "badges", made);
 }
 
 /**

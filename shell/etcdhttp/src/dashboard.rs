@@ -1,6 +1,7 @@
 //! `/dashboard`: a read-only page of the usage report (`--enable-dashboard`).
 //!
-//! The page's files are public and hold no data. Its script polls `report`, with a token from `token` if auth is enabled.
+//! The page's files are public and hold no data. Its script gets `trends` and polls `report`, with a token from `token` if
+//! auth is enabled.
 
 use crate::reply::{JSON, not_allowed, reply};
 use api::error;
@@ -30,13 +31,11 @@ pub(crate) async fn handle(
     local: &Rc<Local>,
 ) -> HttpResponse {
     let headers = request.headers();
+    let caller = || credentials(headers, &connection.peer, local.member().logins.are_by_certificate());
     let mut response = match request.uri().path().strip_prefix(ROOT).unwrap_or_default() {
         _ if ![Method::GET, Method::HEAD].contains(request.method()) => not_allowed("GET, HEAD"),
-        "/report" => {
-            let credentials =
-                credentials(headers, &connection.peer, local.member().logins.are_by_certificate());
-            json_reply(v3rpc::usage_report(local, credentials).await)
-        }
+        "/report" => json_reply(v3rpc::usage::detailed_report(local, caller()).await),
+        "/trends" => json_reply(v3rpc::usage::cluster_trends(local, caller()).await),
         "/token" => json_reply(log_in(headers, connection).await.map(|token| json!({ "token": token }))),
         // The page's links are relative, so that it works below a reverse proxy's prefix.
         "/" => {
@@ -142,7 +141,7 @@ const ROOT: &str = "/dashboard";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Path below [`ROOT`], content type, content.
-const FILES: [(&str, &str, &str); 9] = [
+const FILES: [(&str, &str, &str); 10] = [
     ("", "text/html; charset=utf-8", include_str!("../dashboard/index.html")),
     ("/style.css", "text/css; charset=utf-8", include_str!("../dashboard/style.css")),
     ("/icon.svg", "image/svg+xml", include_str!("../dashboard/icon.svg")),
@@ -150,6 +149,7 @@ const FILES: [(&str, &str, &str); 9] = [
     ("/api.js", SCRIPT, include_str!("../dashboard/api.js")),
     ("/dom.js", SCRIPT, include_str!("../dashboard/dom.js")),
     ("/format.js", SCRIPT, include_str!("../dashboard/format.js")),
+    ("/history.js", SCRIPT, include_str!("../dashboard/history.js")),
     ("/plots.js", SCRIPT, include_str!("../dashboard/plots.js")),
     ("/tables.js", SCRIPT, include_str!("../dashboard/tables.js")),
 ];

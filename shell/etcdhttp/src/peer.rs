@@ -42,6 +42,8 @@ pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
             None => hash(request, local).await,
         },
         v3rpc::usage::VITALS_PATH => not_get(&request).unwrap_or_else(|| vitals(member)),
+        v3rpc::usage::TREND_PATH => not_get(&request)
+            .unwrap_or_else(|| signed(member, reply(200, JSON, v3rpc::usage::trend_json(member)))),
         BACKUP_PROGRESS_PATH => not_get(&request).unwrap_or_else(|| backup_progress(member)),
         "/downgrade/enabled" => match not_get(&request) {
             Some(refusal) => refusal,

@@ -1,7 +1,7 @@
 //! What is counted about other members, for operators.
 
 use metrics::{Counter, Histogram, Series, doubling};
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use types::MemberId;
 
 /// Counters of each other member; the transport's thread changes them.
@@ -11,6 +11,7 @@ pub struct PeerStats(
     Series<MemberId, PeerTransfers, 64>,
     Series<MemberId, crate::PeerAppends, 64>,
     Series<MemberId, AtomicI64, 64>,
+    Series<MemberId, AtomicBool, 64>,
 );
 
 /// Snapshots in flight to and from one peer, and what could not be received from it.
@@ -64,9 +65,9 @@ pub struct OnePeer {
     pub is_active: Counter,
     /// How often its last connection was lost.
     pub disconnects: Counter,
-    /// Bytes of messages to it, signs of life included.
+    /// Bytes of messages to it, keep-alives and delivered snapshots included.
     pub sent_bytes: Counter,
-    /// Bytes of messages from it.
+    /// Bytes of messages from it, saved snapshots included.
     pub received_bytes: Counter,
     /// Messages to it that were given up.
     pub send_failures: Counter,
@@ -120,6 +121,17 @@ impl PeerStats {
     /// Each peer's wall clock minus this host's monotonic one, in microseconds, as last probed.
     pub fn clocks(&self) -> impl Iterator<Item = (MemberId, i64)> {
         self.3.iter().map(|(id, offset_us)| (*id, offset_us.load(Ordering::Relaxed)))
+    }
+
+    /// Whether the last request of peer `id` came from Go etcd.
+    pub fn runs_go_etcd(&self, id: MemberId) -> bool {
+        self.4.iter().any(|(known, is_go)| *known == id && is_go.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_runs_go_etcd(&self, id: MemberId, is_go: bool) {
+        if let Some(known) = self.4.find(|known| *known == id, || (id, AtomicBool::new(is_go))) {
+            known.store(is_go, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn set_clock(&self, id: MemberId, offset_us: i64) {

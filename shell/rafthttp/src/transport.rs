@@ -158,6 +158,7 @@ impl Transport {
             {
                 let release = Some((sender.release, sender.is_go));
                 if peer.release.replace(release) != release {
+                    self.settings.stats.set_runs_go_etcd(peer.id, sender.is_go);
                     self.warn_of_mix();
                 }
             }

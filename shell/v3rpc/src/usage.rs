@@ -1,15 +1,20 @@
 //! Accounting of the requests that a member receives, and the report for `etcdctl top` and the dashboard.
 
 mod largest;
+mod members;
+mod peers;
+mod records;
 mod report;
 #[cfg(test)]
 mod report_test;
+mod trends;
 mod vitals;
 
 pub use ::usage::{Holding, Kind, Lag, Levels, Sample};
 pub(crate) use report::register;
-pub use report::usage_report;
-pub use vitals::{VITALS_PATH, sample_fsyncs, vitals_json};
+pub use report::{detailed_report, usage_report};
+pub use trends::{TREND_PATH, cluster_trends, trend_json};
+pub use vitals::{VITALS_PATH, sample_vitals, vitals_json};
 
 use crate::local::Local;
 use ::usage::Meter;
@@ -19,6 +24,12 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
+
+/// As [`sample_vitals`].
+#[deprecated(note = "renamed to `sample_vitals`")]
+pub async fn sample_fsyncs(member: Arc<Member>) {
+    sample_vitals(member).await;
+}
 
 impl Local {
     /// Counts a unary RPC at its end, or messages on a stream.
@@ -56,6 +67,9 @@ pub(crate) struct Usage {
     /// Of the threads that have had a watch stream.
     lag_requests: Mutex<Vec<LagRequests>>,
     fsyncs: vitals::Fsyncs,
+    trend: Mutex<::usage::trend::Trend>,
+    /// Held while the peers are asked for their trends.
+    trends: tokio::sync::Mutex<trends::Cache>,
     largest: Mutex<largest::Largest>,
     /// Held while a report is made.
     reports: tokio::sync::Mutex<report::Reports>,

@@ -60,6 +60,12 @@ impl Browser {
         self.wait_until(&format!("location.href === {} && document.readyState === 'complete'", json!(url)));
     }
 
+    /// Sets the size of the viewport, in CSS pixels.
+    pub fn resize(&mut self, width: u32, height: u32) {
+        let metrics = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
+        self.call("Emulation.setDeviceMetricsOverride", metrics);
+    }
+
     /// The value of a JavaScript expression, awaited if it is a promise; `null` if it throws.
     pub fn evaluate(&mut self, expression: &str) -> Value {
         let parameters = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
@@ -80,7 +86,8 @@ impl Browser {
         &self.errors
     }
 
-    fn wait_until(&mut self, condition: &str) {
+    /// Waits until a JavaScript expression is true.
+    pub fn wait_until(&mut self, condition: &str) {
         let start = Instant::now();
         while self.evaluate(condition) != true {
             if start.elapsed() > TIMEOUT {

@@ -2,6 +2,7 @@
 
 use super::merge::{Outcome, Overview, Sample, merge};
 use super::reading::{ReadError, Reading, parse};
+use usage::details::{DetailedReport, Details, MemberDetails, Reachability};
 use usage::report::{
     ClientLoad, LaggingWatcher, Member, PrefixLoad, PrefixSize, Report, SlowRequest, Vitals,
 };
@@ -65,14 +66,39 @@ pub(super) fn client(name: &str, requests_per_second: f64, share: f64) -> Client
     ClientLoad { client, method, requests_per_second, share, watchers: 1, ..ClientLoad::default() }
 }
 
-/// An endpoint that has sent `report`.
+/// `report` with the details of the members that have vitals, and 2 MB of history under each prefix.
+pub(super) fn detailed(report: Report) -> DetailedReport {
+    let of = |member: &Member| {
+        let mut details = MemberDetails::default();
+        if member.vitals.is_some() {
+            details.reachability = Some(Reachability::Ok);
+            details.rtt_ms = (member.id != report.member_id).then_some(0.7);
+            details.has_leader = Some(report.members.iter().any(|member| member.is_leader));
+            details.leader_changes = Some(3);
+            details.rss_bytes = Some(210_000_000);
+            details.has_backup = Some(true);
+            details.backup_lag_seconds = Some(1.5);
+        }
+        (member.id.clone(), details)
+    };
+    let history_bytes = vec![2_000_000; report.largest_prefixes.len()];
+    let details = Details::new(report.members.iter().map(of).collect(), history_bytes);
+    DetailedReport::new(report, details)
+}
+
+/// An endpoint that has sent `report` with details.
 pub(super) fn read(report: Report) -> Sample {
-    let report = parse(&serde_json::to_vec(&report).unwrap()).unwrap();
-    let (urls, member_id) = (vec![format!("{}:2379", report.member_id)], Some(report.member_id.clone()));
+    sent(&detailed(report))
+}
+
+/// An endpoint that has sent `report` as it is.
+pub(super) fn sent(report: &impl serde::Serialize) -> Sample {
+    let reading = Reading::of(parse(&serde_json::to_vec(report).unwrap()).unwrap());
+    let id = reading.report.member_id.clone();
     Sample {
-        urls,
-        member_id,
-        outcome: Outcome::Read(Reading { report, is_status_only: false }),
+        urls: vec![format!("{id}:2379")],
+        member_id: Some(id),
+        outcome: Outcome::Read(reading),
         is_late: false,
     }
 }

@@ -4,6 +4,7 @@ use super::reading::{ReadError, Reading};
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use usage::details::MemberDetails;
 use usage::report::{ClientLoad, LaggingWatcher, Member, PrefixLoad, PrefixSize, Report, SlowRequest};
 
 /// The state of one endpoint.
@@ -31,9 +32,11 @@ pub(super) struct Overview {
     pub time_ms: u64,
     pub window_seconds: f64,
     pub endpoints: Vec<EndpointRow>,
+    /// Whether a member that responded knows a leader; `None` if none responded.
+    pub has_leader: Option<bool>,
     /// By name.
     pub members: Vec<MemberRow>,
-    pub largest_prefixes: Vec<PrefixSize>,
+    pub largest_prefixes: Vec<PrefixRow>,
     pub prefixes_revision: i64,
     pub busiest_prefixes: Vec<PrefixLoad>,
     pub clients: Vec<ClientRow>,
@@ -56,7 +59,16 @@ pub(super) struct EndpointRow {
 pub(super) struct MemberRow {
     #[serde(flatten)]
     pub member: Member,
+    #[serde(flatten)]
+    pub details: MemberDetails,
     pub source: Source,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct PrefixRow {
+    #[serde(flatten)]
+    pub size: PrefixSize,
+    pub history_bytes: Option<u64>,
 }
 
 /// Where the figures of a member come from.
@@ -71,7 +83,7 @@ pub(super) enum Source {
     Status,
     /// There are none, and its endpoint has failed.
     Unreachable,
-    /// There are none, and it has not been asked or has yet to respond: it is down or runs Go etcd.
+    /// There are none, and it has not been asked or has yet to respond. Its reachability may tell why.
     Unknown,
 }
 
@@ -124,7 +136,8 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
     let readings = best_first(samples);
     let reports: Vec<&Report> =
         readings.iter().filter(|reading| !reading.is_status_only).map(|reading| &reading.report).collect();
-    let scanned = reports.iter().max_by_key(|report| report.prefixes_revision);
+    let scanned =
+        readings.iter().max_by_key(|it| (!it.details.history_bytes.is_empty(), it.report.prefixes_revision));
     let mut slow_requests = on_members(&reports, |report| &report.slow_requests);
     slow_requests.sort_by(|a, b| b.item.took_ms.total_cmp(&a.item.took_ms));
     let mut lagging_watchers = on_members(&reports, |report| &report.lagging_watchers);
@@ -140,9 +153,10 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
         time_ms: reports.iter().map(|report| report.time_ms).max().unwrap_or(0),
         window_seconds: reports.iter().map(|report| report.window_seconds).fold(0.0, f64::max),
         endpoints: samples.iter().map(endpoint).collect(),
+        has_leader: readings.first().map(|best| best.has_leader()),
         members: members(&readings, samples),
-        largest_prefixes: scanned.map(|report| report.largest_prefixes.clone()).unwrap_or_default(),
-        prefixes_revision: scanned.map_or(0, |report| report.prefixes_revision),
+        largest_prefixes: scanned.copied().map(largest_prefixes).unwrap_or_default(),
+        prefixes_revision: scanned.map_or(0, |reading| reading.report.prefixes_revision),
         busiest_prefixes: busiest_prefixes(&reports),
         clients: clients(&reports),
         slow_requests,
@@ -150,14 +164,16 @@ pub(super) fn merge(samples: &[&Sample]) -> Overview {
     }
 }
 
-/// One reading for each member. The first knows the cluster best: it is current, of the highest term, and the leader's.
+/// One reading for each member. The first knows the cluster best: it is current, has a leader, is of the highest term,
+/// and is the leader's.
 fn best_first<'a>(samples: &[&'a Sample]) -> Vec<&'a Reading> {
     let mut readings: Vec<_> =
         samples.iter().filter_map(|sample| Some((sample.is_late, sample.reading()?))).collect();
     readings.sort_by_key(|(is_late, reading)| {
         let own = own(&reading.report);
         let term = own.and_then(|own| own.vitals.as_ref()).map(|vitals| vitals.term);
-        (*is_late, Reverse((term, own.map(|own| own.is_leader), reading.report.members.len())))
+        let is_leader = own.map(|own| own.is_leader);
+        (*is_late, Reverse((reading.has_leader(), term, is_leader, reading.report.members.len())))
     });
     let mut seen = BTreeSet::new();
     readings
@@ -211,11 +227,33 @@ fn members(readings: &[&Reading], samples: &[&Sample]) -> Vec<MemberRow> {
             None if samples.iter().any(has_failed) => Source::Unreachable,
             None => Source::Unknown,
         };
-        MemberRow { member, source }
+        MemberRow { details: details(&member.id, readings), member, source }
     };
     let mut rows: Vec<_> = listed.into_iter().map(row).collect();
     rows.sort_by(|a, b| (&a.member.name, &a.member.id).cmp(&(&b.member.name, &b.member.id)));
     rows
+}
+
+/// A member's figures from its own reading if it has one, and its reachability and RTT from the best reading of a peer.
+fn details(id: &str, readings: &[&Reading]) -> MemberDetails {
+    let own = readings.iter().find(|reading| reading.report.member_id == id);
+    let stated = own.and_then(|reading| reading.details.members.get(id));
+    let peers = readings.iter().filter(|reading| reading.report.member_id != id);
+    let seen = || peers.clone().filter_map(|reading| reading.details.members.get(id));
+    let measured = stated.or_else(|| seen().find(|details| details.has_leader.is_some()));
+    let mut details = measured.copied().unwrap_or_default();
+    details.has_leader = own.map(|reading| reading.has_leader()).or(details.has_leader);
+    details.reachability = seen().find_map(|details| details.reachability).or(details.reachability);
+    details.rtt_ms = seen().find_map(|details| details.rtt_ms);
+    details
+}
+
+fn largest_prefixes(reading: &Reading) -> Vec<PrefixRow> {
+    let row = |(at, size): (usize, &PrefixSize)| PrefixRow {
+        size: size.clone(),
+        history_bytes: reading.details.history_bytes.get(at).copied(),
+    };
+    reading.report.largest_prefixes.iter().enumerate().map(row).collect()
 }
 
 fn on_members<T: Clone>(reports: &[&Report], list: impl Fn(&Report) -> &Vec<T>) -> Vec<OnMember<T>> {
@@ -334,7 +372,7 @@ const WATCHER_COST: f64 = 2e3;
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixtures::{client, failed, overview, read, report};
+    use super::super::fixtures::{client, failed, loaded, overview, read, report, sent};
     use super::*;
 
     fn sources(overview: &Overview) -> Vec<Source> {
@@ -390,7 +428,7 @@ mod tests {
         let busiest: Vec<_> =
             merged.busiest_prefixes.iter().map(|load| (&*load.prefix, load.reads_per_second)).collect();
         assert_eq!(busiest, [("/both/", 21.0), ("/3/", 13.0), ("/2/", 12.0), ("/1/", 11.0)]);
-        assert_eq!((merged.prefixes_revision, merged.largest_prefixes[0].keys), (3, 3));
+        assert_eq!((merged.prefixes_revision, merged.largest_prefixes[0].size.keys), (3, 3));
         assert!(merged.slow_requests.iter().map(|row| &row.member).eq(["m3", "m2", "m1"]));
         assert!(merged.lagging_watchers.iter().map(|row| &row.member).eq(["m3", "m2", "m1"]));
     }
@@ -445,7 +483,7 @@ mod tests {
         let vitals = go.members[1].vitals.as_mut().unwrap();
         (vitals.commit_index, vitals.applied_index) = (95, 93);
         let go = Sample {
-            outcome: Outcome::Read(Reading { report: go, is_status_only: true }),
+            outcome: Outcome::Read(Reading { report: go, details: Default::default(), is_status_only: true }),
             ..read(report(2))
         };
         let merged = overview(&[go, failed("m3:2379", "connection refused"), read(leader)]);
@@ -460,6 +498,16 @@ mod tests {
         assert_eq!(
             serde_json::from_slice::<Report>(&json).unwrap(),
             Report { member_id: String::new(), ..one }
+        );
+    }
+
+    #[test]
+    fn prefixes_with_history_are_preferred_to_newer_ones_without() {
+        let old = Report { member_id: "a2".to_owned(), prefixes_revision: 10, ..loaded("old") };
+        let merged = overview(&[sent(&old), read(loaded("new"))]);
+        assert_eq!(
+            (merged.prefixes_revision, merged.largest_prefixes[0].history_bytes),
+            (9, Some(2_000_000))
         );
     }
 }

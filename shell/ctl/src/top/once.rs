@@ -28,6 +28,9 @@ pub(super) fn run(mut poller: Poller, is_cluster: bool, format: Format) -> Resul
 
 fn tables(overview: &Overview, format: Format) -> String {
     let mut text = scope(overview, "--cluster asks all") + "\n";
+    if overview.has_leader == Some(false) {
+        text.insert_str(0, "NO LEADER: writes and linearizable reads fail on the members that responded\n");
+    }
     for panel in panels(overview) {
         let headers: Vec<_> = panel.columns.iter().map(|column| column.header).collect();
         let rows: Vec<Vec<_>> =
@@ -75,9 +78,16 @@ mod tests {
             "{text}"
         );
         assert!(
-            text.contains("\nLargest prefixes\nPREFIX       KEYS    SIZE\n中\\x1b/key0  1000  5.0 MB\n\n"),
+            text.contains("\nLargest prefixes\nPREFIX       KEYS    LIVE  HISTORY\n中\\x1b/key0  1000  5.0 MB   2.0 MB\n\n"),
             "{text}"
         );
         assert!(text.contains("\nSlow requests: none\n"), "{text}");
+    }
+
+    #[test]
+    fn the_first_line_says_that_there_is_no_leader() {
+        let mut report = loaded("app");
+        report.members[0].is_leader = false;
+        assert!(tables(&overview(&[read(report)]), Format::Table).starts_with("NO LEADER: "));
     }
 }

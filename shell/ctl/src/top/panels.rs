@@ -3,6 +3,7 @@
 use super::merge::{MemberRow, Overview, Source, name_of};
 use super::text::{milliseconds, number, percent};
 use cli::format::size_text;
+use usage::details::Reachability;
 
 /// One table.
 pub(super) struct Panel {
@@ -86,23 +87,28 @@ const fn figure(header: &'static str, rank: u8) -> Column {
 
 const MEMBERS: &[Column] = &[
     text("NAME", 0),
-    text("ID", 9),
+    text("ID", 12),
     text("ROLE", 1),
     figure("LAG", 2),
-    figure("FSYNC P50", 8),
+    figure("RTT", 8),
+    figure("LEADER CHANGES", 10),
+    figure("FSYNC P50", 11),
     figure("FSYNC P99", 3),
     figure("DB", 6),
+    figure("IN USE", 7),
     figure("QUOTA", 3),
-    figure("MEMORY", 6),
+    figure("RSS", 6),
+    figure("MEMORY", 9),
     figure("BUDGET", 3),
     figure("REQ/S", 4),
     figure("REJ/S", 5),
-    figure("WATCHERS", 7),
+    figure("WATCHERS", 9),
+    figure("BACKUP LAG", 8),
     text("STATE", 0),
 ];
 
 fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
-    let member = &row.member;
+    let (member, details) = (&row.member, &row.details);
     let role = match (member.is_leader, member.is_learner) {
         (true, _) => toned("leader".to_owned(), Tone::Good),
         (_, true) => plain("learner"),
@@ -111,17 +117,29 @@ fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
     let vitals = member.vitals.as_ref();
     let reported = vitals.filter(|_| row.source != Source::Status);
     let latency = |ms: f64| graded(milliseconds(ms), ms, FSYNC_LIMITS_MS);
+    // Release 0.2.0 has vitals without details.
+    let detail = |cell: Option<Cell>| reported.map(|_| cell.unwrap_or_else(|| plain(UNKNOWN)));
+    let rtt = details.rtt_ms.map(|ms| plain(&milliseconds(ms)));
+    let backup_lag = match details.has_backup {
+        Some(false) => Some(plain("off")),
+        _ => details.backup_lag_seconds.map(|seconds| plain(&format!("{}s", number(seconds)))),
+    };
     let figures = [
         member.lag_entries.map(|lag| graded(number(lag as f64), lag as f64, LAG_LIMITS)),
+        if details.reachability.is_some() { rtt } else { detail(rtt) },
+        detail(details.leader_changes.map(count)),
         reported.and_then(|vitals| vitals.fsync_p50_ms).map(latency),
         reported.and_then(|vitals| vitals.fsync_p99_ms).map(latency),
         vitals.map(|vitals| size(vitals.db_bytes)),
+        vitals.map(|vitals| size(vitals.db_in_use_bytes)),
         vitals.and_then(|vitals| used(vitals.db_bytes, vitals.quota_bytes)),
+        detail(details.rss_bytes.map(size)),
         reported.map(|vitals| size(vitals.memory_used_bytes)),
         reported.and_then(|vitals| used(vitals.memory_used_bytes, vitals.memory_budget_bytes)),
         reported.map(|vitals| rate(vitals.requests_per_second)),
         reported.map(|vitals| rejections(vitals.rejected_per_second)),
         reported.map(|vitals| count(vitals.watchers)),
+        detail(backup_lag),
     ];
     let mut cells = vec![plain(name_of(member)), plain(&member.id), role];
     cells.extend(figures.map(|cell| cell.unwrap_or_else(|| plain("-"))));
@@ -131,19 +149,27 @@ fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
 
 fn state(row: &MemberRow, overview: &Overview) -> Cell {
     let mut endpoints = overview.endpoints.iter().filter(|it| it.member_id.as_ref() == Some(&row.member.id));
-    let (word, tone) = match row.source {
+    let has_leader = row.details.has_leader.or(overview.has_leader);
+    let (word, tone) = match (row.source, row.details.reachability) {
         // Its figures are from an earlier round.
-        Source::Report | Source::Status if endpoints.all(|it| it.is_late) => ("waiting", Tone::Warning),
-        Source::Report | Source::Peer => ("ok", Tone::Good),
-        Source::Status => ("status only", Tone::Plain),
-        Source::Unreachable => ("unreachable", Tone::Bad),
-        Source::Unknown => ("no data", Tone::Warning),
+        (Source::Report | Source::Status, _) if endpoints.all(|it| it.is_late) => ("waiting", Tone::Warning),
+        (Source::Report | Source::Peer | Source::Status, _) if has_leader == Some(false) => {
+            ("no leader", Tone::Bad)
+        }
+        (Source::Report | Source::Peer, _) => ("ok", Tone::Good),
+        (_, Some(Reachability::GoEtcd)) => ("Go etcd", Tone::Plain),
+        (Source::Status, _) => ("status only", Tone::Plain),
+        (_, Some(Reachability::NoVitals)) => ("up", Tone::Plain),
+        (_, Some(Reachability::NotReady)) => ("not ready", Tone::Warning),
+        (Source::Unreachable, _) | (_, Some(Reachability::Unreachable)) => ("unreachable", Tone::Bad),
+        (_, Some(Reachability::Slow)) => ("waiting", Tone::Warning),
+        (Source::Unknown, _) => ("no data", Tone::Warning),
     };
     let alarms = row.member.alarms.join(",");
-    match row.source {
+    match tone {
         _ if alarms.is_empty() => toned(word.to_owned(), tone),
-        Source::Unreachable => toned(format!("{word},{alarms}"), Tone::Bad),
-        _ => toned(alarms, Tone::Bad),
+        Tone::Good => toned(alarms, Tone::Bad),
+        _ => toned(format!("{word},{alarms}"), Tone::Bad),
     }
 }
 
@@ -182,10 +208,13 @@ fn clients(overview: &Overview) -> Vec<Vec<Cell>> {
     })
 }
 
-const LARGEST: &[Column] = &[text("PREFIX", 0), figure("KEYS", 1), figure("SIZE", 0)];
+const LARGEST: &[Column] = &[text("PREFIX", 0), figure("KEYS", 1), figure("LIVE", 0), figure("HISTORY", 0)];
 
 fn largest(overview: &Overview) -> Vec<Vec<Cell>> {
-    rows(&overview.largest_prefixes, |row| vec![plain(&row.prefix), count(row.keys), size(row.bytes)])
+    rows(&overview.largest_prefixes, |row| {
+        let history = row.history_bytes.map_or_else(|| plain(UNKNOWN), size);
+        vec![plain(&row.size.prefix), count(row.size.keys), size(row.size.bytes), history]
+    })
 }
 
 const BUSIEST: &[Column] =
@@ -283,6 +312,9 @@ fn graded(text: String, value: f64, [warning, bad]: [f64; 2]) -> Cell {
     toned(text, tone)
 }
 
+/// A figure that the member's release does not report.
+const UNKNOWN: &str = "unknown";
+
 // From where a figure is a warning, and from where it is bad. The dashboard has the same limits.
 const FSYNC_LIMITS_MS: [f64; 2] = [10.0, 100.0];
 const LAG_LIMITS: [f64; 2] = [1000.0, 5000.0];
@@ -290,9 +322,68 @@ const USE_LIMITS: [f64; 2] = [0.8, 0.95];
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixtures::{loaded, overview, read, report};
+    use super::super::fixtures::{detailed, loaded, overview, read, report, sent};
     use super::super::merge::Sample;
     use super::*;
+    use usage::report::Report;
+
+    /// The cells under `header` in the first panel that has it.
+    fn column(samples: &[Sample], header: &str) -> Vec<String> {
+        let cells = |panel: Panel| {
+            let at = panel.columns.iter().position(|column| column.header == header)?;
+            Some(panel.rows.iter().map(|row| row[at].text.clone()).collect::<Vec<_>>())
+        };
+        panels(&overview(samples)).into_iter().find_map(cells).unwrap()
+    }
+
+    fn leaderless(number: u32) -> Report {
+        let mut report = report(number);
+        report.members[0].is_leader = false;
+        report
+    }
+
+    #[test]
+    fn a_member_without_a_leader_is_not_ok_in_any_release() {
+        for sample in [read(leaderless(2)), sent(&leaderless(2))] {
+            assert_eq!(column(&[sample], "STATE"), ["no leader"; 3]);
+        }
+    }
+
+    #[test]
+    fn an_isolated_member_does_not_hide_the_leader_of_the_others() {
+        let mut isolated = leaderless(3);
+        isolated.members[2].vitals.as_mut().unwrap().term = 9;
+        let samples = [read(isolated), read(report(2))];
+        assert_eq!(column(&samples, "STATE"), ["ok", "ok", "no leader"]);
+        assert_eq!(column(&samples, "ROLE")[0], "leader");
+    }
+
+    #[test]
+    fn a_go_member_is_told_from_a_dead_one_without_asking_them() {
+        let mut report = report(1);
+        for member in &mut report.members[1..] {
+            (member.vitals, member.alarms) = (None, vec!["NOSPACE".to_owned()]);
+        }
+        let mut report = detailed(report);
+        for (id, reachability) in [("a2", Reachability::GoEtcd), ("a3", Reachability::Unreachable)] {
+            report.details.members.get_mut(id).unwrap().reachability = Some(reachability);
+        }
+        assert_eq!(column(&[sent(&report)], "STATE"), ["ok", "Go etcd,NOSPACE", "unreachable,NOSPACE"]);
+    }
+
+    #[test]
+    fn what_release_0_2_does_not_report_is_unknown() {
+        for (header, expected) in [
+            ("RSS", "210 MB"),
+            ("RTT", "0.7ms"),
+            ("LEADER CHANGES", "3"),
+            ("BACKUP LAG", "1.5s"),
+            ("HISTORY", "2.0 MB"),
+        ] {
+            assert_eq!(column(&[read(loaded("a"))], header)[1], expected);
+            assert_eq!(column(&[sent(&loaded("a"))], header)[1], "unknown", "{header}");
+        }
+    }
 
     #[test]
     fn every_row_has_a_cell_for_each_column() {

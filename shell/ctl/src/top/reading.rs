@@ -4,12 +4,14 @@ use super::text::printable;
 use client::{Client, Code};
 use proto::etcdserverpb as pb;
 use serde_json::Value;
+use usage::details::{DetailedReport, Details};
 use usage::report::{Member, Report, Vitals};
 
 /// One response of an endpoint.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Reading {
     pub report: Report,
+    pub details: Details,
     /// The member lacks the report RPC, as Go etcd does: `report` has only what the Status RPC tells.
     pub is_status_only: bool,
 }
@@ -19,6 +21,18 @@ pub(super) struct Reading {
 pub(super) struct ReadError {
     pub message: String,
     pub is_denied: bool,
+}
+
+impl Reading {
+    pub(super) fn of(detailed: DetailedReport) -> Self {
+        Self { report: detailed.report, details: detailed.details, is_status_only: false }
+    }
+
+    /// Whether the member that responded knows a leader.
+    pub(super) fn has_leader(&self) -> bool {
+        let stated = self.details.members.get(&self.report.member_id).and_then(|own| own.has_leader);
+        stated.unwrap_or_else(|| self.report.members.iter().any(|member| member.is_leader))
+    }
 }
 
 impl ReadError {
@@ -46,25 +60,29 @@ impl From<serde_json::Error> for ReadError {
 /// Asks for the report, or for the status if the member has none.
 pub(super) async fn read(client: &Client) -> Result<Reading, ReadError> {
     match client.usage_report().await {
-        Ok(json) => Ok(Reading { report: parse(&json)?, is_status_only: false }),
+        Ok(json) => Ok(Reading::of(parse(&json)?)),
         Err(client::Error::Status { code: Code::Unimplemented, .. }) => {
             let status = client.status().await?;
             // A learner rejects this RPC, and is then shown by its ID.
             let list = client.member_list(pb::MemberListRequest { linearizable: false }).await;
             let report = from_status(&status, list.map(|list| list.members).unwrap_or_default());
-            Ok(Reading { report: sanitized(serde_json::to_value(report)?)?, is_status_only: true })
+            let mut reading = Reading::of(sanitized(serde_json::to_value(report)?)?);
+            // The leader may be missing from the list.
+            let own = reading.details.members.entry(reading.report.member_id.clone()).or_default();
+            own.has_leader = Some(status.leader != 0);
+            Ok(Reading { is_status_only: true, ..reading })
         }
         Err(error) => Err(error.into()),
     }
 }
 
 /// The report in `json`.
-pub(super) fn parse(json: &[u8]) -> serde_json::Result<Report> {
+pub(super) fn parse(json: &[u8]) -> serde_json::Result<DetailedReport> {
     sanitized(serde_json::from_slice(json)?)
 }
 
 /// Works on the JSON tree, so that no field can be forgotten. The parser bounds its depth.
-fn sanitized(mut report: Value) -> serde_json::Result<Report> {
+fn sanitized(mut report: Value) -> serde_json::Result<DetailedReport> {
     fn sanitize(value: &mut Value) {
         match value {
             Value::String(text) => *text = printable(text),
@@ -128,11 +146,21 @@ mod tests {
     #[test]
     fn every_string_of_a_report_is_escaped_and_unknown_fields_are_skipped() {
         let json = br#"{"members":[{"name":"a\u001b","client_urls":["\u009b"],"alarms":["\n"]}],"later":1}"#;
-        let member = parse(json).unwrap().members.remove(0);
+        let member = parse(json).unwrap().report.members.remove(0);
         assert_eq!(
             [&member.name, &member.client_urls[0], &member.alarms[0]],
             [r"a\x1b", r"\xc2\x9b", r"\x0a"]
         );
+    }
+
+    #[test]
+    fn details_survive_the_json_and_an_older_reader_skips_them() {
+        let sent = super::super::fixtures::detailed(super::super::fixtures::loaded("app"));
+        let json = serde_json::to_vec(&sent).unwrap();
+        assert_eq!(parse(&json).unwrap(), sent);
+        assert_eq!(serde_json::from_slice::<Report>(&json).unwrap(), sent.report);
+        let later = parse(br#"{"members":[{"id":"a","reachability":"later"}]}"#).unwrap();
+        assert_eq!(later.details.members["a"].reachability, Some(usage::details::Reachability::Unknown));
     }
 
     #[test]

@@ -108,8 +108,7 @@ impl Screen {
         if self.is_paused {
             spans.extend([Span::styled(" PAUSED ", self.style(Tone::Warning).reversed()), Span::raw(" ")]);
         }
-        let members = &self.overview.members;
-        if !members.is_empty() && members.iter().all(|row| !row.member.is_leader) {
+        if self.overview.has_leader == Some(false) {
             spans.extend([Span::styled(" NO LEADER ", self.style(Tone::Bad).reversed()), Span::raw(" ")]);
         }
         let is_connecting = self.overview.endpoints.is_empty();
@@ -209,7 +208,8 @@ impl Screen {
             .title_style(Style::new().not_dim());
         let inner = block.inner(area);
         block.title(title).render(area, buffer);
-        grid::draw(panel, first, inner, buffer, |tone| self.style(tone));
+        let draw = if self.is_enlarged { grid::draw_wrapped } else { grid::draw };
+        draw(panel, first, inner, buffer, &|tone| self.style(tone));
     }
 
     fn style(&self, tone: Tone) -> Style {
@@ -273,6 +273,16 @@ mod tests {
     fn all_panels_fit_80_by_24() {
         let shown = text(&mut screen("app", true), 80, 24);
         assert!(shown == include_str!("screen/80x24.txt"), "\n{shown}");
+    }
+
+    #[test]
+    fn the_enlarged_members_show_every_column_in_80_by_24() {
+        let mut screen = screen("app", true);
+        press(&mut screen, &[KeyCode::Char('1')]);
+        let shown = text(&mut screen, 80, 24);
+        for column in panels(&screen.overview)[0].columns {
+            assert!(shown.contains(column.header), "{}: {shown}", column.header);
+        }
     }
 
     #[test]

@@ -77,7 +77,7 @@ impl Peers {
             let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
             let transport = Transport::new(settings, Box::new(deliver));
             TRANSPORT.set(Some(transport.clone()));
-            unwind::spawn_local(v3rpc::usage::sample_fsyncs(member.clone()));
+            unwind::spawn_local(v3rpc::usage::sample_vitals(member.clone()));
             unwind::spawn_local(watch_releases(transport.clone(), member));
             unwind::spawn_local(async move {
                 while let Some(batch) = received.next_batch().await {

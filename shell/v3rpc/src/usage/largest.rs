@@ -1,6 +1,8 @@
-//! The largest prefixes, from a paced scan of the key index that runs only while reports are requested.
+//! The largest prefixes, from a paced scan of the history and the key index that runs only while reports are requested.
 
-use mvcc::{KeyRange, Scan};
+use super::Usage;
+use super::records::Records;
+use mvcc::{KeyRange, Scan, View};
 use shared::Member;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -14,16 +16,21 @@ use usage::text::{NAME_BYTES_MAX, truncate};
 /// The result of the last scan, and the state of the next.
 #[derive(Default)]
 pub(super) struct Largest {
-    rows: Vec<PrefixSize>,
+    /// Each with the bytes of its history.
+    rows: Vec<(PrefixSize, u64)>,
     /// When that scan began; 0 before the first has ended.
     revision: i64,
+    compact_revision: i64,
+    /// For the next scan to continue.
+    records: Option<Records>,
     is_scanning: bool,
     rests_until: Option<Instant>,
     requested: Option<Instant>,
 }
 
-/// The largest prefixes and their revision. Starts a scan if one is due, and waits for it if the store is small.
-pub(super) async fn prefixes(member: &Arc<Member>) -> (Vec<PrefixSize>, i64) {
+/// The largest prefixes with the bytes of their history, and their revision. Starts a scan if one is due, and waits for it
+/// if the store is small.
+pub(super) async fn prefixes(member: &Arc<Member>) -> (Vec<(PrefixSize, u64)>, i64) {
     if let Some(mut scan) = begin(member) {
         for _ in 0..UNPACED_STEPS {
             scan.step(member);
@@ -38,30 +45,66 @@ pub(super) async fn prefixes(member: &Arc<Member>) -> (Vec<PrefixSize>, i64) {
             unwind::spawn_local(scan.run_paced(member.clone()));
         }
     }
-    let largest = member.attachment::<crate::usage::Usage>().largest.lock();
+    let largest = member.attachment::<Usage>().largest.lock();
     (largest.rows.clone(), largest.revision)
 }
 
+/// Passes the next keys of `scan` to `add`, truncated and with the length of their records.
+pub(super) fn step_index(scan: &mut Scan, store: &View, mut add: impl FnMut(&[u8], u64)) {
+    // Only copied under the lock of the index.
+    let (mut keys, mut found) = (Vec::new(), Vec::with_capacity(STEP_KEYS));
+    scan.step(store.index(), STEP_KEYS, |key, state| {
+        let (start, shared) = (keys.len(), truncate(key.shared));
+        keys.extend_from_slice(shared);
+        keys.extend_from_slice(&key.rest[..key.rest.len().min(NAME_BYTES_MAX - shared.len())]);
+        found.push((start..keys.len(), state));
+        ControlFlow::Continue(())
+    });
+    for (key, state) in found {
+        // The index lacks the lengths of huge and of overwritten records. One that is newer than the view must not be
+        // looked up: it would be taken for corruption.
+        let bytes = match state.record_len {
+            0 if state.modified.main <= store.revision() => {
+                store.data().unverified_len(state.modified).unwrap_or(0)
+            }
+            len => len as usize,
+        };
+        add(&keys[key], bytes as u64);
+    }
+}
+
 fn begin(member: &Member) -> Option<SizeScan> {
-    let (revision, now) = (member.view()?.state.store.revision(), Instant::now());
-    let mut largest = member.attachment::<crate::usage::Usage>().largest.lock();
+    let (view, now) = (member.view()?, Instant::now());
+    let (revision, compact_revision) = (view.state.store.revision(), view.state.store.compact_revision());
+    let mut largest = member.attachment::<Usage>().largest.lock();
     largest.requested = Some(now);
     if largest.is_scanning
-        || largest.revision == revision
+        || (largest.revision, largest.compact_revision) == (revision, compact_revision)
         || largest.rests_until.is_some_and(|until| now < until)
     {
         return None;
     }
     largest.is_scanning = true;
-    // Each key in its newest state: the index knows that record's length, and no compaction drops it.
-    let scan = Scan::new(KeyRange::all(), i64::MAX);
-    Some(SizeScan { scan, sizes: Sizes::default(), revision, began: now, busy: Duration::ZERO })
+    Some(SizeScan {
+        records: Records::resume(largest.records.take(), compact_revision),
+        // Each key in its newest state: the index knows that record's length, and no compaction drops it.
+        scan: Scan::new(KeyRange::all(), i64::MAX),
+        sizes: None,
+        revision,
+        compact_revision,
+        began: now,
+        busy: Duration::ZERO,
+    })
 }
 
+/// Counts all revisions first and the live keys second, so that a key created meanwhile is not taken for history.
 struct SizeScan {
+    records: Records,
     scan: Scan,
-    sizes: Sizes,
+    /// `None` until `records` has reached `revision`.
+    sizes: Option<Sizes>,
     revision: i64,
+    compact_revision: i64,
     began: Instant,
     /// The time spent in steps.
     busy: Duration,
@@ -72,38 +115,23 @@ impl SizeScan {
         while !self.scan.is_done() {
             let took = self.step(&member);
             sleep((took * STEP_PAUSE).max(PAUSE_MIN)).await;
-            let mut largest = member.attachment::<crate::usage::Usage>().largest.lock();
+            let mut largest = member.attachment::<Usage>().largest.lock();
             if largest.requested.is_some_and(|requested| requested.elapsed() > ABANDONED_AFTER) {
-                largest.is_scanning = false;
+                (largest.records, largest.is_scanning) = (Some(self.records), false);
                 return;
             }
         }
         self.finish(&member);
     }
 
-    /// Adds the next keys, on a view that is held for this step only. Returns the time that took.
+    /// Adds the next records or keys, on a view that is held for this step only. Returns the time that took.
     fn step(&mut self, member: &Member) -> Duration {
         let Some(view) = member.view() else { return Duration::ZERO };
         let (store, began) = (&view.state.store, Instant::now());
-        // Only copied under the lock of the index.
-        let (mut keys, mut found) = (Vec::new(), Vec::with_capacity(STEP_KEYS));
-        self.scan.step(store.index(), STEP_KEYS, |key, state| {
-            let (start, shared) = (keys.len(), truncate(key.shared));
-            keys.extend_from_slice(shared);
-            keys.extend_from_slice(&key.rest[..key.rest.len().min(NAME_BYTES_MAX - shared.len())]);
-            found.push((start..keys.len(), state));
-            ControlFlow::Continue(())
-        });
-        for (key, state) in found {
-            // The index lacks the lengths of huge records. One that is newer than the view must not be looked up: it would be
-            // taken for corruption.
-            let bytes = match state.record_len {
-                0 if state.modified.main <= store.revision() => {
-                    store.data().with_value(state.modified, <[u8]>::len).unwrap_or(0)
-                }
-                len => len as usize,
-            };
-            self.sizes.add(&keys[key], bytes as u64);
+        if let Some(sizes) = &mut self.sizes {
+            step_index(&mut self.scan, store, |key, bytes| sizes.add(key, bytes));
+        } else if self.records.step(store, self.revision) {
+            self.sizes = Some(Sizes::with_stored(self.records.stored()));
         }
         let took = began.elapsed().min(STEP_TIME_MAX);
         self.busy += took;
@@ -111,16 +139,17 @@ impl SizeScan {
     }
 
     fn finish(self, member: &Member) {
-        let rows = self.sizes.finish();
-        let mut largest = member.attachment::<crate::usage::Usage>().largest.lock();
+        let rows = self.sizes.unwrap_or_default().finish_with_history();
+        let mut largest = member.attachment::<Usage>().largest.lock();
         (largest.rows, largest.revision, largest.is_scanning) = (rows, self.revision, false);
+        (largest.records, largest.compact_revision) = (Some(self.records), self.compact_revision);
         largest.rests_until = Some(self.began + self.busy * SCAN_PERIOD);
     }
 }
 
 const STEP_KEYS: usize = 2000;
-/// A report waits for these.
-const UNPACED_STEPS: usize = 25;
+/// A report waits for these: enough for 50,000 keys, or for 200 MB of large values.
+const UNPACED_STEPS: usize = 52;
 /// The pause after a step, as a multiple of its time: a running scan takes 5% of a CPU.
 const STEP_PAUSE: u32 = 19;
 const PAUSE_MIN: Duration = Duration::from_millis(1);

@@ -1,6 +1,6 @@
 //! Making a report, and the RPC that serves it.
 
-use super::{largest, levels, lifetime_ns, vitals};
+use super::{largest, levels, lifetime_ns, members};
 use crate::caller::{Caller, caller_of};
 use crate::local::{Local, status};
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use usage::details::{DetailedReport, Details};
 use usage::report::{METHOD, Report, SERVICE};
 use usage::{Lag, Summary};
 
@@ -21,7 +22,15 @@ use usage::{Lag, Summary};
 /// # Errors
 /// Auth is enabled and the caller lacks the root role, or the member has not started or is being repaired.
 pub async fn usage_report(local: &Rc<Local>, credentials: Credentials) -> Result<Report, Status> {
-    Ok(Report::clone(&*report_for(Caller::new(local, credentials)).await?))
+    Ok(detailed_report(local, credentials).await?.report)
+}
+
+/// As [`usage_report`], with the details.
+///
+/// # Errors
+/// As [`usage_report`].
+pub async fn detailed_report(local: &Rc<Local>, credentials: Credentials) -> Result<DetailedReport, Status> {
+    Ok(Arc::unwrap_or_clone(report_for(Caller::new(local, credentials)).await?))
 }
 
 /// Adds the RPC. It passes no interceptor: learners serve it, it needs no leader, and it is not counted as load.
@@ -42,23 +51,23 @@ async fn respond(caller: Caller) -> Result<Bytes, Status> {
 #[derive(Default)]
 pub(super) struct Reports {
     last: Option<Last>,
-    cluster: vitals::Cache,
+    cluster: members::Cache,
 }
 
 struct Last {
-    report: Arc<Report>,
+    report: Arc<DetailedReport>,
     /// The requests up to this time may share it.
     began: Instant,
 }
 
-async fn report_for(caller: Caller) -> Result<Arc<Report>, Status> {
+async fn report_for(caller: Caller) -> Result<Arc<DetailedReport>, Status> {
     service::usage::permit_report(&caller).await.map_err(status)?;
     // In a task: a handler is not polled while its client does not read, and must not hold the lock then.
     unwind::spawn_local(next_report(caller.host, Instant::now())).await.map_err(internal)?
 }
 
 /// A report that was begun after `asked`. Concurrent requests share one, so a flood of them costs little.
-async fn next_report(local: Rc<Local>, asked: Instant) -> Result<Arc<Report>, Status> {
+async fn next_report(local: Rc<Local>, asked: Instant) -> Result<Arc<DetailedReport>, Status> {
     let mut reports = local.member().attachment::<crate::usage::Usage>().reports.lock().await;
     if let Some(last) = &reports.last {
         if last.began > asked {
@@ -72,9 +81,9 @@ async fn next_report(local: Rc<Local>, asked: Instant) -> Result<Arc<Report>, St
     Ok(report)
 }
 
-async fn make(local: &Rc<Local>, cluster: &mut vitals::Cache) -> Result<Report, Status> {
+async fn make(local: &Rc<Local>, cluster: &mut members::Cache) -> Result<DetailedReport, Status> {
     let member = local.member();
-    let (members, (largest_prefixes, prefixes_revision), lags) =
+    let (members, (largest, prefixes_revision), lags) =
         tokio::join!(cluster.members(local), largest::prefixes(member), lags(member));
     let ((started_ns, now_ns), time_ms) = (lifetime_ns(member), os::clock::wall_ms());
     let mut summary = Summary::new(started_ns, now_ns);
@@ -83,18 +92,21 @@ async fn make(local: &Rc<Local>, cluster: &mut vitals::Cache) -> Result<Report, 
         summary.add(&copy);
         yield_now().await;
     }
-    Ok(Report {
+    let (members, member_details) = members?;
+    let (largest_prefixes, history_bytes) = largest.into_iter().unzip();
+    let report = Report {
         member_id: member.id.to_string(),
         time_ms,
         window_seconds: summary.window_seconds(),
-        members: members?,
+        members,
         largest_prefixes,
         prefixes_revision,
         busiest_prefixes: summary.busiest_prefixes(),
         clients: summary.clients(&levels(member).holdings),
         slow_requests: summary.slow_requests(time_ms),
         lagging_watchers: usage::lagging_watchers(lags),
-    })
+    };
+    Ok(DetailedReport::new(report, Details::new(member_details, history_bytes)))
 }
 
 /// The lagging watch streams of the threads that respond in time.
@@ -111,7 +123,7 @@ async fn lags(member: &Member) -> Vec<Lag> {
     lags
 }
 
-fn internal(error: impl std::fmt::Display) -> Status {
+pub(super) fn internal(error: impl std::fmt::Display) -> Status {
     Status::new(Code::Internal, format!("etcdserver: cannot make the usage report: {error}"))
 }
 

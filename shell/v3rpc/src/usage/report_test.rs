@@ -1,10 +1,12 @@
 //! Reports of a member on a disk in memory.
 
-use super::{Kind, Sample, usage_report};
+use super::{Kind, Sample, cluster_trends, detailed_report, usage_report};
 use crate::advisories_test::{DENIED, guarded};
 use crate::harness::Harness;
 use crate::kv;
-use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op::Request};
+use proto::etcdserverpb::{
+    CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op::Request,
+};
 use service::Credentials;
 use std::time::Duration;
 use tokio::task::LocalSet;
@@ -17,6 +19,11 @@ async fn report(harness: &Harness) -> Report {
 
 fn sizes(report: &Report) -> Vec<(&str, u64)> {
     report.largest_prefixes.iter().map(|row| (row.prefix.as_str(), row.keys)).collect()
+}
+
+async fn compact(harness: &mut Harness, revision: i64) {
+    let (request, caller) = (CompactionRequest { revision, physical: false }, harness.caller.clone());
+    harness.run(kv::compact(request, caller)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -36,6 +43,10 @@ async fn only_root_gets_a_report_while_auth_is_enabled() {
             "etcdserver: invalid auth token"
         );
         assert_eq!(outcome(Credentials::Certificate("alice".into())).await.unwrap_err(), DENIED);
+        let trends_as =
+            async |name: &str| cluster_trends(&local, Credentials::Certificate(name.into())).await;
+        assert_eq!(trends_as("root").await.unwrap().members.len(), 1);
+        assert_eq!(trends_as("alice").await.unwrap_err().message, DENIED);
     };
     LocalSet::new().run_until(checks).await;
 }
@@ -69,6 +80,8 @@ async fn a_report_follows_the_store_and_holds_no_value() {
 
         let delete = DeleteRangeRequest { key: "/h".into(), range_end: "/i".into(), prev_kv: false };
         harness.run(kv::delete_range(delete, caller.clone())).await.unwrap();
+        assert_eq!(sizes(&report(&harness).await), [("/huge/", 0), ("/small/", 2)]);
+        compact(&mut harness, 5).await;
         let second = report(&harness).await;
         assert_eq!(sizes(&second), [("/small/", 2)]);
         assert_eq!(second.clients.len(), 1, "reports are not load");
@@ -93,6 +106,39 @@ async fn a_large_store_is_scanned_in_the_background() {
         sleep(Duration::from_secs(1)).await;
         let report = report(&harness).await;
         assert_eq!((sizes(&report), report.prefixes_revision), (vec![("/k/", 60_000)], 481));
+    };
+    LocalSet::new().run_until(checks).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn history_counts_once_and_until_it_is_compacted() {
+    async fn put(harness: &mut Harness, key: &'static str, kilobytes: usize) {
+        let request =
+            PutRequest { key: key.into(), value: vec![0; kilobytes * 1000].into(), ..PutRequest::default() };
+        let caller = harness.caller.clone();
+        harness.run(kv::put(request, caller)).await.unwrap();
+    }
+    /// Each prefix with its live kilobytes and those of its history.
+    async fn rows(harness: &Harness) -> Vec<String> {
+        let found = detailed_report(&harness.caller.host, Credentials::None).await.unwrap();
+        let rows = found.report.largest_prefixes.iter().zip(found.details.history_bytes);
+        rows.map(|(row, history)| format!("{} {} {}", row.prefix, row.bytes / 1000, history / 1000)).collect()
+    }
+    let mut harness = Harness::new(0);
+    let checks = async {
+        put(&mut harness, "/cold/key", 100).await;
+        for _ in 0..7 {
+            put(&mut harness, "/hot/key", 900).await;
+        }
+        put(&mut harness, "/hot/key", 1).await;
+        assert_eq!(rows(&harness).await, ["/hot/ 1 6300", "/cold/ 100 0"]);
+        put(&mut harness, "/hot/key", 2).await;
+        assert_eq!(rows(&harness).await, ["/hot/ 2 6301", "/cold/ 100 0"]);
+        // Keeps the last large value, which is the state at that revision.
+        compact(&mut harness, 9).await;
+        assert_eq!(rows(&harness).await, ["/hot/ 2 901", "/cold/ 100 0"]);
+        compact(&mut harness, 11).await;
+        assert_eq!(rows(&harness).await, ["/cold/ 100 0", "/hot/ 2 0"]);
     };
     LocalSet::new().run_until(checks).await;
 }

@@ -1,36 +1,36 @@
-//! The members of a report: this member's vitals, and those of its peers.
+//! This member's vitals, and the timer that samples them.
 
-use super::{levels, lifetime_ns};
-use crate::local::Local;
-use bytes::Bytes;
-use grpc::Status;
-use http::{Request, Uri};
+use super::{Usage, lifetime_ns};
 use metrics::Distribution;
 use node::View;
 use parking_lot::Mutex;
-use proto::etcdserverpb::AlarmType;
 use shared::Member;
-use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
-use types::MemberId;
-use usage::report::{self, Vitals};
-use usage::text::escape;
+use tokio::time::sleep;
+use usage::details::{DetailedVitals, MemberDetails, Reachability};
+use usage::report::Vitals;
 
 /// The route on the peer port that serves [`vitals_json`]. Go etcd responds 404.
 pub const VITALS_PATH: &str = "/members/vitals";
 
-/// This member's [`Vitals`] in JSON; `None` before it has started, and during a repair.
+/// This member's [`DetailedVitals`] in JSON; `None` before it has started, and during a repair.
 pub fn vitals_json(member: &Member) -> Option<Vec<u8>> {
     serde_json::to_vec(&own(member, &*member.view()?)).ok()
 }
 
-/// Keeps copies of the WAL fsync histogram, which only counts up, to tell the fsyncs of the window. Never completes.
-pub async fn sample_fsyncs(member: Arc<Member>) {
+/// Records the trend, and keeps copies of the WAL fsync histogram, which only counts up, to tell the fsyncs of the window.
+/// They share one timer. Never completes.
+pub async fn sample_vitals(member: Arc<Member>) {
+    let state = member.attachment::<Usage>();
     loop {
-        member.attachment::<crate::usage::Usage>().fsyncs.push((&member.stats.log.syncs).into());
+        state.fsyncs.push((&member.stats.log.syncs).into());
+        let now_ns = member.now();
+        let is_due = state.trend.lock().is_due(now_ns);
+        if is_due && let Some(view) = member.view() {
+            let vitals = own(&member, &view);
+            state.trend.lock().record(now_ns, &vitals);
+        }
         sleep(usage::WINDOW / FSYNC_SAMPLES).await;
     }
 }
@@ -55,75 +55,26 @@ impl Fsyncs {
     }
 }
 
-/// The vitals of all members at one time. This member's are cached too: against newer ones, its peers would seem to lag.
-#[derive(Default)]
-pub(super) struct Cache {
-    fetched: Option<Instant>,
-    vitals: BTreeMap<MemberId, Vitals>,
+/// Runs on the Raft thread, so its cost must not grow with clients or connections.
+pub(super) fn own(member: &Member, view: &View) -> DetailedVitals {
+    let backup = member.backup.as_ref().map(|feed| feed.status(os::clock::monotonic_ns()));
+    let mut details = MemberDetails::default();
+    details.reachability = Some(Reachability::Ok);
+    details.has_leader = Some(view.leader.is_some());
+    details.leader_changes = Some(member.stats.member.leader_changes.get());
+    details.rss_bytes = rss_bytes();
+    details.has_backup = Some(backup.is_some());
+    details.backup_lag_seconds = backup.map(|status| status.lag_ns as f64 / 1e9);
+    DetailedVitals::new(vitals(member, view), details)
 }
 
-impl Cache {
-    /// Every member of the cluster.
-    pub async fn members(&mut self, local: &Rc<Local>) -> Result<Vec<report::Member>, Status> {
-        if self.fetched.is_none_or(|fetched| fetched.elapsed() >= CACHED_FOR) {
-            self.refresh(local).await?;
-        }
-        let view = local.view()?;
-        let row = |member: &membership::Member| report::Member {
-            id: member.id.to_string(),
-            name: escape(member.name.as_bytes()),
-            client_urls: member.client_urls.iter().map(|url| escape(url.as_bytes())).collect(),
-            is_leader: view.leader == Some(member.id),
-            is_learner: member.is_learner,
-            alarms: alarms(&view, member.id),
-            lag_entries: None,
-            vitals: self.vitals.get(&member.id).cloned(),
-        };
-        let mut members: Vec<_> = view.state.cluster.members().map(row).collect();
-        usage::set_lags(&mut members);
-        Ok(members)
-    }
-
-    async fn refresh(&mut self, local: &Rc<Local>) -> Result<(), Status> {
-        let (member, view) = (local.member(), local.view()?);
-        let peers = view.state.cluster.members().filter(|peer| peer.id != member.id);
-        let fetches: Vec<_> = peers
-            .map(|peer| (peer.id, unwind::spawn_local(fetch(local.clone(), peer.peer_urls.clone()))))
-            .collect();
-        self.fetched = (!fetches.is_empty()).then(Instant::now);
-        self.vitals = BTreeMap::from([(member.id, own(member, &view))]);
-        drop(view);
-        for (id, fetch) in fetches {
-            self.vitals.extend(fetch.await.ok().flatten().map(|vitals| (id, vitals)));
-        }
-        Ok(())
-    }
-}
-
-/// The vitals from the first of a peer's `urls` that has them. The URLs share the timeout.
-async fn fetch(local: Rc<Local>, urls: Vec<String>) -> Option<Vitals> {
-    let each = PEER_TIMEOUT.checked_div(u32::try_from(urls.len()).ok()?)?;
-    let cluster = local.member().cluster.to_string();
-    for url in &urls {
-        let mut request = Request::new(Bytes::new());
-        *request.uri_mut() = Uri::from_static(VITALS_PATH);
-        if let Ok(Ok(response)) = timeout(each, local.client().ask(url, request, RESPONSE_BYTES_MAX)).await
-            && response.status() == 200
-            && response.headers().get(rafthttp::CLUSTER_ID).is_some_and(|id| *id == *cluster)
-        {
-            return serde_json::from_slice(response.body()).ok();
-        }
-    }
-    None
-}
-
-fn own(member: &Member, view: &View) -> Vitals {
-    let (file, levels) = (view.state.store.data().file(), levels(member));
-    let fsyncs = member.attachment::<crate::usage::Usage>().fsyncs.of_window(member);
+fn vitals(member: &Member, view: &View) -> Vitals {
+    let (file, budget) = (view.state.store.data().file(), member.overload.clients.budget());
+    let fsyncs = member.attachment::<Usage>().fsyncs.of_window(member);
     let fsync_ms = |quantile| fsyncs.quantile(quantile).map(|ns| ns / 1e6);
     let (started_ns, now_ns) = lifetime_ns(member);
     let rates: Vec<_> = member
-        .attachment::<crate::usage::Usage>()
+        .attachment::<Usage>()
         .meters()
         .iter()
         .map(|meter| meter.lock().rates(started_ns, now_ns))
@@ -138,8 +89,8 @@ fn own(member: &Member, view: &View) -> Vitals {
         db_bytes: file.size_bytes(),
         db_in_use_bytes: file.in_use_bytes,
         quota_bytes: u64::try_from(member.limits.quota.reported()).unwrap_or(0),
-        memory_used_bytes: levels.memory_used_bytes,
-        memory_budget_bytes: levels.memory_budget_bytes,
+        memory_used_bytes: budget.used_bytes(),
+        memory_budget_bytes: budget.bytes().unwrap_or(0),
         requests_per_second: rates.iter().map(|rates| rates.requests).sum(),
         rejected_per_second: rates.iter().map(|rates| rates.rejected).sum(),
         watchers: member.stats.threads().iter().map(|thread| thread.watchers.get()).sum(),
@@ -147,15 +98,13 @@ fn own(member: &Member, view: &View) -> Vitals {
     }
 }
 
-fn alarms(view: &View, member: MemberId) -> Vec<String> {
-    let name =
-        |kind: i32| AlarmType::try_from(kind).map_or(kind.to_string(), |kind| kind.as_str_name().to_owned());
-    view.state.alarms.iter().filter(|alarm| alarm.member == member.0).map(|alarm| name(alarm.kind)).collect()
+/// Not from [`os::process::usage`], which lists every open descriptor.
+fn rss_bytes() -> Option<u64> {
+    let status = std::fs::read("/proc/self/status").ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    kib.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
 /// In a window.
 const FSYNC_SAMPLES: u32 = 5;
-/// A client that asks once a second always gets new vitals.
-const CACHED_FOR: Duration = Duration::from_millis(800);
-const PEER_TIMEOUT: Duration = Duration::from_millis(500);
-const RESPONSE_BYTES_MAX: usize = 16 << 10;

@@ -1,6 +1,6 @@
 //! `/dashboard`, by curl and in Chromium.
 
-use crate::top::{VALUE, ctl, enable_auth};
+use crate::top::{VALUE, ctl, enable_auth, json_when};
 use interop::{Authority, Browser, Cluster, Place, Programs, free_ports, ours};
 use serde_json::json;
 use std::process::Command;
@@ -32,7 +32,7 @@ fn the_dashboard_needs_its_flag_and_is_locked_down() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     let place = Place::new("dashboard-http");
     let server = place.start(&ours("etcd"), &[]);
-    for path in ["", "/report", "/token", "/main.js"] {
+    for path in ["", "/report", "/trends", "/token", "/main.js"] {
         assert_eq!(curl(&programs, &format!("http://{}/dashboard{path}", place.endpoint()), &[]).0, 404);
     }
     server.stop();
@@ -89,7 +89,9 @@ fn the_report_takes_a_token_or_a_certificate_of_root() {
         assert!(status == expected && text.contains("\"members\"") == (expected == 200), "{name}: {text}");
     }
     let report = format!("{plain}/dashboard/report");
+    let trends = format!("{plain}/dashboard/trends");
     assert_eq!(curl(&programs, &report, &[]).0, 401);
+    assert_eq!(curl(&programs, &trends, &[]).0, 401);
     assert_eq!(curl(&programs, &report, &["-H", "Authorization: invented.1"]).0, 401);
     assert_eq!(curl(&programs, &format!("{plain}/dashboard/token"), &["-u", "root:wrong"]).0, 401);
     for (user, expected) in [("root:pw", 200), ("app:pw", 403)] {
@@ -99,6 +101,7 @@ fn the_report_takes_a_token_or_a_certificate_of_root() {
             serde_json::from_str(&programs.run_command(&mut command).expect_success()).unwrap();
         let header = format!("Authorization: {}", login["token"].as_str().unwrap());
         assert_eq!(curl(&programs, &report, &["-H", &header]).0, expected, "{user}");
+        assert_eq!(curl(&programs, &trends, &["-H", &header]).0, expected, "{user}");
     }
 }
 
@@ -172,5 +175,48 @@ fn the_page_logs_root_in_without_the_gateway() {
     assert_eq!(browser.evaluate("document.querySelectorAll('table').length"), 0);
     log_in(&mut browser, "root", "new");
     browser.wait_for("#members", "leader");
+    assert_eq!(browser.errors(), [""; 0]);
+}
+
+#[test]
+fn the_page_opens_with_history_and_fits_alarms_of_a_mixed_cluster() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7"]) else { return };
+    let Some(mut browser) = Browser::start("dashboard-mixed") else { return };
+    let mut cluster = Cluster::with_places("dashboard-mixed", 3, &[]);
+    let (etcd, go) = (ours("etcd"), programs.path("etcd-3.7"));
+    cluster.begin(&[(&etcd, &["--enable-dashboard"]), (&etcd, &[]), (&go, &[])]);
+    let own = format!("http://{}", cluster.endpoint(0));
+    let members = json_when(&programs, &own, &[], |it| it["members"][2]["reachability"] == "go_etcd");
+    for member in members["members"].as_array().unwrap() {
+        let id = u64::from_str_radix(member["id"].as_str().unwrap(), 16).unwrap().to_string();
+        let body = json!({ "action": "ACTIVATE", "memberID": id, "alarm": "NOSPACE" }).to_string();
+        assert_eq!(curl(&programs, &format!("{own}/v3/maintenance/alarm"), &["-d", &body]).0, 200);
+    }
+    browser.resize(1366, 768);
+    browser.open(&format!("{own}/version"));
+    browser.wait_until(
+        "fetch('/dashboard/trends').then(response => response.json())
+            .then(trends => Object.values(trends.members).filter(points => points.length >= 3).length === 2)",
+    );
+
+    browser.open(&format!("{own}/dashboard"));
+    browser.wait_for("#members tbody tr:last-child", "NOSPACE");
+    // 8 s of the minute that the axis covers. The peer has no dashboard of its own.
+    for color in ["color0", "color1"] {
+        let width =
+            browser.evaluate(&format!("document.querySelector('figure path.{color}').getBBox().width"));
+        assert!(width.as_f64() > Some(12.0), "{color}: {width}");
+    }
+    browser.wait_for("#members tbody tr:last-child", "Go etcd");
+    browser.wait_for("#resources tbody tr:nth-child(2) td:nth-child(2)", " MB");
+
+    cluster.kill(1);
+    cluster.kill(2);
+    browser.wait_for("#members tbody tr:last-child", "unreachable");
+    browser.wait_for("#members tbody tr:first-child", "no leader");
+    let cut_off = "[...document.querySelectorAll('html, .rows')].filter(it => it.scrollWidth > it.clientWidth).map(it => it.id)";
+    assert_eq!(browser.evaluate(cut_off), json!([]));
+    browser.evaluate("document.querySelector('#members b').textContent = 'ip-10-0-0-1.'.repeat(12)");
+    assert_eq!(browser.evaluate(cut_off), json!([]));
     assert_eq!(browser.errors(), [""; 0]);
 }

@@ -29,7 +29,7 @@ pub(crate) fn enable_auth(programs: &Programs, endpoint: &str, name: &str) {
 }
 
 /// Repeats `top -w json` until its output is as `expected`.
-fn json_when(
+pub(crate) fn json_when(
     programs: &Programs,
     endpoints: &str,
     flags: &[&str],
@@ -70,6 +70,13 @@ fn top_shows_a_mixed_cluster_and_outlives_a_member() {
     assert_eq!(column(&one, "members", "name"), ["m1", "m2", "m3"]);
     assert_eq!(column(&one, "members", "source"), ["report", "peer", "unknown"]);
     assert!(!one.to_string().contains(VALUE));
+    json_when(&programs, &first, &[], |it| {
+        column(it, "members", "reachability") == ["ok", "ok", "go_etcd"]
+            && [1, 2].iter().all(|&peer| it["members"][peer]["rtt_ms"].as_f64() > Some(0.0))
+    });
+    let peer = &one["members"][1];
+    assert!(peer["rss_bytes"].as_u64() > Some(1 << 20) && peer["leader_changes"].as_u64() > Some(0), "{one}");
+    assert!(peer["has_backup"] == false && one["members"][2]["rss_bytes"].is_null(), "{one}");
 
     let all = json_when(&programs, &first, &["--cluster"], |_| true);
     assert_eq!(column(&all, "members", "source"), ["report", "report", "status"]);
@@ -98,6 +105,50 @@ fn top_shows_a_mixed_cluster_and_outlives_a_member() {
         outcome.stderr.contains(&cluster.endpoint(1)) && outcome.stderr.contains("refused"),
         "{outcome:?}"
     );
+
+    cluster.kill(2);
+    let alone = json_when(&programs, &first, &[], |it| {
+        it["has_leader"] == false
+            && column(it, "members", "reachability") == ["ok", "unreachable", "unreachable"]
+    });
+    assert!(alone["members"][2]["rtt_ms"].is_null(), "{alone}");
+    let text = ctl(&programs, &first, &["top"]).expect_success();
+    assert!(
+        text.starts_with("NO LEADER") && text.contains(" no leader\n") && !text.contains(" ok\n"),
+        "{text}"
+    );
+}
+
+#[test]
+fn top_ranks_by_history_until_it_is_compacted_and_shows_the_backup_lag() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("top-history");
+    let backup = format!("--backup-url=file://{}", place.path().join("archive").display());
+    let (_server, endpoint) = (place.start(&ours("etcd"), &[&backup]), place.endpoint());
+    let put = |key: &str, bytes: usize| {
+        programs
+            .run_with_input("etcdctl", &["--endpoints", &endpoint, "put", key], &"v".repeat(bytes))
+            .expect_success();
+    };
+    put("/cold/key", 500_000);
+    (0..6).for_each(|_| put("/hot/key", 1_000_000));
+    put("/hot/key", 1);
+    put("/deleted/key", 900_000);
+    ctl(&programs, &endpoint, &["del", "/deleted/key"]).expect_success();
+    // The prefixes, each with its history in units of 100 kB.
+    let ranked = |expected: &[(&str, u64)]| {
+        json_when(&programs, &endpoint, &[], |it| {
+            let rows = it["largest_prefixes"].as_array().expect("a list").iter();
+            let history = rows.map(|row| row["history_bytes"].as_u64().expect("a size") / 100_000);
+            column(it, "largest_prefixes", "prefix").into_iter().zip(history).collect::<Vec<_>>() == expected
+        })
+    };
+    let found = ranked(&[("/hot/", 60), ("/deleted/", 9), ("/cold/", 0)]);
+    assert!(found["members"][0]["backup_lag_seconds"].is_number(), "{found}");
+    ctl(&programs, &endpoint, &["compact", "7"]).expect_success();
+    ranked(&[("/hot/", 20), ("/deleted/", 9), ("/cold/", 0)]);
+    ctl(&programs, &endpoint, &["compact", "11"]).expect_success();
+    ranked(&[("/cold/", 0), ("/hot/", 0)]);
 }
 
 #[test]

@@ -7,20 +7,55 @@ use ratatui::style::Style;
 use ratatui::text::Span;
 use ratatui::widgets::Widget;
 
-/// Draws the headers and the rows from `first` on.
+/// Draws the headers and the rows from `first` on, in the columns that fit.
 pub(super) fn draw(
     panel: &Panel,
     first: usize,
     area: Rect,
     buffer: &mut Buffer,
-    style: impl Fn(Tone) -> Style,
+    style: &dyn Fn(Tone) -> Style,
 ) {
-    if panel.rows.is_empty() {
-        return Span::styled(panel.if_empty, Style::new().dim()).render(area, buffer);
+    let all: Vec<_> = (0..panel.columns.len()).collect();
+    draw_columns(panel, &all, first, area, buffer, style);
+}
+
+/// As [`draw`]. While there is room below, the columns that did not fit follow there, after a copy of the first.
+pub(super) fn draw_wrapped(
+    panel: &Panel,
+    first: usize,
+    mut area: Rect,
+    buffer: &mut Buffer,
+    style: &dyn Fn(Tone) -> Style,
+) {
+    let mut wanted: Vec<_> = (0..panel.columns.len()).collect();
+    // With the headers and an empty line.
+    let height = u16::try_from(panel.rows.len() + 2).unwrap_or(u16::MAX);
+    loop {
+        let drawn = draw_columns(panel, &wanted, first, area, buffer, style);
+        wanted.retain(|index| *index == 0 || !drawn.contains(index));
+        if wanted.len() < 2 || drawn.len() < 2 || area.height.saturating_add(1) / 2 < height {
+            return;
+        }
+        area = Rect { y: area.y + height, height: area.height - height, ..area };
     }
-    let (columns, gap) = fit(panel, area.width.into());
+}
+
+/// Draws those of the `wanted` columns that fit, and returns them.
+fn draw_columns(
+    panel: &Panel,
+    wanted: &[usize],
+    first: usize,
+    area: Rect,
+    buffer: &mut Buffer,
+    style: &dyn Fn(Tone) -> Style,
+) -> Vec<usize> {
+    if panel.rows.is_empty() {
+        Span::styled(panel.if_empty, Style::new().dim()).render(area, buffer);
+        return Vec::new();
+    }
+    let (columns, gap) = fit(panel, wanted, area.width.into());
     let mut x = usize::from(area.x);
-    for (index, width) in columns {
+    for &(index, width) in &columns {
         let column = &panel.columns[index];
         let header = Span::styled(column.header, Style::new().dim());
         let cells =
@@ -38,6 +73,7 @@ pub(super) fn draw(
         }
         x += width + gap;
     }
+    columns.into_iter().map(|(index, _)| index).collect()
 }
 
 fn draw_cell(span: &Span<'_>, is_number: bool, area: Rect, buffer: &mut Buffer) {
@@ -51,8 +87,8 @@ fn draw_cell(span: &Span<'_>, is_number: bool, area: Rect, buffer: &mut Buffer) 
     }
 }
 
-/// The index and width of each column that fits into `room`, and the gap between them.
-fn fit(panel: &Panel, room: usize) -> (Vec<(usize, usize)>, usize) {
+/// The index and width of each `wanted` column that fits into `room`, and the gap between them.
+fn fit(panel: &Panel, wanted: &[usize], room: usize) -> (Vec<(usize, usize)>, usize) {
     let is_number = |index: usize| panel.columns[index].is_number;
     let natural = |index: usize| {
         let widest = panel.rows.iter().map(|row| Span::raw(&*row[index].text).width()).max().unwrap_or(0);
@@ -62,8 +98,7 @@ fn fit(panel: &Panel, room: usize) -> (Vec<(usize, usize)>, usize) {
     let shortest = |(index, width): &(usize, usize)| {
         (*index, if is_number(*index) { *width } else { TEXT_WIDTH_MIN.min(*width) })
     };
-    let mut columns: Vec<_> =
-        (0..panel.columns.len()).map(|index| (index, natural(index).min(room.max(1)))).collect();
+    let mut columns: Vec<_> = wanted.iter().map(|&index| (index, natural(index).min(room.max(1)))).collect();
     while total(&columns.iter().map(shortest).collect::<Vec<_>>()) > room {
         let optional = (0..columns.len())
             .map(|at| (panel.columns[columns[at].0].rank, at))
