@@ -143,8 +143,18 @@ impl Frozen {
         [part(Arc::default(), self.changes.clone()), part(self.segment.clone(), Changes::new())]
     }
 
-    /// The same as a batch of bolt.
-    pub(crate) fn to_batch(&self) -> bolt::Batch {
+    /// Commits it as one transaction. The records of a large entry are written as they are read, in bounded memory.
+    pub(crate) async fn commit(&self, db: &mut bolt::Db, cx: &vfs::Cx) -> bolt::Result<bolt::Root> {
+        if self.segment.len() <= BATCH_RECORDS_MAX {
+            return db.commit(cx, self.to_batch()).await;
+        }
+        let pair = |record: Record| (record.with_key(Bytes::copy_from_slice), record.value);
+        let rest = &mut self.segment.iter().skip(BATCH_RECORDS_MAX).map(pair);
+        db.commit_appending(cx, self.to_batch(), Bucket::Key.name().as_bytes(), rest).await
+    }
+
+    /// The same as a batch of bolt, up to [`BATCH_RECORDS_MAX`] records.
+    fn to_batch(&self) -> bolt::Batch {
         let mut batch = bolt::Batch::default();
         for (bucket, changes) in &self.changes {
             let name = bucket.name().as_bytes();
@@ -156,10 +166,12 @@ impl Frozen {
             }
         }
         let name = Bucket::Key.name().as_bytes();
+        let mut left = BATCH_RECORDS_MAX;
         self.segment.for_each(|record| {
             let key = record.with_key(Bytes::copy_from_slice);
             batch.put(name, key, record.value.clone());
-            ControlFlow::Continue(())
+            left -= 1;
+            if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         });
         // Revisions only ascend, so pages of this bucket are filled, as etcd does.
         batch.set_fill_percent(name, KEY_FILL_PERCENT);
@@ -169,4 +181,6 @@ impl Frozen {
 
 /// Bytes of a leaf element and a revision key.
 const RECORD_OVERHEAD: usize = 33;
+/// More than [`Limits::operations`] by default.
+const BATCH_RECORDS_MAX: usize = 16_384;
 const KEY_FILL_PERCENT: u32 = 90;

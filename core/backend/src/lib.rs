@@ -14,6 +14,7 @@ mod defragment;
 mod hash;
 mod schema;
 mod segment;
+mod tombstones;
 mod writer;
 
 pub use buffer::{Buffer, Consistent, Frozen, Limits};

@@ -1,5 +1,6 @@
 //! The part of the write buffer that readers share: records of the `key` bucket in order of revision.
 
+use crate::tombstones::Tombstones;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use std::ops::ControlFlow;
@@ -33,7 +34,14 @@ impl Record {
 /// view was made, so an append that they happen to see changes nothing for them.
 #[derive(Debug, Default)]
 pub struct Segment {
-    records: RwLock<Vec<Record>>,
+    records: RwLock<Records>,
+}
+
+/// The two interleave.
+#[derive(Debug, Default)]
+struct Records {
+    plain: Vec<Record>,
+    packed: Tombstones,
 }
 
 impl Segment {
@@ -43,14 +51,21 @@ impl Segment {
     /// If its revision is not above the last one.
     pub(crate) fn push(&self, record: Record) {
         let mut records = self.records.write();
-        let ascends = records.last().is_none_or(|last| last.revision < record.revision);
-        assert!(ascends, "revision {} does not ascend", record.revision);
-        records.push(record);
+        let last = records.plain.last().map(|last| last.revision).max(records.packed.last_revision());
+        assert!(last < Some(record.revision), "revision {} does not ascend", record.revision);
+        if Tombstones::takes(&record) {
+            records.packed.push(&record);
+        } else {
+            records.plain.push(record);
+        }
     }
 
     /// The value of the record at `revision`.
     pub fn get(&self, revision: Revision) -> Option<Bytes> {
-        let records = self.records.read();
+        let Records { plain: records, packed } = &*self.records.read();
+        if let Some(tombstone) = packed.first_within(revision, Some(revision)) {
+            return Some(tombstone.value);
+        }
         let first = records.first()?.revision;
         if revision < first {
             return None;
@@ -66,19 +81,21 @@ impl Segment {
 
     /// The revision of the first record.
     pub fn first_revision(&self) -> Option<Revision> {
-        self.records.read().first().map(|record| record.revision)
+        let Records { plain, packed } = &*self.records.read();
+        plain.first().map(|record| record.revision).into_iter().chain(packed.first_revision()).min()
     }
 
     /// The record at `revision` or the first behind it.
     pub fn at_or_after(&self, revision: Revision) -> Option<Record> {
-        let records = self.records.read();
-        let position = records.partition_point(|record| record.revision < revision);
-        records.get(position).cloned()
+        let Records { plain, packed } = &*self.records.read();
+        let next = plain.get(plain.partition_point(|record| record.revision < revision));
+        packed.first_within(revision, next.map(|next| next.revision)).or_else(|| next.cloned())
     }
 
     /// Number of records.
     pub fn len(&self) -> usize {
-        self.records.read().len()
+        let records = self.records.read();
+        records.plain.len() + records.packed.len()
     }
 
     /// Whether it has no record.
@@ -88,11 +105,21 @@ impl Segment {
 
     /// Visits all records in order while `visit` says so.
     pub fn for_each(&self, mut visit: impl FnMut(&Record) -> ControlFlow<()>) {
-        for record in self.records.read().iter() {
-            if visit(record).is_break() {
-                return;
-            }
+        let records = self.records.read();
+        if records.packed.len() == 0 {
+            let _stopped = records.plain.iter().try_for_each(visit);
+        } else {
+            drop(records);
+            let _stopped = self.iter().try_for_each(|record| visit(&record));
         }
+    }
+
+    /// Copies of all records, in order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Record> {
+        let after = |Record { revision, .. }: &Record| {
+            self.at_or_after(Revision::new(revision.main, revision.sub + 1))
+        };
+        std::iter::successors(self.at_or_after(Revision::default()), after)
     }
 }
 
@@ -118,6 +145,24 @@ mod tests {
         }
         assert_eq!(segment.at_or_after(Revision::new(7, 0)).unwrap().revision, Revision::new(9, 0));
         assert!(segment.at_or_after(Revision::new(10, 0)).is_none());
+    }
+
+    #[test]
+    fn the_tombstones_of_large_transactions_are_found_like_any_record() {
+        let (segment, mut rng, mut all) = (Segment::default(), Prng::new(1), Vec::new());
+        for main in 2..30 {
+            for sub in 0..rng.below(300).cast_signed() {
+                let padding = if rng.chance(1, 500) { 70_000 } else { rng.below(9) as usize };
+                let value = Bytes::from(format!("key{}{}", sub / 7, ".".repeat(padding)));
+                let record =
+                    Record { revision: Revision::new(main, sub), is_tombstone: rng.chance(19, 20), value };
+                all.push((record.revision, record.is_tombstone, record.value.clone()));
+                segment.push(record);
+            }
+        }
+        assert!(segment.records.read().packed.len() > all.len() / 2 && segment.len() == all.len());
+        assert!(segment.iter().map(|it| (it.revision, it.is_tombstone, it.value)).eq(all.iter().cloned()));
+        assert!(all.iter().all(|(revision, _, value)| segment.get(*revision).as_ref() == Some(value)));
     }
 
     /// The order of contract C5, on real threads: a record is there before its revision is shown.

@@ -288,7 +288,7 @@ fn take_copied(
 }
 
 async fn commit(db: &mut bolt::Db, cx: &Cx, frozen: &Frozen) -> Result<Done> {
-    db.commit(cx, frozen.to_batch()).await?;
+    frozen.commit(db, cx).await?;
     Ok(Done::whole(Event::Committed { file: FileState::of(db), index: frozen.consistent.index }))
 }
 

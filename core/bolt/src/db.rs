@@ -1,5 +1,6 @@
 //! The writer of a file.
 
+use crate::append::{Appended, Appendix};
 use crate::batch::{Batch, BucketBatch};
 use crate::checksum_file::{ChecksumFile, Stored};
 use crate::checksums::records::{Salt, WrittenLeaves};
@@ -367,18 +368,44 @@ impl Db {
     /// [`Error::PairSize`] and [`Error::NoSuchBucket`] for what the batch asks for: nothing happened then. After any
     /// other error every later commit is refused with [`Error::Unusable`]; the same holds if the future is dropped.
     pub async fn commit(&mut self, cx: &Cx, batch: Batch) -> Result<Root> {
+        self.commit_with(cx, batch, None).await
+    }
+
+    /// As [`Db::commit`], with any number of further `pairs` of `bucket` in bounded memory. They ascend from above a put in
+    /// `batch` that is above all stored keys.
+    ///
+    /// # Errors
+    /// As [`Db::commit`], but the file is also unusable after an error about `pairs`.
+    ///
+    /// # Panics
+    /// If `batch` does not change `bucket`, or the keys of `pairs` do not ascend.
+    pub async fn commit_appending(
+        &mut self,
+        cx: &Cx,
+        batch: Batch,
+        bucket: &[u8],
+        pairs: &mut (dyn Iterator<Item = (Bytes, Bytes)> + Send),
+    ) -> Result<Root> {
+        self.commit_with(cx, batch, Some(Appendix { bucket, pairs })).await
+    }
+
+    async fn commit_with(&mut self, cx: &Cx, batch: Batch, appendix: Option<Appendix<'_>>) -> Result<Root> {
         self.root.ensure_sound()?;
         let file = self.root.state().file.clone();
         if self.is_broken {
             return Err(Error::Unusable { path: file.path().to_owned() });
         }
         let buckets = self.effective(batch)?;
+        assert!(
+            appendix.as_ref().is_none_or(|it| buckets.contains_key(it.bucket)),
+            "appended pairs follow a put"
+        );
         if buckets.is_empty() {
             return Ok(self.root());
         }
         self.settle(cx).await?;
         self.is_broken = true;
-        let Plan { meta, buckets, runs, checksums } = self.plan(buckets)?;
+        let Plan { meta, buckets, runs, checksums } = self.plan(buckets, appendix)?;
         let page_size = u64::from(meta.page_size);
         self.grow(&*file, &meta)?;
         for run in &runs {
@@ -437,8 +464,12 @@ impl Db {
         Ok(buckets)
     }
 
-    /// Builds all pages of a commit in memory.
-    fn plan(&mut self, changed: BTreeMap<Bytes, BucketBatch>) -> Result<Plan> {
+    /// Builds the pages of a commit in memory, but for the leaves of `appendix`, which it writes.
+    fn plan(
+        &mut self,
+        changed: BTreeMap<Bytes, BucketBatch>,
+        mut appendix: Option<Appendix<'_>>,
+    ) -> Result<Plan> {
         let base = self.root.state().clone();
         let pins = self.pins();
         let txid = next_txid(base.meta.txid, self.metas.newest_slot());
@@ -457,12 +488,19 @@ impl Db {
             salt: None,
             leaves: WrittenLeaves::default(),
         };
-        let mut updated = BTreeMap::new();
+        let (mut updated, mut written) = (BTreeMap::new(), Vec::new());
         for (name, batch) in changed {
             let bucket = base.buckets.get(&name).cloned().unwrap_or_default();
             output.fill_percent = batch.fill_percent;
             output.salt = base.pages.checksums.is_some().then(|| Salt::of_bucket(&name));
-            updated.insert(name, update_bucket(&base.pages, &bucket, batch.changes(), &mut output)?);
+            let mut appended = match appendix.take_if(|it| it.bucket == name) {
+                Some(mut appendix) => appendix.write(&*base.file, &mut output)?,
+                None => Appended::default(),
+            };
+            written.append(&mut appended.checksums);
+            let root =
+                update_bucket(&base.pages, &bucket, batch.changes(), &appended.elements(), &mut output)?;
+            updated.insert(name, root);
         }
         (output.fill_percent, output.salt) = (Batch::FILL_PERCENT_DEFAULT, None);
         let root = update_root_tree(&base.pages, base.meta.root, &descriptors(updated.iter()), &mut output)?;
@@ -476,6 +514,7 @@ impl Db {
         if let Some(table) = &mut checksums {
             self.space.freed_by(txid).for_each(|id| table.set(id, NOT_LIVE));
             table.records.update(self.space.freed_by(txid), leaves);
+            written.into_iter().for_each(|(id, sum)| table.set(id, sum));
             for run in &runs {
                 for (id, page) in (run.first.0..).zip(run.bytes.chunks(meta.page_size as usize)) {
                     table.set(PageId(id), checksum(page));

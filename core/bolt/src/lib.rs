@@ -24,6 +24,7 @@
 //!
 //! Not supported, since etcd has none: buckets in buckets, and plain keys in the root.
 
+mod append;
 mod arena;
 mod batch;
 mod checksum_file;

@@ -14,22 +14,29 @@ use crate::page::{Content, Kind, LeafElement, NodePage, Pages};
 use crate::root::{BucketRoot, Place};
 use bytes::Bytes;
 
-/// Merges `changes` into a bucket and returns its new root; the pages go to `output`.
+/// Merges `changes` into a bucket and returns its new root; the pages go to `output`. The leaves `appended` follow the last
+/// change, which must then be a put of the bucket's highest key.
 pub(crate) fn update_bucket(
     pages: &Pages,
     bucket: &BucketRoot,
     changes: &[Change],
+    appended: &[BranchElement<'_>],
     output: &mut Output<'_>,
 ) -> Result<BucketRoot> {
     let arena = Arena::new();
     let mut update = Update { pages, arena: &arena, content: Content::Pairs, output };
-    let place = match update.merged_root(bucket.page(pages)?, changes)? {
+    let page = bucket.page(pages)?;
+    let (id, root) = (page.id(), update.merged_root(page, changes)?);
+    if appended.first().is_some_and(|first| root.last_key().is_none_or(|last| last >= first.key)) {
+        return Err(pages.corrupt(id, "the bucket has a key above those that are appended"));
+    }
+    let place = match root {
         Draft { content: Nodes::Leaf(elements), .. }
-            if leaf_len(&elements) <= update.output.page_size / 4 =>
+            if appended.is_empty() && leaf_len(&elements) <= update.output.page_size / 4 =>
         {
             Place::Inline(encode_inline(bucket.sequence, &elements).into())
         }
-        root => Place::Page(update.write_root(root)),
+        root => Place::Page(update.write_root(root, appended)),
     };
     Ok(BucketRoot { sequence: bucket.sequence, place })
 }
@@ -44,7 +51,7 @@ pub(crate) fn update_root_tree(
     let arena = Arena::new();
     let mut update = Update { pages, arena: &arena, content: Content::Buckets, output };
     let root = update.merged_root(pages.node(root)?, descriptors)?;
-    Ok(update.write_root(root))
+    Ok(update.write_root(root, &[]))
 }
 
 /// A page in the making.
@@ -72,6 +79,14 @@ impl Draft<'_> {
         match &self.content {
             Nodes::Leaf(elements) => elements.is_empty(),
             Nodes::Branch(children) => children.is_empty(),
+        }
+    }
+
+    /// The highest key below it, if its last leaf is a draft.
+    fn last_key(&self) -> Option<&[u8]> {
+        match &self.content {
+            Nodes::Leaf(elements) => Some(elements.last()?.key),
+            Nodes::Branch(children) => children.last()?.draft.as_ref()?.last_key(),
         }
     }
 
@@ -224,8 +239,8 @@ impl<'a> Update<'a, '_, '_> {
     }
 
     /// Writes a whole tree; returns its root page.
-    fn write_root(&mut self, root: Draft<'a>) -> PageId {
-        let mut level = self.write(root);
+    fn write_root(&mut self, root: Draft<'a>, appended: &[BranchElement<'a>]) -> PageId {
+        let mut level = self.write(root, appended);
         while level.len() > 1 {
             level = self.output.branches(&level);
         }
@@ -233,14 +248,19 @@ impl<'a> Update<'a, '_, '_> {
     }
 
     /// Writes a draft and what is below it; returns what the branch above says of it.
-    fn write(&mut self, draft: Draft<'a>) -> Vec<BranchElement<'a>> {
+    fn write(&mut self, draft: Draft<'a>, appended: &[BranchElement<'a>]) -> Vec<BranchElement<'a>> {
         match draft.content {
-            Nodes::Leaf(elements) => self.output.leaves(&elements),
+            Nodes::Leaf(elements) => {
+                let mut leaves = self.output.leaves(&elements);
+                leaves.extend_from_slice(appended);
+                leaves
+            }
             Nodes::Branch(children) => {
-                let mut elements = Vec::with_capacity(children.len());
-                for child in children {
+                let (mut elements, count) = (Vec::with_capacity(children.len()), children.len());
+                for (number, child) in (1..).zip(children) {
+                    let appended = if number == count { appended } else { &[] };
                     match child.draft {
-                        Some(draft) => elements.append(&mut self.write(draft)),
+                        Some(draft) => elements.append(&mut self.write(draft, appended)),
                         None => elements.push(BranchElement { key: child.key, page: child.page }),
                     }
                 }

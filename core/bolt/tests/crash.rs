@@ -190,3 +190,34 @@ fn is_older_state(disk: &MemDisk, found: &Model) -> bool {
     let durable = disk.crash(Damage::LoseAll, &mut Prng::new(0));
     read_all(&open(&durable).root()).unwrap() == *found
 }
+
+#[test]
+fn appended_pairs_are_there_with_their_commit_or_not_at_all() {
+    let pair =
+        |number: u32| (number.to_be_bytes().to_vec().into(), vec![7; 400 + number as usize % 200].into());
+    let put = |numbers: std::ops::Range<u32>| {
+        let mut batch = Batch::new();
+        batch.ensure_bucket(b"b");
+        numbers.map(pair).for_each(|(key, value)| batch.put(b"b", key, value));
+        batch
+    };
+    // An inline bucket, and trees of two and three levels.
+    for stored in [0, 50, 1500] {
+        let disk = MemDisk::new();
+        let (mut db, root) = commit(&disk, open(&disk), put(0..stored));
+        let before = (disk.op_count(), read_all(&root.unwrap()).unwrap());
+        let mut after = before.1.clone();
+        let all = (stored..stored + 2500).map(pair);
+        after
+            .get_mut(&b"b"[..])
+            .unwrap()
+            .extend(all.map(|(key, value): (bytes::Bytes, bytes::Bytes)| (key.into(), value.into())));
+        disk.record_images();
+        let (batch, mut rest) = (put(stored..stored + 1), (stored + 1..stored + 2500).map(pair));
+        let job = Job::new(move |cx| async move { db.commit_appending(&cx, batch, b"b", &mut rest).await });
+        let root = drive(&disk, job).unwrap();
+        root.check().unwrap();
+        assert!(read_all(&root).unwrap() == after);
+        check_images(&disk, &History { states: vec![before, (disk.op_count(), after)] }, &mut Prng::new(1));
+    }
+}

@@ -11,6 +11,7 @@
 //! Source: `docs/internals/formats/backend.md 3`.
 
 mod compaction;
+mod deleted;
 mod history;
 mod key_range;
 mod keys;

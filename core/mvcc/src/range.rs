@@ -159,6 +159,11 @@ impl RangeRead {
         Self { copied_max, ..self }
     }
 
+    /// Lowers the limit of [`RangeRead::deferring`] between two steps.
+    pub fn copy_at_most(&mut self, copied_max: usize) {
+        self.copied_max = self.copied_max.min(copied_max);
+    }
+
     /// The same read amid the transaction of its revision, after `changes` of its changes.
     #[must_use]
     pub fn amid_txn(mut self, changes: i64) -> Self {

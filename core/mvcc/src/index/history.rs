@@ -1,7 +1,7 @@
 //! What the index knows about one key.
 
+use super::deleted::Deleted;
 use super::revisions::{Position, Revisions};
-use std::num::NonZeroU32;
 use types::Revision;
 
 /// The state of one key at some revision.
@@ -41,6 +41,8 @@ pub struct NotFound;
 pub(super) enum History {
     /// One generation, alive, of which only the newest revision is kept: most keys, and no allocation.
     Single(Single),
+    /// The same after its deletion, so that deleting many keys allocates nothing.
+    Deleted(Deleted),
     /// Everything else.
     Many(Box<Lives>),
 }
@@ -49,13 +51,23 @@ const _: () = assert!(size_of::<History>() == 24, "there are millions of these")
 
 /// The state of a key with one revision, in fewer bytes than [`Found`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(C)]
 pub(super) struct Single {
-    modified_main: i64,
-    created_main: i64,
-    version: NonZeroU32,
+    tag: Tag,
+    /// Little endian.
+    version: [u8; 3],
     /// Place of the change in its transaction, and behind that the length of the record in the last
     /// [`Single::LEN_BITS`].
     sub_and_len: u32,
+    modified_main: i64,
+    created_main: i64,
+}
+
+/// Its unused values tell the variants of [`History`] apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+enum Tag {
+    Single,
 }
 
 /// All generations of a key.
@@ -87,19 +99,25 @@ impl Single {
     fn new(found: &Found) -> Option<Self> {
         let sub = u32::try_from(found.modified.sub).ok().filter(|sub| *sub < 1 << (32 - Self::LEN_BITS))?;
         let len = if found.record_len < 1 << Self::LEN_BITS { found.record_len } else { 0 };
+        let [low, middle, high, 0] = u32::try_from(found.version).ok().filter(|it| *it > 0)?.to_le_bytes()
+        else {
+            return None;
+        };
         Some(Self {
+            tag: Tag::Single,
             modified_main: found.modified.main,
             created_main: found.created.main,
-            version: u32::try_from(found.version).ok().and_then(NonZeroU32::new)?,
+            version: [low, middle, high],
             sub_and_len: sub << Self::LEN_BITS | len,
         })
     }
 
     fn found(&self) -> Found {
+        let [low, middle, high] = self.version;
         Found {
             modified: Revision::new(self.modified_main, (self.sub_and_len >> Self::LEN_BITS).into()),
             created: Revision::new(self.created_main, 0),
-            version: self.version.get().into(),
+            version: u32::from_le_bytes([low, middle, high, 0]).into(),
             record_len: self.sub_and_len & ((1 << Self::LEN_BITS) - 1),
         }
     }
@@ -121,13 +139,8 @@ impl History {
 
     /// A key whose oldest record on disk is a tombstone.
     pub(super) fn restored_tombstone(revision: Revision) -> Self {
-        Self::of(Generation {
-            created_main: 0,
-            version: 1,
-            record_len: 0,
-            revisions: Revisions::new(revision),
-            is_ended: true,
-        })
+        Deleted::new(None, revision)
+            .map_or_else(|| Self::of(Generation::deleted(None, revision)), Self::Deleted)
     }
 
     fn of(newest: Generation) -> Self {
@@ -152,6 +165,7 @@ impl History {
     pub(super) fn newest(&self) -> Revision {
         match self {
             Self::Single(single) => single.found().modified,
+            Self::Deleted(deleted) => deleted.tombstone(),
             Self::Many(lives) => lives.newest.revisions.newest(),
         }
     }
@@ -183,6 +197,12 @@ impl History {
         if !self.is_alive() {
             return Err(NotFound);
         }
+        if let Self::Single(single) = self
+            && let Some(deleted) = Deleted::new(Some(single.found()), revision)
+        {
+            *self = Self::Deleted(deleted);
+            return Ok(());
+        }
         let newest = &mut self.lives().newest;
         newest.push(revision, 0);
         newest.is_ended = true;
@@ -199,6 +219,8 @@ impl History {
     pub(super) fn get_until(&self, until: Revision) -> Option<Found> {
         match self {
             Self::Single(single) => Some(single.found()).filter(|found| found.modified <= until),
+            Self::Deleted(deleted) if deleted.tombstone() <= until => None,
+            Self::Deleted(deleted) => deleted.before().filter(|found| found.modified <= until),
             Self::Many(lives) => {
                 let mut newest_first = lives.iter().rev();
                 let (life, position) =
@@ -217,6 +239,8 @@ impl History {
         match self {
             Self::Single(single) if single.modified_main <= at => keep(single.found().modified),
             Self::Single(_) => {}
+            Self::Deleted(deleted) if deleted.tombstone().main == at => keep(deleted.tombstone()),
+            Self::Deleted(_) => self.get(at).into_iter().for_each(|found| keep(found.modified)),
             Self::Many(lives) => {
                 lives.iter().filter_map(|life| life.kept(at)).for_each(|kept| keep(kept.revision))
             }
@@ -225,7 +249,15 @@ impl History {
 
     /// Forgets what a compaction at `at` drops. Returns false if that is everything.
     pub(super) fn compact(&mut self, at: i64) -> bool {
-        let Self::Many(lives) = self else { return true };
+        let lives = match self {
+            Self::Deleted(deleted) if deleted.tombstone().main <= at => {
+                let tombstone = deleted.tombstone();
+                *self = Self::restored_tombstone(tombstone);
+                return tombstone.main == at;
+            }
+            Self::Single(_) | Self::Deleted(_) => return true,
+            Self::Many(lives) => lives,
+        };
         lives.older.retain_mut(|life| life.compact(at));
         if !lives.newest.compact(at) {
             // Its tombstone is below `at`, and all of the older ones are below that.
@@ -242,6 +274,7 @@ impl History {
     pub(super) fn is_alive(&self) -> bool {
         match self {
             Self::Single(_) => true,
+            Self::Deleted(_) => false,
             Self::Many(lives) => !lives.newest.is_ended,
         }
     }
@@ -253,12 +286,16 @@ impl History {
 
     /// The long form of this history, which it takes on.
     fn lives(&mut self) -> &mut Lives {
-        if let Self::Single(single) = self {
-            *self = Self::of(Generation::restored(single.found()));
+        match self {
+            Self::Single(single) => *self = Self::of(Generation::restored(single.found())),
+            Self::Deleted(deleted) => {
+                *self = Self::of(Generation::deleted(deleted.before(), deleted.tombstone()))
+            }
+            Self::Many(_) => {}
         }
         match self {
             Self::Many(lives) => lives,
-            Self::Single(_) => unreachable!("replaced above"),
+            Self::Single(_) | Self::Deleted(_) => unreachable!("replaced above"),
         }
     }
 }
@@ -280,6 +317,17 @@ impl Generation {
         let Found { modified, created, version, record_len } = found;
         let revisions = Revisions::new(modified);
         Self { created_main: created.main, version, record_len, revisions, is_ended: false }
+    }
+
+    /// A life that `tombstone` has ended, with its state `before` unless that is compacted.
+    fn deleted(before: Option<Found>, tombstone: Revision) -> Self {
+        let Some(before) = before else {
+            let revisions = Revisions::new(tombstone);
+            return Self { created_main: 0, version: 1, record_len: 0, revisions, is_ended: true };
+        };
+        let mut life = Self { is_ended: true, ..Self::restored(before) };
+        life.push(tombstone, 0);
+        life
     }
 
     fn newest_state(&self) -> Found {
