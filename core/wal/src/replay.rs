@@ -51,14 +51,14 @@ pub fn read_only(disk: &dyn Disk, dir: &Path, at: &walpb::Snapshot) -> Result<Re
     let names = segment::select(disk, dir, LogIndex(at.index))?;
     let opened: Result<Vec<_>> =
         names.into_iter().map(|name| Segment::open_to_read(disk, dir, name)).collect();
-    Ok(replay(&opened?, at)?.0)
+    Ok(replay(&opened?, at, true)?.0)
 }
 
 /// Reads `segments` from the snapshot `at` on. The torn tail's `copy` is `None`.
 ///
 /// The log ends in front of a last SNAPSHOT that no commit index covers: a crash has kept that from it. If it stayed, it would
 /// count as soon as later entries are committed, and nothing else knows of it.
-pub(crate) fn replay(segments: &[Segment], at: &walpb::Snapshot) -> Result<(Replay, End)> {
+pub(crate) fn replay(segments: &[Segment], at: &walpb::Snapshot, keeps_data: bool) -> Result<(Replay, End)> {
     let mut reader = Reader::new(segments)?;
     let mut state = Collected::new(at);
     let mut last_snapshot = None;
@@ -68,6 +68,12 @@ pub(crate) fn replay(segments: &[Segment], at: &walpb::Snapshot) -> Result<(Repl
             Next::Record(record) => {
                 last_snapshot = (record.kind == Kind::Snapshot).then_some(before);
                 state.take(record)?;
+                state
+                    .entries
+                    .last_mut()
+                    .filter(|_| !keeps_data)
+                    .into_iter()
+                    .for_each(|entry| entry.data = None);
             }
             Next::End(end) => break end,
         }

@@ -136,12 +136,34 @@ impl Wal {
         at: &walpb::Snapshot,
         options: Options,
     ) -> Result<(Self, Replay)> {
+        Self::open_keeping(cx, disk, dir, at, options, true).await
+    }
+
+    /// As [`Wal::open`], with its errors, for a caller that has read the entries already: they lack their data.
+    pub async fn reopen(
+        cx: &Cx,
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        at: &walpb::Snapshot,
+        options: Options,
+    ) -> Result<(Self, Replay)> {
+        Self::open_keeping(cx, disk, dir, at, options, false).await
+    }
+
+    async fn open_keeping(
+        cx: &Cx,
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        at: &walpb::Snapshot,
+        options: Options,
+        keeps_data: bool,
+    ) -> Result<(Self, Replay)> {
         let names = segment::select(&**disk, dir, LogIndex(at.index))?;
         let mut segments = Vec::with_capacity(names.len());
         for name in names {
             segments.push(Segment::open_to_write(cx, &**disk, dir, name).await?);
         }
-        let (mut replay, end) = replay(&segments, at)?;
+        let (mut replay, end) = replay(&segments, at, keeps_data)?;
         let tail = &segments[segments.len() - 1];
         if let Some(torn) = &mut replay.torn {
             torn.copy = Some(keep_broken_copy(cx, &**disk, tail).await?);

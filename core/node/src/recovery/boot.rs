@@ -418,7 +418,7 @@ async fn restart(
     snap::remove_databases_below(&*disk, &paths.snap, LogIndex(scan.consistent().0 + 1))?;
     let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
     let at = gap.as_ref().map_or(&log.snapshot, |gap| &gap.opens_at);
-    let (mut wal, replay) = Wal::open(cx, &disk, &paths.wal, at, options).await?;
+    let (mut wal, replay) = Wal::reopen(cx, &disk, &paths.wal, at, options).await?;
     if let Some(gap) = &gap {
         gap.close(cx, &*disk, paths, &mut wal).await?;
     }

@@ -107,7 +107,7 @@ impl Repair {
         let raft = Raft::new(raft::Config { election_ticks, ..raft::Config::new(log.own()) }, restored)
             .map_err(|error| paths.inconsistent(error.to_string()))?;
         let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
-        let (wal, _) = Wal::open(cx, &disk, &paths.wal, &log.snapshot, options).await?;
+        let (wal, _) = Wal::reopen(cx, &disk, &paths.wal, &log.snapshot, options).await?;
         paths.sync_dirs(cx, &make_dirs(&*disk, &paths.snap)?).await?;
         snap::remove_temporaries(&*disk, &paths.snap)?;
         if received.is_none() {
