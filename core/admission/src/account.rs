@@ -1,12 +1,13 @@
 //! One connection's access to its client's share.
 
 use crate::Rejection;
-use crate::clients::{Client, Origin};
+use crate::clients::{Class, Client, Origin};
 use crate::pool::{MemoryBudget, Tier};
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// What one client does on one connection.
 ///
@@ -20,6 +21,7 @@ pub struct Account {
     address: Option<SocketAddr>,
     is_translated: bool,
     charged: Cell<u64>,
+    charged_intake: Cell<u64>,
     keys: Cell<u64>,
     /// Whether the last read of single keys was long or returned much, so that the next waits for a turn before it starts.
     pub has_heavy_gets: Cell<bool>,
@@ -39,6 +41,7 @@ impl Account {
             address,
             is_translated,
             charged: Cell::new(0),
+            charged_intake: Cell::new(0),
             keys: Cell::new(0),
             has_heavy_gets: Cell::new(false),
             has_heavy_lists: Cell::new(false),
@@ -62,6 +65,20 @@ impl Account {
     /// The client.
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// The budget of its member.
+    pub fn budget(&self) -> &MemoryBudget {
+        &self.client.budget
+    }
+
+    pub(crate) fn shared_client(&self) -> &Arc<Client> {
+        &self.client
+    }
+
+    /// Whether the JSON gateway translates its responses.
+    pub fn is_translated(&self) -> bool {
+        self.is_translated
     }
 
     /// The other end of the connection.
@@ -99,6 +116,26 @@ impl Account {
         self.charged.get() >= GRANULE_BYTES && !self.client.has_room(Tier::Large)
     }
 
+    /// Whether the connection has more than a few RPCs, and its client has no room in the intake for another.
+    #[inline]
+    pub fn is_flooding(&self) -> bool {
+        self.charged_intake.get() >= GRANULE_BYTES && !self.client.has_intake_room()
+    }
+
+    /// Whether the client holds so little that its responses may be built ahead of its reading.
+    pub fn may_run_ahead(&self) -> bool {
+        self.client.has_room(Tier::Ahead)
+    }
+
+    /// Whether a response that has not been read for `stalled` must be given up, so that others get its memory. A client that
+    /// holds a quarter of what is in use has `grace`, any other twice that.
+    pub fn must_yield(&self, stalled: Duration, grace: Duration) -> bool {
+        let budget = &self.client.budget;
+        let (used, held) = (budget.work.used(), self.client.work_bytes());
+        let is_contended = budget.waiting() > 0 || used > budget.work.capacity();
+        is_contended && stalled >= if held >= used / 4 { grace } else { 2 * grace }
+    }
+
     /// Counts keys that a request has scanned or deleted.
     pub fn count_keys(&self, keys: usize) {
         self.keys.update(|counted| counted + keys as u64);
@@ -110,15 +147,19 @@ impl Account {
     }
 
     #[inline]
-    fn recharge(&self, from: u64, to: u64) {
-        let before = self.charged.get();
+    fn recharge(&self, is_intake: bool, from: u64, to: u64) {
+        let charged = if is_intake { &self.charged_intake } else { &self.charged };
+        let before = charged.get();
         let after = before.checked_sub(from).expect("a charge is part of its account") + to;
-        self.charged.set(after);
+        charged.set(after);
         let (before, after) = (before / GRANULE_BYTES, after / GRANULE_BYTES);
-        if after > before {
-            self.client.take((after - before) * GRANULE_BYTES);
-        } else if after < before {
-            self.client.give_back((before - after) * GRANULE_BYTES);
+        let change = after.abs_diff(before) * GRANULE_BYTES;
+        match (is_intake, after > before) {
+            _ if change == 0 => {}
+            (false, true) => self.client.take(change, Class::Small),
+            (false, false) => self.client.give_back(change, Class::Small),
+            (true, true) => self.client.take_intake(change),
+            (true, false) => self.client.give_back_intake(change),
         }
     }
 }
@@ -128,20 +169,28 @@ impl Account {
 pub struct Charge {
     account: Rc<Account>,
     bytes: u64,
+    is_intake: bool,
 }
 
 impl Charge {
     /// Charges `bytes` to `account`.
     #[inline]
     pub fn new(account: Rc<Account>, bytes: u64) -> Self {
-        account.recharge(0, bytes);
-        Self { account, bytes }
+        account.recharge(false, 0, bytes);
+        Self { account, bytes, is_intake: false }
+    }
+
+    /// Charges `bytes` to the intake of `account`.
+    #[inline]
+    pub fn intake(account: Rc<Account>, bytes: u64) -> Self {
+        account.recharge(true, 0, bytes);
+        Self { account, bytes, is_intake: true }
     }
 
     /// Changes the amount.
     #[inline]
     pub fn set(&mut self, bytes: u64) {
-        self.account.recharge(std::mem::replace(&mut self.bytes, bytes), bytes);
+        self.account.recharge(self.is_intake, std::mem::replace(&mut self.bytes, bytes), bytes);
     }
 
     /// The amount.

@@ -9,23 +9,28 @@ use std::sync::atomic::Ordering::Relaxed;
 pub struct Imbalance(String);
 
 impl Clients {
-    /// Checks that the budget's use is the sum of what the clients hold, and that this includes their incoming requests.
+    /// Checks that the budget's use is the sum of what the clients hold, that this includes their incoming requests, and that
+    /// nobody waits for memory that is free.
     ///
     /// # Errors
     /// The first contradiction.
     pub fn audit(&self) -> Result<(), Imbalance> {
-        let (mut held, used) = (0, self.budget().used_bytes());
+        let budget = self.budget();
+        let (mut held, used) = (budget.shared.load(Relaxed), budget.used_bytes());
         for client in self.all() {
-            let (name, own, incoming) = (client.name(), client.held_bytes(), client.incoming.load(Relaxed));
-            if incoming > own.min(self.budget().incoming_bytes_max()) {
-                return Err(Imbalance(format!("{name} has {incoming} incoming bytes, and holds {own}")));
+            let (name, intake, incoming) =
+                (client.name(), client.intake.load(Relaxed), client.incoming.load(Relaxed));
+            if incoming > intake.min(budget.incoming_bytes_max()) {
+                return Err(Imbalance(format!("{name} has {incoming} incoming bytes, and holds {intake}")));
             }
-            held += own;
+            held += intake + client.work.load(Relaxed);
         }
-        if held == used {
-            Ok(())
-        } else {
-            Err(Imbalance(format!("clients hold {held} bytes, and {used} are in use")))
+        if held != used {
+            return Err(Imbalance(format!("clients hold {held} bytes, and {used} are in use")));
+        }
+        match budget.queue.starved() {
+            Some(name) => Err(Imbalance(format!("{name} waits for memory that is free"))),
+            None => Ok(()),
         }
     }
 
@@ -44,7 +49,10 @@ impl Clients {
                 )));
             }
         }
-        self.audit()
+        match (self.budget().used_bytes(), self.budget().waiting()) {
+            (0, 0) => Ok(()),
+            (used, waiting) => Err(Imbalance(format!("{used} are in use, and {waiting} requests wait"))),
+        }
     }
 }
 
@@ -65,6 +73,6 @@ mod tests {
         check(|_, account| Box::leak(Box::new(Reservation::new(account))).try_add(7).unwrap(), "7 bytes");
         check(|_, account| account.client().count_watchers(1), "1 watchers");
         check(|_, account| std::mem::forget(QueuedWrite::new(account, 1)), "1 writes");
-        check(|clients, _| clients.budget().add(5), "5 are in use");
+        check(|clients, _| clients.budget().add(&clients.budget().work, 5), "5 are in use");
     }
 }

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 /// What is known about the sender of a request. The first field that is present names the client.
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,13 +51,55 @@ pub struct Client {
     pub(crate) id: u64,
     name: Arc<str>,
     pub(crate) budget: Arc<MemoryBudget>,
-    held: AtomicU64,
+    /// Its own part of the budget's work pool.
+    pub(crate) work: AtomicU64,
+    /// The part of `work` that is reserved for watch events.
+    events: AtomicU64,
+    /// The shared buffers that it holds.
+    pub(crate) shared: AtomicU64,
+    pub(crate) intake: AtomicU64,
+    /// Its waiters, by [`Class`].
+    pub(crate) waiting: [AtomicU64; 4],
+    /// The part of `intake` that is received requests.
     pub(crate) incoming: AtomicU64,
     watchers: AtomicU64,
     /// Leases granted to it since they became scarce.
     scarce_leases: AtomicU64,
     pub(crate) rate: Option<RateLimiter>,
     pub(crate) writes: Mutex<WriteQueue>,
+}
+
+/// What memory is wanted for. A client's waiters of one class do not delay those of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Class {
+    Small,
+    Large,
+    /// For a stream that has read large events before.
+    Events,
+    FirstEvents,
+}
+
+impl Class {
+    pub fn of_events(is_first: bool) -> Self {
+        if is_first { Self::FirstEvents } else { Self::Events }
+    }
+
+    fn tier(self) -> Tier {
+        match self {
+            Self::Small => Tier::Small,
+            Self::Large => Tier::Large,
+            Self::Events | Self::FirstEvents => Tier::Urgent,
+        }
+    }
+
+    /// The divisor of the pool that a client's events may take; `None` if it is not for events.
+    fn events_divisor(self) -> Option<u64> {
+        match self {
+            Self::Small | Self::Large => None,
+            Self::Events => Some(2),
+            Self::FirstEvents => Some(3),
+        }
+    }
 }
 
 impl Default for Clients {
@@ -81,6 +124,11 @@ impl Clients {
     /// The memory budget.
     pub fn budget(&self) -> &MemoryBudget {
         &self.budget
+    }
+
+    /// The memory budget, for a thread that must not keep it alive.
+    pub fn weak_budget(&self) -> std::sync::Weak<MemoryBudget> {
+        Arc::downgrade(&self.budget)
     }
 
     /// An account for one connection of the client that `origin` names.
@@ -157,12 +205,16 @@ impl Clients {
 
 impl Client {
     pub(crate) fn new(id: u64, name: &str, budget: Arc<MemoryBudget>, rate: Option<RateLimiter>) -> Self {
-        let [held, incoming, watchers, scarce_leases] = Default::default();
+        let [work, events, shared, intake, incoming, watchers, scarce_leases] = Default::default();
         Self {
             id,
             name: name.into(),
             budget,
-            held,
+            work,
+            events,
+            shared,
+            intake,
+            waiting: Default::default(),
             incoming,
             watchers,
             scarce_leases,
@@ -178,7 +230,12 @@ impl Client {
 
     /// What it holds of the memory budget.
     pub fn held_bytes(&self) -> u64 {
-        self.held.load(Relaxed)
+        self.work_bytes() + self.intake.load(Relaxed)
+    }
+
+    /// The same without its intake.
+    pub(crate) fn work_bytes(&self) -> u64 {
+        self.work.load(SeqCst) + self.shared.load(SeqCst)
     }
 
     /// Its watchers.
@@ -193,27 +250,80 @@ impl Client {
     }
 
     pub(crate) fn has_room(&self, tier: Tier) -> bool {
-        self.budget.allows(self.held_bytes(), self.budget.used_bytes(), tier)
+        self.budget.work.allows(self.work_bytes(), self.budget.work.used(), tier)
     }
 
-    pub(crate) fn try_take(&self, bytes: u64, tier: Tier) -> bool {
-        // Counted first, so that two threads of one client see each other.
-        let held = self.held.fetch_add(bytes, Relaxed) + bytes;
-        let is_taken = self.budget.try_add(bytes, held, tier);
-        if !is_taken {
-            self.held.fetch_sub(bytes, Relaxed);
+    pub(crate) fn has_waiters(&self, class: Class) -> bool {
+        self.waiting[class as usize].load(SeqCst) > 0
+    }
+
+    /// Whether [`Client::try_take`] would succeed.
+    pub(crate) fn fits(&self, bytes: u64, class: Class) -> bool {
+        let pool = &self.budget.work;
+        self.events_fit(bytes, class)
+            && pool.allows(self.work_bytes() + bytes, pool.used() + bytes, class.tier())
+    }
+
+    /// Unread events must leave room for the client's reads.
+    fn events_fit(&self, bytes: u64, class: Class) -> bool {
+        class.events_divisor().is_none_or(|divisor| {
+            let held = self.events.load(SeqCst) + self.shared.load(SeqCst);
+            held == 0 || held + bytes <= self.budget.work.capacity() / divisor
+        })
+    }
+
+    /// Two threads of one client may together exceed its share by one reservation, but never the pool.
+    pub(crate) fn try_take(&self, bytes: u64, class: Class) -> bool {
+        let is_taken = self.events_fit(bytes, class)
+            && self.budget.try_add(&self.budget.work, bytes, self.work_bytes() + bytes, class.tier());
+        if is_taken {
+            self.count_taken(bytes, class);
         }
         is_taken
     }
 
-    pub(crate) fn take(&self, bytes: u64) {
-        self.held.fetch_add(bytes, Relaxed);
-        self.budget.add(bytes);
+    pub(crate) fn take(&self, bytes: u64, class: Class) {
+        self.budget.add(&self.budget.work, bytes);
+        self.count_taken(bytes, class);
     }
 
-    pub(crate) fn give_back(&self, bytes: u64) {
-        assert!(self.held.fetch_sub(bytes, Relaxed) >= bytes, "a client returns only what it holds");
-        self.budget.subtract(bytes);
+    fn count_taken(&self, bytes: u64, class: Class) {
+        self.work.fetch_add(bytes, SeqCst);
+        if class.events_divisor().is_some() {
+            self.events.fetch_add(bytes, SeqCst);
+        }
+    }
+
+    pub(crate) fn give_back(&self, bytes: u64, class: Class) {
+        assert!(self.work.fetch_sub(bytes, SeqCst) >= bytes, "a client returns only what it holds");
+        if class.events_divisor().is_some() {
+            self.events.fetch_sub(bytes, SeqCst);
+        }
+        self.budget.work.subtract(bytes);
+        self.budget.queue.serve();
+    }
+
+    pub(crate) fn has_intake_room(&self) -> bool {
+        self.budget.intake.allows(self.intake.load(Relaxed), self.budget.intake.used(), Tier::Urgent)
+    }
+
+    pub(crate) fn try_take_intake(&self, bytes: u64, tier: Tier) -> bool {
+        let is_taken =
+            self.budget.try_add(&self.budget.intake, bytes, self.intake.load(Relaxed) + bytes, tier);
+        if is_taken {
+            self.intake.fetch_add(bytes, Relaxed);
+        }
+        is_taken
+    }
+
+    pub(crate) fn take_intake(&self, bytes: u64) {
+        self.intake.fetch_add(bytes, Relaxed);
+        self.budget.add(&self.budget.intake, bytes);
+    }
+
+    pub(crate) fn give_back_intake(&self, bytes: u64) {
+        assert!(self.intake.fetch_sub(bytes, Relaxed) >= bytes, "a client returns only what it holds");
+        self.budget.intake.subtract(bytes);
     }
 }
 

@@ -2,25 +2,35 @@
 //!
 //! Layer: core, below the transport and the request path, which both charge the same [`Account`].
 //!
-//! Memory is either *reserved* before it is allocated, which can fail ([`Reservation`]), or *charged* because it exists
+//! Memory is either *reserved* before it is allocated, which may wait ([`Reservation`]), or *charged* because it exists
 //! already ([`Charge`]). Both count against the client's share, so a client that is charged much can reserve nothing.
+//! Bytes that several streams send count once ([`SharedMemory`]).
+//!
+//! Connections, RPCs, received requests and watchers are the *intake*. Waiting would not free it, so it has an allowance of
+//! its own, beyond which it is rejected. A herd of reads then causes no rejection, and many watchers delay no read.
 
 mod account;
 mod audit;
 mod clients;
+mod deprecated;
 mod fair_queue;
 mod pool;
+mod queue;
 mod rate;
 mod reservation;
+mod shared;
 mod write_window;
 
 pub use account::{Account, Charge};
 pub use audit::Imbalance;
 pub use clients::{Client, Clients, Origin};
+#[allow(deprecated)]
+pub use deprecated::WAIT_MAX;
 pub use fair_queue::FairQueue;
 pub use pool::{BUDGET_BYTES_MIN, MemoryBudget};
 pub use rate::{RateLimits, RateLimitsError};
-pub use reservation::{Incoming, Reservation, WAIT_MAX};
+pub use reservation::{Hold, Incoming, Reservation};
+pub use shared::{SharedHold, SharedMemory};
 pub use write_window::QueuedWrite;
 
 /// Why a request is not admitted. Nothing of it has been proposed.

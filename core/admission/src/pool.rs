@@ -1,8 +1,10 @@
 //! The memory budget, and the share of it that one client gets.
 
 use crate::Rejection;
+use crate::queue::Queue;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::task::Waker;
 
 /// The smallest budget in which a request of etcd's default maximum size fits.
@@ -10,33 +12,81 @@ pub const BUDGET_BYTES_MIN: u64 = 32 << 20;
 
 /// `--memory-budget-bytes`, and how much of it clients hold.
 ///
-/// Clients get three quarters; the rest is for the Raft log, the write buffer and the allocator. A client may hold a
-/// multiple of what is still free (a dynamic threshold, as in shared-buffer switches): alone it gets a good half of the budget, and
-/// however much it wants, some is left for the next one.
+/// Work in progress gets three quarters; the rest is for the Raft log, the write buffer and the allocator. A client may hold
+/// a multiple of what is still free (a dynamic threshold, as in shared-buffer switches): alone it gets a good half of the
+/// budget, and however much it wants, some is left for the next one. The intake may take as much as the budget again, by the
+/// same rule. Both shrink when the process runs short of memory ([`MemoryBudget::fit_into`]).
 #[derive(Debug)]
 pub struct MemoryBudget {
     bytes: Option<u64>,
-    for_clients: u64,
-    used: AtomicU64,
+    pub(crate) work: Pool,
+    pub(crate) intake: Pool,
+    /// The part of `work` that is [`crate::SharedMemory`].
+    pub(crate) shared: AtomicU64,
+    pub(crate) queue: Queue,
     peak: AtomicU64,
     growth_waker: OnceLock<Waker>,
 }
 
-/// The multiple of the free memory that a client may hold.
+/// One allowance.
+#[derive(Debug)]
+pub(crate) struct Pool {
+    /// The capacity while the process has room for it.
+    full: u64,
+    capacity: AtomicU64,
+    used: AtomicU64,
+}
+
+/// How many thirds of the free memory a client may hold. A client that has filled one tier can still use the next.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Tier {
-    Large = 3,
-    /// A client that has filled its share with large requests can still make small ones.
-    Small = 7,
+    /// Buffers that only save time.
+    Ahead = 1,
+    Large = 9,
+    Small = 21,
+    /// Watch events, which lists must not starve; in the intake, RPCs and their requests.
+    Urgent = 45,
+}
+
+impl Pool {
+    fn new(full: u64) -> Self {
+        Self { full, capacity: AtomicU64::new(full), used: AtomicU64::new(0) }
+    }
+
+    pub fn capacity(&self) -> u64 {
+        self.capacity.load(SeqCst)
+    }
+
+    /// Sequentially consistent, so that either a new waiter sees a release or the release sees the waiter.
+    pub fn used(&self) -> u64 {
+        self.used.load(SeqCst)
+    }
+
+    /// Whether a client may hold `held` bytes when all hold `used`.
+    pub fn allows(&self, held: u64, used: u64, tier: Tier) -> bool {
+        held.saturating_mul(3) <= self.capacity().saturating_sub(used).saturating_mul(tier as u64)
+    }
+
+    /// Returns whether it is below its full capacity.
+    fn resize(&self, room: u64, floor: u64) -> bool {
+        let capacity = self.used().saturating_add(room).max(floor).min(self.full);
+        self.capacity.store(capacity, SeqCst);
+        capacity < self.full
+    }
+
+    pub fn subtract(&self, bytes: u64) {
+        assert!(self.used.fetch_sub(bytes, SeqCst) >= bytes, "only memory in use is returned");
+    }
 }
 
 impl MemoryBudget {
     pub(crate) fn new(bytes: Option<u64>) -> Self {
-        let for_clients = bytes.map_or(u64::MAX / 8, |bytes| bytes / 4 * 3);
         Self {
             bytes,
-            for_clients,
-            used: AtomicU64::new(0),
+            work: Pool::new(bytes.map_or(UNLIMITED, |bytes| bytes / 4 * 3)),
+            intake: Pool::new(bytes.unwrap_or(UNLIMITED)),
+            shared: AtomicU64::new(0),
+            queue: Queue::default(),
             peak: AtomicU64::new(0),
             growth_waker: OnceLock::new(),
         }
@@ -52,12 +102,27 @@ impl MemoryBudget {
         self.bytes
     }
 
-    /// What all clients hold.
+    /// What all clients hold, the intake included.
     pub fn used_bytes(&self) -> u64 {
-        self.used.load(Relaxed)
+        self.work.used() + self.intake.used()
     }
 
-    /// The most that they have held.
+    /// What connections, RPCs, received requests and watchers hold.
+    pub fn intake_bytes(&self) -> u64 {
+        self.intake.used()
+    }
+
+    /// What requests and responses may hold at present; less than usual if the process is short of memory.
+    pub fn capacity_bytes(&self) -> u64 {
+        self.work.capacity()
+    }
+
+    /// The requests and watch streams that wait for memory.
+    pub fn waiting(&self) -> u64 {
+        self.queue.len()
+    }
+
+    /// The most that clients have held.
     pub fn peak_bytes(&self) -> u64 {
         self.peak.load(Relaxed)
     }
@@ -67,13 +132,32 @@ impl MemoryBudget {
         let _second_is_ignored = self.growth_waker.set(waker);
     }
 
-    /// The most that one request can reserve: half of the budget.
-    pub fn share_bytes(&self) -> u64 {
-        self.for_clients / 3 * 2
+    /// Limits further growth to what a process has left that uses `used_bytes` of `memory_bytes`. That covers what nobody is
+    /// charged for, such as a large key index. Returns whether it is a restriction, which only a later call lifts.
+    pub fn fit_into(&self, memory_bytes: u64, used_bytes: u64) -> bool {
+        if self.bytes.is_none() {
+            return false;
+        }
+        // The last eighth is for the kernel's socket buffers and the pages of the database that are being read.
+        let room = (memory_bytes - memory_bytes / 8).saturating_sub(used_bytes);
+        let is_short = self.work.resize(room / 4 * 3, WORK_BYTES_MIN)
+            | self.intake.resize(room.saturating_sub(WORK_BYTES_MIN / 2), INTAKE_BYTES_MIN);
+        self.queue.serve();
+        is_short
     }
 
-    /// The most that one client can hold in requests that are not admitted yet. They must not crowd out those that are.
-    pub(crate) fn incoming_bytes_max(&self) -> u64 {
+    /// The most that one request can reserve: half of the budget.
+    pub fn share_bytes(&self) -> u64 {
+        self.work.full / 3 * 2
+    }
+
+    /// The same at present.
+    pub(crate) fn present_share_bytes(&self) -> u64 {
+        self.work.capacity() / 3 * 2
+    }
+
+    /// The most that one client can hold in received requests, and so the size of the largest request.
+    pub fn incoming_bytes_max(&self) -> u64 {
         self.share_bytes() / 4 * 3
     }
 
@@ -81,34 +165,26 @@ impl MemoryBudget {
         Rejection::TooLarge { share, budget: self.bytes.unwrap_or_default() }
     }
 
-    /// Whether a client may hold `held` bytes when all hold `used`.
-    pub(crate) fn allows(&self, held: u64, used: u64, tier: Tier) -> bool {
-        held <= self.for_clients.saturating_sub(used).saturating_mul(tier as u64)
+    /// Adds `bytes` to one of its pools, if a client that then holds `held` may have them.
+    pub(crate) fn try_add(&self, pool: &Pool, bytes: u64, held: u64, tier: Tier) -> bool {
+        let add = |used: u64| Some(used.saturating_add(bytes)).filter(|used| pool.allows(held, *used, tier));
+        pool.used.fetch_update(SeqCst, SeqCst, add).map(|before| self.has_grown(before, bytes)).is_ok()
     }
 
-    /// Adds `bytes` if a client that then holds `held` may have them.
-    pub(crate) fn try_add(&self, bytes: u64, held: u64, tier: Tier) -> bool {
-        let add = |used: u64| Some(used.saturating_add(bytes)).filter(|used| self.allows(held, *used, tier));
-        self.used
-            .fetch_update(Relaxed, Relaxed, add)
-            .map(|before| self.has_grown(before, before + bytes))
-            .is_ok()
+    pub(crate) fn add(&self, pool: &Pool, bytes: u64) {
+        self.has_grown(pool.used.fetch_add(bytes, SeqCst), bytes);
     }
 
-    pub(crate) fn add(&self, bytes: u64) {
-        let before = self.used.fetch_add(bytes, Relaxed);
-        self.has_grown(before, before + bytes);
-    }
-
-    fn has_grown(&self, before: u64, after: u64) {
-        self.peak.fetch_max(after, Relaxed);
-        let step = (self.for_clients / 48).max(1);
-        if before / step != after / step {
+    fn has_grown(&self, before: u64, bytes: u64) {
+        self.peak.fetch_max(self.used_bytes(), Relaxed);
+        let step = (self.work.capacity() / 48).max(1);
+        if before / step != (before + bytes) / step {
             self.growth_waker.get().into_iter().for_each(Waker::wake_by_ref);
         }
     }
-
-    pub(crate) fn subtract(&self, bytes: u64) {
-        assert!(self.used.fetch_sub(bytes, Relaxed) >= bytes, "only memory in use is returned");
-    }
 }
+
+const UNLIMITED: u64 = u64::MAX / 64;
+/// What stays however short the process is, so that requests make progress.
+const WORK_BYTES_MIN: u64 = BUDGET_BYTES_MIN / 4 * 3;
+const INTAKE_BYTES_MIN: u64 = BUDGET_BYTES_MIN / 2;

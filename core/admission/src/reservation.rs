@@ -1,27 +1,81 @@
 //! Memory that is asked for before it is used.
 
+use crate::clients::{Class, Client};
 use crate::pool::Tier;
-use crate::{Account, Rejection};
+use crate::{Account, Rejection, queue};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-
-/// How long a request waits for memory.
-pub const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A part of a client's share, given back on drop.
 #[derive(Debug)]
 pub struct Reservation {
     account: Rc<Account>,
     bytes: u64,
-    waited: Duration,
+    purpose: Purpose,
+    /// For how long the deprecated methods have polled.
+    pub(crate) polled_us: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    Request,
+    Events { is_first: bool },
+    Intake,
+}
+
+/// What a [`Reservation`] held, as a value that any thread may drop.
+#[derive(Debug)]
+pub struct Hold {
+    client: Arc<Client>,
+    bytes: u64,
+    purpose: Purpose,
+}
+
+impl Purpose {
+    fn class(self, bytes: u64) -> Class {
+        match self {
+            Self::Events { is_first } => Class::of_events(is_first),
+            _ if bytes <= SMALL_BYTES_MAX => Class::Small,
+            _ => Class::Large,
+        }
+    }
+
+    fn give_back(self, client: &Client, bytes: u64) {
+        match self {
+            Self::Intake => client.give_back_intake(bytes),
+            _ => client.give_back(bytes, self.class(bytes)),
+        }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.purpose.give_back(&self.client, self.bytes);
+    }
 }
 
 impl Reservation {
-    /// Holds nothing yet.
+    /// For a request or its response. Holds nothing yet.
     #[inline]
     pub fn new(account: &Rc<Account>) -> Self {
-        Self { account: account.clone(), bytes: 0, waited: Duration::ZERO }
+        Self::with_purpose(account, Purpose::Request)
+    }
+
+    /// For watch events. A stream's first large ones get less room, so that streams which nobody reads cannot starve those
+    /// that are known to be read.
+    pub fn for_events(account: &Rc<Account>, is_first: bool) -> Self {
+        Self::with_purpose(account, Purpose::Events { is_first })
+    }
+
+    /// For the intake. It never waits.
+    pub fn intake(account: &Rc<Account>) -> Self {
+        Self::with_purpose(account, Purpose::Intake)
+    }
+
+    #[inline]
+    fn with_purpose(account: &Rc<Account>, purpose: Purpose) -> Self {
+        Self { account: account.clone(), bytes: 0, purpose, polled_us: 0 }
     }
 
     /// What it holds.
@@ -29,101 +83,113 @@ impl Reservation {
         self.bytes
     }
 
-    /// Grows to at least `bytes`, without waiting. A few kilobytes need no reservation.
+    /// Grows to at least `bytes`, without waiting. A few kilobytes need no reservation, unless the connection has left much
+    /// unread.
     ///
     /// # Errors
     /// [`Rejection::Memory`], or [`Rejection::TooLarge`] if waiting would not help. It keeps what it had.
     #[inline]
     pub fn try_cover(&mut self, bytes: u64) -> Result<(), Rejection> {
-        if bytes <= self.bytes.max(UNRESERVED_BYTES_MAX) { Ok(()) } else { self.grow(bytes) }
+        let is_covered = bytes <= self.bytes || bytes <= UNRESERVED_BYTES_MAX && !self.account.is_exhausted();
+        if is_covered { Ok(()) } else { self.grow(bytes) }
     }
 
-    /// Grows by `bytes`, however few, for memory that lives long. Only a client's first watchers may take the room of its
-    /// small requests: lists must not make it lose its watches, nor watchers block its reads.
+    /// Grows by `bytes`, however few, for memory that lives long. Outside the intake, only a client's first watchers may take
+    /// the room of its small requests.
     ///
     /// # Errors
     /// [`Rejection::Memory`].
     pub fn try_add(&mut self, bytes: u64) -> Result<(), Rejection> {
         let client = self.account.client();
         let is_modest = (client.watchers() + 1).saturating_mul(bytes) <= client.budget.share_bytes() / 16;
-        if !client.try_take(bytes, if is_modest { Tier::Small } else { Tier::Large }) {
+        let is_taken = match self.purpose {
+            Purpose::Intake => client.try_take_intake(bytes, Tier::Small),
+            Purpose::Request => client.try_take(bytes, if is_modest { Class::Small } else { Class::Large }),
+            events => client.try_take(bytes, events.class(bytes)),
+        };
+        if !is_taken {
             return Err(Rejection::Memory);
         }
         self.bytes += bytes;
         Ok(())
     }
 
-    /// Takes over what `other`, of the same client, holds.
+    /// Grows to at least `bytes` whether or not there is room, for the response to a write that is applied.
+    pub fn force(&mut self, bytes: u64) {
+        let Some(more) = bytes.checked_sub(self.bytes).filter(|_| bytes > UNRESERVED_BYTES_MAX) else {
+            return;
+        };
+        match self.purpose {
+            Purpose::Intake => self.account.client().take_intake(more),
+            purpose => self.account.client().take(more, purpose.class(bytes)),
+        }
+        self.bytes = bytes;
+    }
+
+    /// Takes over what `other`, of the same client and for the same purpose, holds.
     pub fn merge(&mut self, mut other: Self) {
         assert_eq!(self.account.client_id(), other.account.client_id(), "memory stays with its client");
+        assert_eq!(self.purpose, other.purpose, "memory stays in its pool");
         self.bytes += std::mem::take(&mut other.bytes);
     }
 
+    /// For the owner of a buffer that leaves the thread.
+    pub fn into_hold(mut self) -> Hold {
+        let (client, bytes) = (self.account.shared_client().clone(), std::mem::take(&mut self.bytes));
+        Hold { client, bytes, purpose: self.purpose }
+    }
+
     fn grow(&mut self, bytes: u64) -> Result<(), Rejection> {
-        let client = self.account.client();
+        if self.purpose == Purpose::Intake {
+            return self.try_add(bytes - self.bytes);
+        }
+        let (client, class) = (self.account.client(), self.purpose.class(bytes));
         if bytes > client.budget.share_bytes() {
             return Err(client.budget.too_large(client.budget.share_bytes()));
         }
-        let tier = if bytes <= SMALL_BYTES_MAX { Tier::Small } else { Tier::Large };
-        if !client.try_take(bytes - self.bytes, tier) {
+        // One that holds something has had its turn.
+        if self.bytes == 0 && client.has_waiters(class) || !client.try_take(bytes - self.bytes, class) {
             return Err(Rejection::Memory);
         }
         self.bytes = bytes;
         Ok(())
     }
 
-    /// As [`Reservation::try_cover`], but waits for memory: up to [`WAIT_MAX`] over the reservation's life.
-    pub async fn cover<F: Future>(
-        &mut self,
-        bytes: u64,
-        sleep: impl Fn(Duration) -> F,
-    ) -> Result<(), Rejection> {
-        self.retry(|this| this.try_cover(bytes), sleep).await
-    }
-
-    /// As [`Reservation::try_add`], but waits as [`Reservation::cover`].
-    pub async fn add<F: Future>(
-        &mut self,
-        bytes: u64,
-        sleep: impl Fn(Duration) -> F,
-    ) -> Result<(), Rejection> {
-        self.retry(|this| this.try_add(bytes), sleep).await
-    }
-
-    /// For a read that was short of `bytes` and has freed its memory: gives everything back, so that other reads can
-    /// finish, and waits for enough to get further. Errors as [`Reservation::cover`].
-    pub async fn start_over<F: Future>(
-        &mut self,
-        bytes: u64,
-        sleep: impl Fn(Duration) -> F,
-    ) -> Result<(), Rejection> {
-        self.shrink_to(0);
-        let ample = (2 * bytes).min(self.account.client().budget.share_bytes());
-        self.cover(bytes.max(ample), sleep).await
-    }
-
-    async fn retry<F: Future>(
-        &mut self,
-        attempt: impl Fn(&mut Self) -> Result<(), Rejection>,
-        sleep: impl Fn(Duration) -> F,
-    ) -> Result<(), Rejection> {
-        loop {
-            match attempt(self) {
-                Err(Rejection::Memory) if self.waited < WAIT_MAX => {}
-                result => return result,
-            }
-            let pause = (self.waited / 4).clamp(PAUSE_MIN, PAUSE_MAX);
-            self.waited += pause;
-            // Boxed, so that a request that does not wait has no room for a timer.
-            Box::pin(sleep(pause)).await;
+    /// Grows to at least `bytes`. If there is no room it gives everything back, since waiters that hold memory could block each
+    /// other, and waits for its turn until the future is dropped.
+    ///
+    /// # Errors
+    /// [`Rejection::TooLarge`]; [`Rejection::Memory`] if the process is too short of memory for waiting to help.
+    pub async fn wait_for(&mut self, bytes: u64) -> Result<(), Rejection> {
+        match self.try_cover(bytes) {
+            Err(Rejection::Memory) if self.purpose != Purpose::Intake => {}
+            result => return result,
         }
+        self.shrink_to(0);
+        // Boxed, so that a request that does not wait has no room for it.
+        Box::pin(queue::take(self.account.shared_client(), bytes, self.purpose.class(bytes))).await?;
+        self.bytes = bytes;
+        Ok(())
+    }
+
+    /// For a read that was short of `bytes` and has freed its memory: waits for enough to get further.
+    ///
+    /// # Errors
+    /// As [`Reservation::wait_for`].
+    pub async fn restart(&mut self, bytes: u64) -> Result<(), Rejection> {
+        self.shrink_to(0);
+        self.wait_for(self.ample(bytes)).await
+    }
+
+    pub(crate) fn ample(&self, bytes: u64) -> u64 {
+        bytes.max((2 * bytes).min(self.account.client().budget.present_share_bytes()))
     }
 
     /// Gives back what exceeds `bytes`.
     #[inline]
     pub fn shrink_to(&mut self, bytes: u64) {
         if bytes < self.bytes {
-            self.account.client().give_back(self.bytes - bytes);
+            self.purpose.give_back(self.account.client(), self.bytes - bytes);
             self.bytes = bytes;
         }
     }
@@ -170,13 +236,15 @@ impl Incoming {
         if bytes < self.bytes {
             let before = client.incoming.fetch_sub(self.bytes - bytes, Relaxed);
             assert!(before >= self.bytes, "a request is part of its client's incoming bytes");
-            client.give_back(self.bytes - bytes);
+            client.give_back_intake(self.bytes - bytes);
         } else if bytes > self.bytes {
             let (more, max) = (bytes - self.bytes, client.budget.incoming_bytes_max());
             if bytes > max {
                 return Err(client.budget.too_large(max));
             }
-            if client.incoming.fetch_add(more, Relaxed) + more > max || !client.try_take(more, Tier::Small) {
+            if client.incoming.fetch_add(more, Relaxed) + more > max
+                || !client.try_take_intake(more, Tier::Urgent)
+            {
                 client.incoming.fetch_sub(more, Relaxed);
                 return Err(Rejection::Memory);
             }
@@ -196,38 +264,34 @@ impl Drop for Incoming {
 }
 
 /// The transport charges such a response once it exists.
-const UNRESERVED_BYTES_MAX: u64 = 16 << 10;
+pub(crate) const UNRESERVED_BYTES_MAX: u64 = 16 << 10;
 const SMALL_BYTES_MAX: u64 = 1 << 20;
-const PAUSE_MIN: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::{Charge, Clients, Origin, RateLimits};
-    use std::cell::{Cell, RefCell};
-    use std::future::ready;
     use std::task::{Context, Poll, Waker};
     use stdx::prng::Prng;
 
-    const MIB: u64 = 1 << 20;
+    pub const MIB: u64 = 1 << 20;
 
-    fn clients() -> Clients {
+    pub fn clients() -> Clients {
         Clients::new(Some(512 * MIB), RateLimits::default(), None)
     }
 
-    fn account(clients: &Clients, user: &str) -> Rc<Account> {
+    pub fn account(clients: &Clients, user: &str) -> Rc<Account> {
         clients.open(Origin { user: Some(user), ..Origin::default() }, 0)
     }
 
-    fn reserve(account: &Rc<Account>, bytes: u64) -> Result<Reservation, Rejection> {
+    pub fn reserve(account: &Rc<Account>, bytes: u64) -> Result<Reservation, Rejection> {
         let mut reservation = Reservation::new(account);
         reservation.try_cover(bytes).map(|()| reservation)
     }
 
-    fn run<T>(future: impl Future<Output = T>) -> T {
+    pub fn run<T>(future: impl Future<Output = T>) -> T {
         let Poll::Ready(output) = std::pin::pin!(future).poll(&mut Context::from_waker(Waker::noop())) else {
-            panic!("the sleeps of these tests are ready")
+            panic!("it waits")
         };
         output
     }
@@ -247,19 +311,19 @@ mod tests {
     #[test]
     fn a_request_that_can_never_fit_names_the_limit_without_waiting() {
         let mut reservation = Reservation::new(&account(&clients(), "user"));
-        let error = run(reservation.cover(256 * MIB + 1, |_| async { panic!("it waits") })).unwrap_err();
+        let error = run(reservation.wait_for(256 * MIB + 1)).unwrap_err();
         assert!(error.to_string().contains("268435456 bytes"), "{error}");
         assert!(error.to_string().contains("--memory-budget-bytes=536870912"), "{error}");
     }
 
     #[test]
-    fn a_request_waits_briefly_and_gets_what_is_freed_meanwhile() {
+    fn reads_and_the_intake_do_not_take_each_others_room() {
         let account = account(&clients(), "user");
-        let (holder, slept) = (RefCell::new(reserve(&account, 250 * MIB).ok()), Cell::new(Duration::ZERO));
-        let sleep = |pause| ready(slept.replace(slept.get() + pause));
-        assert_eq!(run(Reservation::new(&account).cover(50 * MIB, sleep)), Err(Rejection::Memory));
-        assert!((WAIT_MAX..WAIT_MAX + PAUSE_MAX).contains(&slept.get()), "{slept:?}");
-        assert_eq!(run(Reservation::new(&account).cover(50 * MIB, |_| ready(holder.take()))), Ok(()));
+        let reads: Vec<_> = std::iter::from_fn(|| reserve(&account, MIB).ok()).collect();
+        let mut watchers = Reservation::intake(&account);
+        while watchers.try_add(MIB).is_ok() {}
+        assert_eq!((reads.len(), watchers.bytes()), (336, 448 * MIB));
+        Incoming::new(account.clone()).try_set(MIB).unwrap();
     }
 
     #[test]
@@ -314,7 +378,8 @@ mod tests {
                 let total: u64 =
                     held.iter().map(|(reserved, incoming)| reserved.bytes + incoming.bytes).sum();
                 assert_eq!(clients.budget().used_bytes(), total, "seed {seed}");
-                assert!(total < 384 * MIB, "seed {seed}");
+                let intake = clients.budget().intake_bytes();
+                assert!(total - intake < 384 * MIB && intake < 512 * MIB, "seed {seed}");
             }
             drop(held);
             assert_eq!((clients.budget().used_bytes(), clients.holders().len()), (0, 0), "seed {seed}");

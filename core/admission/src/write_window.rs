@@ -4,17 +4,34 @@
 use crate::Account;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
 
 /// The bytes of each write, whether it waits or is proposed.
 #[derive(Debug, Default)]
 pub(crate) struct WriteQueue {
     writes: BTreeMap<u64, u64>,
+    /// Of those that wait, with their windows.
+    wakers: BTreeMap<u64, (u64, Waker)>,
     last_ticket: u64,
 }
 
 impl WriteQueue {
     pub fn len(&self) -> usize {
         self.writes.len()
+    }
+
+    fn is_within(&self, ticket: u64, window_bytes: u64) -> bool {
+        let mut ahead = 0;
+        self.writes.range(..ticket).all(|(_, bytes)| {
+            ahead += bytes;
+            ahead < window_bytes
+        })
+    }
+
+    /// The first waiter, if it is now within its window.
+    fn pop_due(&mut self) -> Option<Waker> {
+        let (ticket, (window_bytes, _)) = self.wakers.first_key_value()?;
+        self.is_within(*ticket, *window_bytes).then(|| self.wakers.pop_first())?.map(|(_, (_, waker))| waker)
     }
 }
 
@@ -36,18 +53,29 @@ impl QueuedWrite {
 
     /// Whether the writes before it have less than `window_bytes`.
     pub fn is_within(&self, window_bytes: u64) -> bool {
-        let (queue, mut ahead) = (self.account.client().writes.lock(), 0);
-        queue.writes.range(..self.ticket).all(|(_, bytes)| {
-            ahead += bytes;
-            ahead < window_bytes
-        })
+        self.account.client().writes.lock().is_within(self.ticket, window_bytes)
+    }
+
+    /// Ready once [`QueuedWrite::is_within`] holds.
+    pub fn poll_within(&self, window_bytes: u64, cx: &Context<'_>) -> Poll<()> {
+        let queue = &mut *self.account.client().writes.lock();
+        if queue.is_within(self.ticket, window_bytes) {
+            return Poll::Ready(());
+        }
+        queue.wakers.insert(self.ticket, (window_bytes, cx.waker().clone()));
+        Poll::Pending
     }
 }
 
 impl Drop for QueuedWrite {
     fn drop(&mut self) {
-        let removed = self.account.client().writes.lock().writes.remove(&self.ticket);
-        assert!(removed.is_some(), "a write stays queued until it is dropped");
+        let due: Vec<_> = {
+            let queue = &mut *self.account.client().writes.lock();
+            assert!(queue.writes.remove(&self.ticket).is_some(), "a write stays queued until it is dropped");
+            queue.wakers.remove(&self.ticket);
+            std::iter::from_fn(|| queue.pop_due()).collect()
+        };
+        due.into_iter().for_each(Waker::wake);
     }
 }
 

@@ -92,8 +92,9 @@ impl<'a> Forecast<'a> {
                 return Ok(memory);
             }
         }
-        // The request is decoded already, so waiting would only keep it longer.
-        memory.try_cover(decoded).map_err(|rejection| caller.reject(rejection))?;
+        // The request is decoded already, and stays so while it waits.
+        let mut waiting = Reservation::intake(&caller.account);
+        waiting.try_cover(decoded).map_err(|rejection| caller.reject(rejection))?;
         Box::pin(self.reserve_slowly(caller, access, copied_max, &mut memory, decoded)).await?;
         Ok(memory)
     }
@@ -132,7 +133,7 @@ impl<'a> Forecast<'a> {
         };
         drop(trial_memory);
         let bytes = decoded + keys.cost(caller, copied_max) + ranges;
-        memory.cover(bytes, |pause| caller.sleep(pause)).await.map_err(|rejection| caller.reject(rejection))
+        memory.wait_for(bytes).await.map_err(|rejection| caller.reject(rejection))
     }
 }
 

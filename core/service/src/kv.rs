@@ -5,9 +5,9 @@ use crate::interceptor::reject_learner;
 use crate::metered::{self, Stop};
 use crate::propose::check_quota;
 use crate::read::{Restarts, STEP_KEYS, confirmed_view, in_steps, linearizable_view};
-use crate::{Caller, Error, Event, Host, Result, early_read};
+use crate::{Caller, Event, Host, Result, early_read};
 use admission::Reservation;
-use api::{Code, Command, TxnMessage, check, error};
+use api::{Command, TxnMessage, check, error};
 use apply::{Access, Answer, DeferredResponse, Leases, ReadTxn, Refusal, ResponseBody, put_cost, txn_cost};
 use bytes::Bytes;
 use mvcc::{RangeAnswer, RangeRead};
@@ -129,6 +129,7 @@ async fn find(
         let stop = match RangeRead::new(view.state.store.clone(), request.clone()) {
             Err(error) => Stop::Failed(error),
             Ok(read) => {
+                let copied_max = if read.is_list() { caller.copied_max(copied_max) } else { copied_max };
                 let read = &mut read.deferring(copied_max);
                 match metered::run(caller, &view.state.store, read, copied_max, &mut memory).await {
                     Ok(answer) => return Ok(FoundRange { view, revision, answer, memory }),
@@ -249,15 +250,10 @@ async fn write(
     assert_eq!(view.revision(), answer.revision, "a deferred response is read at the revision of its write");
     let read = &mut Box::new(pending.deferring(copied_max));
     // The write is applied, so no error may invite a retry (contract C26).
-    match Box::pin(metered::run_once(caller, &view, &mut **read, copied_max, &mut memory)).await {
-        Ok(Ok(body)) => Ok(Response::Streamed(Box::new(Streamed { view, body, memory, is_write: true }))),
-        Ok(Err(Refusal::Compacted)) => Err(error::TIMEOUT.into()),
-        Ok(Err(refusal)) => Err(refusal.into()),
-        Err(Stop::Failed(error)) => Err(error.into()),
-        Err(Stop::Short(_)) => Err(Error::new(
-            Code::Unknown,
-            "etcdserver: the request was applied, but its response does not fit into --memory-budget-bytes",
-        )),
+    match Box::pin(metered::run_once(caller, &mut **read, copied_max, &mut memory)).await? {
+        Ok(body) => Ok(Response::Streamed(Box::new(Streamed { view, body, memory, is_write: true }))),
+        Err(Refusal::Compacted) => Err(error::TIMEOUT.into()),
+        Err(refusal) => Err(refusal.into()),
     }
 }
 
@@ -271,7 +267,7 @@ async fn read_txn(caller: &Caller<impl Host>, request: &TxnRequest, copied_max: 
         let view = if is_serializable { host.view()? } else { linearizable_view(host).await? };
         // Leases matter only to puts.
         caller.permit(&view, Access::Txn(request, &Leases::default())).await?;
-        let store = &view.state.store;
+        let (store, copied_max) = (&view.state.store, caller.copied_max(copied_max));
         let mut read = ReadTxn::new(store.clone(), request.clone()).deferring(copied_max);
         let outcome = metered::run(caller, store, &mut read, copied_max, &mut memory).await;
         host.record(Event::TxnReads(read.reads()));

@@ -51,6 +51,22 @@ pub async fn time_to_live(
     caller: &Caller<impl Host>,
     request: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse> {
+    let mut memory = Reservation::new(&caller.account);
+    loop {
+        let response = find_time_to_live(caller, request).await?;
+        let bytes = caller.account.in_transit(response.encoded_len());
+        if memory.try_cover(bytes).is_ok() {
+            return Ok(response);
+        }
+        drop(response);
+        memory.restart(bytes).await.map_err(|rejection| caller.reject(rejection))?;
+    }
+}
+
+async fn find_time_to_live(
+    caller: &Caller<impl Host>,
+    request: LeaseTimeToLiveRequest,
+) -> Result<LeaseTimeToLiveResponse> {
     caller.permit_any_user().await?;
     if request.keys {
         caller.permit_lease(LeaseId(request.id), Kind::Read).await?;
@@ -78,10 +94,6 @@ pub async fn time_to_live(
         }
     })
     .await?;
-    // The keys exist already, so waiting would only keep them longer.
-    let encoded =
-        Reservation::new(&caller.account).try_cover(caller.account.in_transit(response.encoded_len()));
-    encoded.map_err(|rejection| caller.reject(rejection))?;
     let view = caller.view()?;
     if view.state.auth.is_enabled() {
         // The leader may know of more keys than this member did.

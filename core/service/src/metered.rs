@@ -15,6 +15,9 @@ pub(crate) trait Stepped {
     fn held_bytes(&self) -> usize;
 
     fn is_list(&self) -> bool;
+
+    /// Leaves more of the rest unread, if it can.
+    fn copy_at_most(&mut self, _bytes: usize) {}
 }
 
 /// What a read returns.
@@ -27,13 +30,20 @@ pub(crate) struct Size {
     encoded: usize,
     held: usize,
     piece_max: usize,
+    /// Whether all records are copied.
+    is_copied: bool,
 }
 
 impl Size {
     /// The memory that the response takes until it is sent.
     fn cost(self, account: &Account, copied_max: usize) -> u64 {
-        // One piece is being sent while the next is read.
-        let in_transit = if self.encoded <= copied_max { self.encoded } else { 2 * self.piece_max };
+        // The next piece is made when the last has left, but the gateway buffers several.
+        let buffered = if account.is_translated() { self.encoded.min(TRANSLATED_BYTES) } else { 0 };
+        let in_transit = if self.is_copied && self.encoded <= copied_max {
+            self.encoded
+        } else {
+            self.piece_max.max(buffered)
+        };
         self.held as u64 + account.in_transit(in_transit)
     }
 }
@@ -56,10 +66,7 @@ impl Stop {
     ) -> Result<()> {
         match self {
             Self::Failed(error) => restarts.after(caller.host(), error).await,
-            Self::Short(bytes) => memory
-                .start_over(bytes, |pause| caller.sleep(pause))
-                .await
-                .map_err(|rejection| caller.reject(rejection)),
+            Self::Short(bytes) => memory.restart(bytes).await.map_err(|rejection| caller.reject(rejection)),
         }
     }
 }
@@ -72,7 +79,8 @@ pub(crate) async fn run<R: Stepped>(
     copied_max: usize,
     memory: &mut Reservation,
 ) -> std::result::Result<R::Output, Stop> {
-    let output = run_steps(caller, view, read, async |bytes| memory.try_cover(bytes).is_ok()).await?;
+    let output =
+        run_steps(caller, Some(view), read, copied_max, |bytes| memory.try_cover(bytes).is_ok()).await?;
     let cost = output.size().cost(&caller.account, copied_max);
     memory.try_cover(cost).map_err(|_| Stop::Short(cost))?;
     memory.shrink_to(cost);
@@ -87,32 +95,40 @@ pub(crate) async fn run_trial(
     copied_max: usize,
     memory: &mut Reservation,
 ) -> std::result::Result<u64, Stop> {
-    let output = run_steps(caller, view, read, async |bytes| memory.try_cover(bytes).is_ok()).await?;
+    let output =
+        run_steps(caller, Some(view), read, copied_max, |bytes| memory.try_cover(bytes).is_ok()).await?;
     Ok(output.size().cost(&caller.account, copied_max).max(read.held_bytes() as u64))
 }
 
-/// As [`run`], for a read that cannot be restarted: it waits for memory where it is.
+/// As [`run`], for the response to an applied write. It may hold values that exist nowhere else, so it takes the memory and
+/// the time that it needs. The write's forecast has reserved about as much.
 pub(crate) async fn run_once<R: Stepped>(
     caller: &Caller<impl Host>,
-    view: &View,
     read: &mut R,
     copied_max: usize,
     memory: &mut Reservation,
-) -> std::result::Result<R::Output, Stop> {
-    let cover = async |bytes| memory.cover(bytes, |pause| caller.sleep(pause)).await.is_ok();
-    let output = run_steps(caller, view, read, cover).await?;
+) -> mvcc::Result<R::Output> {
+    let cover = |bytes| {
+        memory.force(bytes);
+        true
+    };
+    let output = run_steps(caller, None, read, copied_max, cover).await.map_err(|stop| match stop {
+        Stop::Failed(error) => error,
+        Stop::Short(_) => unreachable!("it covers any size"),
+    })?;
     let cost = output.size().cost(&caller.account, copied_max);
-    // Failing now would free little, and the transport charges what it sends.
-    let _uncovered = memory.try_cover(cost);
+    memory.force(cost);
     memory.shrink_to(cost);
     Ok(output)
 }
 
+/// The read ends if it outlives `view`.
 async fn run_steps<R: Stepped>(
     caller: &Caller<impl Host>,
-    view: &View,
+    view: Option<&View>,
     read: &mut R,
-    mut cover: impl AsyncFnMut(u64) -> bool,
+    copied_max: usize,
+    mut cover: impl FnMut(u64) -> bool,
 ) -> std::result::Result<R::Output, Stop> {
     let (account, mut began) = (&*caller.account, None);
     let mut budget = Budget::new(STEP_KEYS).with_bytes(FREE_BYTES);
@@ -130,18 +146,27 @@ async fn run_steps<R: Stepped>(
         }
         is_heavy.set(true);
         let held = read.held_bytes() as u64;
-        if !cover(held).await {
+        if !cover(held) {
             return Err(Stop::Short(held));
         }
-        Box::pin(between_steps(caller.host(), Some(account), view, &mut began))
-            .await
-            .map_err(Stop::Failed)?;
+        match view {
+            Some(view) => Box::pin(between_steps(caller.host(), Some(account), view, &mut began))
+                .await
+                .map_err(Stop::Failed)?,
+            None => Box::pin(caller.turn(account)).await,
+        }
+        // A herd begins while there is room.
+        read.copy_at_most(caller.copied_max(copied_max));
         budget = Budget::new(STEP_KEYS);
     }
 }
 
 impl Stepped for RangeRead {
     type Output = RangeAnswer;
+
+    fn copy_at_most(&mut self, bytes: usize) {
+        self.copy_at_most(bytes);
+    }
 
     fn advance(&mut self, budget: &mut Budget) -> mvcc::Result<Option<RangeAnswer>> {
         self.advance(budget)
@@ -190,16 +215,28 @@ impl Stepped for PendingResponse {
 
 impl Measured for RangeAnswer {
     fn size(&self) -> Size {
-        Size { encoded: self.encoded_len(), held: self.held_bytes(), piece_max: self.piece_bytes_max() }
+        Size {
+            encoded: self.encoded_len(),
+            held: self.held_bytes(),
+            piece_max: self.piece_bytes_max(),
+            is_copied: self.is_whole(),
+        }
     }
 }
 
 impl Measured for std::result::Result<ResponseBody, Refusal> {
     fn size(&self) -> Size {
         let Ok(body) = self else { return Size::default() };
-        Size { encoded: body.encoded_len(), held: body.held_bytes(), piece_max: body.piece_bytes_max() }
+        Size {
+            encoded: body.encoded_len(),
+            held: body.held_bytes(),
+            piece_max: body.piece_bytes_max(),
+            is_copied: body.unread_bytes() == 0,
+        }
     }
 }
 
+/// What the gateway takes of a response ahead of its client.
+const TRANSLATED_BYTES: usize = 256 << 10;
 /// What a read may copy before it waits for a turn.
 const FREE_BYTES: usize = 32 << 10;

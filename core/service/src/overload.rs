@@ -6,6 +6,7 @@ use api::Code;
 use apply::DeferredResponses;
 use node::EarlyReads;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +49,7 @@ pub fn is_essential(path: &str) -> bool {
 #[inline]
 pub fn admit(host: &impl Host, account: &Account, path: &str, in_flight: usize) -> Result<()> {
     let is_essential = is_essential(path);
-    let admitted = if account.is_exhausted() && !(is_essential && in_flight < ESSENTIAL_IN_FLIGHT_MAX) {
+    let admitted = if account.is_flooding() && !(is_essential && in_flight < ESSENTIAL_IN_FLIGHT_MAX) {
         Err(Rejection::Memory)
     } else if is_essential {
         Ok(())
@@ -76,13 +77,13 @@ impl<H: Host> Caller<H> {
         reject(self.host(), &self.account, rejection)
     }
 
-    /// Reserves `bytes` of the memory budget, after a brief wait if need be.
+    /// Reserves `bytes` of the memory budget, after a wait if need be.
     ///
     /// # Errors
-    /// `too many requests`, or one that names the limit.
+    /// One that names the limit; `too many requests` if the process is too short of memory.
     pub async fn reserve(&self, bytes: u64) -> Result<Reservation> {
         let mut memory = Reservation::new(&self.account);
-        memory.cover(bytes, |pause| self.sleep(pause)).await.map_err(|rejection| self.reject(rejection))?;
+        memory.wait_for(bytes).await.map_err(|rejection| self.reject(rejection))?;
         Ok(memory)
     }
 
@@ -93,27 +94,30 @@ impl<H: Host> Caller<H> {
         message.try_set(bytes).map_err(|rejection| self.reject(rejection))?;
         let mut place = None;
         if let Some(buffer_bytes) = self.overload().buffer_bytes.filter(|_| bytes >= LARGE_WRITE_BYTES) {
-            self.await_window(place.insert(QueuedWrite::new(&self.account, bytes)), buffer_bytes).await?;
+            self.await_window(place.insert(QueuedWrite::new(&self.account, bytes)), buffer_bytes).await;
         }
-        Ok(RequestMemory {
-            _copies: self.reserve(REQUEST_COPIES * bytes).await?,
-            _message: message,
-            _place: place,
-        })
+        // A request of any size that is received can be served, if need be alone.
+        let copies = (REQUEST_COPIES * bytes).min(self.overload().clients.budget().share_bytes());
+        Ok(RequestMemory { _copies: self.reserve(copies).await?, _message: message, _place: place })
     }
 
-    async fn await_window(&self, write: &QueuedWrite, buffer_bytes: u64) -> Result<()> {
+    async fn await_window(&self, write: &QueuedWrite, buffer_bytes: u64) {
         let (window, began) = (WRITE_WINDOW_BYTES.min(buffer_bytes / 8), self.now());
-        // With a full write buffer apply waits for the disk, and reads wait for apply.
+        poll_fn(|cx| write.poll_within(window, cx)).await;
+        // With a full write buffer apply waits for the disk, and reads wait for apply. Only the few writes in the window
+        // poll for that. If the disk hangs they are proposed after all, and time out as in etcd.
         let has_room =
             || self.published().is_none_or(|view| view.state.buffered_bytes + 2 * window < buffer_bytes);
-        while !(write.is_within(window) && has_room()) {
-            if self.since(began) >= self.settings().request_timeout {
-                return Err(self.reject(Rejection::Memory));
-            }
-            self.sleep(if write.is_within(4 * window) { WRITE_POLL } else { 10 * WRITE_POLL }).await;
+        while !has_room() && self.since(began) < self.settings().request_timeout {
+            self.sleep(WRITE_POLL).await;
         }
-        Ok(())
+    }
+
+    /// How much of a response to copy at once, if the transport can stream beyond `copied_max`. A client that holds much gets
+    /// each piece made only when it has read the last.
+    pub(crate) fn copied_max(&self, copied_max: usize) -> usize {
+        let is_ample = copied_max == usize::MAX || self.account.may_run_ahead();
+        if is_ample { copied_max } else { copied_max.min(SCARCE_COPIED_BYTES_MAX) }
     }
 }
 
@@ -140,7 +144,7 @@ impl WatcherMemory {
     pub fn new(account: &Rc<Account>) -> Self {
         Self {
             account: account.clone(),
-            memory: Reservation::new(account),
+            memory: Reservation::intake(account),
             watchers: 0,
             long_keys: BTreeMap::new(),
         }
@@ -151,7 +155,7 @@ impl WatcherMemory {
     /// # Errors
     /// `too many requests`.
     pub async fn reserve(&self, caller: &Caller<impl Host>, key_bytes: usize) -> Result<Reservation> {
-        reserve_watcher(caller, &self.account, key_bytes).await
+        reserve_watcher(caller, &self.account, key_bytes)
     }
 
     /// Keeps `memory` until the watcher is cancelled or the stream ends.
@@ -178,15 +182,14 @@ impl WatcherMemory {
 }
 
 /// See [`WatcherMemory::reserve`].
-pub(crate) async fn reserve_watcher(
+pub(crate) fn reserve_watcher(
     caller: &Caller<impl Host>,
     account: &Rc<Account>,
     key_bytes: usize,
 ) -> Result<Reservation> {
-    let mut memory = Reservation::new(account);
+    let mut memory = Reservation::intake(account);
     let bytes = WATCHER_BYTES + key_bytes.saturating_sub(SHORT_KEY_BYTES) as u64;
-    let added = memory.add(bytes, |pause| caller.sleep(pause)).await;
-    added.map(|()| memory).map_err(|rejection| caller.reject(rejection))
+    memory.try_add(bytes).map(|()| memory).map_err(|rejection| caller.reject(rejection))
 }
 
 impl Drop for WatcherMemory {
@@ -201,9 +204,10 @@ const REQUEST_COPIES: u64 = 3;
 const LARGE_WRITE_BYTES: u64 = 32 << 10;
 /// What one client may have proposed in large writes.
 const WRITE_WINDOW_BYTES: u64 = 4 << 20;
+const SCARCE_COPIED_BYTES_MAX: usize = 16 << 10;
 const WRITE_POLL: Duration = Duration::from_millis(1);
-/// In its stream, its group and the queue of a stream that is not read.
-const WATCHER_BYTES: u64 = 1024;
-const SHORT_KEY_BYTES: usize = 128;
+/// In the hub, its stream and its group, with a short key.
+const WATCHER_BYTES: u64 = 512;
+const SHORT_KEY_BYTES: usize = 32;
 /// Beyond this, essential RPCs are a flood themselves.
 const ESSENTIAL_IN_FLIGHT_MAX: usize = 65_536;

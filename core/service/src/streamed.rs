@@ -17,9 +17,9 @@ pub struct Pieces<H>(Rc<RefCell<Source<H>>>);
 
 impl<H: Host> Pieces<H> {
     /// Keeps the memory of `streamed` until it is dropped.
-    pub fn new(host: &Rc<H>, Streamed { view, body, memory, .. }: Streamed) -> Self {
+    pub fn new(host: &Rc<H>, Streamed { view, body, memory, is_write }: Streamed) -> Self {
         let records = if body.unread_bytes() > 0 { Records::In(view) } else { Records::Copied };
-        let source = Source { host: host.clone(), records, left: body.encoded_len(), body, memory };
+        let source = Source { host: host.clone(), records, left: body.encoded_len(), body, memory, is_write };
         let source = Rc::new(RefCell::new(source));
         host.spawn(keep_renewing(host.clone(), Rc::downgrade(&source)));
         Self(source)
@@ -28,7 +28,7 @@ impl<H: Host> Pieces<H> {
     /// The next piece, which may be empty; `None` after the last.
     ///
     /// # Errors
-    /// The backend is corrupt, or the client was so slow that a compaction has taken the rest.
+    /// The backend is corrupt, or the client was so slow that a compaction has taken the rest of a read.
     pub fn next_piece(&self) -> mvcc::Result<Option<Bytes>> {
         self.0.borrow_mut().next()
     }
@@ -50,6 +50,7 @@ struct Source<H> {
     /// Bytes that the client still expects.
     left: usize,
     memory: Reservation,
+    is_write: bool,
 }
 
 /// Where the records are that the client has not read.
@@ -80,7 +81,8 @@ impl<H: Host> Source<H> {
     }
 
     /// Moves to the newest view, so that a slow client pins no old pages. After a compaction only the old view is sure to
-    /// have all records: it is kept until the file has grown too much, and then a small rest is copied.
+    /// have all records: it is kept until the file has grown too much, and then a small rest is copied. A read with a
+    /// larger rest is given up, since its client can repeat it. The response to a write never is.
     fn renew(&mut self) {
         let (Records::In(view), Some(newest)) = (&self.records, self.host.published()) else { return };
         let newest = &newest.state.store;
@@ -94,7 +96,11 @@ impl<H: Host> Source<H> {
         let unread = self.body.unread_bytes();
         let is_small = unread <= COPIED_BYTES_MAX && self.memory.try_add(unread as u64).is_ok();
         let is_copied = is_small && self.body.copy_unread(view).is_ok();
-        self.records = if is_copied { Records::Copied } else { Records::Lost };
+        if is_copied {
+            self.records = Records::Copied;
+        } else if !self.is_write {
+            self.records = Records::Lost;
+        }
     }
 }
 

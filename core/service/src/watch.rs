@@ -9,6 +9,7 @@
 mod authorized;
 mod delivery;
 mod feed;
+mod loans;
 mod long;
 mod outlet;
 mod rpc;
@@ -56,7 +57,8 @@ pub trait Responses: 'static {
     /// Sends a response without events.
     fn send(&self, response: WatchResponse);
 
-    /// Sends a message of the hub, which is never [`watch::Content::LongEvents`].
+    /// Sends a message of the hub, which is never [`watch::Content::LongEvents`]. A [shared](watch::Batch::is_shared) batch
+    /// is charged already, as are the pieces of a [`LongResponse`].
     fn send_message(&self, batch: &mut Self::Batch, stream: StreamId, message: Message, header: Header);
 
     /// Sends a large revision as the client reads it.
@@ -67,9 +69,6 @@ pub trait Responses: 'static {
 
     /// Ready once [`Responses::is_ready`] holds.
     fn poll_ready(&self, cx: &Context<'_>) -> Poll<()>;
-
-    /// Whether the client's unread responses have used up its share of the memory budget.
-    fn is_overrun(&self) -> bool;
 
     /// How long a failpoint delays the next message.
     fn delay(&self) -> Option<Duration> {

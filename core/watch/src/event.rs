@@ -12,9 +12,47 @@ pub struct Batch {
     bytes: Option<Bytes>,
     /// Where each event ends.
     ends: Vec<usize>,
+    /// The batch that this one is a loan of, and that has the ends.
+    lender: Option<Arc<Batch>>,
+}
+
+/// Bytes that keep something else alive.
+struct Loan<T> {
+    bytes: Bytes,
+    _owner: T,
+}
+
+impl<T> AsRef<[u8]> for Loan<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Batch {
+    /// The most bytes of events that are cheaper to copy for each watcher than to share.
+    pub const COPIED_BYTES_MAX: usize = 4096;
+
+    /// Whether its watchers send it from one buffer.
+    pub fn is_shared(&self) -> bool {
+        self.bytes.as_ref().is_some_and(|bytes| bytes.len() > Self::COPIED_BYTES_MAX)
+    }
+
+    /// The same events in the same buffer. `owner` is dropped with the last reference to the result's bytes.
+    pub fn lend(self: &Arc<Self>, owner: impl Send + 'static) -> Arc<Self> {
+        let bytes = self.bytes.clone().map(|bytes| Bytes::from_owner(Loan { bytes, _owner: owner }));
+        Arc::new(Self { bytes, ends: Vec::new(), lender: Some(self.clone()) })
+    }
+
+    /// An upper bound of one piece of an [`EventReader`](crate::EventReader).
+    pub fn piece_bytes_max(&self) -> usize {
+        let largest = self.fragments(0).map(|event| event.len()).max().unwrap_or(0);
+        self.encoded_len().min(crate::watcher_group::BYTES_MAX + largest)
+    }
+
+    fn ends(&self) -> &[usize] {
+        self.lender.as_ref().map_or(&self.ends, |lender| lender.ends())
+    }
+
     /// All events, ready to stand behind the other fields of a response; `None` if they were only counted.
     pub fn bytes(&self) -> Option<&Bytes> {
         self.bytes.as_ref()
@@ -22,23 +60,24 @@ impl Batch {
 
     /// Bytes of all events.
     pub fn encoded_len(&self) -> usize {
-        self.ends.last().copied().unwrap_or(0)
+        self.ends().last().copied().unwrap_or(0)
     }
 
     /// Bytes of the events at these positions; `None` if there are fewer.
     pub(crate) fn encoded_len_of(&self, events: Range<usize>) -> Option<usize> {
-        let offset = |count: usize| count.checked_sub(1).map_or(Some(0), |last| self.ends.get(last).copied());
+        let offset =
+            |count: usize| count.checked_sub(1).map_or(Some(0), |last| self.ends().get(last).copied());
         Some(offset(events.end)? - offset(events.start)?)
     }
 
     /// Number of events, at least one.
     pub fn len(&self) -> usize {
-        self.ends.len()
+        self.ends().len()
     }
 
     /// Whether there is no event; never so in a message.
     pub fn is_empty(&self) -> bool {
-        self.ends.is_empty()
+        self.ends().is_empty()
     }
 
     /// Cuts the events into parts of less than `bytes_max` bytes, and of one event at least; returns the bytes that each
@@ -46,9 +85,9 @@ impl Batch {
     pub fn fragments(&self, bytes_max: usize) -> impl Iterator<Item = Range<usize>> {
         let (mut start, mut next) = (0, 0);
         std::iter::from_fn(move || {
-            let mut end = *self.ends.get(next)?;
+            let mut end = *self.ends().get(next)?;
             next += 1;
-            while let Some(longer) = self.ends.get(next).filter(|longer| **longer - start < bytes_max) {
+            while let Some(longer) = self.ends().get(next).filter(|longer| **longer - start < bytes_max) {
                 end = *longer;
                 next += 1;
             }
@@ -127,7 +166,7 @@ impl Builder {
     pub fn take(&mut self) -> Arc<Batch> {
         let Self { mut bytes, ends, dropped } = std::mem::take(self);
         bytes.shrink_to_fit();
-        Arc::new(Batch { bytes: (dropped == 0).then(|| bytes.into()), ends })
+        Arc::new(Batch { bytes: (dropped == 0).then(|| bytes.into()), ends, lender: None })
     }
 }
 

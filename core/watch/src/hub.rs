@@ -124,6 +124,11 @@ pub struct Counts {
 /// Takes a message for a stream.
 pub type Sink<'a> = &'a mut dyn FnMut(StreamId, Message) -> Room;
 
+/// Decides whether a stream may hold a [shared](Batch::is_shared) batch, and returns what it is to get, usually a
+/// [loan](Batch::lend). The last argument is whether the stream holds no queued message. A refusal then makes it
+/// [full](Room::Full); otherwise the watcher tries again after the queue.
+pub type Lender<'a> = &'a mut dyn FnMut(StreamId, &Arc<Batch>, bool) -> Option<Arc<Batch>>;
+
 /// Where a watcher is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {

@@ -27,7 +27,7 @@ mod stream;
 mod watcher_group;
 
 pub use event::Batch;
-pub use hub::{Content, Counts, Hub, Message, Refused, Room, Spec, StreamId, StreamLag};
+pub use hub::{Content, Counts, Hub, Lender, Message, Refused, Room, Spec, StreamId, StreamLag};
 pub use long::{EventReader, LongEvents};
 
 /// What a watcher wants to be told of its keys.

@@ -171,7 +171,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let mut member = new_member(&options, &runtime)?;
     member.backup = backup.as_ref().map(|backup| backup.feed.clone());
     member.overload = overload;
-    crate::drive::heap_thread::spawn(member.overload.clients.budget())?;
+    crate::drive::heap_thread::spawn(&member.overload.clients)?;
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();

@@ -254,16 +254,85 @@ fn unread_json_responses_count_against_the_budget() {
             body.len()
         );
         let mut unread = Vec::new();
-        let status = loop {
-            let (mut socket, mut status) = (member.socket(2).await, [0; 12]);
+        for _ in 0..60 {
+            let mut socket = member.socket(2).await;
             socket.write_all(request.as_bytes()).await.unwrap();
-            socket.read_exact(&mut status).await.unwrap();
             unread.push(socket);
-            if &status != b"HTTP/1.1 200" || unread.len() > 20 {
-                break status;
-            }
-        };
-        assert_eq!((&status, unread.len() > 1), (b"HTTP/1.1 429", true));
+        }
+        member.until(|| member.clients().budget().waiting() > 0).await;
+        // Those that are not read make room for the last.
+        let mut status = [0; 12];
+        unread.last_mut().unwrap().read_exact(&mut status).await.unwrap();
+        assert_eq!((&status, member.rejections("memory") > 0), (b"HTTP/1.1 200", true));
+    });
+}
+
+#[test]
+fn a_herd_of_lists_waits_for_memory_and_is_served_whole() {
+    run("herd", &[], async |member| {
+        member.fill(2).await;
+        let (client, mut rpcs) = (member.connect(2).await, Vec::new());
+        for _ in 0..200 {
+            rpcs.push(client.start("KV/Range", &range("k", "l")).await);
+        }
+        member.until(|| member.clients().budget().waiting() > 50).await;
+        let read = |mut rpc: Rpc| tokio::spawn(async move { rpc.next::<RangeResponse>().await });
+        for reading in rpcs.into_iter().map(read).collect::<Vec<_>>() {
+            assert_eq!(reading.await.unwrap().unwrap().kvs.len(), 2);
+        }
+        assert!(member.clients().budget().peak_bytes() < BUDGET);
+    });
+}
+
+#[test]
+fn a_flood_of_connections_is_refused_and_leaves_room_for_other_clients() {
+    run("connections", &[], async |member| {
+        // Instead of a thousand sockets.
+        let address = Some(SocketAddr::from(([127, 0, 0, 2], 0)));
+        let account = member.clients().open(admission::Origin { address, ..Default::default() }, 0);
+        let mut watchers = admission::Reservation::intake(&account);
+        watchers.try_add(BUDGET / 8 * 7 - (1 << 20)).unwrap();
+        let mut idle = Vec::new();
+        for _ in 0..60 {
+            idle.push(member.socket(2).await);
+            idle.last_mut().unwrap().write_all(b"GET /version HTTP/1.1\r\nHost: etcd\r\n\r\n").await.unwrap();
+        }
+        member.until(|| member.rejections("memory") > 0).await;
+        member.connect(3).await.call::<RangeResponse>("KV/Range", &range("k", "")).await.unwrap();
+    });
+}
+
+#[test]
+fn a_mass_deletion_is_stored_and_watched_whole() {
+    run("deletion", &["--max-txn-ops=5000"], async |member| {
+        let (client, key) = (member.connect(1).await, |number: usize| Bytes::from(format!("k{number:05}")));
+        for first in (0..40_000).step_by(5000) {
+            let put = |number| {
+                request_op::Request::RequestPut(PutRequest { key: key(number), ..Default::default() })
+            };
+            let success =
+                (first..first + 5000).map(|number| RequestOp { request: Some(put(number)) }).collect();
+            client
+                .call::<TxnResponse>("KV/Txn", &TxnRequest { success, ..Default::default() })
+                .await
+                .unwrap();
+        }
+        let delete = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
+        let revision = client
+            .call::<DeleteRangeResponse>("KV/DeleteRange", &delete)
+            .await
+            .unwrap()
+            .header
+            .unwrap()
+            .revision;
+        // From the write buffer or the file, then certainly from the file.
+        for _ in 0..2 {
+            let mut stream = client.start("Watch/Watch", &watch(revision)).await;
+            stream.next::<WatchResponse>().await.unwrap();
+            let events = stream.next::<WatchResponse>().await.unwrap().events;
+            assert!(events.into_iter().map(|event| event.kv.unwrap().key).eq((0..40_000).map(key)));
+            client.call::<DefragmentResponse>("Maintenance/Defragment", &DefragmentRequest {}).await.unwrap();
+        }
     });
 }
 
@@ -287,7 +356,7 @@ fn a_response_is_compressed_only_if_that_fits() {
 fn a_flood_of_watchers_is_rejected_and_cancelling_makes_room() {
     run("watchers", &[], async |member| {
         let mut stream = member.connect(2).await.open("Watch/Watch", "identity").await;
-        (0..18_500).for_each(|_| stream.send(&watch(0)));
+        (0..60_000).for_each(|_| stream.send(&watch(0)));
         let mut created = 0;
         let rejected = loop {
             match stream.next::<WatchResponse>().await.unwrap() {
@@ -295,50 +364,70 @@ fn a_flood_of_watchers_is_rejected_and_cancelling_makes_room() {
                 _ => created += 1,
             }
         };
-        assert!(rejected.cancel_reason.ends_with(TOO_MANY) && created > 16_000, "{created}: {rejected:?}");
+        assert!(rejected.cancel_reason.ends_with(TOO_MANY) && created > 50_000, "{created}: {rejected:?}");
+        // At a second each, the rest would outlast the test.
+        for _ in created + 1..60_000 {
+            assert!(stream.next::<WatchResponse>().await.unwrap().canceled);
+        }
         assert_eq!(member.clients().holders()[0].watchers(), created);
         let mut other = member.connect(3).await.start("Watch/Watch", &watch(0)).await;
         assert!(!other.next::<WatchResponse>().await.unwrap().canceled);
-        let before = member.used_bytes();
+        let before = member.clients().holders()[1].held_bytes();
         let cancel = RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 0 });
         other.send(&WatchRequest { request_union: Some(cancel) });
         assert!(other.next::<WatchResponse>().await.unwrap().canceled);
-        assert!(member.used_bytes() < before);
+        assert!(member.clients().holders()[1].held_bytes() < before);
     });
 }
 
 #[test]
-fn unread_watch_streams_end_without_a_gap_in_their_events() {
-    run("unread-watches", &[], async |member| {
-        member.fill(5).await;
+fn an_unread_event_counts_once_however_many_streams_hold_it() {
+    run("shared-events", &[], async |member| {
         let (client, mut streams) = (member.connect(2).await, Vec::new());
         for _ in 0..300 {
             let mut stream = client.start("Watch/Watch", &watch(0)).await;
             stream.next::<WatchResponse>().await.unwrap();
             streams.push(stream);
         }
-        member.fill(5).await;
-        member.until(|| member.clients().budget().peak_bytes() > BUDGET / 2).await;
-        let mut ended = 0;
-        for mut stream in streams.into_iter().rev() {
-            let mut next = 7;
-            while next < 12 {
-                let events = match stream.next::<WatchResponse>().await {
-                    Ok(response) => response.events,
-                    Err(status) => {
-                        assert!(status.contains("too many unread responses"), "{status}");
-                        ended += 1;
-                        break;
-                    }
-                };
-                for event in events {
+        member.fill(1).await;
+        for mut stream in streams {
+            assert_eq!(stream.next::<WatchResponse>().await.unwrap().events.len(), 1);
+        }
+        assert!(member.clients().budget().peak_bytes() < BUDGET / 8);
+    });
+}
+
+#[test]
+fn unread_watch_streams_end_without_a_gap_and_starve_no_stream_that_is_read() {
+    run("unread-watches", &[], async |member| {
+        member.fill(100).await;
+        let (client, mut streams) = (member.connect(2).await, Vec::new());
+        // The events up to `until` or the end of the stream, which must have no gap.
+        let read = async |stream: &mut Rpc, mut next: i64, until: i64| {
+            while next < until {
+                for event in stream.next::<WatchResponse>().await?.events {
                     assert_eq!(event.kv.unwrap().mod_revision, next);
                     next += 1;
                 }
             }
+            Ok::<_, String>(())
+        };
+        for first in 2..62 {
+            let mut stream = client.start("Watch/Watch", &watch(first)).await;
+            stream.next::<WatchResponse>().await.unwrap();
+            streams.push((first, stream));
         }
-        assert!((1..300).contains(&ended), "{ended}");
-        assert!(member.clients().budget().peak_bytes() < BUDGET);
+        member.until(|| member.clients().budget().waiting() > 0).await;
+        assert_eq!(client.call::<RangeResponse>("KV/Range", &range("k", "l")).await.unwrap().kvs.len(), 100);
+        read(&mut client.start("Watch/Watch", &watch(2)).await, 2, 102).await.unwrap();
+        let mut ended = 0;
+        for (first, mut stream) in streams {
+            if let Err(status) = read(&mut stream, first, first + 4).await {
+                assert!(status.contains("refused stream"), "{status}");
+                ended += 1;
+            }
+        }
+        assert!(ended > 0 && member.clients().budget().peak_bytes() < BUDGET, "{ended}");
     });
 }
 
@@ -348,13 +437,15 @@ fn requests_that_no_handler_reads_count_against_the_budget() {
         member.fill(5).await;
         let (client, mut streams) = (member.connect(2).await, Vec::new());
         let padding = PutRequest { key: vec![0; 900_000].into(), ..Default::default() };
-        for _ in 0..24 {
+        for _ in 0..48 {
             // The handler waits for the client to read these events.
             let mut stream = client.start("Watch/Watch", &watch(1)).await;
             assert!(stream.next::<WatchResponse>().await.unwrap().created);
+            if stream.received.is_empty() {
+                stream.body.as_mut().unwrap().data().await.unwrap().unwrap();
+            }
             streams.push(stream);
         }
-        member.until(|| member.used_bytes() > 24 * 256_000).await;
         let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
         for stream in &mut streams {
             // The handler may be waiting for a request already.
@@ -427,6 +518,14 @@ fn a_rate_limit_holds_across_connections_and_spares_renewals() {
             }
         };
         assert_eq!(code, "14", "UNAVAILABLE, on which a client resumes its watchers");
+        let (mut socket, mut page) = (member.socket(3).await, String::new());
+        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+        socket.read_to_string(&mut page).await.unwrap();
+        let is_counted =
+            |line: &&str| line.starts_with("grpc_server_handled_total") && line.contains("ResourceExhausted");
+        assert!(
+            page.lines().filter(is_counted).any(|line| line.contains("\"Range\"") && line.ends_with(" 1"))
+        );
         for _ in 0..20 {
             assert_essentials_are_served(&limited, lease).await;
             other.call::<RangeResponse>("KV/Range", &range("k", "")).await.unwrap();

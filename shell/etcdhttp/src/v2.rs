@@ -23,12 +23,19 @@ pub(crate) async fn handle(
     if local.published().is_none() {
         return net::text_error(503, crate::health::REPAIRING);
     }
-    if let Some(prefix) = v3_prefix {
+    let account = connection.account(&http::HeaderMap::new());
+    if request.method() == http::Method::GET {
+        connection.yield_when_stalled(&account, grpc::READ_GRACE);
+    }
+    let response = if let Some(prefix) = v3_prefix {
         let (kv, member) = (v3rpc::AnonymousKv(local), Replicated(local));
         let emulation = v2v3::Emulation::new(prefix.clone(), &kv, &member);
-        return v2http::handle(request, connection, api, &emulation).await;
-    }
-    v2http::handle(request, connection, api, &Replicated(local)).await
+        v2http::handle_within(&account, request, connection, api, &emulation).await
+    } else {
+        v2http::handle_within(&account, request, connection, api, &Replicated(local)).await
+    };
+    // On a server error the v2 client tries the next endpoint.
+    response.unwrap_or_else(|rejection| net::text_error(503, &connection.reject(&account, rejection).message))
 }
 
 /// The v2 store that Raft replicates.

@@ -31,7 +31,12 @@ pub(crate) async fn answer(
     if !is_post(head) {
         return error(&Status::new(Code::Unimplemented, "Method Not Allowed"));
     }
-    let charge = Charge::new(connection.account(&head.headers), REQUEST_BYTES);
+    let charge = Charge::intake(connection.account(&head.headers), REQUEST_BYTES);
+    match route.method().path {
+        "/etcdserverpb.Watch/Watch" => connection.yield_when_stalled(charge.account(), grpc::WATCH_GRACE),
+        "/etcdserverpb.KV/Range" => connection.yield_when_stalled(charge.account(), grpc::READ_GRACE),
+        _ => {}
+    }
     let requests = Requests::new(body, connection.clone());
     let answered = match route.flow {
         Flow::Unary => unary(route, &head.headers, requests, &connection, charge).await,
@@ -62,7 +67,11 @@ async fn send_one(
     mut requests: Requests,
     connection: &HttpConnection,
 ) -> Result<CallAnswers, Status> {
-    let json = requests.next().await?;
+    let json = requests.next().await.inspect_err(|status| {
+        if requests.was_rejected() {
+            connection.count_rejected(route.method().path, status);
+        }
+    })?;
     let message = json.map(|json| encode(&json, route.method().request)).transpose()?;
     let (sending, answers) = connection.call(route.method().path, metadata::of_request(headers)?).await?;
     sending.send_only(&message.unwrap_or_default())?;
@@ -78,7 +87,7 @@ async fn unary(
     headers: &HeaderMap,
     requests: Requests,
     connection: &HttpConnection,
-    mut charge: Charge,
+    charge: Charge,
 ) -> Result<HttpResponse, Status> {
     let mut answers = send_one(route, headers, requests, connection).await?;
     let metadata = answers.head().await?;
@@ -86,8 +95,8 @@ async fn unary(
         return Err(Status::new(Code::Internal, "the RPC ended without a response"));
     };
     // A write is applied by now, so this cannot be rejected. Its handler has reserved as much.
-    let piece_bytes = length.min(BUFFERED_BYTES + connection.message_received_max());
-    charge.set(REQUEST_BYTES + charge.account().in_transit(piece_bytes));
+    let buffers =
+        Charge::new(charge.account().clone(), charge.account().in_transit(length.min(BUFFERED_BYTES)));
     let mut json = JsonWriter::new(route.method().response, length);
     while json.written_bytes() < PIECE_BYTES {
         let bytes = answers.bytes().await?;
@@ -101,7 +110,7 @@ async fn unary(
         let last = write_message(&mut answers, json, &writer).await?;
         answers.message().await?;
         writer.write_all(last).await;
-        drop(charge);
+        drop((charge, buffers));
         Ok(())
     };
     Ok(success(&metadata, Body::written(rest)))
@@ -192,7 +201,7 @@ async fn write_lines(
     loop {
         let mut memory = Reservation::new(account);
         let reserve = async |length| {
-            let reserved = memory.cover(account.in_transit(length), tokio::time::sleep).await;
+            let reserved = memory.wait_for(account.in_transit(length)).await;
             reserved.map_err(|rejection| connection.reject(account, rejection))
         };
         match next_line(&mut answers, message, reserve).await {
@@ -233,7 +242,7 @@ fn broken(malformed: Malformed) -> Status {
 
 /// The state of a request and of its pipe to the gRPC server.
 const REQUEST_BYTES: u64 = 24 << 10;
-/// What the pipe and the HTTP connection buffer of a long response.
-const BUFFERED_BYTES: usize = 512 << 10;
+/// What the pipe buffers of a long response; the HTTP connection holds its JSON.
+const BUFFERED_BYTES: usize = 256 << 10;
 /// JSON that is collected before it is written; a shorter answer has a `Content-Length`.
 const PIECE_BYTES: usize = 64 << 10;

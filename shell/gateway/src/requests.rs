@@ -30,6 +30,11 @@ impl Requests {
         Requests { body, connection, held: Vec::new(), scan: Scan::default(), partial: None }
     }
 
+    /// Whether the memory budget has rejected the present value.
+    pub(crate) fn was_rejected(&self) -> bool {
+        self.partial.as_ref().is_some_and(Partial::was_rejected)
+    }
+
     /// The next value, which may be no JSON inside; `None` at the end of the body.
     ///
     /// # Errors

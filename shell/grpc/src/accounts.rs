@@ -87,7 +87,7 @@ impl Accounts {
             admission.admit(&account, head.uri.path(), activity.calls.get())?;
         }
         let headers: usize = head.headers.values().map(|value| HEADER_BYTES + value.len()).sum();
-        Ok(Charge::new(account, (RPC_BYTES + headers) as u64))
+        Ok(Charge::intake(account, (RPC_BYTES + headers) as u64))
     }
 
     pub fn reject(&self, account: &Account, rejection: Rejection) -> Status {

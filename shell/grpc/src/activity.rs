@@ -34,11 +34,17 @@ pub(crate) struct Activity {
     unsent_bytes: Cell<usize>,
     /// What the socket has taken of those responses. Their memory is freed only as a whole.
     written_bytes: Cell<usize>,
+    /// The part of both that their producers have charged.
+    prepaid_bytes: Cell<usize>,
+    /// All that has ever left.
+    taken_bytes: Cell<u64>,
     /// Calls that wait for [`Activity::poll_room`].
     waiting_for_room: RefCell<Vec<Waker>>,
     pub(crate) accounts: Rc<Accounts>,
     /// For the unsent bytes, to the latest user of the connection.
     charge: RefCell<Charge>,
+    /// For the state of the calls whose responses wait, to the same.
+    calls_charge: RefCell<Charge>,
 }
 
 impl Activity {
@@ -55,6 +61,7 @@ impl Activity {
     ) -> Rc<Activity> {
         Rc::new(Activity {
             charge: RefCell::new(Charge::new(accounts.anonymous().clone(), 0)),
+            calls_charge: RefCell::new(Charge::intake(accounts.anonymous().clone(), 0)),
             accounts,
             calls: Cell::new(0),
             sent: Cell::new(false),
@@ -64,6 +71,8 @@ impl Activity {
             of_server: ServerBytes { counters, max: limits.partial_bytes_max },
             unsent_bytes: Cell::new(0),
             written_bytes: Cell::new(0),
+            prepaid_bytes: Cell::new(0),
+            taken_bytes: Cell::new(0),
             waiting_for_room: RefCell::default(),
         })
     }
@@ -83,6 +92,7 @@ impl Activity {
         let charge = &mut *self.charge.borrow_mut();
         if !Rc::ptr_eq(charge.account(), &account) {
             *charge = Charge::new(account.clone(), charge.bytes());
+            self.calls_charge.replace_with(|calls| Charge::intake(account.clone(), calls.bytes()));
         }
         account
     }
@@ -95,11 +105,9 @@ impl Activity {
     fn set_unsent(&self, bytes: usize) {
         self.unsent_bytes.set(bytes);
         let charge = &mut *self.charge.borrow_mut();
-        charge.set(
-            charge
-                .account()
-                .in_transit(bytes + self.written_bytes.get() + self.calls.get() * QUEUED_FRAME_BYTES),
-        );
+        let own = (bytes + self.written_bytes.get()).saturating_sub(self.prepaid_bytes.get());
+        charge.set(charge.account().in_transit(own));
+        self.calls_charge.borrow_mut().set((self.calls.get() * QUEUED_FRAME_BYTES) as u64);
     }
 
     /// Ready while few enough bytes of answers wait for the client: then a handler may make another one.
@@ -115,13 +123,16 @@ impl Activity {
 
     /// Whether so little waits for the client that the answers of streams may run ahead of it.
     fn is_relaxed(&self) -> bool {
-        self.unsent_bytes.get() <= UNSENT_BYTES_RESUME && !self.charge.borrow().account().is_under_pressure()
+        let unsent = self.unsent_bytes.get();
+        unsent < AHEAD_BYTES_MIN
+            || unsent <= UNSENT_BYTES_RESUME && self.charge.borrow().account().may_run_ahead()
     }
 
     fn left(&self, bytes: usize) {
         let before = self.unsent_bytes.get();
         let now = before - bytes;
         self.set_unsent(now);
+        self.taken_bytes.update(|taken| taken + bytes as u64);
         if before > UNSENT_BYTES_RESUME && now <= UNSENT_BYTES_RESUME {
             self.waiting_for_room.take().into_iter().for_each(Waker::wake);
         }
@@ -151,6 +162,8 @@ impl Drop for OpenCall {
 pub(crate) struct Backlog {
     activity: Rc<Activity>,
     bytes: Cell<usize>,
+    /// All that has ever left.
+    taken_bytes: Cell<u64>,
     /// Who waits for [`Backlog::poll_ready`].
     waiting: RefCell<Vec<Waker>>,
 }
@@ -158,11 +171,25 @@ pub(crate) struct Backlog {
 impl Backlog {
     /// Nothing waits.
     pub(crate) fn new(activity: Rc<Activity>) -> Rc<Backlog> {
-        Rc::new(Backlog { activity, bytes: Cell::new(0), waiting: RefCell::default() })
+        Rc::new(Backlog {
+            activity,
+            bytes: Cell::new(0),
+            taken_bytes: Cell::new(0),
+            waiting: RefCell::default(),
+        })
     }
 
     pub(crate) fn activity(&self) -> &Activity {
         &self.activity
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.bytes.get() == 0
+    }
+
+    /// A number that changes when the client reads: this call, or any if this one waits for its turn on the connection.
+    pub(crate) fn progress(&self) -> u64 {
+        if self.is_empty() { self.activity.taken_bytes.get() } else { self.taken_bytes.get() }
     }
 
     /// Ready when little of this call waits for the client, however much of others does.
@@ -210,6 +237,7 @@ impl Backlog {
         let before = self.bytes.get();
         let now = before - bytes;
         self.bytes.set(now);
+        self.taken_bytes.update(|taken| taken + bytes as u64);
         let has_resumed = before >= BACKLOG_BYTES_RESUME && now < BACKLOG_BYTES_RESUME;
         if now == 0 || has_resumed {
             self.waiting.take().into_iter().for_each(Waker::wake);
@@ -264,6 +292,7 @@ pub(crate) struct Outgoing {
     next: std::vec::IntoIter<Bytes>,
     unsent: Unsent,
     written: usize,
+    prepaid: usize,
     _call: OpenCall,
 }
 
@@ -271,7 +300,7 @@ impl Outgoing {
     pub(crate) fn new(frame: Frame, call: OpenCall) -> Outgoing {
         let unsent = Unsent::new(call.0.clone(), frame.len());
         let (piece, next) = frame.into_pieces();
-        Outgoing { piece, next: next.into_iter(), unsent, written: 0, _call: call }
+        Outgoing { piece, next: next.into_iter(), unsent, written: 0, prepaid: 0, _call: call }
     }
 
     /// What a streaming call sends next: `piece`, then `next`.
@@ -283,8 +312,17 @@ impl Outgoing {
             next: next.into_iter(),
             unsent: Unsent::of_stream(backlog, len),
             written: 0,
+            prepaid: 0,
             _call: call,
         }
+    }
+
+    /// As [`Outgoing::of_stream`], if its producer has charged `prepaid` of its bytes.
+    pub(crate) fn prepaid(piece: Bytes, next: Vec<Bytes>, backlog: Rc<Backlog>, prepaid: usize) -> Outgoing {
+        backlog.activity.prepaid_bytes.update(|bytes| bytes + prepaid);
+        let mut data = Outgoing::of_stream(piece, next, backlog);
+        data.prepaid = prepaid;
+        data
     }
 }
 
@@ -316,6 +354,7 @@ impl Drop for Outgoing {
     fn drop(&mut self) {
         // Its fields then update the charge.
         self.unsent.activity.written_bytes.update(|written| written - self.written);
+        self.unsent.activity.prepaid_bytes.update(|prepaid| prepaid - self.prepaid);
     }
 }
 
@@ -325,6 +364,7 @@ pub struct Partial {
     activity: Rc<Activity>,
     bytes: usize,
     incoming: Incoming,
+    was_rejected: bool,
 }
 
 impl Partial {
@@ -336,11 +376,16 @@ impl Partial {
 
     /// The same for the client of `account`.
     pub(crate) fn of(activity: Rc<Activity>, account: Rc<Account>) -> Partial {
-        Partial { activity, bytes: 0, incoming: Incoming::new(account) }
+        Partial { activity, bytes: 0, incoming: Incoming::new(account), was_rejected: false }
     }
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Whether the memory budget has rejected the request.
+    pub fn was_rejected(&self) -> bool {
+        self.was_rejected
     }
 
     /// Takes `bytes` from the client's share for a request that announces them. Many that arrive at once would otherwise
@@ -351,6 +396,7 @@ impl Partial {
             return Ok(());
         }
         let taken = self.incoming.try_set(bytes as u64);
+        self.was_rejected = taken.is_err();
         taken.map_err(|rejection| self.activity.accounts.reject(self.incoming.account(), rejection))
     }
 
@@ -426,6 +472,8 @@ const UNSENT_BYTES_MAX: usize = 64 << 20;
 const UNSENT_BYTES_RESUME: usize = UNSENT_BYTES_MAX / 2;
 /// Bytes of one streaming call that may wait for the client before the next message is made.
 const BACKLOG_BYTES_MAX: usize = 256 << 10;
+/// Unsent bytes of a connection below which its streams run ahead whatever their client holds.
+const AHEAD_BYTES_MIN: usize = 32 << 10;
 /// Its producer goes on once less than this is left.
 const BACKLOG_BYTES_RESUME: usize = BACKLOG_BYTES_MAX / 2;
 

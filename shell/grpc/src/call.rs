@@ -220,7 +220,7 @@ impl UnaryCall {
                 if responder.encoding == Encoding::Identity {
                     self.method.stats.sent().count_bytes(message.left());
                 }
-                let charge = Charge::new(self.charge.account().clone(), self.charge.bytes());
+                let charge = Charge::intake(self.charge.account().clone(), self.charge.bytes());
                 let began = self.began.take().expect("a handler has answered");
                 let (call, activity) = ((self.method.clone(), began), self.activity.clone());
                 let rest =
@@ -228,6 +228,9 @@ impl UnaryCall {
                 unwind::spawn_local(rest);
             }
             Err(status) => {
+                if matches!(&self.stage, Stage::Receiving { partial, .. } if partial.was_rejected()) {
+                    self.method.stats.count_rejected(status.code);
+                }
                 self.count_end(status.code);
                 responder.status(&status);
             }
@@ -238,6 +241,10 @@ impl UnaryCall {
         &mut self,
         cx: &mut std::task::Context<'_>,
     ) -> Poll<Result<Result<Reply, Status>, Cancelled>> {
+        if !matches!(self.stage, Stage::Receiving { message: None, .. }) {
+            // Frames after the message would each hold memory in the HTTP/2 machine. The window stays closed.
+            while let Poll::Ready(Some(Ok(_))) = self.body.poll_data(cx) {}
+        }
         if matches!(self.stage, Stage::Running(_)) && self.method.may_pause.get() {
             ready!(self.activity.poll_room(cx));
         }

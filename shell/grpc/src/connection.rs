@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::Reservation;
 use net::{Connection, Drain, Peer, Version};
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -87,9 +88,23 @@ pub async fn serve_connection<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     }
 }
 
+/// The resident memory of an idle connection that has been used.
+fn connection_bytes(peer: &Peer) -> u64 {
+    if peer.is_encrypted { 36 << 10 } else { 24 << 10 }
+}
+
 /// Serves `connection` if the listener offers its protocol.
 pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits: &Limits) {
     let Connection { io, version, negotiated_h2, peer, follower, counters, .. } = connection;
+    let mut _memory = None;
+    if let Some(admission) = &services.admission {
+        let account = admission.open(&peer, None, false);
+        if let Err(rejection) = _memory.insert(Reservation::intake(&account)).try_add(connection_bytes(&peer))
+        {
+            admission.reject(&account, rejection);
+            return;
+        }
+    }
     let connect = {
         let (services, limits, peer) = (services.clone(), limits.clone(), peer.clone());
         let (drain, counters) = (follower.drain(), counters.clone());

@@ -12,6 +12,7 @@ pub struct Frame {
     head: Bytes,
     /// The rest of the message: pieces that other frames may share.
     tail: Vec<Bytes>,
+    is_tail_charged: bool,
 }
 
 impl Frame {
@@ -36,7 +37,7 @@ impl Frame {
         buffer.put_slice(&prefix);
         write(&mut buffer);
         assert_eq!(buffer.len(), PREFIX_BYTES + length, "a message has the length it announced");
-        Ok(Frame { head: buffer.freeze(), tail: Vec::new() })
+        Ok(Frame { head: buffer.freeze(), tail: Vec::new(), is_tail_charged: false })
     }
 
     /// The message that `head` and `tail` make together. The pieces of `tail` are shared, not copied: what is large and
@@ -49,7 +50,18 @@ impl Frame {
         let mut buffer = BytesMut::with_capacity(PREFIX_BYTES + head.len());
         buffer.put_slice(&prefix);
         buffer.put_slice(head);
-        Ok(Frame { head: buffer.freeze(), tail })
+        Ok(Frame { head: buffer.freeze(), tail, is_tail_charged: false })
+    }
+
+    /// Says that the shared pieces count against the memory budget already, for as long as they live.
+    #[must_use]
+    pub fn with_charged_tail(self) -> Frame {
+        Frame { is_tail_charged: true, ..self }
+    }
+
+    /// The bytes that the connection is not charged for.
+    pub(crate) fn charged_len(&self) -> usize {
+        if self.is_tail_charged { self.len() - self.head.len() } else { 0 }
     }
 
     /// A buffer to append a compressed message to, for [`Frame::compressed`].
@@ -64,7 +76,7 @@ impl Frame {
     pub(crate) fn compressed(mut buffer: Vec<u8>) -> Result<Frame, Status> {
         let length = announced_length(buffer.len() - PREFIX_BYTES)?;
         buffer[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
-        Ok(Frame { head: buffer.into(), tail: Vec::new() })
+        Ok(Frame { head: buffer.into(), tail: Vec::new(), is_tail_charged: false })
     }
 
     /// The message without its prefix; copied if it has several parts.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
+use admission::Reservation;
 use h2::RecvStream;
 use h2::server::{Connection, SendResponse};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
@@ -42,13 +43,14 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     let interval_min = Some(limits.ping_interval_min).filter(|_| !peer.is_encrypted);
     let meter = Meter::new(PingPolicy { interval_min }, Instant::now());
     let wire = Wire::new(io, PREFACE, meter, activity.clone());
-    let connection = match handshake(&wire, limits, &follower).await {
+    let connection = match handshake(&wire, limits, &follower, services.admission.is_some()).await {
         Ok(Some(connection)) => connection,
         Ok(None) => return,
         Err(error) => return tracing::debug!(%error, "http2 handshake failed"),
     };
     let mut driver = Driver {
         keepalive: None,
+        frame_slots: Reservation::intake(activity.accounts.anonymous()),
         stall: Stall::new(limits.keepalive_timeout),
         ended: None,
         connection,
@@ -99,7 +101,7 @@ fn fault<'a>(
         }
         Ended::Stuck => Some(&counters.unread),
         Ended::Silent => Some(&counters.silent),
-        Ended::Protocol(_) | Ended::Write(_) => None,
+        Ended::Protocol(_) | Ended::Write(_) | Ended::Memory => None,
     }
 }
 
@@ -108,13 +110,14 @@ async fn handshake<IO: AsyncRead + AsyncWrite + Unpin>(
     wire: &Wire<IO>,
     limits: &Limits,
     follower: &Follower,
+    has_budget: bool,
 ) -> Result<Option<Connection<Wire<IO>, Outgoing>>, Ended> {
     let mut builder = h2::server::Builder::new();
     builder
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .initial_window_size(STREAM_WINDOW_BYTES)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
-        .data_frame_budget(UNREAD_FRAMES_MAX * 256)
+        .data_frame_budget(if has_budget { BUDGETED_UNREAD_FRAMES_MAX } else { UNREAD_FRAMES_MAX } * 256)
         // The meter bounds floods by rate; these guards count over a connection's life and would end honest ones.
         .max_pending_accept_reset_streams(usize::MAX)
         .max_local_error_reset_streams(None);
@@ -151,6 +154,7 @@ struct Driver<IO> {
     is_widened: bool,
     keepalive: Option<Keepalive>,
     stall: Stall,
+    frame_slots: Reservation,
     /// How the machine has ended; what is gathered still goes out.
     ended: Option<Result<(), h2::Error>>,
 }
@@ -177,6 +181,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         let written = self.wire.poll_write_gathered(cx).map_err(Ended::from)?;
         if self.wire.violation().is_some() {
             return Poll::Ready(Ok(()));
+        }
+        if let Err(rejection) = self.frame_slots.try_cover(self.wire.take_frames_read() * FRAME_SLOT_BYTES) {
+            self.activity.accounts.reject(self.activity.accounts.anonymous(), rejection);
+            return Poll::Ready(Err(Ended::Memory));
         }
         if written.is_ready()
             && let Some(ended) = self.ended.take()
@@ -272,7 +280,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         };
         let charge = match self.activity.accounts.admit(&self.activity, &head) {
             Ok(charge) => charge,
-            Err(status) => return responder.status(&status),
+            Err(status) => {
+                method.stats.count_rejected(status.code);
+                return responder.status(&status);
+            }
         };
         let context = services::Context {
             headers: head.headers,
@@ -330,6 +341,8 @@ enum Ended {
     Silent,
     #[error("client is not reading its responses")]
     Stuck,
+    #[error("client has no memory for its frames")]
+    Memory,
 }
 
 /// The content type of the response to a request of `content_type`: the same, so that a subtype comes back. `None` for
@@ -374,6 +387,10 @@ const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
 /// Tiny DATA frames of a connection that no handler has read: each holds memory beside its bytes. Tens of thousands at
 /// once are honest. h2 counts 256 for a frame less its bytes.
 const UNREAD_FRAMES_MAX: usize = 256 * 1024;
+/// With a memory budget, RPCs take their frames at once.
+const BUDGETED_UNREAD_FRAMES_MAX: usize = 32 * 1024;
+/// What the HTTP/2 machine keeps, for the life of the connection, for each frame that it has ever held at once.
+const FRAME_SLOT_BYTES: u64 = 256;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const STREAM_WINDOW_BYTES_MAX: u32 = 32 << 20;
 /// A call holds its headers until its message has come, and several times their bytes if they are short. Go takes 16 MiB.

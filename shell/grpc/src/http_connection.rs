@@ -68,6 +68,24 @@ impl HttpConnection {
         self.activity.accounts.reject(account, rejection)
     }
 
+    /// Counts in the metrics of the method `path` that a request for it was rejected before the call.
+    pub fn count_rejected(&self, path: &str, status: &Status) {
+        self.loopback.count_rejected(path, status.code);
+    }
+
+    /// Lets the connection be closed once the client has read nothing of the present response for `grace`, while others wait
+    /// for memory.
+    pub fn yield_when_stalled(&self, account: &Rc<Account>, grace: Duration) {
+        let (accounts, account) = (self.activity.accounts.clone(), account.clone());
+        self.http.close_stalled_if(move |stalled| {
+            let must_yield = account.must_yield(stalled, grace);
+            if must_yield {
+                accounts.reject(&account, admission::Rejection::Memory);
+            }
+            must_yield
+        });
+    }
+
     /// The largest message that a method takes, in bytes.
     pub fn message_received_max(&self) -> usize {
         self.loopback.limits.message_received_max

@@ -4,9 +4,10 @@
 //! and counters, waits as others do, and is told likewise when the server stops.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
@@ -32,8 +33,25 @@ pub(crate) struct Loopback {
     drain: Drain,
     counters: Arc<Counters>,
     accounts: Rc<Accounts>,
-    /// Exists from the first call on.
-    client: RefCell<Option<SendRequest<Bytes>>>,
+    client: Rc<Pipe>,
+}
+
+/// Opened by a call, and kept for the next one. Without it the pipe closes when its calls have ended.
+type Pipe = RefCell<Option<SendRequest<Bytes>>>;
+
+thread_local! {
+    /// The pipes that are kept, oldest first. Each retains buffers as large as its calls needed.
+    static KEPT: RefCell<VecDeque<Weak<Pipe>>> = const { RefCell::new(VecDeque::new()) };
+}
+
+/// Keeps `pipe`, and closes the oldest of too many.
+fn keep(pipe: &Rc<Pipe>) {
+    let oldest = KEPT.with_borrow_mut(|kept| {
+        kept.retain(|pipe| pipe.strong_count() > 0);
+        kept.push_back(Rc::downgrade(pipe));
+        (kept.len() > KEPT_MAX).then(|| kept.pop_front())?
+    });
+    drop(oldest.and_then(|pipe| pipe.upgrade()?.take()));
 }
 
 impl Loopback {
@@ -48,7 +66,7 @@ impl Loopback {
     ) -> Loopback {
         // Nothing but the address: as in etcd, who has proved more about himself does not call with it this way.
         let peer = Rc::new(Peer { address: peer.address, ..Peer::default() });
-        Loopback { services, limits, peer, drain, counters, accounts, client: RefCell::new(None) }
+        Loopback { services, limits, peer, drain, counters, accounts, client: Rc::default() }
     }
 
     /// Begins a call of the method `path`, with `metadata` that HTTP/2 can carry.
@@ -79,6 +97,11 @@ impl Loopback {
         Ok((CallRequests { stream }, CallAnswers { state: Answers::Awaited(response), left: 0 }))
     }
 
+    /// Counts an RPC that was rejected before it could be made.
+    pub(crate) fn count_rejected(&self, path: &str, code: Code) {
+        self.services.find(path).into_iter().for_each(|method| method.stats.count_rejected(code));
+    }
+
     async fn client(&self) -> Result<SendRequest<Bytes>, Status> {
         if let Some(client) = &*self.client.borrow() {
             return Ok(client.clone());
@@ -100,6 +123,7 @@ impl Loopback {
             tokio::join!(served, driven);
         });
         *self.client.borrow_mut() = Some(client.clone());
+        keep(&self.client);
         Ok(client)
     }
 
@@ -280,6 +304,8 @@ fn internal(error: &dyn fmt::Display) -> Status {
     Status::new(Code::Internal, error.to_string())
 }
 
+/// Idle pipes per thread.
+const KEPT_MAX: usize = 64;
 /// What may be in the pipe in each direction.
 const PIPE_BYTES: usize = 64 << 10;
 /// What a handler may send ahead of who reads its answer.

@@ -46,6 +46,7 @@ pub(crate) struct Meter {
     stream_id_max: u32,
     /// Frames read that may have made output, since [`Meter::output_left`].
     unanswered: usize,
+    data_frames: u64,
     budget: Budget,
     last_ping: Option<Instant>,
     ping_strikes: u32,
@@ -60,6 +61,7 @@ impl Meter {
             outgoing: Scanner::default(),
             stream_id_max: 0,
             unanswered: 0,
+            data_frames: 0,
             budget: Budget { frames: FLOOD_BURST, refilled: now },
             last_ping: None,
             ping_strikes: 0,
@@ -111,6 +113,11 @@ impl Meter {
         self.unanswered >= UNANSWERED_MAX
     }
 
+    /// The DATA frames read since the last call. No handler has run in between, so the machine holds them all.
+    pub(crate) fn take_frames_read(&mut self) -> u64 {
+        std::mem::take(&mut self.data_frames)
+    }
+
     /// Everything that the frames read so far have caused was written.
     pub(crate) fn output_left(&mut self) {
         self.unanswered = 0;
@@ -124,6 +131,7 @@ impl Meter {
             }
             // Data of a stream that is closed is answered with a reset.
             kind::DATA if frame.payload_bytes > 0 || frame.flags & FLAG_END_STREAM != 0 => {
+                self.data_frames += 1;
                 self.unanswered += 1;
             }
             kind::WINDOW_UPDATE => {}

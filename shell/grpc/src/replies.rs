@@ -6,8 +6,9 @@ use std::fmt;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
-use admission::Account;
+use admission::{Account, Rejection};
 use bytes::Bytes;
 use h2::{Reason, SendStream};
 use http::HeaderMap;
@@ -15,6 +16,7 @@ use net::{Code, LocalFuture, Status};
 
 use crate::activity::{Activity, Backlog, Outgoing, Unsent};
 use crate::call::{Responder, note_departure};
+use crate::eviction::Eviction;
 use crate::frame::{Frame, Response};
 use crate::gzip::{self, Encoding};
 use crate::reply::LongMessage;
@@ -60,7 +62,7 @@ impl Replies {
             let (head, tail) = frame.into_pieces();
             std::iter::once(head).chain(tail).for_each(|piece| all.extend_from_slice(&piece));
         }
-        self.outlet.send_now(all.into(), Vec::new())
+        self.outlet.send_now(all.into(), Vec::new(), 0)
     }
 
     /// Sends a long message as the client takes it; what is sent meanwhile follows it. Whoever begins has to come to the end:
@@ -82,14 +84,26 @@ impl Replies {
         message.send_to(self.clone()).await
     }
 
+    /// Lets the call be reset, with a code that clients retry, once its client has read nothing for `grace` while others wait
+    /// for memory. The gateway decides that at its socket.
+    pub fn yield_when_stalled(&self, grace: Duration) {
+        self.outlet.grace.set(Some(grace).filter(|_| !self.account().is_translated()));
+    }
+
     pub(crate) fn forbid_retry(&self) {
         self.outlet.reset_reason.set(Reason::INTERNAL_ERROR);
     }
 
     /// Queues a part of a message, prefix included; `left` bytes of the message are still to come.
-    pub(crate) fn send_part(&self, piece: Bytes, next: Vec<Bytes>, left: usize) -> Result<(), Status> {
+    pub(crate) fn send_part(
+        &self,
+        piece: Bytes,
+        next: Vec<Bytes>,
+        prepaid: usize,
+        left: usize,
+    ) -> Result<(), Status> {
         self.outlet.left.set(left);
-        self.outlet.send_now(piece, next)?;
+        self.outlet.send_now(piece, next, prepaid)?;
         if left == 0 {
             for frame in self.outlet.behind.take() {
                 self.outlet.send(frame)?;
@@ -152,6 +166,8 @@ pub(crate) struct Outlet {
     left: Cell<usize>,
     /// In gRPC REFUSED_STREAM means UNAVAILABLE and not processed: the call may be tried again.
     reset_reason: Cell<Reason>,
+    /// See [`Replies::yield_when_stalled`].
+    grace: Cell<Option<Duration>>,
     /// Messages that follow it.
     behind: RefCell<Vec<Frame>>,
     /// For a call whose messages are compressed.
@@ -193,6 +209,7 @@ impl Outlet {
             backlog: Backlog::new(activity),
             left,
             reset_reason: Cell::new(Reason::REFUSED_STREAM),
+            grace: Cell::new(None),
             behind,
             compression,
             method,
@@ -205,9 +222,15 @@ impl Outlet {
             self.behind.borrow_mut().push(frame);
             return Ok(());
         }
-        let Some(compression) = &self.compression else {
+        let prepaid = frame.charged_len();
+        // Compressing shared bytes makes a copy for each stream. gRPC decides per message.
+        let is_worth_it = |compression: &&RefCell<Compression>| {
+            let Compression { waiting, running, .. } = &*compression.borrow();
+            prepaid == 0 || running.is_some() || !waiting.is_empty() || self.account.may_run_ahead()
+        };
+        let Some(compression) = self.compression.as_ref().filter(is_worth_it) else {
             let (piece, next) = frame.into_pieces();
-            return self.send_now(piece, next);
+            return self.send_now(piece, next, prepaid);
         };
         if matches!(*self.half.borrow(), Half::Ended) {
             return Err(ended());
@@ -222,14 +245,14 @@ impl Outlet {
         Ok(())
     }
 
-    fn send_now(&self, piece: Bytes, next: Vec<Bytes>) -> Result<(), Status> {
+    fn send_now(&self, piece: Bytes, next: Vec<Bytes>, prepaid: usize) -> Result<(), Status> {
         let mut half = self.half.borrow_mut();
         if let Half::Unopened(responder) = &mut *half {
             *half = Half::Open(responder.open().map_err(|_| ended())?);
         }
         match &mut *half {
             Half::Open(stream) => {
-                let data = Outgoing::of_stream(piece, next, self.backlog.clone());
+                let data = Outgoing::prepaid(piece, next, self.backlog.clone(), prepaid);
                 stream.send_data(data, false).map_err(|_| ended())
             }
             _ => Err(ended()),
@@ -252,7 +275,7 @@ impl Outlet {
                 };
                 compression.running = None;
                 let (piece, next) = frame?.into_pieces();
-                self.send_now(piece, next)?;
+                self.send_now(piece, next, 0)?;
             }
             let Some((frame, unsent)) = compression.waiting.pop_front() else {
                 compression.waker = Some(cx.waker().clone());
@@ -273,6 +296,37 @@ impl Outlet {
             Half::Open(stream) => stream.poll_reset(cx).map(drop),
             Half::Ended => Poll::Ready(()),
         }
+    }
+
+    /// Ready once it has reset the call to free its memory, with the status to count. `is_sending` if the call holds memory also
+    /// while nothing is unsent.
+    pub(crate) fn poll_evicted(
+        &self,
+        cx: &mut Context<'_>,
+        eviction: &mut Option<Eviction>,
+        is_sending: bool,
+    ) -> Poll<Status> {
+        let holds_memory = is_sending || self.left.get() > 0 || !self.backlog.is_empty();
+        let Some(grace) = self.grace.get().filter(|_| holds_memory) else {
+            *eviction = None;
+            return Poll::Pending;
+        };
+        let taken = self.backlog.progress();
+        std::task::ready!(eviction.get_or_insert_with(|| Eviction::new(taken)).poll(
+            cx,
+            &self.account,
+            taken,
+            grace
+        ));
+        self.backlog.activity().accounts.reject(&self.account, Rejection::Memory);
+        if let Half::Open(stream) = &mut *self.half.borrow_mut() {
+            stream.send_reset(Reason::REFUSED_STREAM);
+        }
+        // Not `too many requests`, which etcd's client does not retry under any code.
+        Poll::Ready(Status::new(
+            Code::Unavailable,
+            "etcdserver: the client did not read a response whose memory others need",
+        ))
     }
 
     /// Ends the call with `status`, after all that was sent.

@@ -57,6 +57,7 @@ pub struct LongMessage {
     left: usize,
     next: Box<dyn FnMut() -> Result<Bytes, Status>>,
     is_repeatable: bool,
+    is_reserved: bool,
 }
 
 impl LongMessage {
@@ -71,13 +72,30 @@ impl LongMessage {
         length: usize,
         next: impl FnMut() -> Result<Bytes, Status> + 'static,
     ) -> Result<LongMessage, Status> {
-        Ok(LongMessage { prefix: prefix(length)?, left: length, next: Box::new(next), is_repeatable: true })
+        Ok(LongMessage {
+            prefix: prefix(length)?,
+            left: length,
+            next: Box::new(next),
+            is_repeatable: true,
+            is_reserved: false,
+        })
     }
 
     /// The response of an RPC that has changed something. If it is cut short, the reset does not invite a retry.
     #[must_use]
     pub fn of_write(self) -> Self {
         Self { is_repeatable: false, ..self }
+    }
+
+    /// Says that its producer has reserved the memory of one piece, so that the connection is not charged for it.
+    #[must_use]
+    pub fn reserved(self) -> Self {
+        Self { is_reserved: true, ..self }
+    }
+
+    /// Whether its client may repeat the RPC.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.is_repeatable
     }
 
     /// Bytes that are still to be made: all of it before the first piece.
@@ -115,9 +133,10 @@ impl LongMessage {
             if piece.is_empty() {
                 continue;
             }
+            let prepaid = if self.is_reserved { piece.len() } else { 0 };
             match prefix.take() {
-                Some(prefix) => replies.send_part(prefix, vec![piece], self.left)?,
-                None => replies.send_part(piece, Vec::new(), self.left)?,
+                Some(prefix) => replies.send_part(prefix, vec![piece], prepaid, self.left)?,
+                None => replies.send_part(piece, Vec::new(), prepaid, self.left)?,
             }
         }
     }

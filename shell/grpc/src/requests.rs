@@ -96,7 +96,7 @@ impl Inbox {
         activity: Rc<Activity>,
         account: Rc<Account>,
     ) -> Inbox {
-        let (charge, is_exempt) = (Charge::new(account, 0), method.is_exempt.get());
+        let (charge, is_exempt) = (Charge::intake(account, 0), method.is_exempt.get());
         let unread =
             Unread { body, absorbed: BytesMut::new(), charge, end: None, reader: None, is_exempt, activity };
         Inbox {
@@ -120,7 +120,12 @@ impl Inbox {
             }
             let held_bytes = self.assembler.held_bytes();
             if held_bytes > 0 {
-                self.partial.get_or_insert_with(|| unread.new_partial()).grow_to(held_bytes)?;
+                let partial = self.partial.get_or_insert_with(|| unread.new_partial());
+                // On this code clients open the stream again.
+                let retryable = |status| Status { code: Code::Unavailable, ..status };
+                partial
+                    .grow_to(held_bytes)
+                    .map_err(|it| if partial.was_rejected() { retryable(it) } else { it })?;
             }
             match ready!(unread.poll_piece(cx)) {
                 None if held_bytes == 0 => return Poll::Ready(Ok(None)),
@@ -170,7 +175,7 @@ impl Unread {
             }
             self.charge.set(self.charge.bytes().max(self.absorbed.len() as u64));
             let account = self.charge.account();
-            let is_flood = if self.is_exempt { self.activity.is_overrun() } else { account.is_exhausted() };
+            let is_flood = if self.is_exempt { self.activity.is_overrun() } else { account.is_flooding() };
             if is_flood && self.absorbed.len() > PIECE_BYTES {
                 let status = self.activity.accounts.reject(account, Rejection::Memory);
                 return Err(Status { code: Code::Unavailable, ..status });

@@ -153,6 +153,11 @@ impl Services {
         methods.for_each(|(_, method)| method.may_pause.set(false));
     }
 
+    /// The same for the one method `path`, whose responses must be small or reserved.
+    pub fn never_pause_method(&mut self, path: &str) {
+        self.methods.get(path).into_iter().for_each(|method| method.may_pause.set(false));
+    }
+
     /// Exempts the methods whose path `is_exempt` from backpressure altogether: they are served on a connection
     /// whose other responses are not read. The [`Admission`] must bound their number.
     pub fn exempt(&mut self, is_exempt: impl Fn(&str) -> bool) {

@@ -95,6 +95,11 @@ impl MethodStats {
         Began { at: self.durations.as_ref().map(|_| Instant::now()), span }
     }
 
+    /// Counts a call that was rejected before its handler, so that alerts on failed RPCs see it.
+    pub(crate) fn count_rejected(&self, code: Code) {
+        self.end(self.begin(None), code);
+    }
+
     /// Counts the end of a call.
     pub(crate) fn end(&self, began: Began, code: Code) {
         self.handled[usize::from(code.number())].add(1);

@@ -12,6 +12,7 @@ use tokio::time::Sleep;
 
 use crate::activity::{Activity, OpenCall};
 use crate::call::{Incoming, Responder};
+use crate::eviction::{Eviction, READ_GRACE};
 use crate::gzip::Encoding;
 use crate::replies::{Outlet, Replies};
 use crate::reply::LongMessage;
@@ -35,6 +36,8 @@ pub(crate) struct StreamCall {
     is_following: bool,
     /// Absent in a unary call.
     unread: Option<Rc<RefCell<Unread>>>,
+    is_unary: bool,
+    eviction: Option<Eviction>,
     _call: OpenCall,
     _charge: Charge,
 }
@@ -80,8 +83,12 @@ impl StreamCall {
             activity.clone(),
             charge.account().clone(),
         );
-        let handler = Box::pin(message.send_to(Replies::new(outlet.clone())));
-        StreamCall::of(call, handler, outlet, deadline, activity, charge)
+        let replies = Replies::new(outlet.clone());
+        if message.is_repeatable() {
+            replies.yield_when_stalled(READ_GRACE);
+        }
+        let handler = Box::pin(message.send_to(replies));
+        StreamCall { is_unary: true, ..StreamCall::of(call, handler, outlet, deadline, activity, charge) }
     }
 
     fn of(
@@ -102,6 +109,8 @@ impl StreamCall {
             follower: None,
             is_following: false,
             unread: None,
+            is_unary: false,
+            eviction: None,
             _call: OpenCall::new(activity),
             _charge: charge,
         }
@@ -138,6 +147,9 @@ impl StreamCall {
             }
             Poll::Ready(Err(status)) => return Poll::Ready(status),
             Poll::Pending => {}
+        }
+        if let Poll::Ready(status) = self.outlet.poll_evicted(cx, &mut self.eviction, self.is_unary) {
+            return Poll::Ready(status);
         }
         match &mut self.deadline {
             Some(deadline) => deadline.as_mut().poll(cx).map(|()| Status::deadline_exceeded()),

@@ -90,6 +90,11 @@ impl<IO> Wire<IO> {
         is_stuck.then_some(state.taken_bytes)
     }
 
+    /// See [`Meter::take_frames_read`].
+    pub(crate) fn take_frames_read(&self) -> u64 {
+        self.state.borrow_mut().meter.take_frames_read()
+    }
+
     /// What the client did, if it was too much.
     pub(crate) fn violation(&self) -> Option<Violation> {
         self.state.borrow().meter.violation()

@@ -22,7 +22,7 @@ use crate::LocalFuture;
 use crate::body::Body;
 use crate::connection::Peer;
 use crate::drain::{Follower, Phase};
-use crate::write_timeout::WriteTimeout;
+use crate::write_timeout::{Patience, WriteTimeout};
 
 /// A request; its body is read by the handler.
 pub type HttpRequest = http::Request<Incoming>;
@@ -37,7 +37,7 @@ pub struct HttpConnection {
     ends_with_client: Cell<bool>,
     /// What takes over behind the present response.
     successor: RefCell<Option<Successor>>,
-    write_timeout: Rc<Cell<Option<Duration>>>,
+    patience: Rc<Patience>,
 }
 
 /// The bytes of a connection that speaks HTTP no more.
@@ -56,7 +56,7 @@ impl HttpConnection {
             peer,
             ends_with_client: Cell::new(false),
             successor: RefCell::new(None),
-            write_timeout: Rc::default(),
+            patience: Rc::default(),
         }
     }
 
@@ -68,7 +68,13 @@ impl HttpConnection {
 
     /// From now on the connection is closed when the client accepts nothing of a response for `timeout`.
     pub fn set_write_timeout(&self, timeout: Duration) {
-        self.write_timeout.set(Some(timeout));
+        self.patience.timeout.set(Some(timeout));
+    }
+
+    /// Until the next request, the connection is closed if `gives_up`, which is told every second for how long the client has
+    /// accepted nothing.
+    pub fn close_stalled_if(&self, gives_up: impl Fn(Duration) -> bool + 'static) {
+        self.patience.gives_up.replace(Some(Box::new(gives_up)));
     }
 
     /// Hands the connection over to `successor` once the present request is answered, which has to be with status 101.
@@ -110,10 +116,11 @@ pub async fn serve_http1(
 ) {
     let service = service_fn(|request: HttpRequest| {
         http.ends_with_client.set(false);
+        http.patience.gives_up.take();
         let response = handler(request);
         Box::pin(async move { Ok::<_, Infallible>(response.await) })
     });
-    let io = WriteTimeout::adjustable(io, http.write_timeout.clone());
+    let io = WriteTimeout::adjustable(io, http.patience.clone());
     let io = Rc::new(RefCell::new(Rewind { first, io }));
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -244,7 +251,12 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Shared<IO> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.borrow_mut()).poll_read(cx, buffer)
+        // hyper doubles its buffer whenever a read fills it, and keeps that size while the connection is idle.
+        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(buffer.remaining().min(READ_BYTES_MAX)));
+        ready!(Pin::new(&mut *self.0.borrow_mut()).poll_read(cx, &mut part))?;
+        let count = part.filled().len();
+        buffer.advance(count);
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -274,4 +286,5 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Shared<IO> {
     }
 }
 
+const READ_BYTES_MAX: usize = (32 << 10) - 1;
 const NOSNIFF: HeaderName = header::X_CONTENT_TYPE_OPTIONS;

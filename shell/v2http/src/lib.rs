@@ -4,13 +4,19 @@ mod passwords;
 
 pub use v2api::{Backend, Member, MemberError, Pending, Status, Watch, serves};
 
+use admission::{Account, Hold, Incoming, Rejection, Reservation};
+use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use http_body_util::BodyExt;
 use net::{Body, HttpConnection, HttpRequest, HttpResponse};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// How long a client may stall while it sends a body or receives a response.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A request's body, its decoded form, its Raft entry and the WAL batch.
+const BODY_COPIES: u64 = 4;
 
 /// The v2 API of one member.
 #[derive(Debug)]
@@ -29,15 +35,37 @@ impl Api {
 
 /// Handles a request for a path that [`serves`] accepts.
 pub async fn handle(
-    mut request: HttpRequest,
+    request: HttpRequest,
     connection: &HttpConnection,
     api: &Api,
     backend: &dyn Backend,
 ) -> HttpResponse {
-    let body = read_body(&mut request).await;
+    let response = handle_within(&Account::detached(), request, connection, api, backend).await;
+    response.expect("a detached account has no limit")
+}
+
+/// As [`handle`], within the memory budget of the client of `account`. A large request or response waits for its turn.
+///
+/// # Errors
+/// It would never fit. Nothing was changed.
+pub async fn handle_within(
+    account: &Rc<Account>,
+    mut request: HttpRequest,
+    connection: &HttpConnection,
+    api: &Api,
+    backend: &dyn Backend,
+) -> Result<HttpResponse, Rejection> {
+    let (mut memory, limit) = (Reservation::new(account), v2api::body_limit(request.uri().path()) as u64);
+    // Meanwhile the body waits with the client. One of unknown length is counted as it arrives.
+    let announced = http_body::Body::size_hint(request.body()).lower().min(limit);
+    memory.wait_for((BODY_COPIES * announced).min(account.budget().share_bytes())).await?;
+    let mut incoming = Incoming::new(account.clone());
+    let body = read_body(&mut request, &mut incoming, announced).await?;
     let header = |name| request.headers().get(name).map(HeaderValue::as_bytes).unwrap_or_default();
     let content_type = String::from_utf8_lossy(header(CONTENT_TYPE));
-    let request = v2api::HttpRequest {
+    let is_repeatable =
+        request.method() == http::Method::GET && !request.uri().query().is_some_and(|it| it.contains("wait"));
+    let request = || v2api::HttpRequest {
         method: request.method().as_str(),
         path: request.uri().path(),
         query: request.uri().query().unwrap_or_default(),
@@ -47,14 +75,26 @@ pub async fn handle(
         body: body.as_deref().map_err(String::as_str),
         now: os::clock::wall_ns().cast_signed(),
     };
-    let reply =
-        v2api::Exchange { request, backend, passwords: &api.passwords, state: &api.state }.respond().await;
+    let reply = loop {
+        let exchange =
+            v2api::Exchange { request: request(), backend, passwords: &api.passwords, state: &api.state };
+        let reply = exchange.respond().await;
+        let bytes = reply.body.len() as u64;
+        if !is_repeatable || memory.try_cover(bytes) != Err(Rejection::Memory) {
+            memory.force(bytes);
+            memory.shrink_to(bytes);
+            break reply;
+        }
+        drop(reply);
+        memory.wait_for(bytes).await?;
+    };
     if let Some(failure) = &reply.failure {
         tracing::warn!("internal-server-error" = failure.as_str(), "v2 response error");
     }
     connection.set_write_timeout(STALL_TIMEOUT);
     let body = match reply.events {
-        None => reply.body.into(),
+        None if memory.bytes() == 0 => reply.body.into(),
+        None => Bytes::from_owner(Reserved { bytes: reply.body.into(), _memory: memory.into_hold() }).into(),
         Some(mut events) => {
             connection.end_with_client();
             Body::written(|writer| async move {
@@ -69,19 +109,40 @@ pub async fn handle(
     for (name, value) in reply.headers {
         response = response.header(name, value);
     }
-    response.body(body).unwrap_or_else(|error| net::text_error(500, &error.to_string()))
+    Ok(response.body(body).unwrap_or_else(|error| net::text_error(500, &error.to_string())))
 }
 
-async fn read_body(request: &mut HttpRequest) -> Result<Vec<u8>, String> {
+/// A response body that counts against the budget until the connection has sent it.
+struct Reserved {
+    bytes: Bytes,
+    _memory: Hold,
+}
+
+impl AsRef<[u8]> for Reserved {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// The inner error is for the v2 API to report. `incoming` counts what exceeds the `reserved` bytes.
+async fn read_body(
+    request: &mut HttpRequest,
+    incoming: &mut Incoming,
+    reserved: u64,
+) -> Result<Result<Vec<u8>, String>, Rejection> {
     let limit = v2api::body_limit(request.uri().path());
     let mut body = Vec::new();
     loop {
-        let frame = tokio::time::timeout(STALL_TIMEOUT, request.body_mut().frame()).await;
-        let Some(frame) = frame.map_err(|_| "timed out reading the request body")? else { return Ok(body) };
-        let data = frame.map_err(|error| error.to_string())?.into_data().unwrap_or_default();
+        let data = match tokio::time::timeout(STALL_TIMEOUT, request.body_mut().frame()).await {
+            Err(_) => return Ok(Err("timed out reading the request body".to_owned())),
+            Ok(None) => return Ok(Ok(body)),
+            Ok(Some(Err(error))) => return Ok(Err(error.to_string())),
+            Ok(Some(Ok(frame))) => frame.into_data().unwrap_or_default(),
+        };
         if body.len() + data.len() > limit {
-            return Err("http: POST too large".to_owned());
+            return Ok(Err("http: POST too large".to_owned()));
         }
+        incoming.try_set(((body.len() + data.len()) as u64).saturating_sub(reserved))?;
         body.extend_from_slice(&data);
     }
 }

@@ -15,7 +15,7 @@ const WHOLE_BYTES_MAX: usize = 256 << 10;
 pub(crate) async fn range(request: RangeRequest, caller: Caller) -> Result<Reply, Status> {
     let found = kv::range(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?;
     let FoundRange { revision, ref answer, .. } = found;
-    if answer.encoded_len() > WHOLE_BYTES_MAX {
+    if answer.encoded_len() > WHOLE_BYTES_MAX || !answer.is_whole() {
         return long_range::respond(&caller, revision, found.into_streamed(&request)).map(Reply::Long);
     }
     let body = |out: &mut BytesMut| answer.encode_body(out);
@@ -36,7 +36,9 @@ pub(crate) async fn txn(request: TxnMessage, caller: Caller) -> Result<Reply, St
 
 fn reply(caller: &Caller, response: Response) -> Result<Reply, Status> {
     match response {
-        Response::Streamed(streamed) if streamed.body.encoded_len() > WHOLE_BYTES_MAX => {
+        Response::Streamed(streamed)
+            if streamed.body.encoded_len() > WHOLE_BYTES_MAX || streamed.body.unread_bytes() > 0 =>
+        {
             long_range::respond(caller, streamed.view.revision(), *streamed).map(Reply::Long)
         }
         response => caller.respond(&response.into_answer().map_err(status)?).map(Reply::Whole),

@@ -20,7 +20,8 @@ pub(crate) fn respond(local: &Rc<Local>, revision: i64, streamed: Streamed) -> R
     let message = LongMessage::new(length, move || match first.take() {
         Some(first) => Ok(first),
         None => Ok(pieces.next_piece().map_err(read_status)?.expect("no piece is taken beyond the length")),
-    })?;
+    })?
+    .reserved();
     Ok(if is_write { message.of_write() } else { message })
 }
 

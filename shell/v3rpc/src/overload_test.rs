@@ -6,7 +6,6 @@ use crate::harness::Harness;
 use crate::kv;
 use admission::{Clients, Origin, RateLimits, Reservation};
 use api::TxnMessage;
-use api::error::TOO_MANY_REQUESTS;
 use grpc::{Reply, Status};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request::{self, RequestPut, RequestRange};
@@ -92,7 +91,7 @@ async fn responses_larger_than_the_budget_are_streamed_within_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_without_memory_waits_and_is_rejected_before_its_proposal() {
+async fn a_client_without_memory_waits_before_its_proposal() {
     let test = async {
         let mut harness = filled().await;
         let greedy = client(&harness, "greedy");
@@ -102,10 +101,12 @@ async fn a_client_without_memory_waits_and_is_rejected_before_its_proposal() {
         };
         let (held, before): (Vec<_>, _) = (std::iter::from_fn(reserve).collect(), applied(&harness));
         for way in 0..4 {
-            let began = tokio::time::Instant::now();
-            let error = harness.run(read_all(way, greedy.clone())).await.unwrap_err();
-            assert_eq!((error.message, applied(&harness)), (TOO_MANY_REQUESTS.text.into(), before), "{way}");
-            assert!(began.elapsed() >= admission::WAIT_MAX, "{way}");
+            let waiting = harness.run(read_all(way, greedy.clone()));
+            assert!(
+                tokio::time::timeout(Duration::from_secs(30), waiting).await.is_err()
+                    && applied(&harness) == before,
+                "{way}"
+            );
         }
         harness.run(read_all(0, client(&harness, "other"))).await.unwrap();
         let free = async {

@@ -14,6 +14,7 @@ pub(crate) async fn range_stream(
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.only().await?;
+    replies.yield_when_stalled(grpc::READ_GRACE);
     let send = |answer: RangeAnswer, revision| {
         count_sent(&caller, &caller.account, "RangeStream", &request.key, answer.encoded_len());
         replies.send(frame(&answer, revision, &caller)?)

@@ -130,6 +130,9 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     unary!("etcdserverpb.Auth", "RoleRevokePermission", auth::role_revoke_permission);
     // They queue for bcrypt with those of all other connections.
     services.never_pause("etcdserverpb.Auth");
+    // A compaction waits only so long for the response to an applied write.
+    services.never_pause_method("/etcdserverpb.KV/Txn");
+    services.never_pause_method("/etcdserverpb.KV/DeleteRange");
     unary!("grpc.health.v1.Health", "Check", health::check);
     unary!("grpc.health.v1.Health", "List", health::list);
     stream!(stream, "grpc.health.v1.Health", "Watch", health::watch);

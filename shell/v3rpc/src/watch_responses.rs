@@ -29,6 +29,7 @@ pub struct WatchReplies {
 impl WatchReplies {
     pub(crate) fn new(local: &Rc<Local>, replies: Replies) -> Self {
         let message_bytes_max = local.member().limits.request_bytes_max + MESSAGE_OVERHEAD_BYTES;
+        replies.yield_when_stalled(grpc::WATCH_GRACE);
         Self { local: local.clone(), replies, message_bytes_max, uncounted: Cell::new(0) }
     }
 
@@ -74,7 +75,7 @@ impl Responses for WatchReplies {
                 left -= piece.len();
                 Ok(piece)
             })?;
-            self.replies.send_long(message).await?;
+            self.replies.send_long(message.reserved()).await?;
         }
         Ok(())
     }
@@ -86,11 +87,6 @@ impl Responses for WatchReplies {
 
     fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
         self.replies.poll_ready(cx)
-    }
-
-    #[inline]
-    fn is_overrun(&self) -> bool {
-        self.replies.is_overrun()
     }
 
     #[inline]
@@ -203,7 +199,7 @@ fn fragments(
 /// `response` with encoded events, which follow all its other fields. Many events are shared, few are copied.
 fn with_events(response: &WatchResponse, events: Bytes) -> Result<Frame, Status> {
     if events.len() > COPIED_BYTES_MAX {
-        return Frame::of_parts(&response.encode_to_vec(), vec![events]);
+        return Frame::of_parts(&response.encode_to_vec(), vec![events]).map(Frame::with_charged_tail);
     }
     Frame::build(response.encoded_len() + events.len(), |out| {
         response.encode_raw(out);
@@ -214,7 +210,6 @@ fn with_events(response: &WatchResponse, events: Bytes) -> Result<Frame, Status>
 /// By how much a message may exceed the largest request, as in etcd.
 const MESSAGE_OVERHEAD_BYTES: usize = 512 << 10;
 const UNCOUNTED_BYTES_MAX: usize = 16 << 10;
-/// Bytes of events that are cheaper to copy than to send by themselves.
-const COPIED_BYTES_MAX: usize = 4096;
+const COPIED_BYTES_MAX: usize = Batch::COPIED_BYTES_MAX;
 /// With the prefixes and the last response, about one DATA frame of the default size.
 const HELD_BYTES_MAX: usize = 12 << 10;

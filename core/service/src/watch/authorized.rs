@@ -135,8 +135,12 @@ impl AuthorizedHub {
         self.hub.rest();
     }
 
-    pub fn step(&mut self, sink: &mut dyn FnMut(StreamId, Message) -> Room) -> mvcc::Result<bool> {
-        self.hub.step(sink)
+    pub fn step(
+        &mut self,
+        lend: watch::Lender<'_>,
+        sink: &mut dyn FnMut(StreamId, Message) -> Room,
+    ) -> mvcc::Result<bool> {
+        self.hub.step_lending(lend, sink)
     }
 }
 

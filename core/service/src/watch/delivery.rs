@@ -1,5 +1,6 @@
 //! The task that steps a thread's hub and hands its messages to the streams.
 
+use super::loans::Loans;
 use super::{Activity, Responses, WatchHost};
 use crate::Error;
 use std::rc::Rc;
@@ -50,7 +51,10 @@ fn step<H: WatchHost>(host: &H, sent: &mut Sent) -> mvcc::Result<bool> {
     let (mut hub, outlets) = (host.sessions().hub.borrow_mut(), host.sessions().outlets.borrow());
     let Some(hub) = hub.as_mut() else { return Ok(false) };
     let (header, mut batch) = (host.header(), <H::Responses as Responses>::Batch::default());
-    let has_more = hub.step(&mut |stream, message| {
+    let mut loans = Loans::default();
+    let lend =
+        &mut |stream, batch: &_, is_idle| outlets.get(&stream)?.borrow_batch(&mut loans, batch, is_idle);
+    let has_more = hub.step(lend, &mut |stream, message| {
         let Some(outlet) = outlets.get(&stream) else { return Room::Full };
         if let Content::Events { batch, .. } = &message.content {
             sent.events += batch.len() as u64;

@@ -1,16 +1,20 @@
 //! Where the messages of one stream go, and what waits for its task.
 
 use super::Responses;
+use super::loans::{Borrower, Loans};
 use super::long::LongEvents;
 use crate::Error;
 use crate::overload::WatcherMemory;
-use api::{ApiError, Code, Header};
+use admission::Account;
+use api::{ApiError, Header};
 use proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::task::{Context, Poll, Waker};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
-use watch::{Content, Message, Room, StreamId};
+use watch::{Batch, Content, Message, Room, StreamId};
 
 /// Invariant: nothing of a watcher is sent after its cancellation, and nothing of a stream after its failure.
 pub(super) struct Outlet<R> {
@@ -29,6 +33,7 @@ pub(super) struct Outlet<R> {
 pub(super) struct Client<R> {
     pub responses: R,
     pub memory: RefCell<WatcherMemory>,
+    pub borrower: Borrower,
     /// A large revision, which the stream's task sends.
     pub long: RefCell<Option<Box<LongEvents>>>,
     /// The watcher whose large revision is being sent, until it is cancelled.
@@ -36,9 +41,10 @@ pub(super) struct Client<R> {
 }
 
 impl<R: Responses> Outlet<R> {
-    pub fn to_client(responses: R, memory: WatcherMemory) -> Self {
+    pub fn to_client(responses: R, account: &Rc<Account>) -> Self {
+        let (memory, borrower) = (WatcherMemory::new(account).into(), Borrower::new(account));
         let client =
-            Client { responses, memory: memory.into(), long: RefCell::default(), sending: Cell::default() };
+            Client { responses, memory, borrower, long: RefCell::default(), sending: Cell::default() };
         Self { client: Some(client), ..Self::to_handler() }
     }
 
@@ -54,6 +60,17 @@ impl<R: Responses> Outlet<R> {
 
     pub fn client(&self) -> Option<&Client<R>> {
         self.client.as_ref()
+    }
+
+    /// See [`watch::Lender`]. A handler holds only a few messages, and is not charged.
+    pub fn borrow_batch(&self, loans: &mut Loans, batch: &Arc<Batch>, is_idle: bool) -> Option<Arc<Batch>> {
+        let Some(client) = &self.client else { return Some(batch.clone()) };
+        let loan = loans.lend(&client.borrower, batch, is_idle);
+        if loan.is_none() && is_idle {
+            self.is_full.set(true);
+            self.wake();
+        }
+        loan
     }
 
     /// Takes a message from the hub.
@@ -77,11 +94,14 @@ impl<R: Responses> Outlet<R> {
     /// Sends a message to the client; returns whether it has room for another.
     #[inline]
     pub fn send(&self, batch: &mut R::Batch, stream: StreamId, message: Message, header: Header) -> bool {
-        let Client { responses, long, .. } = self.client.as_ref().expect("a handler reads its queue");
+        let Client { responses, long, borrower, .. } =
+            self.client.as_ref().expect("a handler reads its queue");
         // The client resumes after the last event that it got, so nothing may follow a dropped message.
-        if self.failure.borrow().is_some() || responses.is_overrun() {
-            self.failure.borrow_mut().get_or_insert_with(overrun);
+        if self.failure.borrow().is_some() {
             return false;
+        }
+        if !matches!(message.content, Content::Events { .. }) {
+            borrower.return_credit();
         }
         if let Content::LongEvents { events, takes_fragments } = message.content {
             let (watch_id, header) = (message.watch_id, header.at(message.revision));
@@ -110,7 +130,8 @@ impl<R: Responses> Outlet<R> {
     /// Drops the unsent messages and the memory of a watcher that the hub has removed.
     pub fn forget(&self, watch_id: i64) {
         self.queue.borrow_mut().retain(|(_, message)| message.watch_id != watch_id);
-        if let Some(Client { memory, long, sending, .. }) = &self.client {
+        if let Some(Client { memory, borrower, long, sending, .. }) = &self.client {
+            borrower.return_credit();
             long.borrow_mut().take_if(|long| long.watch_id == watch_id);
             sending.update(|sending| sending.filter(|id| *id != watch_id));
             memory.borrow_mut().cancelled(watch_id);
@@ -126,12 +147,15 @@ impl<R: Responses> Outlet<R> {
         self.failure.borrow().clone().map_or(Ok(()), Err)
     }
 
-    /// Ready when the stream has failed, or its client was full and has room again. A handler is woken by each message.
-    pub fn poll_room(&self, cx: &Context<'_>) -> Poll<Result<(), Error>> {
+    /// Ready when the stream has failed, or its client was full and has room and memory again. A handler is woken by each message.
+    pub fn poll_room(&self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
         self.check()?;
         self.waker.set(Some(cx.waker().clone()));
         match &self.client {
-            Some(client) if self.is_full.get() => client.responses.poll_ready(cx).map(Ok),
+            Some(client) if self.is_full.get() => {
+                ready!(client.responses.poll_ready(cx));
+                client.borrower.poll_credit(cx).map(Ok)
+            }
             _ => Poll::Pending,
         }
     }
@@ -139,11 +163,6 @@ impl<R: Responses> Outlet<R> {
     fn wake(&self) {
         self.waker.take().into_iter().for_each(Waker::wake);
     }
-}
-
-fn overrun() -> Error {
-    let text = "etcdserver: too many unread responses for --memory-budget-bytes; read them, then watch again";
-    Error::new(Code::Unavailable, text)
 }
 
 /// Messages that a handler may leave unread.

@@ -5,8 +5,9 @@ use super::long::LongResponse;
 use super::outlet::{Client, Outlet};
 use super::stream::Stream;
 use super::{Activity, Responses, WatchHost};
-use crate::overload::{WatcherMemory, reserve_watcher};
+use crate::overload::reserve_watcher;
 use crate::{Caller, Error};
+use admission::Reservation;
 use bytes::Bytes;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
@@ -54,7 +55,7 @@ pub async fn serve<H: WatchHost>(
     progress_interval: Duration,
     mut next_request: impl AsyncFnMut() -> Result<Option<WatchRequest>, TransportError<H>>,
 ) -> Result<Infallible, StreamError<TransportError<H>>> {
-    let outlet = Outlet::to_client(responses, WatcherMemory::new(&caller.account));
+    let outlet = Outlet::to_client(responses, &caller.account);
     let stream = Rc::new(Stream::open(caller, outlet).map_err(StreamError::Member)?);
     let period = spread(progress_interval, caller.next_id().0);
     let mut tick = pin!(caller.sleep(period));
@@ -98,6 +99,7 @@ pub async fn serve<H: WatchHost>(
             Turn::Tick => {
                 let began = caller.now();
                 tick.set(caller.sleep(period));
+                client(&stream).borrower.return_credit();
                 stream.with_hub(|hub| hub.tick(stream.id));
                 caller.observe(Activity::Tick(caller.since(began)));
             }
@@ -158,7 +160,7 @@ async fn create<H: WatchHost>(
     let range = api::watch::range(request)?;
     let denied = |error: Error| api::watch::denied(error.code, &error.message);
     let key_bytes = request.key.len() + request.range_end.len();
-    let memory = reserve_watcher(caller, &caller.account, key_bytes).await.map_err(denied)?;
+    let memory = reserve_watcher(caller, &caller.account, key_bytes).map_err(denied)?;
     let user = caller.permit_watch(request).await.map_err(denied)?;
     match stream.create(Reader::User(user), api::watch::spec(request, range)?) {
         Ok((watch_id, revision)) => {
@@ -172,10 +174,15 @@ async fn create<H: WatchHost>(
 
 /// Sends the large revision and the delayed messages that wait in the outlet, then resumes the stream.
 async fn send_waiting<H: WatchHost>(stream: &Rc<Stream<H>>) -> Result<(), TransportError<H>> {
-    let (Client { responses, long, sending, .. }, queue) = (client(stream), &stream.outlet.queue);
+    let (Client { responses, borrower, long, sending, .. }, queue) = (client(stream), &stream.outlet.queue);
     loop {
         if let Some(events) = long.take() {
             sending.set(Some(events.watch_id));
+            let (mut memory, bytes) =
+                (Reservation::new(&borrower.account), events.reader.batch().piece_bytes_max());
+            if memory.wait_for(bytes as u64).await.is_err() {
+                memory.force(bytes as u64);
+            }
             responses.send_long(LongResponse::new(stream.clone(), events)).await?;
             sending.set(None);
         }

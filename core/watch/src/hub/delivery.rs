@@ -1,6 +1,6 @@
 //! A step of the hub: whose turn it is, and which messages are sent, queued or left in history.
 
-use super::{Content, FEW_WATCHERS, Hub, Message, Place, Room, Sink, Spec, StreamId, Watcher};
+use super::{Content, FEW_WATCHERS, Hub, Lender, Message, Place, Room, Sink, Spec, StreamId, Watcher};
 use crate::lane::GroupId;
 use crate::long::{EventReader, LongEvents};
 use crate::watcher_group::WatcherGroup;
@@ -13,15 +13,20 @@ impl Hub {
     /// # Errors
     /// The file cannot be read; nobody can be told anything any more.
     pub fn step(&mut self, sink: Sink<'_>) -> Result<bool> {
+        self.step_lending(&mut |_, batch, _| Some(batch.clone()), sink)
+    }
+
+    /// As [`Hub::step`], with its errors. Large events stay in history for a stream that `lend` refuses.
+    pub fn step_lending(&mut self, lend: Lender<'_>, sink: Sink<'_>) -> Result<bool> {
         let Some(view) = self.view.clone() else { return Ok(false) };
         if self.live > self.revision {
             self.answer_asking(sink);
         }
         self.is_turn_of_resumed = !self.is_turn_of_resumed;
         let has_worked = self.step_deferred(sink)
-            || self.is_turn_of_resumed && self.step_resumed(&view, sink)?
-            || self.step_shared(&view, sink)?
-            || self.step_resumed(&view, sink)?;
+            || self.is_turn_of_resumed && self.step_resumed(&view, lend, sink)?
+            || self.step_shared(&view, lend, sink)?
+            || self.step_resumed(&view, lend, sink)?;
         if !self.shared.places.contains_key(&self.live) {
             self.live = self.revision + 1;
         }
@@ -46,13 +51,13 @@ impl Hub {
         has_work
     }
 
-    fn step_shared(&mut self, view: &View, sink: Sink<'_>) -> Result<bool> {
+    fn step_shared(&mut self, view: &View, lend: Lender<'_>, sink: Sink<'_>) -> Result<bool> {
         let Some(turn) = self.shared.take_turn(self.revision) else { return Ok(false) };
-        self.step_group(turn, view, sink)?;
+        self.step_group(turn, view, lend, sink)?;
         Ok(true)
     }
 
-    fn step_resumed(&mut self, view: &View, sink: Sink<'_>) -> Result<bool> {
+    fn step_resumed(&mut self, view: &View, lend: Lender<'_>, sink: Sink<'_>) -> Result<bool> {
         let Some(id) = self.resumed.pop_front() else { return Ok(false) };
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(true) };
         stream.is_scheduled = false;
@@ -60,7 +65,7 @@ impl Hub {
             let mut budget = STEP_MESSAGES_MAX;
             self.send_pending(id, &mut budget, sink);
         } else if let Some(turn) = stream.lane.take_turn(self.revision) {
-            self.step_group(turn, view, sink)?;
+            self.step_group(turn, view, lend, sink)?;
         }
         self.schedule(id);
         Ok(true)
@@ -83,7 +88,13 @@ impl Hub {
         !stream.is_full && stream.has_pending()
     }
 
-    fn step_group(&mut self, (id, until): (GroupId, i64), view: &View, sink: Sink<'_>) -> Result<()> {
+    fn step_group(
+        &mut self,
+        (id, until): (GroupId, i64),
+        view: &View,
+        lend: Lender<'_>,
+        sink: Sink<'_>,
+    ) -> Result<()> {
         let Some(mut group) = self.groups.remove(&id) else { return Ok(()) };
         let from = group.next;
         // As in etcd, a synced watcher also gets events that were just compacted.
@@ -95,7 +106,7 @@ impl Hub {
         }
         group.read(view, until)?;
         self.work += group.take_work();
-        self.tell(&mut group, from, view, sink);
+        self.tell(&mut group, from, view, lend, sink);
         if is_live && group.owner.is_none() {
             self.live = group.next;
         }
@@ -104,7 +115,7 @@ impl Hub {
     }
 
     /// Hands out what a group has read. A watcher whose message is neither sent nor queued waits at `from`.
-    fn tell(&mut self, group: &mut WatcherGroup, from: i64, view: &View, sink: Sink<'_>) {
+    fn tell(&mut self, group: &mut WatcherGroup, from: i64, view: &View, lend: Lender<'_>, sink: Sink<'_>) {
         let (revision, piece) = (group.next - 1, self.next_number());
         let (mut waiting, mut sent) = (Vec::new(), 0);
         while let Some((batch, watchers)) = group.take_events() {
@@ -118,16 +129,24 @@ impl Hub {
                 } else {
                     sent >= STEP_MESSAGES_MAX
                 };
-                let is_queued = is_admitted && should_queue && stream.reserve(&batch);
-                if !is_admitted || stream.is_full && !is_queued {
+                let is_idle = !stream.is_blocked();
+                let lent = if !is_admitted || stream.is_full && !should_queue {
+                    None
+                } else if batch.is_shared() {
+                    lend(watcher.stream, &batch, is_idle)
+                } else {
+                    Some(batch.clone())
+                };
+                stream.is_full |= is_idle && lent.is_none();
+                let is_queued = should_queue && lent.as_ref().is_some_and(|batch| stream.reserve(batch));
+                let Some(batch) = lent.filter(|_| is_queued || !stream.is_full) else {
                     watcher.place = Place::Waiting(from);
                     stream.waiting.insert(*id);
                     waiting.push(*id);
                     continue;
-                }
+                };
                 watcher.is_busy = true;
                 let Spec { watch_id, takes_fragments, .. } = watcher.spec;
-                let batch = batch.clone();
                 let content = if batch.bytes().is_some() {
                     Content::Events { batch, takes_fragments }
                 } else {

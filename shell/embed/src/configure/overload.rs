@@ -8,6 +8,7 @@ use service::overload::Overload;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientLimits {
     budget_bytes: Option<u64>,
+    request_bytes_max: u64,
     leases_max: Option<u64>,
     rates: RateLimits,
 }
@@ -18,7 +19,7 @@ impl ClientLimits {
         let needed = BUDGET_BYTES_MIN.max(config.max_request_bytes.saturating_mul(BUDGET_PER_REQUEST_BYTE));
         let budget_bytes = match u64::try_from(settings.int("memory-budget-bytes")) {
             Err(_negative) => None,
-            Ok(0) => Some(MemoryBudget::default_bytes(os::memory::limit_bytes()).max(needed)),
+            Ok(0) => Some(MemoryBudget::default_bytes(os::memory::limit_bytes())),
             Ok(bytes) if bytes >= needed => Some(bytes),
             Ok(bytes) => {
                 return Err(format!(
@@ -34,7 +35,7 @@ impl ClientLimits {
         };
         let rates =
             settings.text("client-rate-limits").parse::<RateLimits>().map_err(|error| error.to_string())?;
-        Ok(Self { budget_bytes, leases_max, rates })
+        Ok(Self { budget_bytes, request_bytes_max: config.max_request_bytes, leases_max, rates })
     }
 
     pub fn start(&self, buffer: &backend::Limits) -> Overload {
@@ -43,7 +44,23 @@ impl ClientLimits {
             "max-leases" = self.leases_max.unwrap_or(0),
             "limiting clients"
         );
-        Overload::new(Clients::new(self.budget_bytes, self.rates.clone(), self.leases_max), buffer)
+        let clients = Clients::new(self.budget_bytes, self.rates.clone(), self.leases_max);
+        let (largest, memory) = (clients.budget().incoming_bytes_max(), os::memory::limit_bytes());
+        if self.request_bytes_max > largest {
+            tracing::warn!(
+                "max-request-bytes" = self.request_bytes_max,
+                "largest-request-bytes" = largest,
+                "the memory budget is too small for the largest requests, which will be rejected; give the member more memory"
+            );
+        }
+        if let Some(budget) = self.budget_bytes.filter(|budget| *budget > memory / 4 * 3) {
+            tracing::warn!(
+                "memory-budget-bytes" = budget,
+                "memory-bytes" = memory,
+                "the memory budget is close to or above the member's memory; clients will get only what is free"
+            );
+        }
+        Overload::new(clients, buffer)
     }
 
     /// A backend commit holds its buffer a second time, as pages.

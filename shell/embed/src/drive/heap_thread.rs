@@ -1,32 +1,37 @@
-//! Returns freed memory to the kernel while clients' memory grows.
+//! Keeps the memory budget within what the process has left, and returns freed memory to the kernel while clients' memory grows.
 //!
 //! The allocator keeps freed pages for ten seconds, and for each thread. Under a load of large requests that is as much again
 //! as the memory budget.
 
-use admission::MemoryBudget;
+use admission::Clients;
 use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::task::Wake;
 use std::time::Duration;
 
-/// Starts the thread, which sleeps while little is reserved and ends with `budget`.
-pub(crate) fn spawn(budget: &MemoryBudget) -> std::io::Result<()> {
-    let Some(slack_bytes) = budget.bytes().map(|bytes| bytes / 16) else { return Ok(()) };
+/// Starts the thread, which sleeps while little is reserved and ends with `clients`.
+pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
+    let Some(slack_bytes) = clients.budget().bytes().map(|bytes| bytes / 16) else { return Ok(()) };
     let (sender, growth) = sync_channel(1);
-    budget.wake_on_growth(Arc::new(Signal(sender)).into());
-    let purge = move || {
-        let mut floor = os::memory::anonymous_bytes();
-        for () in growth {
-            let anonymous = os::memory::anonymous_bytes();
+    clients.budget().wake_on_growth(Arc::new(Signal(sender)).into());
+    let budget = clients.weak_budget();
+    let follow = move || {
+        let (memory, mut floor, mut pause) =
+            (os::memory::limit_bytes(), os::memory::anonymous_bytes(), Duration::MAX);
+        while growth.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
+            let mut anonymous = os::memory::anonymous_bytes();
             floor = floor.min(anonymous);
             if anonymous - floor > slack_bytes {
                 os::purge_heap();
-                floor = os::memory::anonymous_bytes();
+                anonymous = os::memory::anonymous_bytes();
+                floor = anonymous;
             }
+            let is_short = budget.upgrade().is_some_and(|budget| budget.fit_into(memory, anonymous));
+            pause = if is_short { SHORT_PAUSE } else { Duration::MAX };
             std::thread::sleep(PAUSE);
         }
     };
-    unwind::spawn_thread("heap", purge).map(drop)
+    unwind::spawn_thread("heap", follow).map(drop)
 }
 
 struct Signal(SyncSender<()>);
@@ -39,3 +44,5 @@ impl Wake for Signal {
 
 /// Between two checks.
 const PAUSE: Duration = Duration::from_millis(5);
+/// Between two checks without growth, while the process is short of memory.
+const SHORT_PAUSE: Duration = Duration::from_secs(1);

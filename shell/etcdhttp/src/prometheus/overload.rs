@@ -11,6 +11,18 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
         .value(clients.budget().used_bytes());
     page.gauge("oxetcd_memory_budget_peak_bytes", "The most that they have held since the start.")
         .value(clients.budget().peak_bytes());
+    page.gauge(
+        "oxetcd_memory_budget_intake_bytes",
+        "What connections, RPCs, received requests and watchers hold.",
+    )
+    .value(clients.budget().intake_bytes());
+    page.gauge(
+        "oxetcd_memory_budget_capacity_bytes",
+        "What requests and responses may hold at present; 0 without a budget.",
+    )
+    .value(clients.budget().bytes().map_or(0, |_| clients.budget().capacity_bytes()));
+    page.gauge("oxetcd_memory_budget_waiting", "Requests and watch streams that wait for memory.")
+        .value(clients.budget().waiting());
     let rejected =
         page.counter("oxetcd_requests_rejected_total", "Requests that were not admitted, by reason.");
     clients.rejections().for_each(|(reason, count)| rejected.labelled(&[("reason", reason)], count));

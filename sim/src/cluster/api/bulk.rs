@@ -92,7 +92,10 @@ async fn read_write<M: Message + Default>(caller: &Caller<SimHost>, response: kv
         return Err(Error::internal("apply has built a response that it could defer"));
     };
     caller.world.reach("deferred response");
-    read_slowly(&caller.world, Pieces::new(caller, *streamed)).await
+    let response = read_slowly(&caller.world, Pieces::new(caller, *streamed)).await;
+    response.inspect_err(|error| {
+        caller.world.violate(format!("the response to an applied write is lost: {error}"))
+    })
 }
 
 async fn read_slowly<M: Message + Default>(world: &World, pieces: Pieces<SimHost>) -> Result<M> {

@@ -94,6 +94,9 @@ impl SimHost {
     pub fn audit(&self) -> Result<(), String> {
         let clients = &self.overload().clients;
         clients.audit().map_err(|imbalance| imbalance.to_string())?;
+        if clients.budget().waiting() > 0 {
+            self.world.reach("wait for memory");
+        }
         let counted: u64 = clients.holders().iter().map(|client| client.watchers()).sum();
         match self.watching.watchers.get() as u64 {
             watchers if watchers < counted => {
@@ -135,14 +138,23 @@ fn fill(host: &SimHost) -> (Vec<Reservation>, Option<Charge>) {
         }
         reserved.push(memory);
     }
+    let work: u64 = reserved.iter().map(Reservation::bytes).sum();
+    // Their watchers.
+    for number in 0..host.world.below(8) {
+        let mut memory = Reservation::intake(&open(&format!("flood{number}")));
+        for bytes in [1 << 20, 32 << 10, 256] {
+            while memory.try_add(bytes).is_ok() {}
+        }
+        reserved.push(memory);
+    }
     let budget = clients.budget();
     let for_clients = budget.bytes().unwrap_or(0) / 4 * 3;
-    if reserved.iter().map(Reservation::bytes).sum::<u64>() > for_clients {
+    if work > for_clients {
         host.world.violate(format!("reservations exceed the {for_clients} bytes that clients may hold"));
     }
     // Unread responses are charged whether or not there is room.
     let unread = (host.world.below(2) == 0).then(|| Charge::new(open("flood0"), 8 << 20));
-    if budget.used_bytes() + (16 << 10) > for_clients {
+    if budget.used_bytes() - budget.intake_bytes() + (16 << 10) > for_clients {
         host.world.reach("full budget");
     }
     (reserved, unread)

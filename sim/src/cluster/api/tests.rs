@@ -2,8 +2,9 @@ use super::{Bug, Summary, run};
 use api::error;
 
 const SEEDS: u64 = 30;
-const SITUATIONS: [&str; 16] = [
+const SITUATIONS: [&str; 17] = [
     "full budget",
+    "wait for memory",
     "memory rejection",
     "rate rejection",
     "lease rejection",

@@ -283,8 +283,4 @@ impl Responses for SimResponses {
         self.0.waker.set(Some(cx.waker().clone()));
         if self.is_ready() { Poll::Ready(()) } else { Poll::Pending }
     }
-
-    fn is_overrun(&self) -> bool {
-        self.0.account.is_exhausted()
-    }
 }
