@@ -3,9 +3,11 @@
 //! It keeps answers to reads ([`cache`]), shares watches ([`watch`]), and passes everything else on with the token of whoever
 //! calls. One thread does it all, so that nothing is locked and every watch can be shared.
 
+mod budget;
 mod cache;
 mod flags;
 mod http;
+mod identity;
 mod kv;
 mod lease;
 mod leasing;
@@ -16,6 +18,7 @@ mod watch;
 
 pub(crate) use flags::START;
 
+use budget::Budget;
 use cache::Cache;
 use client::{Client, Credentials};
 use grpc::{Code, Context, EndSpan, Limits, Listener, NetPool, Protocols, Services, Status};
@@ -27,7 +30,7 @@ use std::num::NonZeroUsize;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use watch::Watches;
+use watch::Upstreams;
 
 /// Bound of a question for the members.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,6 +53,8 @@ struct Settings {
     logs_calls: bool,
     /// Whether clients find profiles of the proxy at `/debug/pprof/`.
     has_profiles: bool,
+    /// `None` is no limit.
+    budget_bytes: Option<u64>,
 }
 
 /// What all calls share. It never leaves its thread.
@@ -59,19 +64,23 @@ struct Proxy {
     namespace: Namespace,
     cache: RefCell<Cache>,
     leasing: Option<Leasing>,
-    watches: Watches,
+    watches: Rc<Upstreams>,
+    budget: Rc<Budget>,
     /// The newest revision that was told.
     revision_seen: Cell<i64>,
 }
 
 impl Proxy {
-    /// A client with the token and the deadline of a call.
+    /// A client with the token, the deadline and the require-leader setting of an RPC.
     fn caller(&self, context: &Context) -> Result<Client, Status> {
-        let token = context.metadata("token").or_else(|| context.metadata("authorization"));
-        let credentials = token.filter(|token| !token.is_empty()).map(Credentials::token);
+        let credentials =
+            Some(identity::token(context)).filter(|token| !token.is_empty()).map(Credentials::token);
         let credentials = credentials.transpose().map_err(status)?;
         let timeout = context.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-        Ok(self.client.on_behalf(credentials, timeout))
+        Ok(self
+            .client
+            .on_behalf(credentials, timeout)
+            .with_require_leader(identity::requires_leader(context)))
     }
 
     /// Calls the members that the cluster has, whichever they are, for ever.
@@ -135,14 +144,16 @@ thread_local! {
 fn proxy(settings: &Settings) -> Rc<Proxy> {
     let make = || {
         let client = Client::new(settings.client.clone()).expect("a client was made of this before");
+        let budget = Budget::new(settings.budget_bytes);
         let proxy = Rc::new(Proxy {
             client,
             namespace: settings.namespace.clone(),
-            cache: RefCell::default(),
+            cache: RefCell::new(Cache::within(settings.budget_bytes)),
             leasing: Some(&settings.leasing_prefix)
                 .filter(|prefix| !prefix.is_empty())
                 .map(|prefix| Leasing::new(&settings.namespace, prefix)),
-            watches: Watches::default(),
+            watches: Upstreams::new(settings.namespace.clone(), budget.common_account()),
+            budget,
             revision_seen: Cell::new(0),
             settings: settings.clone(),
         });
@@ -162,6 +173,7 @@ fn proxy(settings: &Settings) -> Rc<Proxy> {
 
 fn services(proxy: &Rc<Proxy>) -> Services {
     let mut services = Services::new();
+    services.admit_with(proxy.budget.clone());
     if proxy.settings.logs_calls {
         services.trace_calls(Rc::new(|path, _| Some(log_at_end(path))));
     }

@@ -17,6 +17,8 @@ pub(crate) struct Cache {
     by_use: BTreeMap<u64, Bytes>,
     clock: u64,
     bytes: usize,
+    /// The proxy's memory budget, if it has one.
+    budget_bytes: Option<u64>,
     /// How often something was invalidated.
     invalidations: u64,
     /// Reads below this revision were refused, or will be.
@@ -51,6 +53,18 @@ pub(crate) enum Found {
 }
 
 impl Cache {
+    /// A cache that takes at most an eighth of the budget, out of the quarter that clients do not get.
+    pub(crate) fn within(budget_bytes: Option<u64>) -> Self {
+        Self { budget_bytes, ..Self::default() }
+    }
+
+    fn bytes_max(&self) -> usize {
+        self.budget_bytes
+            .and_then(|bytes| usize::try_from(bytes / 8).ok())
+            .unwrap_or(BYTES_MAX)
+            .min(BYTES_MAX)
+    }
+
     /// The place of a request. The answer to another user is none for this one: `token` belongs to the key.
     pub(crate) fn place(&self, request: &pb::RangeRequest, token: &str) -> Place {
         use prost::Message as _;
@@ -82,7 +96,7 @@ impl Cache {
     /// Keeps an answer, unless something was written since `place` was made: it may be older than that.
     pub(crate) fn add(&mut self, place: Place, request: &pb::RangeRequest, response: &pb::RangeResponse) {
         let bytes = prost::Message::encoded_len(response) + 2 * place.key.len();
-        if place.invalidations != self.invalidations || bytes > BYTES_MAX / 16 {
+        if place.invalidations != self.invalidations || bytes > self.bytes_max() / 16 {
             return;
         }
         self.remove(&place.key);
@@ -92,7 +106,7 @@ impl Cache {
             Entry { request: request.clone(), response: response.clone(), bytes, last_use: self.clock };
         self.entries.insert(place.key, entry);
         self.bytes += bytes;
-        while self.entries.len() > ENTRIES_MAX || self.bytes > BYTES_MAX {
+        while self.entries.len() > ENTRIES_MAX || self.bytes > self.bytes_max() {
             let Some((_, oldest)) = self.by_use.pop_first() else { break };
             self.remove(&oldest);
         }

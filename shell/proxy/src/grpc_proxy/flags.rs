@@ -2,7 +2,7 @@
 
 use super::namespace::Namespace;
 use super::register::Advertised;
-use super::{Settings, serve};
+use super::{Settings, budget, serve};
 use crate::discovery;
 use cli::{Command, Failure, Flag, Flags, Invocation, Kind, code, warn};
 use grpc::{Limits, Listener, Security, SocketOptions};
@@ -72,6 +72,10 @@ const FLAGS: &[Flag] = &[
         .default("4294967295"),
     Flag::int("max-recv-bytes", "maximum size in bytes of a response from a member").default("2147483647"),
     Flag::int("max-send-bytes", "maximum size in bytes of a request to a member").default("1572864"),
+    Flag::int(
+        "memory-budget-bytes",
+        "memory that clients may hold (0: half of the memory limit; -1: no limit)",
+    ),
     Flag::text("metrics-addr", "additional URL to serve /metrics and /health on"),
     Flag::text("namespace", "prefix added to all keys of clients"),
     Flag::switch("permit-without-stream", "send keepalive pings to members even with no RPC in flight"),
@@ -89,6 +93,8 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEPALIVE_TIME: Duration = Duration::from_secs(10);
 /// In place of no pings.
 const NEVER: Duration = Duration::from_secs(24 * 60 * 60);
+/// The largest request that Go's proxy receives, whatever its flags say.
+const RECEIVED_BYTES: usize = 4 << 20;
 
 fn start(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
@@ -148,6 +154,7 @@ fn run(flags: &Flags) -> Result<std::convert::Infallible, String> {
         }
         tracing::info!(path = "/debug/pprof", "gRPC proxy enabled pprof");
     }
+    let budget_bytes = budget::bytes_of_flag(flags.int("memory-budget-bytes"))?;
     let text = |error: &dyn std::fmt::Display| error.to_string();
     let listen = flags.text("listen-addr");
     let security = match server_tls(flags, &listen).map_err(|error| text(&error))? {
@@ -176,6 +183,7 @@ fn run(flags: &Flags) -> Result<std::convert::Infallible, String> {
         }
     };
     let limits = Limits {
+        message_received_max: usize::try_from(flags.int("max-send-bytes")).unwrap_or(0).max(RECEIVED_BYTES),
         concurrent_streams_max: u32::try_from(flags.uint("max-concurrent-streams"))
             .ok()
             .filter(|streams| *streams > 0)
@@ -189,7 +197,7 @@ fn run(flags: &Flags) -> Result<std::convert::Infallible, String> {
         found if found.is_empty() => flags.list("endpoints"),
         found => found.into_iter().map(|found| found.url).collect(),
     };
-    let settings = settings(flags, endpoints).map_err(|error| text(&error))?;
+    let settings = settings(flags, endpoints, budget_bytes).map_err(|error| text(&error))?;
     if !monitoring.is_empty() {
         tracing::info!("gRPC proxy server metrics URL serving");
     }
@@ -231,7 +239,11 @@ fn server_tls(flags: &Flags, listen: &str) -> Result<Option<tls::Server>, tls::E
     server.map(Some)
 }
 
-fn settings(flags: &Flags, endpoints: Vec<String>) -> Result<Settings, tls::Error> {
+fn settings(
+    flags: &Flags,
+    endpoints: Vec<String>,
+    budget_bytes: Option<u64>,
+) -> Result<Settings, tls::Error> {
     let identity = Identity::from_flags(&flags.escaped("cert"), &flags.escaped("key"))?;
     identity.as_ref().map_or(Ok(()), Identity::expect_nameless)?;
     let authorities = flags.text("cacert");
@@ -288,5 +300,6 @@ fn settings(flags: &Flags, endpoints: Vec<String>) -> Result<Settings, tls::Erro
         orders_reads: flags.bool("experimental-serializable-ordering"),
         logs_calls: flags.bool("experimental-enable-grpc-logging"),
         has_profiles: flags.bool("enable-pprof"),
+        budget_bytes,
     })
 }

@@ -90,13 +90,25 @@ impl Proxy {
                 "events_coalescing_total",
                 "counter",
                 "Events delivered to several clients from one upstream watch.",
-                self.watches.events_coalesced.get(),
+                self.watches.events_coalesced(),
             ),
             (
                 "watchers_coalescing_total",
                 "gauge",
                 "Client watchers coalesced into another upstream watch.",
-                self.watchers_coalesced() as u64,
+                self.watches.watchers_coalesced() as u64,
+            ),
+            (
+                "catch_up_streams",
+                "gauge",
+                "Upstream watch streams on which one slow client catches up.",
+                self.watches.catching_up() as u64,
+            ),
+            (
+                "memory_used_bytes",
+                "gauge",
+                "What clients hold of the memory budget.",
+                self.budget.used_bytes(),
             ),
         ] {
             let name = format!("etcd_grpc_proxy_{name}");

@@ -1,11 +1,13 @@
 //! KV: reads from the cache where that is allowed, all else passed on.
 
+use super::budget::{forwarding, reserve_read};
 use super::cache::Found;
+use super::identity::token;
 use super::leasing::{Leasing, Range};
 use super::{Proxy, status};
 use bytes::Bytes;
 use client::Client;
-use grpc::{Code, Context, Services, Status};
+use grpc::{Admitted, Code, Context, Services, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
@@ -16,13 +18,21 @@ const KV: &str = "etcdserverpb.KV";
 pub(super) fn register(services: &mut Services, proxy: &Rc<Proxy>) {
     let this = || proxy.clone();
     let proxy = this();
-    services.unary(KV, "Range", move |request, context| proxy.clone().range(request, context));
+    services.unary_admitted(KV, "Range", move |request, context, admitted| {
+        proxy.clone().range(request, context, admitted)
+    });
+    // A paused read would keep its place in the queue for memory.
+    services.never_pause_method("/etcdserverpb.KV/Range");
     let proxy = this();
-    services.unary(KV, "Put", move |request, context| proxy.clone().put(request, context));
+    services.unary_admitted(KV, "Put", move |request, context, admitted| {
+        forwarding(admitted, proxy.clone().put(request, context))
+    });
     let proxy = this();
     services.unary(KV, "DeleteRange", move |request, context| proxy.clone().delete_range(request, context));
     let proxy = this();
-    services.unary(KV, "Txn", move |request, context| proxy.clone().txn(request, context));
+    services.unary_admitted(KV, "Txn", move |request, context, admitted| {
+        forwarding(admitted, proxy.clone().txn(request, context))
+    });
     let proxy = this();
     services.unary(KV, "Compact", move |request, context| proxy.clone().compact(request, context));
     services.stream(KV, "RangeStream", |_: grpc::Requests<pb::RangeRequest>, _, _| async {
@@ -56,8 +66,10 @@ impl Proxy {
         self: Rc<Self>,
         request: pb::RangeRequest,
         context: Context,
+        admitted: Admitted,
     ) -> Result<pb::RangeResponse, Status> {
         check_key(&request.key)?;
+        let _memory = reserve_read(&admitted.account, &request).await?;
         let place = self.cache.borrow().place(&request, token(&context));
         if request.serializable {
             match self.cache.borrow_mut().find(&place, request.revision) {
@@ -200,11 +212,6 @@ impl Writing {
 
 fn foreign_answer() -> Status {
     Status::new(Code::Internal, "the response does not match the request type")
-}
-
-/// What identifies the caller, for the cache.
-fn token(context: &Context) -> &str {
-    context.metadata("token").or_else(|| context.metadata("authorization")).unwrap_or_default()
 }
 
 /// Below a prefix an empty key would be one.

@@ -1,7 +1,8 @@
 //! Calls that are passed on as they are: nobody looks into their messages.
 
+use super::budget::forwarding;
 use super::{Proxy, status};
-use client::{Answers, Exchange, Raw};
+use client::{Answers, Raw};
 use grpc::{Context, Replies, Requests, Services, Status};
 use std::rc::Rc;
 
@@ -38,6 +39,9 @@ const UNARY: &[(&str, &[&str])] = &[
     ("v3electionpb.Election", &["Campaign", "Proclaim", "Leader", "Resign"]),
 ];
 
+/// The unary methods that wait for other clients.
+const BLOCKING: &[&str] = &["Lock", "Campaign"];
+
 const DOWNLOADS: &[(&str, &str)] =
     &[("etcdserverpb.Maintenance", "Snapshot"), ("v3electionpb.Election", "Observe")];
 
@@ -45,9 +49,17 @@ pub(super) fn register(services: &mut Services, proxy: &Rc<Proxy>) {
     for (service, methods) in UNARY {
         for method in *methods {
             let (proxy, path) = (proxy.clone(), path(service, method));
-            services.unary(service, method, move |request: Raw, context: Context| {
+            let is_blocking = BLOCKING.contains(method);
+            services.unary_admitted(service, method, move |request: Raw, context: Context, admitted| {
                 let caller = proxy.caller(&context);
-                async move { caller?.forward(path, request).await.map_err(status) }
+                forwarding(admitted, async move {
+                    let response = if is_blocking {
+                        caller?.forward_blocking(path, request).await
+                    } else {
+                        caller?.forward(path, request).await
+                    };
+                    response.map_err(status)
+                })
             });
         }
     }
@@ -88,19 +100,18 @@ async fn exchange(
     context: Context,
 ) -> Result<(), Status> {
     let Some(first) = requests.next().await? else { return Ok(()) };
-    let mut exchange: Exchange<Raw, Raw> =
-        proxy.caller(&context)?.forward_exchange(path, first).await.map_err(status)?;
-    loop {
-        tokio::select! {
-            request = requests.next() => match request? {
-                Some(request) => exchange.send(request).await,
-                None => return pass_rest(exchange.finish(), &replies).await,
-            },
-            answer = exchange.receive() => {
-                replies.send(answer.map_err(status)?)?;
-                replies.ready().await;
-            }
+    let (sender, answers) =
+        proxy.caller(&context)?.forward_exchange(path, first).await.map_err(status)?.split();
+    let pass_requests = async move {
+        while let Some(request) = requests.next().await? {
+            sender.send(request).await;
         }
+        Ok::<(), Status>(())
+    };
+    // The member's status ends the RPC, also after the client has closed its side.
+    tokio::select! {
+        Err(failure) = pass_requests => Err(failure),
+        ended = pass_rest(answers, &replies) => ended,
     }
 }
 

@@ -1,5 +1,7 @@
 //! `etcd grpc-proxy`, ours and Go's, in front of a member.
 
+mod streams;
+
 use crate::command_line::{unescape, without_log, words};
 use crate::session::ask;
 use interop::{Place, Programs, Scratch, Server};
