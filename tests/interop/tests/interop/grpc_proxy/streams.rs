@@ -1,4 +1,5 @@
 //! Watches, keep-alives and limits through oxetcd's proxy, with a client that sees every message.
+#![allow(clippy::unwrap_used)]
 
 use super::{LIMIT, start_before};
 use crate::session::ask;
