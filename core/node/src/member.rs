@@ -157,6 +157,7 @@ impl Member {
             self.reads.batcher.interval_ns = interval_ns;
         }
         if let Some(bytes_max) = features.raft_cache_bytes_max {
+            self.replica.apply.wal_budget.limit_replay(bytes_max.saturating_mul(4));
             self.replica.raft.limit_cache(bytes_max);
         }
         if let Some((responses, reads)) = features.offload.clone() {

@@ -303,6 +303,49 @@ fn a_flood_of_connections_is_refused_and_leaves_room_for_other_clients() {
 }
 
 #[test]
+fn a_connection_is_kept_unless_its_request_had_a_long_head() {
+    run("heads", &[], async |member| {
+        for (cookie_bytes, is_closed) in [(8000, false), (50_000, true)] {
+            let (mut socket, mut head) = (member.socket(1).await, [0; 4096]);
+            let request = format!(
+                "GET /version HTTP/1.1\r\nHost: etcd\r\nCookie: {}\r\n\r\n",
+                "x".repeat(cookie_bytes)
+            );
+            socket.write_all(request.as_bytes()).await.unwrap();
+            let length = socket.read(&mut head).await.unwrap();
+            let head = String::from_utf8_lossy(&head[..length]);
+            assert!(
+                head.starts_with("HTTP/1.1 200") && head.contains("Connection: close") == is_closed,
+                "{head}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_client_that_pauses_its_connection_gets_the_values_that_it_deleted() {
+    run("paused", &["--grpc-keepalive-timeout=100ms"], async |member| {
+        member.fill(100).await;
+        let mut builder = h2::client::Builder::new();
+        builder
+            .initial_connection_window_size(1 << 30)
+            .initial_window_size(1 << 30)
+            .data_frame_budget(usize::MAX);
+        let (sender, connection) = builder.handshake(member.socket(2).await).await.unwrap();
+        let (client, mut connection) = (Client(sender), Box::pin(connection));
+        let delete = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: true };
+        let mut rpc = client.start("KV/DeleteRange", &delete).await;
+        tokio::select! {
+            head = &mut rpc.head => rpc.body = Some(head.unwrap().into_body()),
+            ended = &mut connection => panic!("{ended:?}"),
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        tokio::spawn(connection);
+        assert_eq!(rpc.next::<DeleteRangeResponse>().await.unwrap().prev_kvs.len(), 100);
+    });
+}
+
+#[test]
 fn a_mass_deletion_is_stored_and_watched_whole() {
     run("deletion", &["--max-txn-ops=5000"], async |member| {
         let (client, key) = (member.connect(1).await, |number: usize| Bytes::from(format!("k{number:05}")));

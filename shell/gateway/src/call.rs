@@ -198,9 +198,15 @@ async fn write_lines(
     connection: &HttpConnection,
     account: &Rc<Account>,
 ) -> Result<(), Status> {
+    let mut pipe = Reservation::intake(account);
     loop {
         let mut memory = Reservation::new(account);
         let reserve = async |length| {
+            if length > PIPE_FILLING_BYTES {
+                let retryable =
+                    |rejection| Status { code: Code::Unavailable, ..connection.reject(account, rejection) };
+                pipe.try_cover(FILLED_PIPE_BYTES).map_err(retryable)?;
+            }
             let reserved = memory.wait_for(account.in_transit(length)).await;
             reserved.map_err(|rejection| connection.reject(account, rejection))
         };
@@ -241,8 +247,11 @@ fn broken(malformed: Malformed) -> Status {
 }
 
 /// The state of a request and of its pipe to the gRPC server.
-const REQUEST_BYTES: u64 = 24 << 10;
-/// What the pipe buffers of a long response; the HTTP connection holds its JSON.
+const REQUEST_BYTES: u64 = 48 << 10;
+/// A message that makes the pipe's buffers grow, and what they then keep until the stream ends.
+const PIPE_FILLING_BYTES: usize = 16 << 10;
+const FILLED_PIPE_BYTES: u64 = 80 << 10;
+/// The part of a long response whose JSON the HTTP connection buffers.
 const BUFFERED_BYTES: usize = 256 << 10;
 /// JSON that is collected before it is written; a shorter answer has a `Content-Length`.
 const PIECE_BYTES: usize = 64 << 10;

@@ -23,6 +23,8 @@ pub(crate) struct Activity {
     pub(crate) calls: Cell<usize>,
     /// Set when headers or data of a call were written to the socket; a ping after that is never a strike.
     pub(crate) sent: Cell<bool>,
+    /// Set by the first write whose response may hold values that exist nowhere else.
+    pub(crate) has_written: Cell<bool>,
     /// How far long answers may run ahead of the client.
     pub(crate) pace: Pace,
     /// The most bytes that one incomplete request has held.
@@ -65,6 +67,7 @@ impl Activity {
             accounts,
             calls: Cell::new(0),
             sent: Cell::new(false),
+            has_written: Cell::new(false),
             pace: Pace::default(),
             largest_request: Cell::new(0),
             partial_bytes: Cell::new(0),

@@ -293,6 +293,7 @@ impl UnaryCall {
             };
             self.charge.set(self.charge.bytes() + message_bytes.min(CHARGED_REQUEST_BYTES_MAX) as u64);
             self.method.stats.received().count_bytes(message_bytes);
+            self.activity.has_written.update(|has_written| has_written || self.method.keeps_responses.get());
             self.began = Some(self.method.stats.begin(span));
             self.stage = Stage::Running(answer);
         }

@@ -195,7 +195,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             cx.waker().wake_by_ref();
         }
         if self.stall.poll_dead(cx, self.wire.stuck_at()).is_ready() {
-            if written.is_pending() {
+            if written.is_pending() && !self.activity.has_written.get() {
                 return Poll::Ready(Err(Ended::Stuck));
             }
             // A slow client may still be reading a wide window. One that is not will fill the socket.

@@ -108,7 +108,7 @@ impl Loopback {
         }
         let (near, far) = duplex(PIPE_BYTES);
         let mut builder = h2::client::Builder::new();
-        builder.initial_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES);
+        builder.initial_window_size(WINDOW_BYTES);
         // The window bounds what a slow client leaves unread, however small its parts are.
         builder.enable_push(false).data_frame_budget(usize::MAX);
         let (client, connection) = builder.handshake(near).await.map_err(|error| lost(&error))?;
@@ -307,6 +307,6 @@ fn internal(error: &dyn fmt::Display) -> Status {
 /// Idle pipes per thread.
 const KEPT_MAX: usize = 64;
 /// What may be in the pipe in each direction.
-const PIPE_BYTES: usize = 64 << 10;
-/// What a handler may send ahead of who reads its answer.
-const WINDOW_BYTES: u32 = 256 << 10;
+const PIPE_BYTES: usize = 16 << 10;
+/// What a handler may send ahead of who reads its answer. Every JSON watcher that waits for memory holds this much.
+const WINDOW_BYTES: u32 = 16 << 10;

@@ -158,6 +158,12 @@ impl Services {
         self.methods.get(path).into_iter().for_each(|method| method.may_pause.set(false));
     }
 
+    /// Says that a response of the method `path` cannot be had again. Its connection is then not closed for reading nothing,
+    /// only for missing a keepalive ping.
+    pub fn keep_responses(&mut self, path: &str) {
+        self.methods.get(path).into_iter().for_each(|method| method.keeps_responses.set(true));
+    }
+
     /// Exempts the methods whose path `is_exempt` from backpressure altogether: they are served on a connection
     /// whose other responses are not read. The [`Admission`] must bound their number.
     pub fn exempt(&mut self, is_exempt: impl Fn(&str) -> bool) {
@@ -207,6 +213,7 @@ impl Services {
                 stats,
                 may_pause: Cell::new(true),
                 is_exempt: Cell::new(false),
+                keeps_responses: Cell::new(false),
                 begin_span: self.begin_span.clone(),
             }),
         );
@@ -277,6 +284,8 @@ pub(crate) struct Method {
     pub(crate) may_pause: Cell<bool>,
     /// See [`Services::exempt`].
     pub(crate) is_exempt: Cell<bool>,
+    /// See [`Services::keep_responses`].
+    pub(crate) keeps_responses: Cell<bool>,
     begin_span: Option<BeginSpan>,
 }
 

@@ -22,6 +22,7 @@ use crate::LocalFuture;
 use crate::body::Body;
 use crate::connection::Peer;
 use crate::drain::{Follower, Phase};
+use crate::short_reads::ShortReads;
 use crate::write_timeout::{Patience, WriteTimeout};
 
 /// A request; its body is read by the handler.
@@ -114,14 +115,24 @@ pub async fn serve_http1(
     follower: Follower,
     handler: impl Fn(HttpRequest) -> LocalFuture<HttpResponse>,
 ) {
+    let read_bytes = Rc::new(Cell::new(0));
     let service = service_fn(|request: HttpRequest| {
         http.ends_with_client.set(false);
         http.patience.gives_up.take();
+        // Only closing the connection frees the buffer that a long head has needed.
+        let is_last =
+            read_bytes.replace(0) > KEPT_HEAD_BYTES_MAX && head_bytes(&request) > KEPT_HEAD_BYTES_MAX;
         let response = handler(request);
-        Box::pin(async move { Ok::<_, Infallible>(response.await) })
+        Box::pin(async move {
+            let mut response = response.await;
+            if is_last && response.status() != http::StatusCode::SWITCHING_PROTOCOLS {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok::<_, Infallible>(response)
+        })
     });
     let io = WriteTimeout::adjustable(io, http.patience.clone());
-    let io = Rc::new(RefCell::new(Rewind { first, io }));
+    let io = Rc::new(RefCell::new(Rewind { first, io: ShortReads { io, read_bytes: read_bytes.clone() } }));
     let mut connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(read_header_timeout)
@@ -164,6 +175,12 @@ pub async fn serve_http1(
     }
 }
 
+fn head_bytes(request: &HttpRequest) -> usize {
+    let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+    target + request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum::<usize>()
+}
+
+const KEPT_HEAD_BYTES_MAX: usize = 16 << 10;
 /// How long a client may take for the last bytes of an encrypted connection. Source: Go's `crypto/tls`, `closeNotify`.
 const FAREWELL: Duration = Duration::from_secs(5);
 
@@ -251,12 +268,7 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Shared<IO> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // hyper doubles its buffer whenever a read fills it, and keeps that size while the connection is idle.
-        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(buffer.remaining().min(READ_BYTES_MAX)));
-        ready!(Pin::new(&mut *self.0.borrow_mut()).poll_read(cx, &mut part))?;
-        let count = part.filled().len();
-        buffer.advance(count);
-        Poll::Ready(Ok(()))
+        Pin::new(&mut *self.0.borrow_mut()).poll_read(cx, buffer)
     }
 }
 
@@ -286,5 +298,4 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Shared<IO> {
     }
 }
 
-const READ_BYTES_MAX: usize = (32 << 10) - 1;
 const NOSNIFF: HeaderName = header::X_CONTENT_TYPE_OPTIONS;

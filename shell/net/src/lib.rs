@@ -25,6 +25,7 @@ mod mailbox;
 mod outbox;
 mod pool;
 mod secure;
+mod short_reads;
 mod socket_file;
 mod status;
 mod waiters;

@@ -37,6 +37,7 @@ pub(crate) async fn observe(
     caller: Caller,
 ) -> Result<(), Status> {
     let request = requests.next().await?.unwrap_or_default();
+    replies.yield_when_stalled(grpc::WATCH_GRACE);
     let (ready, send) = (async || replies.ready().await, |response| replies.send(response));
     Err(service::observe::observe(&caller, &request, ready, send).await.unwrap_or_else(status))
 }

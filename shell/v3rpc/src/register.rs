@@ -133,6 +133,9 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     // A compaction waits only so long for the response to an applied write.
     services.never_pause_method("/etcdserverpb.KV/Txn");
     services.never_pause_method("/etcdserverpb.KV/DeleteRange");
+    for path in ["/etcdserverpb.KV/Put", "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn"] {
+        services.keep_responses(path);
+    }
     unary!("grpc.health.v1.Health", "Check", health::check);
     unary!("grpc.health.v1.Health", "List", health::list);
     stream!(stream, "grpc.health.v1.Health", "Watch", health::watch);

@@ -47,6 +47,11 @@ impl WalBudget {
         }
     }
 
+    /// A boot holds the entries since the last snapshot in memory, so a member with little takes snapshots more often.
+    pub fn limit_replay(&mut self, bytes: u64) {
+        self.snapshot_bytes = self.snapshot_bytes.min(bytes.max(SNAPSHOT_BYTES_MIN));
+    }
+
     pub fn unlimited() -> Self {
         Self::new(u64::MAX, 0)
     }
@@ -104,6 +109,14 @@ mod tests {
     fn followers_may_lag_by_what_max_wals_retains() {
         let floors = [0, 1, 5, 8, usize::MAX].map(|max_wals| budget(max_wals).floor().0);
         assert_eq!(floors, [0, 90, 70, 40, 0]);
+    }
+
+    #[test]
+    fn a_member_with_little_memory_takes_snapshots_sooner_and_keeps_as_much_for_followers() {
+        let mut budget = WalBudget::new(64 << 20, 5);
+        budget.limit_replay(8 << 20);
+        budget.applied(&Entry { index: 1, data: Some(vec![0; 8 << 20].into()), ..Entry::default() });
+        assert!(budget.needs_snapshot(0) && budget.catch_up_bytes == 3 * (64 << 20));
     }
 
     #[test]

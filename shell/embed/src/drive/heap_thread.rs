@@ -7,7 +7,7 @@ use admission::Clients;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::task::Wake;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Starts the thread, which sleeps while little is reserved and ends with `clients`.
 pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
@@ -18,6 +18,7 @@ pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
     let follow = move || {
         let (memory, mut floor, mut pause) =
             (os::memory::limit_bytes(), os::memory::anonymous_bytes(), Duration::MAX);
+        let (mut is_critical, mut warned_at) = (false, None);
         while growth.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
             let mut anonymous = os::memory::anonymous_bytes();
             floor = floor.min(anonymous);
@@ -27,6 +28,18 @@ pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
                 floor = anonymous;
             }
             let is_short = budget.upgrade().is_some_and(|budget| budget.fit_into(memory, anonymous));
+            let was_critical = std::mem::replace(&mut is_critical, anonymous > memory / 4 * 3);
+            if is_critical
+                && !was_critical
+                && warned_at.is_none_or(|at: Instant| at.elapsed() > WARNING_PAUSE)
+            {
+                warned_at = Some(Instant::now());
+                tracing::warn!(
+                    "used-bytes" = anonymous,
+                    "memory-bytes" = memory,
+                    "the member is short of memory; give it more, or delete keys and compact"
+                );
+            }
             pause = if is_short { SHORT_PAUSE } else { Duration::MAX };
             std::thread::sleep(PAUSE);
         }
@@ -46,3 +59,4 @@ impl Wake for Signal {
 const PAUSE: Duration = Duration::from_millis(5);
 /// Between two checks without growth, while the process is short of memory.
 const SHORT_PAUSE: Duration = Duration::from_secs(1);
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
