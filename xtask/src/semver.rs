@@ -8,7 +8,7 @@ mod reexports;
 use crate::process;
 use anyhow::{Context, bail, ensure};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -74,6 +74,8 @@ struct Tree {
     /// Not shared between trees: cargo would take the output of one for that of another.
     output: PathBuf,
     libraries: BTreeSet<String>,
+    /// By name, which may also be that of a dependency.
+    package_ids: BTreeMap<String, String>,
 }
 
 impl Tree {
@@ -87,8 +89,10 @@ impl Tree {
                 && elements(&package["targets"]).any(|target| target["kind"][0] == "lib")
         };
         let packages = elements(&metadata["packages"]).filter(is_promised_library);
-        let libraries = packages.filter_map(|package| Some(package["name"].as_str()?.to_owned())).collect();
-        Ok(Self { source, output, libraries })
+        let text = |package: &Value, field: &str| Some(package[field].as_str()?.to_owned());
+        let package_ids: BTreeMap<_, _> =
+            packages.filter_map(|it| text(it, "name").zip(text(it, "id"))).collect();
+        Ok(Self { source, output, libraries: package_ids.keys().cloned().collect(), package_ids })
     }
 
     /// Writes the rustdoc JSON of each of `names`, with what it re-exports from other crates of the workspace.
@@ -122,7 +126,7 @@ impl Tree {
         }
         let mut command = process::cargo(&["doc", "--locked", "--lib", "--no-deps", "--all-features"]);
         command.current_dir(&self.source).arg("--target-dir").arg(self.output.join("target"));
-        command.args(packages.map(|package| format!("--package={package}")));
+        command.args(packages.map(|package| format!("--package={}", self.package_ids[package])));
         // As the tool itself runs rustdoc. JSON output is unstable.
         let flags = "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow";
         process::run(command.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", flags))
