@@ -167,4 +167,4 @@ impl<'a> Top<'a> {
 /// Subtrees in a part: some megabytes, so that each worker benefits from readahead.
 const PART_SUBTREES: usize = 8;
 /// Parts per worker between two yields. They are in memory together.
-const ROUND_PARTS: usize = 16;
+const ROUND_PARTS: usize = 3;

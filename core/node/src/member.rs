@@ -76,6 +76,8 @@ use types::{LogIndex, MemberId, RequestId, RequestIds};
 
 /// Bytes proposed and not yet applied at which proposals are rejected (contract C7).
 pub(crate) const UNAPPLIED_BYTES_MAX: u64 = 256 << 20;
+/// The limit for uncommitted entries in a member with little memory.
+const UNCOMMITTED_BYTES_MIN: u64 = 16 << 20;
 
 /// One member.
 ///
@@ -159,6 +161,8 @@ impl Member {
         if let Some(bytes_max) = features.raft_cache_bytes_max {
             self.replica.apply.wal_budget.limit_replay(bytes_max.saturating_mul(4));
             self.replica.raft.limit_cache(bytes_max);
+            // An entry stays after its client has given up, and so has no reservation.
+            self.replica.raft.limit_uncommitted(bytes_max.saturating_mul(8).max(UNCOMMITTED_BYTES_MIN));
         }
         if let Some((responses, reads)) = features.offload.clone() {
             self.replica.apply.defer_responses(responses);

@@ -56,6 +56,11 @@ impl Raft {
         self.config.cache_bytes_max = self.config.cache_bytes_max.min(bytes_max);
     }
 
+    /// Lowers [`crate::Config::uncommitted_bytes_max`].
+    pub fn limit_uncommitted(&mut self, bytes_max: u64) {
+        self.config.uncommitted_bytes_max = self.config.uncommitted_bytes_max.min(bytes_max);
+    }
+
     /// The last entry that a restart would find in the WAL; 0 while a snapshot replaces the log.
     pub fn durable_index(&self) -> LogIndex {
         LogIndex(if self.log.has_incoming_snapshot() { 0 } else { self.log.durable() })

@@ -162,7 +162,9 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let log_stats = Arc::new(LogStats::default());
     let disk = Arc::new(MeasuredDisk::new(Arc::new(disk.with_path_checks()), log_stats.clone()));
     let overload = options.extensions.settings.client_limits.start(&options.boot.limits);
-    let runtime = lifecycle::open(&options, introduction.joining, disk.clone(), &overload)?;
+    let runtime = crate::drive::heap_thread::while_purging(|| {
+        lifecycle::open(&options, introduction.joining, disk.clone(), &overload)
+    })?;
     let info = runtime.info().clone();
     let fenced_with =
         runtime.fence().map(|fence| fence.members.iter().filter(|member| member.id != info.member));

@@ -138,7 +138,10 @@ impl Sharded {
 }
 
 impl Restorer {
-    const MERGE_RECORDS_MIN: usize = 1 << 18;
+    const MERGE_RECORDS_MIN: usize = 1 << 16;
+    const MERGE_KEY_BYTES_MIN: usize = 1 << 23;
+    /// Longer keys take more memory than their records.
+    const SHORT_KEY_BYTES: usize = 128;
     const MERGE_KEY_BYTES: usize = 1 << 28;
     const SHARD_RECORDS: usize = 1 << 13;
     const SHARDS_MAX: usize = 256;
@@ -188,8 +191,11 @@ impl Restorer {
     }
 
     fn make_room(&mut self, records: usize, key_bytes: usize) {
+        let key_len = self.gathered_key_bytes / self.gathered_records.max(1);
+        let key_bytes_max = self.merged_keys.saturating_mul(Self::SHORT_KEY_BYTES.max(key_len / 4));
         if self.gathered_records >= self.merged_keys.max(Self::MERGE_RECORDS_MIN)
-            || self.gathered_key_bytes >= Self::MERGE_KEY_BYTES
+            || self.gathered_key_bytes
+                >= key_bytes_max.clamp(Self::MERGE_KEY_BYTES_MIN, Self::MERGE_KEY_BYTES)
         {
             self.merge(Self::SHARD_RECORDS);
         }
@@ -353,5 +359,24 @@ mod tests {
         assert_eq!(whole, restore(23));
         assert_eq!(whole, restore(7));
         assert_eq!(whole, restore(1));
+    }
+
+    #[test]
+    fn a_long_history_of_few_keys_is_gathered_a_little_at_a_time() {
+        for (key_len, records) in [(10, 200_000), (1000, 30_000)] {
+            let mut restorer = Restorer::new();
+            for main in 2..records {
+                let (key, revision) = (format!("{:0key_len$}", main % 100), Revision::new(main, 0));
+                let (key, is_tombstone) = (key.as_bytes(), false);
+                restorer
+                    .record(&Record { revision, is_tombstone, key, create_revision: 2, version: 1, len: 0 })
+                    .unwrap();
+                assert!(
+                    restorer.gathered_key_bytes + restorer.gathered_records * size_of::<Gathered>()
+                        < 10 << 20
+                );
+            }
+            assert_eq!(restorer.finish().live_keys(), 100);
+        }
     }
 }

@@ -17,7 +17,8 @@ pub struct Features {
     pub auto_maintenance: bool,
     /// How long concurrent requests may wait to share a Raft round, up to one tick (`--batch-interval`).
     pub batch_interval: Option<Duration>,
-    /// Bytes of applied entries that stay in memory (contract C16). Four times as many cause a snapshot.
+    /// Bytes of applied entries that stay in memory (contract C16). Four times as many cause a snapshot, and eight times as
+    /// many may be uncommitted.
     pub raft_cache_bytes_max: Option<u64>,
     /// The background scrub (`--scrub-interval`), which the driver runs.
     pub scrub: Option<ScrubPace>,

@@ -1,32 +1,35 @@
-//! Keeps the memory budget within what the process has left, and returns freed memory to the kernel while clients' memory grows.
+//! Keeps the memory budget within what the process has left, and returns freed memory to the kernel while its memory grows.
 //!
 //! The allocator keeps freed pages for ten seconds, and for each thread. Under a load of large requests that is as much again
 //! as the memory budget.
 
 use admission::Clients;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::Wake;
 use std::time::{Duration, Instant};
+
+/// Of all members of the process, which has one heap.
+static SIGNALS: Mutex<Vec<Weak<Signal>>> = Mutex::new(Vec::new());
+static RECEIVED_BYTES: AtomicU64 = AtomicU64::new(0);
 
 /// Starts the thread, which sleeps while little is reserved and ends with `clients`.
 pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
     let Some(slack_bytes) = clients.budget().bytes().map(|bytes| bytes / 16) else { return Ok(()) };
     let (sender, growth) = sync_channel(1);
-    clients.budget().wake_on_growth(Arc::new(Signal(sender)).into());
+    let signal = Arc::new(Signal(sender));
+    let mut signals = SIGNALS.lock().unwrap_or_else(PoisonError::into_inner);
+    signals.retain(|signal| signal.strong_count() > 0);
+    signals.push(Arc::downgrade(&signal));
+    clients.budget().wake_on_growth(signal.into());
     let budget = clients.weak_budget();
     let follow = move || {
         let (memory, mut floor, mut pause) =
             (os::memory::limit_bytes(), os::memory::anonymous_bytes(), Duration::MAX);
         let (mut is_critical, mut warned_at) = (false, None);
         while growth.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
-            let mut anonymous = os::memory::anonymous_bytes();
-            floor = floor.min(anonymous);
-            if anonymous - floor > slack_bytes {
-                os::purge_heap();
-                anonymous = os::memory::anonymous_bytes();
-                floor = anonymous;
-            }
+            let anonymous = purge_above(&mut floor, slack_bytes);
             let is_short = budget.upgrade().is_some_and(|budget| budget.fit_into(memory, anonymous));
             let was_critical = std::mem::replace(&mut is_critical, anonymous > memory / 4 * 3);
             if is_critical
@@ -47,6 +50,42 @@ pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
     unwind::spawn_thread("heap", follow).map(drop)
 }
 
+/// Counts entries from a peer. A follower's memory grows by them although it has no client.
+pub(crate) fn note_received(input: &node::Input) {
+    let node::Input::Message(message) = input else { return };
+    let bytes: u64 = message.entries.iter().flat_map(|entry| &entry.data).map(|data| data.len() as u64).sum();
+    if bytes > 0 && RECEIVED_BYTES.fetch_add(bytes, Relaxed) % SIGNAL_BYTES + bytes >= SIGNAL_BYTES {
+        let signals = SIGNALS.lock().unwrap_or_else(PoisonError::into_inner);
+        signals.iter().filter_map(Weak::upgrade).for_each(Wake::wake);
+    }
+}
+
+/// Runs a boot or a snapshot install, which frees several times the memory that it keeps.
+pub(crate) fn while_purging<T>(work: impl FnOnce() -> T) -> T {
+    let (_running, ended) = sync_channel::<()>(0);
+    let purge = move || {
+        let (slack_bytes, mut floor) = (os::memory::limit_bytes() / 32, 0);
+        while ended.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+            purge_above(&mut floor, slack_bytes);
+        }
+    };
+    // Without the thread the work merely takes more memory.
+    let _detached = unwind::spawn_thread("heap", purge);
+    work()
+}
+
+/// Purges if the memory has grown by `slack_bytes` since it was at `floor`. Returns what it is then.
+fn purge_above(floor: &mut u64, slack_bytes: u64) -> u64 {
+    let anonymous = os::memory::anonymous_bytes();
+    *floor = anonymous.min(*floor);
+    if anonymous - *floor <= slack_bytes {
+        return anonymous;
+    }
+    os::purge_heap();
+    *floor = os::memory::anonymous_bytes();
+    *floor
+}
+
 struct Signal(SyncSender<()>);
 
 impl Wake for Signal {
@@ -55,6 +94,7 @@ impl Wake for Signal {
     }
 }
 
+const SIGNAL_BYTES: u64 = 1 << 20;
 /// Between two checks.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Between two checks without growth, while the process is short of memory.

@@ -343,7 +343,10 @@ impl RaftLoop {
                     Input::Defragment(id)
                 }
                 ToNode::FromPeers(input, _taken) if fail_points::loses(&input) => continue,
-                ToNode::FromPeers(input, _taken) => input,
+                ToNode::FromPeers(input, _taken) => {
+                    super::heap_thread::note_received(&input);
+                    input
+                }
                 ToNode::TransferLeader(to) => Input::TransferLeader(to),
                 ToNode::Backend(event) => Input::Backend(event),
                 ToNode::BackendFailed(reason) => {

@@ -81,7 +81,7 @@ fn install(raft_loop: &mut RaftLoop, runtime: Runtime) -> Runtime {
     member.stats.member.snapshots_in_progress.set(1);
     let began = Instant::now();
     reach("applyBeforeOpenSnapshot");
-    let runtime = recover(raft_loop, runtime);
+    let runtime = super::heap_thread::while_purging(|| recover(raft_loop, runtime));
     if runtime.member().is_some() {
         tracing::info!("applySnapshot: opened snapshot backend");
         reach("applyAfterOpenSnapshot");

@@ -28,6 +28,20 @@ pub(super) async fn forwarding<T>(admitted: Admitted, rpc: impl Future<Output = 
     rpc.await
 }
 
+/// As [`forwarding`]. A write that `has_prev_kv` first waits for room for its response, since it cannot once it is applied.
+pub(super) async fn returning_values<T>(
+    has_prev_kv: bool,
+    admitted: Admitted,
+    rpc: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let mut memory = Reservation::new(&admitted.account);
+    forwarding(admitted, async {
+        memory.wait_for(if has_prev_kv { LIST_BYTES } else { 0 }).await.map_err(rejected)?;
+        rpc.await
+    })
+    .await
+}
+
 /// Waits until the client has room for the response to a read, whose size only the member knows. So a client that leaves
 /// responses unread, or asks for many at once, is slowed down.
 pub(super) async fn reserve_read(

@@ -1,6 +1,6 @@
 //! KV: reads from the cache where that is allowed, all else passed on.
 
-use super::budget::{forwarding, reserve_read};
+use super::budget::{forwarding, reserve_read, returning_values};
 use super::cache::Found;
 use super::identity::token;
 use super::leasing::{Leasing, Range};
@@ -24,15 +24,20 @@ pub(super) fn register(services: &mut Services, proxy: &Rc<Proxy>) {
     // A paused read would keep its place in the queue for memory.
     services.never_pause_method("/etcdserverpb.KV/Range");
     let proxy = this();
-    services.unary_admitted(KV, "Put", move |request, context, admitted| {
-        forwarding(admitted, proxy.clone().put(request, context))
+    services.unary_admitted(KV, "Put", move |request: pb::PutRequest, context, admitted| {
+        returning_values(request.prev_kv, admitted, proxy.clone().put(request, context))
     });
     let proxy = this();
-    services.unary(KV, "DeleteRange", move |request, context| proxy.clone().delete_range(request, context));
+    services.unary_admitted(KV, "DeleteRange", move |request: pb::DeleteRangeRequest, context, admitted| {
+        returning_values(request.prev_kv, admitted, proxy.clone().delete_range(request, context))
+    });
     let proxy = this();
     services.unary_admitted(KV, "Txn", move |request, context, admitted| {
         forwarding(admitted, proxy.clone().txn(request, context))
     });
+    for path in ["/etcdserverpb.KV/Put", "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn"] {
+        services.keep_responses(path);
+    }
     let proxy = this();
     services.unary(KV, "Compact", move |request, context| proxy.clone().compact(request, context));
     services.stream(KV, "RangeStream", |_: grpc::Requests<pb::RangeRequest>, _, _| async {
