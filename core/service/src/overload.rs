@@ -207,7 +207,7 @@ const WRITE_WINDOW_BYTES: u64 = 4 << 20;
 const SCARCE_COPIED_BYTES_MAX: usize = 16 << 10;
 const WRITE_POLL: Duration = Duration::from_millis(1);
 /// In the hub, its stream and its group, with a short key.
-const WATCHER_BYTES: u64 = 512;
+const WATCHER_BYTES: u64 = 640;
 const SHORT_KEY_BYTES: usize = 32;
 /// Beyond this, essential RPCs are a flood themselves.
 const ESSENTIAL_IN_FLIGHT_MAX: usize = 65_536;

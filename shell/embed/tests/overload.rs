@@ -399,7 +399,7 @@ fn a_response_is_compressed_only_if_that_fits() {
 fn a_flood_of_watchers_is_rejected_and_cancelling_makes_room() {
     run("watchers", &[], async |member| {
         let mut stream = member.connect(2).await.open("Watch/Watch", "identity").await;
-        (0..60_000).for_each(|_| stream.send(&watch(0)));
+        (0..48_000).for_each(|_| stream.send(&watch(0)));
         let mut created = 0;
         let rejected = loop {
             match stream.next::<WatchResponse>().await.unwrap() {
@@ -407,11 +407,12 @@ fn a_flood_of_watchers_is_rejected_and_cancelling_makes_room() {
                 _ => created += 1,
             }
         };
-        assert!(rejected.cancel_reason.ends_with(TOO_MANY) && created > 50_000, "{created}: {rejected:?}");
-        // At a second each, the rest would outlast the test.
-        for _ in created + 1..60_000 {
-            assert!(stream.next::<WatchResponse>().await.unwrap().canceled);
+        assert!(rejected.cancel_reason.ends_with(TOO_MANY) && created > 40_000, "{created}: {rejected:?}");
+        // At a second each, the rest would outlast the test. Some get the room of requests that are done.
+        for _ in created + 1..48_000 {
+            created += u64::from(!stream.next::<WatchResponse>().await.unwrap().canceled);
         }
+        assert!(created < 46_000, "{created}");
         assert_eq!(member.clients().holders()[0].watchers(), created);
         let mut other = member.connect(3).await.start("Watch/Watch", &watch(0)).await;
         assert!(!other.next::<WatchResponse>().await.unwrap().canceled);
