@@ -41,7 +41,7 @@ pub fn run(only: Option<&str>) -> anyhow::Result<()> {
     }
     let start = Instant::now();
     // Many tests mostly wait.
-    let _prebuild = only.is_none().then(dist::Prebuild::start);
+    let _prebuilds = only.is_none().then(|| (dist::prebuild(), fuzz::prebuild()));
     for step in steps {
         eprintln!("ci: {} ...", step.name);
         let step_start = Instant::now();

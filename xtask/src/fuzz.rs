@@ -7,6 +7,7 @@
 //! Everything lands in `target/fuzz`: `seeds/` is written by the targets themselves, `corpus/` keeps what a run has
 //! found interesting for the next one, `findings/` inputs that failed, `log/` the words of libFuzzer.
 
+use crate::prebuild::Prebuild;
 use crate::process;
 use anyhow::{Context, bail};
 use std::num::NonZero;
@@ -73,8 +74,20 @@ pub fn ci() -> anyhow::Result<()> {
         return Ok(());
     }
     process::run(&mut process::cargo(&["fmt", "--manifest-path", MANIFEST, "--check"]))?;
-    process::run(cargo("clippy", &host()?).args(["--no-deps", "--all-targets", "--", "-Dwarnings"]))?;
+    process::run(&mut clippy(&host()?))?;
     run(None, &Length { seconds: CI_SECONDS, seed: Some(CI_SEED) })
+}
+
+/// Compiles what [`ci`] needs on otherwise idle CPU time. Cargo's lock lets the two take turns.
+pub fn prebuild() -> Option<[Option<Prebuild>; 2]> {
+    let host = host().ok()?;
+    Some([Prebuild::start(&clippy(&host)), Prebuild::start(cargo("build", &host).arg("--bins"))])
+}
+
+fn clippy(host: &str) -> Command {
+    let mut command = cargo("clippy", host);
+    command.args(["--no-deps", "--all-targets", "--", "-Dwarnings"]);
+    command
 }
 
 /// How long a target runs.

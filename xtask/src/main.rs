@@ -18,6 +18,7 @@ mod kubernetes;
 mod mixes;
 mod oracle;
 mod patroni;
+mod prebuild;
 mod process;
 mod robustness;
 mod script_lint;

@@ -6,17 +6,19 @@ mod image;
 mod licences;
 mod man;
 
+use crate::prebuild::Prebuild;
 use crate::{process, tools};
 use anyhow::{Context, ensure};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 const PROGRAMS: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const RUSTFLAGS: &str = "-Ctarget-feature=+crt-static";
 const ETCD_BYTES_MAX: u64 = 40_000_000;
 /// The arguments of `cargo build` for [`Options::quick`].
-const QUICK: [&str; 3] = [
+const QUICK: [&str; 4] = [
+    "--config=profile.release.opt-level=1",
     "--config=profile.release.lto='off'",
     "--config=profile.release.codegen-units=16",
     "--config=profile.release.debug=false",
@@ -71,7 +73,7 @@ pub struct Options {
     /// Then installs and runs each artifact in namespaces of its own. Needs root, skopeo and umoci.
     #[arg(long)]
     test: bool,
-    /// Builds without LTO and line tables, to test the packaging. The binaries are larger, and their size is not checked.
+    /// Builds with little optimization and no line tables, to test the packaging. The binaries are larger, and their size is not checked.
     #[arg(long)]
     quick: bool,
     /// Further arguments for `cargo build`.
@@ -151,26 +153,12 @@ pub fn ci() -> anyhow::Result<()> {
     run(&Options { test: has_tools && is_root, quick: true, ..Options::default() })
 }
 
-/// A compilation of the release binaries on otherwise idle CPU time. Dropping it ends it.
-pub struct Prebuild(Child);
-
-impl Prebuild {
-    /// Starts it. The real build finds its results, and reports any error.
-    pub fn start() -> Option<Self> {
-        let mut command = Command::new("nice");
-        command
-            .args(["-n19", "cargo", "build", "--release", "--locked"])
-            .args(QUICK)
-            .args(PROGRAMS.map(|name| format!("--package={name}")));
-        set_environment(&mut command, Arch::HOST);
-        command.current_dir(process::root()).stderr(Stdio::null()).spawn().ok().map(Self)
-    }
-}
-
-impl Drop for Prebuild {
-    fn drop(&mut self) {
-        let _may_have_ended = self.0.kill().and_then(|()| self.0.wait());
-    }
+/// Compiles what [`ci`] needs on otherwise idle CPU time.
+pub fn prebuild() -> Option<Prebuild> {
+    let mut command = process::cargo(&["build", "--release", "--locked"]);
+    command.args(QUICK).args(PROGRAMS.map(|name| format!("--package={name}")));
+    set_environment(&mut command, Arch::HOST);
+    Prebuild::start(&command)
 }
 
 /// Builds this machine's static, stripped binaries and returns their directory.
