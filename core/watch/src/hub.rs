@@ -13,7 +13,7 @@ use crate::stream::Stream;
 use crate::watcher_group::{WatcherGroup, WatcherId};
 use bytes::{Bytes, BytesMut};
 use mvcc::{KeyRange, Result, View};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::sync::Arc;
 
 /// A stream of a hub.
@@ -174,6 +174,8 @@ pub struct Hub {
     resumed: VecDeque<StreamId>,
     /// Those alternate with the shared lane.
     is_turn_of_resumed: bool,
+    /// Watchers of closed streams that steps have yet to remove.
+    closing: Vec<btree_map::IntoValues<i64, WatcherId>>,
     /// Streams that ask or are ticked.
     asking: Vec<StreamId>,
     /// Numbers given to streams, watchers, groups and pieces.
@@ -197,6 +199,7 @@ impl Hub {
             deferred: VecDeque::new(),
             resumed: VecDeque::new(),
             is_turn_of_resumed: false,
+            closing: Vec::new(),
             asking: Vec::new(),
             numbers: 0,
             work: 0,
@@ -275,6 +278,30 @@ impl Hub {
     pub fn close(&mut self, stream: StreamId) {
         let Some(Stream { watchers, .. }) = self.streams.remove(&stream) else { return };
         watchers.into_values().for_each(|id| self.drop_watcher(id));
+    }
+
+    /// As [`Hub::close`], but leaves very many watchers to the next steps. They are told nothing, and count until then.
+    pub fn close_in_steps(&mut self, stream: StreamId) {
+        match self.streams.get_mut(&stream).filter(|stream| stream.watchers.len() > CLOSED_PER_STEP) {
+            Some(state) => {
+                self.closing.push(std::mem::take(&mut state.watchers).into_values());
+                self.streams.remove(&stream);
+            }
+            None => self.close(stream),
+        }
+    }
+
+    /// Whether [`Hub::close_in_steps`] has left work.
+    pub fn is_closing(&self) -> bool {
+        !self.closing.is_empty()
+    }
+
+    /// Does a bounded part of that work; returns whether there was any.
+    pub fn step_closing(&mut self) -> bool {
+        let Some(mut rest) = self.closing.pop() else { return false };
+        rest.by_ref().take(CLOSED_PER_STEP).for_each(|id| self.drop_watcher(id));
+        self.closing.extend(Some(rest).filter(|rest| rest.len() > 0));
+        true
     }
 
     /// Adds a watcher and returns its id on the stream; its client is to be told before the next [`Hub::step`].
@@ -445,3 +472,5 @@ impl std::fmt::Debug for Hub {
 /// Up to this many watchers of a stream leave and rejoin shared groups whenever it blocks, and so share the reading with other
 /// slow streams. For more that is quadratic: they get a queue and a lane of their own.
 const FEW_WATCHERS: usize = 16;
+/// Removing them takes about a millisecond (contract C9).
+const CLOSED_PER_STEP: usize = 1024;

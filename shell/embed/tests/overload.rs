@@ -121,6 +121,13 @@ impl Member {
         }
     }
 
+    async fn metrics(&self) -> String {
+        let (mut socket, mut page) = (self.socket(3).await, String::new());
+        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+        socket.read_to_string(&mut page).await.unwrap();
+        page
+    }
+
     async fn until(&self, condition: impl Fn() -> bool) {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -421,6 +428,11 @@ fn a_flood_of_watchers_is_rejected_and_cancelling_makes_room() {
         other.send(&WatchRequest { request_union: Some(cancel) });
         assert!(other.next::<WatchResponse>().await.unwrap().canceled);
         assert!(member.clients().holders()[1].held_bytes() < before);
+        // The watchers of a large stream are removed in steps, also when it was the last.
+        drop((other, stream));
+        while !member.metrics().await.lines().any(|line| line == "etcd_debugging_mvcc_watcher_total 0") {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
     });
 }
 
@@ -562,9 +574,7 @@ fn a_rate_limit_holds_across_connections_and_spares_renewals() {
             }
         };
         assert_eq!(code, "14", "UNAVAILABLE, on which a client resumes its watchers");
-        let (mut socket, mut page) = (member.socket(3).await, String::new());
-        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
-        socket.read_to_string(&mut page).await.unwrap();
+        let page = member.metrics().await;
         let is_counted =
             |line: &&str| line.starts_with("grpc_server_handled_total") && line.contains("ResourceExhausted");
         assert!(

@@ -111,8 +111,12 @@ impl AuthorizedHub {
     }
 
     pub fn close(&mut self, stream: StreamId) {
-        self.hub.close(stream);
+        self.hub.close_in_steps(stream);
         self.readers.remove(&stream);
+    }
+
+    pub fn finish_closing(&mut self) {
+        while self.hub.step_closing() {}
     }
 
     pub fn cancel(&mut self, stream: StreamId, watch_id: i64) -> bool {

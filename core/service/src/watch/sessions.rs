@@ -16,7 +16,7 @@ use watch::{StreamId, StreamLag};
 /// The watch streams of one thread.
 ///
 /// Invariants: each stream of the hub has an outlet; the thread is subscribed to views while it has watchers; the hub holds a
-/// view, which pins pages, only while it is subscribed; the delivery task runs while there are streams.
+/// view, which pins pages, only while it is subscribed; the delivery task runs while there are streams, or watchers of closed ones.
 pub struct Sessions<R> {
     /// Created with the first stream.
     pub(super) hub: RefCell<Option<AuthorizedHub>>,
@@ -107,9 +107,13 @@ impl<R: Responses> Sessions<R> {
             hub.close(id);
             host.observe(Activity::Counts(hub.counts()));
         }
-        if self.is_empty() {
+        if self.is_empty() || self.is_closing() {
             self.wake();
         }
+    }
+
+    fn is_closing(&self) -> bool {
+        self.hub.borrow().as_ref().is_some_and(|hub| hub.is_closing())
     }
 
     /// Uses the hub at the newest view, which may be ahead of those that [`Sessions::show`] has received.
@@ -144,6 +148,7 @@ impl<R: Responses> Sessions<R> {
     /// Ends the open streams; later ones are served again.
     pub(super) fn end_all(&self, error: &Error) {
         let Some(hub) = &mut *self.hub.borrow_mut() else { return };
+        hub.finish_closing();
         for (stream, outlet) in &*self.outlets.borrow() {
             for watch_id in hub.ranges(*stream).map(|(watch_id, _)| watch_id).collect::<Vec<_>>() {
                 hub.cancel(*stream, watch_id);
@@ -166,7 +171,7 @@ impl<R: Responses> Sessions<R> {
     /// Waits until the hub may have work. Returns false once the last stream has closed: the delivery task must end then.
     pub(super) async fn await_work(&self) -> bool {
         poll_fn(|cx| {
-            if self.is_empty() {
+            if self.is_empty() && !self.is_closing() {
                 self.is_delivering.set(false);
                 return Poll::Ready(false);
             }

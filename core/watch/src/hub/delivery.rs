@@ -18,6 +18,7 @@ impl Hub {
 
     /// As [`Hub::step`], with its errors. Large events stay in history for a stream that `lend` refuses.
     pub fn step_lending(&mut self, lend: Lender<'_>, sink: Sink<'_>) -> Result<bool> {
+        let has_closed = self.step_closing();
         let Some(view) = self.view.clone() else { return Ok(false) };
         if self.live > self.revision {
             self.answer_asking(sink);
@@ -32,7 +33,7 @@ impl Hub {
         }
         // Before the next view comes: there may always be one.
         self.answer_asking(sink);
-        Ok(has_worked)
+        Ok(has_worked || has_closed)
     }
 
     /// Finishes the last piece for the clients that have room. No other is read before: they would count as blocked.
