@@ -1,7 +1,7 @@
 //! Reservations that wait for memory.
 //!
 //! Each client has one line per class, in order of arrival. Freed memory goes to the client that holds the least. It is
-//! handed over by whoever frees it, so a waiter that is not polled delays nobody.
+//! granted by the thread that frees it, so a waiter that is not polled delays no other.
 
 use crate::Rejection;
 use crate::clients::{Class, Client};
