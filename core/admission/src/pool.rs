@@ -3,8 +3,8 @@
 use crate::Rejection;
 use crate::queue::Queue;
 use std::sync::OnceLock;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::task::Waker;
 
 /// The smallest budget in which a request of etcd's default maximum size fits.
@@ -14,7 +14,7 @@ pub const BUDGET_BYTES_MIN: u64 = 32 << 20;
 ///
 /// Work in progress gets three quarters; the rest is for the Raft log, the write buffer and the allocator. A client may hold
 /// a multiple of what is still free (a dynamic threshold, as in shared-buffer switches): alone it gets a good half of the
-/// budget, and however much it wants, some is left for the next one. The intake may take as much as the budget again, by the
+/// budget, and however much it wants, some is left for the next one. The intake may take 1.5 times the budget more, by the
 /// same rule. Both shrink when the process runs short of memory ([`MemoryBudget::fit_into`]).
 #[derive(Debug)]
 pub struct MemoryBudget {
@@ -25,6 +25,7 @@ pub struct MemoryBudget {
     pub(crate) shared: AtomicU64,
     pub(crate) queue: Queue,
     peak: AtomicU64,
+    is_memory_full: AtomicBool,
     growth_waker: OnceLock<Waker>,
 }
 
@@ -84,10 +85,11 @@ impl MemoryBudget {
         Self {
             bytes,
             work: Pool::new(bytes.map_or(UNLIMITED, |bytes| bytes / 4 * 3)),
-            intake: Pool::new(bytes.unwrap_or(UNLIMITED)),
+            intake: Pool::new(bytes.map_or(UNLIMITED, |bytes| bytes.saturating_add(bytes / 2))),
             shared: AtomicU64::new(0),
             queue: Queue::default(),
             peak: AtomicU64::new(0),
+            is_memory_full: AtomicBool::new(false),
             growth_waker: OnceLock::new(),
         }
     }
@@ -146,6 +148,19 @@ impl MemoryBudget {
         is_short
     }
 
+    /// Decides [`MemoryBudget::is_memory_full`] for a process that uses `used_bytes` of `memory_bytes`, and returns it.
+    pub fn check_stored(&self, memory_bytes: u64, used_bytes: u64) -> bool {
+        let stored = used_bytes.saturating_sub(self.used_bytes());
+        let is_full = self.bytes.is_some() && stored > memory_bytes / 4 * 3;
+        self.is_memory_full.store(is_full, Relaxed);
+        is_full
+    }
+
+    /// Whether what no client holds, above all the key index, takes so much memory that more data would kill the member.
+    pub fn is_memory_full(&self) -> bool {
+        self.is_memory_full.load(Relaxed)
+    }
+
     /// The most that one request can reserve: half of the budget.
     pub fn share_bytes(&self) -> u64 {
         self.work.full / 3 * 2
@@ -156,9 +171,14 @@ impl MemoryBudget {
         self.work.capacity() / 3 * 2
     }
 
-    /// The most that one client can hold in received requests, and so the size of the largest request.
+    /// The most that one client can hold in received requests.
     pub fn incoming_bytes_max(&self) -> u64 {
         self.share_bytes() / 4 * 3
+    }
+
+    /// The size of the largest request. A leader holds a write up to eight times, and the allocator keeps some of that.
+    pub fn request_bytes_max(&self) -> u64 {
+        self.incoming_bytes_max() / 2
     }
 
     pub(crate) fn too_large(&self, share: u64) -> Rejection {

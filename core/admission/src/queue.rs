@@ -252,6 +252,17 @@ mod tests {
     }
 
     #[test]
+    fn only_what_no_client_holds_makes_the_memory_full() {
+        let clients = clients();
+        let budget = clients.budget();
+        assert!(!budget.check_stored(1024 * MIB, 768 * MIB));
+        assert!(budget.check_stored(1024 * MIB, 780 * MIB) && budget.is_memory_full());
+        let _held = Request::new(&account(&clients, "user"), 30 * MIB);
+        assert!(!budget.check_stored(1024 * MIB, 780 * MIB) && !budget.is_memory_full());
+        assert!(!Clients::default().budget().check_stored(1024 * MIB, 1000 * MIB));
+    }
+
+    #[test]
     fn every_waiter_is_served_or_cancelled_and_nothing_leaks() {
         for seed in 0..20 {
             let (clients, mut rng, mut requests) = (clients(), Prng::new(seed), Vec::new());

@@ -239,8 +239,8 @@ impl Incoming {
             client.give_back_intake(self.bytes - bytes);
         } else if bytes > self.bytes {
             let (more, max) = (bytes - self.bytes, client.budget.incoming_bytes_max());
-            if bytes > max {
-                return Err(client.budget.too_large(max));
+            if bytes > client.budget.request_bytes_max() {
+                return Err(client.budget.too_large(client.budget.request_bytes_max()));
             }
             if client.incoming.fetch_add(more, Relaxed) + more > max
                 || !client.try_take_intake(more, Tier::Urgent)

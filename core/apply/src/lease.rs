@@ -47,6 +47,23 @@ impl Leases {
         }
     }
 
+    /// As [`Leases::attach`] for all keys of a store, ascending, in less memory. The keys are kept, not copied.
+    ///
+    /// # Panics
+    /// If a key is attached already.
+    pub fn attach_all(&mut self, mut keys: Vec<(Bytes, i64)>) {
+        assert!(self.keys.is_empty(), "the keys of a store are attached once");
+        keys.retain(|(_, lease)| *lease != 0 && self.leases.contains_key(lease));
+        // A tree that is collected has full nodes; ascending inserts leave them half empty.
+        self.keys = keys.into_iter().collect();
+        let mut by_lease: Vec<(i64, &Bytes)> = self.keys.iter().map(|(key, lease)| (*lease, key)).collect();
+        by_lease.sort_unstable();
+        for group in by_lease.chunk_by(|a, b| a.0 == b.0) {
+            let (_, keys) = self.leases.get_mut(&group[0].0).expect("unknown leases were dropped");
+            *keys = group.iter().map(|(_, key)| (*key).clone()).collect();
+        }
+    }
+
     /// Detaches `key` from its lease, if it has one.
     pub fn detach(&mut self, key: &[u8]) {
         if let Some((_, keys)) = self.keys.remove(key).and_then(|lease| self.leases.get_mut(&lease)) {

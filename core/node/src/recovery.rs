@@ -2,6 +2,7 @@
 //!
 //! It imports `member`, and not `offline`.
 
+mod attachments;
 pub mod boot;
 pub(crate) mod checksums;
 pub(crate) mod fence_review;

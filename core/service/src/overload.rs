@@ -71,6 +71,26 @@ pub fn reject(host: &impl Host, account: &Account, rejection: Rejection) -> Erro
     rejection.into()
 }
 
+/// Admits a write that stores data. A peak in memory use, such as a large commit, is waited out.
+///
+/// # Errors
+/// RESOURCE_EXHAUSTED while the member's memory is full.
+pub(crate) async fn admit_data(host: &impl Host) -> Result<()> {
+    let (clients, began) = (&host.overload().clients, host.now());
+    while clients.budget().is_memory_full() {
+        if host.since(began) >= FULL_WAIT {
+            clients.count(Rejection::Memory);
+            return Err(Error::new(Code::ResourceExhausted, MEMORY_FULL));
+        }
+        host.sleep(FULL_WAIT / 40).await;
+    }
+    Ok(())
+}
+
+/// The error of a write that would store more than fits into the member's memory. It was not proposed.
+pub const MEMORY_FULL: &str =
+    "etcdserver: the member's memory is full of stored keys; delete keys and compact, or give it more memory";
+
 impl<H: Host> Caller<H> {
     /// See [`reject`].
     pub fn reject(&self, rejection: Rejection) -> Error {
@@ -205,6 +225,7 @@ const LARGE_WRITE_BYTES: u64 = 32 << 10;
 /// What one client may have proposed in large writes.
 const WRITE_WINDOW_BYTES: u64 = 4 << 20;
 const SCARCE_COPIED_BYTES_MAX: usize = 16 << 10;
+const FULL_WAIT: Duration = Duration::from_secs(2);
 const WRITE_POLL: Duration = Duration::from_millis(1);
 /// In the hub, its stream and its group, with a short key.
 const WATCHER_BYTES: u64 = 640;

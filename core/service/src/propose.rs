@@ -41,6 +41,9 @@ pub(crate) async fn propose(
     pending.has_result = true;
     let is_applied = matches!(result, Ok(_) | Err(Failure::Refused(_)));
     host.record(Event::Proposal { command, is_applied, took: host.since(began) });
+    if matches!(result, Err(Failure::TooManyRequests)) {
+        host.overload().clients.count(admission::Rejection::Memory);
+    }
     result.map_err(write_error)
 }
 
@@ -73,11 +76,14 @@ pub(crate) fn write_error(failure: Failure) -> Error {
     }
 }
 
-/// Admits a write of `cost` bytes, or raises NOSPACE and rejects it.
+/// Admits a write of `cost` bytes. If it exceeds the quota, this raises NOSPACE.
 ///
 /// # Errors
 /// RESOURCE_EXHAUSTED.
 pub async fn check_quota(host: &impl Host, cost: u64) -> Result<()> {
+    if cost > 0 && host.overload().clients.budget().is_memory_full() {
+        Box::pin(crate::overload::admit_data(host)).await?;
+    }
     let (view, settings) = (host.view()?, host.settings());
     let used = view.state.store.data().file().size_bytes() + view.state.buffered_bytes;
     if settings.quota.allows(used, cost) {

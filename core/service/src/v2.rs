@@ -46,6 +46,9 @@ pub async fn execute(host: &impl V2Host, request: Request) -> std::result::Resul
         return host.v2().store().get(&request.path, request.recursive, host.unix_nanos());
     }
     let proposed = async {
+        if matches!(&*request.method, "PUT" | "POST") {
+            crate::overload::admit_data(host).await?;
+        }
         admit(host).await?;
         submit(host, request).await
     };

@@ -22,6 +22,24 @@ impl History {
         self.0.insert_mut(event.etcd_index, event);
     }
 
+    /// Drops the oldest events until the values of the others have at most `bytes_max`. The newest always stays.
+    pub fn trim(&mut self, bytes_max: usize) {
+        let value_bytes = |event: &Event| -> usize {
+            [Some(&event.node), event.prev_node.as_ref()]
+                .into_iter()
+                .flatten()
+                .flat_map(|node| &node.value)
+                .map(|value| value.len())
+                .sum()
+        };
+        let mut bytes: usize = self.since(0).map(|event| value_bytes(event)).sum();
+        while let Some((index, event)) = self.0.first().filter(|_| bytes > bytes_max && self.len() > 1) {
+            bytes -= value_bytes(event);
+            let index = *index;
+            self.0.remove_mut(&index);
+        }
+    }
+
     pub fn len(&self) -> usize {
         self.0.size()
     }

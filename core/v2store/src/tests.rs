@@ -126,3 +126,19 @@ fn a_watcher_outlives_a_store_with_a_higher_index() {
     assert_eq!(poll(&mut watcher), Poll::Ready(Some(1)));
     assert!(new.was_used() && !old.was_used());
 }
+
+#[test]
+fn a_snapshot_keeps_all_keys_and_the_newest_events_that_fit() {
+    let mut store = Store::new();
+    for number in 0..10 {
+        apply(
+            &mut store,
+            &Request { val: vec![b'v'; 100].into(), ..Request::new("PUT", format!("/1/{number}")) },
+        );
+    }
+    for (bytes_max, first) in [(1000, 1), (350, 8), (0, 10)] {
+        let copy = Store::from_json(&store.to_json_within(bytes_max)).unwrap();
+        assert!(copy == store);
+        assert_eq!((copy.history.first_index(), copy.history.last_index()), (first, 10));
+    }
+}

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 /// Runs the program with `args` (without its name) and the variables of its environment; returns the exit code.
 pub fn run(args: &[String], env: &[(String, String)], build: Build) -> i32 {
+    crate::drive::heap_thread::own_process();
     // Before any thread, so that all of them inherit the mask.
     let signals = Signals::block();
     os::process::raise_fd_limit();

@@ -44,6 +44,8 @@ pub struct OutOfOrder {
 #[derive(Debug, Default)]
 pub struct Restorer {
     workers: Workers,
+    /// What the process may use, if that is known.
+    memory_bytes: Option<usize>,
     /// In revision order.
     gathered: Vec<Records>,
     gathered_records: usize,
@@ -143,6 +145,8 @@ impl Restorer {
     /// Longer keys take more memory than their records.
     const SHORT_KEY_BYTES: usize = 128;
     const MERGE_KEY_BYTES: usize = 1 << 28;
+    /// Besides its own bytes.
+    const INDEXED_KEY_BYTES: usize = 64;
     const SHARD_RECORDS: usize = 1 << 13;
     const SHARDS_MAX: usize = 256;
     const SAMPLES_PER_SHARD: usize = 8;
@@ -155,6 +159,12 @@ impl Restorer {
     /// A restorer that sorts and merges on `workers`. The index does not depend on them.
     pub fn with_workers(workers: Workers) -> Self {
         Self { workers, ..Self::default() }
+    }
+
+    /// Merges more often as the index nears `memory_bytes`, so that an index that fits can also be built.
+    #[must_use]
+    pub fn within(self, memory_bytes: Option<usize>) -> Self {
+        Self { memory_bytes, ..self }
     }
 
     /// Takes the next record.
@@ -193,7 +203,13 @@ impl Restorer {
     fn make_room(&mut self, records: usize, key_bytes: usize) {
         let key_len = self.gathered_key_bytes / self.gathered_records.max(1);
         let key_bytes_max = self.merged_keys.saturating_mul(Self::SHORT_KEY_BYTES.max(key_len / 4));
-        if self.gathered_records >= self.merged_keys.max(Self::MERGE_RECORDS_MIN)
+        // A merge holds what is gathered about three times.
+        let is_short = self.memory_bytes.is_some_and(|memory| {
+            let free = (memory / 2).saturating_sub(self.merged_keys * (Self::INDEXED_KEY_BYTES + key_len));
+            self.gathered_records * (size_of::<Gathered>() + key_len) >= (free / 3).max(memory / 64)
+        });
+        if is_short
+            || self.gathered_records >= self.merged_keys.max(Self::MERGE_RECORDS_MIN)
             || self.gathered_key_bytes
                 >= key_bytes_max.clamp(Self::MERGE_KEY_BYTES_MIN, Self::MERGE_KEY_BYTES)
         {

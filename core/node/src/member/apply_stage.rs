@@ -565,7 +565,8 @@ impl ApplyStage {
         let cluster = self.applier.cluster();
         let conf_state: ConfState = cluster.conf_state();
         raftpb::Snapshot {
-            data: Some(self.applier.v2_store().to_json().into()),
+            // A snapshot is held several times while it is saved, and 1,000 events may be far larger than the keys.
+            data: Some(self.applier.v2_store().to_json_within(self.settings.limits.bytes_hard).into()),
             metadata: SnapshotMetadata { conf_state, index: index.0, term: term.0 },
         }
     }

@@ -307,7 +307,7 @@ async fn open(
         let old = open_to_read(&*disk, &paths, &paths.db)?;
         let log = read_log_on(cx.workers(), &*disk, &paths)?;
         let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
-        let (mut db, mut scan) = open_backend(cx, &disk, &paths).await?;
+        let (mut db, mut scan) = open_backend(cx, &disk, config, &paths).await?;
         // A received backend replaces one that has passed this check.
         if recovered.is_none() {
             let is_sealed = db.checksum_rebuild() != Some(bolt::Rebuild::ForeignCommit);
@@ -336,7 +336,7 @@ async fn create(
 ) -> Result<Booted, BootError> {
     let identity = Identity::of_new_member(config)?;
     let mut made = make_dirs(&*disk, &paths.snap)?;
-    let (mut db, mut scan) = open_backend(cx, &disk, paths).await?;
+    let (mut db, mut scan) = open_backend(cx, &disk, config, paths).await?;
     // A crash between backend and WAL leaves an empty file; anything else has lost its WAL.
     if scan.consistent() > LogIndex(0) || scan.last_revision > 0 {
         foreign_wal::check_without_wal(&*disk, paths, &scan)?;
@@ -443,8 +443,16 @@ async fn restart(
     Ok(booted)
 }
 
-async fn open_backend(cx: &Cx, disk: &Arc<dyn Disk>, paths: &Paths) -> Result<(bolt::Db, Scan), BootError> {
-    let mut scan = Scan::with_workers(cx.workers());
+async fn open_backend(
+    cx: &Cx,
+    disk: &Arc<dyn Disk>,
+    config: &BootConfig,
+    paths: &Paths,
+) -> Result<(bolt::Db, Scan), BootError> {
+    // Below its default the write buffer is a sixteenth of the memory budget, which is half of the memory.
+    let buffer_bytes =
+        Some(config.limits.bytes_hard).filter(|bytes| *bytes < backend::Limits::default().bytes_hard);
+    let mut scan = Scan::with_workers(cx.workers(), buffer_bytes.map(|bytes| 32 * bytes));
     let (checksums, options) = (checksums::path(paths), bolt::Options::default());
     let opened = bolt::Db::open_checksummed(cx, disk, &paths.db, &checksums, options, &mut scan).await;
     let db = opened.map_err(|error| match error {

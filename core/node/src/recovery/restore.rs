@@ -1,5 +1,6 @@
 //! Taking up what the backend file holds, in one pass over its leaves (contract C22).
 
+use super::attachments::Attachments;
 use apply::{Alarm, Leases};
 use auth::Auth;
 use backend::Bucket;
@@ -15,8 +16,7 @@ pub(crate) struct Scan {
     index: Restorer,
     pub last_revision: i64,
     pub leases: Leases,
-    /// For each key, its last put with a lease.
-    attachments: BTreeMap<Bytes, (Revision, i64)>,
+    attachments: Attachments,
     pub alarms: BTreeSet<Alarm>,
     pub members: BTreeMap<Bytes, Bytes>,
     pub removed: BTreeSet<Bytes>,
@@ -33,7 +33,7 @@ pub(crate) struct Scan {
 #[derive(Default)]
 pub(crate) struct Part {
     records: Records,
-    attachments: Vec<(Bytes, (Revision, i64))>,
+    attachments: Attachments,
     /// The key of the first malformed record.
     bad: Option<Vec<u8>>,
 }
@@ -57,9 +57,7 @@ impl bolt::Loader for Scan {
     fn extract(part: &mut Part, key: &[u8], value: &[u8]) {
         match parse(key, value) {
             Some((record, lease)) if part.records.push(&record).is_ok() => {
-                part.attachments.extend(
-                    lease.map(|lease| (Bytes::copy_from_slice(record.key), (record.revision, lease))),
-                );
+                part.attachments.push(&record, lease);
             }
             _ => {
                 part.bad.get_or_insert_with(|| key.to_vec());
@@ -75,7 +73,7 @@ impl bolt::Loader for Scan {
         if let Some(key) = part.bad {
             self.bad(Bucket::Key, &key);
         }
-        self.attachments.extend(part.attachments);
+        self.attachments.append(part.attachments);
     }
 
     fn visit(&mut self, bucket: &[u8], key: &[u8], value: &[u8]) {
@@ -84,9 +82,9 @@ impl bolt::Loader for Scan {
 }
 
 impl Scan {
-    /// An empty scan that builds its index on `workers`.
-    pub fn with_workers(workers: vfs::Workers) -> Self {
-        Self { index: Restorer::with_workers(workers), ..Self::default() }
+    /// An empty scan that builds its index on `workers`, in a process that has `memory_bytes`.
+    pub fn with_workers(workers: vfs::Workers, memory_bytes: Option<usize>) -> Self {
+        Self { index: Restorer::with_workers(workers).within(memory_bytes), ..Self::default() }
     }
 
     /// Takes one pair of the file; pairs come in order.
@@ -118,9 +116,7 @@ impl Scan {
         match parse(key, value) {
             Some((record, lease)) if self.index.record(&record).is_ok() => {
                 self.last_revision = self.last_revision.max(record.revision.main);
-                self.attachments.extend(
-                    lease.map(|lease| (Bytes::copy_from_slice(record.key), (record.revision, lease))),
-                );
+                self.attachments.push(&record, lease);
             }
             _ => self.bad(Bucket::Key, key),
         }
@@ -151,11 +147,7 @@ impl Scan {
     /// Builds the index and attaches the keys to their leases; to be called once, after the last key-value.
     pub fn finish(&mut self) -> Index {
         let index = std::mem::take(&mut self.index).finish();
-        for (key, (revision, lease)) in std::mem::take(&mut self.attachments) {
-            if index.get(&key, self.last_revision).is_some_and(|found| found.modified == revision) {
-                self.leases.attach(&key, lease);
-            }
-        }
+        self.leases.attach_all(std::mem::take(&mut self.attachments).resolve(&index, self.last_revision));
         index
     }
 

@@ -45,7 +45,7 @@ impl ClientLimits {
             "limiting clients"
         );
         let clients = Clients::new(self.budget_bytes, self.rates.clone(), self.leases_max);
-        let (largest, memory) = (clients.budget().incoming_bytes_max(), os::memory::limit_bytes());
+        let (largest, memory) = (clients.budget().request_bytes_max(), os::memory::limit_bytes());
         if self.request_bytes_max > largest {
             tracing::warn!(
                 "max-request-bytes" = self.request_bytes_max,

@@ -4,7 +4,7 @@
 //! as the memory budget.
 
 use admission::Clients;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::Wake;
@@ -13,6 +13,12 @@ use std::time::{Duration, Instant};
 /// Of all members of the process, which has one heap.
 static SIGNALS: Mutex<Vec<Weak<Signal>>> = Mutex::new(Vec::new());
 static RECEIVED_BYTES: AtomicU64 = AtomicU64::new(0);
+static OWNS_PROCESS: AtomicBool = AtomicBool::new(false);
+
+/// Declares that all memory of the process is the member's. An embedded member rejects no write for its application's memory.
+pub(crate) fn own_process() {
+    OWNS_PROCESS.store(true, Relaxed);
+}
 
 /// Starts the thread, which sleeps while little is reserved and ends with `clients`.
 pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
@@ -22,6 +28,8 @@ pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
     let mut signals = SIGNALS.lock().unwrap_or_else(PoisonError::into_inner);
     signals.retain(|signal| signal.strong_count() > 0);
     signals.push(Arc::downgrade(&signal));
+    // A member may start with its memory full.
+    signal.clone().wake();
     clients.budget().wake_on_growth(signal.into());
     let budget = clients.weak_budget();
     let follow = move || {
@@ -29,8 +37,14 @@ pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
             (os::memory::limit_bytes(), os::memory::anonymous_bytes(), Duration::MAX);
         let (mut is_critical, mut warned_at) = (false, None);
         while growth.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
-            let anonymous = purge_above(&mut floor, slack_bytes);
-            let is_short = budget.upgrade().is_some_and(|budget| budget.fit_into(memory, anonymous));
+            let Some(budget) = budget.upgrade() else { return };
+            let mut anonymous = purge_above(&mut floor, slack_bytes);
+            if OWNS_PROCESS.load(Relaxed) && anonymous.saturating_sub(budget.used_bytes()) > memory / 4 * 3 {
+                os::purge_heap();
+                anonymous = os::memory::anonymous_bytes();
+            }
+            let is_short = budget.fit_into(memory, anonymous);
+            let is_full = OWNS_PROCESS.load(Relaxed) && budget.check_stored(memory, anonymous);
             let was_critical = std::mem::replace(&mut is_critical, anonymous > memory / 4 * 3);
             if is_critical
                 && !was_critical
@@ -43,17 +57,26 @@ pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
                     "the member is short of memory; give it more, or delete keys and compact"
                 );
             }
-            pause = if is_short { SHORT_PAUSE } else { Duration::MAX };
+            pause = match (is_full, is_short) {
+                (true, _) => SHORT_PAUSE / 10,
+                (false, true) => SHORT_PAUSE,
+                (false, false) => Duration::MAX,
+            };
             std::thread::sleep(PAUSE);
         }
     };
     unwind::spawn_thread("heap", follow).map(drop)
 }
 
-/// Counts entries from a peer. A follower's memory grows by them although it has no client.
+/// Counts proposals and entries from a peer. Memory grows by them although no client holds any.
 pub(crate) fn note_received(input: &node::Input) {
-    let node::Input::Message(message) = input else { return };
-    let bytes: u64 = message.entries.iter().flat_map(|entry| &entry.data).map(|data| data.len() as u64).sum();
+    let bytes = match input {
+        node::Input::Propose { data, .. } => data.len(),
+        node::Input::Message(message) => {
+            message.entries.iter().flat_map(|entry| &entry.data).map(|data| data.len()).sum()
+        }
+        _ => return,
+    } as u64;
     if bytes > 0 && RECEIVED_BYTES.fetch_add(bytes, Relaxed) % SIGNAL_BYTES + bytes >= SIGNAL_BYTES {
         let signals = SIGNALS.lock().unwrap_or_else(PoisonError::into_inner);
         signals.iter().filter_map(Weak::upgrade).for_each(Wake::wake);
@@ -94,7 +117,7 @@ impl Wake for Signal {
     }
 }
 
-const SIGNAL_BYTES: u64 = 1 << 20;
+const SIGNAL_BYTES: u64 = 256 << 10;
 /// Between two checks.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Between two checks without growth, while the process is short of memory.

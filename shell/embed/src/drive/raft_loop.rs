@@ -343,10 +343,7 @@ impl RaftLoop {
                     Input::Defragment(id)
                 }
                 ToNode::FromPeers(input, _taken) if fail_points::loses(&input) => continue,
-                ToNode::FromPeers(input, _taken) => {
-                    super::heap_thread::note_received(&input);
-                    input
-                }
+                ToNode::FromPeers(input, _taken) => input,
                 ToNode::TransferLeader(to) => Input::TransferLeader(to),
                 ToNode::Backend(event) => Input::Backend(event),
                 ToNode::BackendFailed(reason) => {
@@ -355,6 +352,7 @@ impl RaftLoop {
                 }
                 ToNode::Stop => Input::Stop,
             };
+            super::heap_thread::note_received(&input);
             runtime.handle(input);
         }
         failure

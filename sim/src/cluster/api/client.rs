@@ -134,6 +134,7 @@ impl Client {
         }));
         let result = unless(served, give_up(host)).await.flatten();
         let rpc = world.rpcs.borrow_mut().remove(&task).expect("a task sends one RPC at a time");
+        host.check_full_memory(&rpc, began, result.as_ref().and_then(|result| result.as_ref().err()));
         let error = match result {
             Some(Ok(())) => {
                 *world.summary.borrow_mut().succeeded.entry(method).or_default() += 1;

@@ -53,6 +53,8 @@ impl Limits {
 #[derive(Default)]
 pub struct Admitted {
     pub proposals: Cell<i64>,
+    /// Since when stored keys fill the memory.
+    pub full_since: Cell<Option<u64>>,
     /// The times of the last RPCs of each client with a rate limit.
     times: RefCell<BTreeMap<u64, VecDeque<u64>>>,
 }
@@ -90,6 +92,21 @@ impl SimHost {
         }
     }
 
+    /// While the memory is full no put is proposed, and only requests that store data are rejected, before their proposal.
+    pub fn check_full_memory(&self, rpc: &super::world::Rpc, began: u64, error: Option<&service::Error>) {
+        let (method, has_proposed) = (rpc.method, !rpc.proposed.is_empty());
+        let was_full = self.admitted.full_since.get().is_some_and(|since| since < began);
+        if was_full && has_proposed && ["Put", "LeaseGrant"].contains(&method) {
+            self.world.violate(format!("{method} is proposed although the memory is full"));
+        }
+        if error.is_some_and(|error| error.message == service::overload::MEMORY_FULL) {
+            self.world.reach("full memory");
+            if ["Range", "DeleteRange", "Compact", "LeaseRevoke", "LeaseKeepAlive"].contains(&method) {
+                self.world.violate(format!("{method} is rejected because the memory is full"));
+            }
+        }
+    }
+
     /// Holds between any two steps of tasks.
     pub fn audit(&self) -> Result<(), String> {
         let clients = &self.overload().clients;
@@ -118,13 +135,19 @@ impl SimHost {
     }
 }
 
-/// From time to time, clients that read nothing fill the budget of every member.
+/// From time to time, clients that read nothing fill the budget of every member. Then stored keys may fill the memory of one.
 pub async fn flood(world: Rc<World>) {
     while world.limits.budget_bytes.is_some() && world.think(12_000).await {
         let hosts: Vec<_> = world.hosts.borrow().values().cloned().collect();
         let held: Vec<_> = hosts.iter().map(|host| fill(host)).collect();
         world.think(4000).await;
         world.release(held);
+        if let Some(host) = world.pick(hosts.iter()).filter(|_| world.below(4) == 0) {
+            let budget = host.overload().clients.budget();
+            host.admitted.full_since.set(budget.check_stored(1 << 30, 1 << 30).then(|| host.now()));
+            world.think(5000).await;
+            host.admitted.full_since.set(budget.check_stored(1 << 30, 0).then(|| host.now()));
+        }
     }
 }
 

@@ -2,7 +2,8 @@ use super::{Bug, Summary, run};
 use api::error;
 
 const SEEDS: u64 = 30;
-const SITUATIONS: [&str; 17] = [
+const SITUATIONS: [&str; 18] = [
+    "full memory",
     "full budget",
     "wait for memory",
     "memory rejection",
