@@ -2,7 +2,7 @@
 
 use crate::go::{GoDuration, quote};
 
-/// A setting that the member cannot start with. The texts are those of etcd 3.7.1; operators and tests match them.
+/// A setting that the member cannot start with. The texts are those of etcd 3.7.5; operators and tests match them.
 ///
 /// They end the program with code 1 after a line `failed to verify flags`. A command line that cannot be read at all
 /// never gets so far: see [`crate::parse`].

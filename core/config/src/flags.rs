@@ -1,6 +1,6 @@
 //! The one table of flags, a file for each section.
 //!
-//! It holds every flag of etcd 3.7.1, every flag of 3.3 to 3.6 that later releases dropped, the names that etcd accepts
+//! It holds every flag of etcd 3.7.5, every flag of 3.3 to 3.6 that later releases dropped, the names that etcd accepts
 //! and forgets, and our own. Parsing, environment, help text and checks all read this table.
 
 mod clustering;

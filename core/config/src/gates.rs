@@ -35,7 +35,7 @@ const fn gate(name: &'static str, stage: Stage) -> Gate {
     Gate { name, stage }
 }
 
-/// Every gate of etcd 3.7.1, in order of name.
+/// Every gate of etcd 3.7.5, in order of name.
 pub const GATES: &[Gate] = &[
     gate(ALL_ALPHA, Stage::Alpha),
     gate(ALL_BETA, Stage::Beta),

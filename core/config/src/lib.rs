@@ -5,7 +5,7 @@
 //!
 //! [`parse`] reads the command line as Go's `flag` package does, then the environment, moves old flags to their
 //! successors, checks what can be checked without I/O, and gives a typed [`Config`]. Texts of errors are those of
-//! etcd 3.7.1: operators and test suites match them. What differs on purpose stands in `docs/compat.md`, flags.
+//! etcd 3.7.5: operators and test suites match them. What differs on purpose stands in `docs/compat.md`, flags.
 
 mod bootstrap;
 mod check;

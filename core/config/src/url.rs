@@ -44,7 +44,7 @@ impl Url {
     /// Reads one URL; blanks around it are dropped.
     ///
     /// # Errors
-    /// The text that etcd 3.7.1 prints for it.
+    /// The text that etcd 3.7.5 prints for it.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         if text.chars().any(char::is_control) {
@@ -87,7 +87,7 @@ impl Url {
     /// Reads a comma-separated list; sorted, without doubles.
     ///
     /// # Errors
-    /// The text that etcd 3.7.1 prints for the first bad element.
+    /// The text that etcd 3.7.5 prints for the first bad element.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, String> {
         let mut urls = text.split(',').map(Self::parse).collect::<Result<Vec<_>, _>>()?;
         urls.sort();

@@ -1,4 +1,4 @@
-//! Settings that etcd 3.7.1 refuses are refused with its words.
+//! Settings that etcd 3.7.5 refuses are refused with its words.
 
 #![allow(clippy::unwrap_used)]
 

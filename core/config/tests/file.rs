@@ -1,4 +1,4 @@
-//! The configuration file, against what etcd 3.7.1 makes of the same text.
+//! The configuration file, against what etcd 3.7.5 makes of the same text.
 
 #![allow(clippy::unwrap_used)]
 

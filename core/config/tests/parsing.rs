@@ -1,4 +1,4 @@
-//! The command line and the environment are read as etcd 3.7.1 reads them.
+//! The command line and the environment are read as etcd 3.7.5 reads them.
 
 #![allow(clippy::unwrap_used)]
 
@@ -237,7 +237,7 @@ fn help_lists_every_flag_once_and_version_keeps_the_labels() {
     assert!(SHORT_USAGE.starts_with("Usage:\n\n  etcd [flags]\n"));
     let version = config::version_text(config::Build { git_sha: "0123abc", compiler: "rustc 1.0" });
     let lines: Vec<_> = version.lines().collect();
-    assert_eq!(lines[..3], ["etcd Version: 3.7.1", "Git SHA: 0123abc", "Go Version: rustc 1.0"]);
+    assert_eq!(lines[..3], ["etcd Version: 3.7.5", "Git SHA: 0123abc", "Go Version: rustc 1.0"]);
     assert!(lines[3].starts_with("Go OS/Arch: linux/") && lines[4].starts_with("oxetcd Release: "));
     assert_eq!(version.to_lowercase().matches("etcd version").count(), 1);
 }

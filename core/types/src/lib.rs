@@ -13,6 +13,6 @@ pub use revision::{REVISION_KEY_LEN, Revision, TOMBSTONE_KEY_LEN};
 pub use version::{ParseVersionError, Version};
 
 /// The release of etcd whose behaviour this is, and what peers and clients are told.
-pub const ETCD_VERSION: Version = Version::new(3, 7, 1);
+pub const ETCD_VERSION: Version = Version::new(3, 7, 5);
 /// The release of this program itself.
 pub const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -170,7 +170,6 @@ fn status_fields(endpoint: &str, response: &pb::StatusResponse, is_hex: bool) ->
         fields_line("Leader", response.leader),
         fields_line("IsLearner", response.is_learner),
         fields_line("RaftIndex", response.raft_index),
-        fields_line("RaftTerm", response.raft_term),
         fields_line("RaftAppliedIndex", response.raft_applied_index),
         fields_line("Errors", format_args!("[{}]", response.errors.join(" "))),
         fields_line("Endpoint", quote(endpoint.as_bytes())),

@@ -1,4 +1,4 @@
-//! `/metrics`: names, types, labels and buckets are those of etcd 3.7.1, on which dashboards and alerts rest.
+//! `/metrics`: names, types, labels and buckets are those of etcd 3.7.5, on which dashboards and alerts rest.
 //!
 //! The counters of all threads are summed at each scrape. Source: `docs/internals/formats/http.md 9`.
 

@@ -362,7 +362,7 @@ pub fn nanoseconds(span: Duration) -> u64 {
 /// Longer ones are none.
 const API_VERSION_BYTES_MAX: usize = 32;
 
-// The buckets are those of etcd 3.7.1, on which dashboards rest.
+// The buckets are those of etcd 3.7.5, on which dashboards rest.
 static REQUEST_NS: [u64; 14] = doubling(1_000_000);
 static DISK_NS: [u64; 14] = doubling(1_000_000);
 static APPLY_NS: [u64; 20] = doubling(100_000);

@@ -61,7 +61,7 @@ def main(endpoint, authority=None, user=None, password=None):
     assert len(snapshot.getvalue()) > 4096
 
     status = client.status()
-    assert status.version == "3.7.1", status.version
+    assert status.version == "3.7.5", status.version
     assert status.leader.id == next(iter(client.members)).id
     print("done")
 

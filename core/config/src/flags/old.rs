@@ -1,4 +1,4 @@
-//! Flags of etcd 3.3 to 3.6 that 3.7.1 no longer has, and names that it accepts and forgets.
+//! Flags of etcd 3.3 to 3.6 that 3.7.5 no longer has, and names that it accepts and forgets.
 //!
 //! Old scripts use them, so none is an error: see `docs/compat.md`, flags.
 

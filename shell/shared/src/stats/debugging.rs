@@ -1,4 +1,4 @@
-//! Measurements of a member's inner steps. Times are in nanoseconds; the buckets are those of etcd 3.7.1.
+//! Measurements of a member's inner steps. Times are in nanoseconds; the buckets are those of etcd 3.7.5.
 
 use metrics::{Counter, Histogram, doubling};
 use std::sync::Arc;

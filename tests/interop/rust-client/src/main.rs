@@ -57,7 +57,7 @@ async fn main() -> Result<(), Error> {
     assert!(size > 4096, "{size} bytes");
 
     let status = client.status().await?;
-    assert_eq!(status.version(), "3.7.1");
+    assert_eq!(status.version(), "3.7.5");
     assert_eq!(status.leader(), client.member_list().await?.members()[0].id());
     println!("done");
     Ok(())

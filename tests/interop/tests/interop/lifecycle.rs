@@ -27,7 +27,7 @@ fn the_peer_port_answers_over_tls() {
     let server = interop::Server::start(command, place.path());
     let version = Command::new("curl").args(["--silent", "--insecure", &format!("{peer}/version")]).output();
     let version = String::from_utf8(version.expect("curl is installed").stdout).expect("an answer is text");
-    assert!(version.starts_with("{\"etcdserver\":\"3.7.1\""), "{version}");
+    assert!(version.starts_with("{\"etcdserver\":\"3.7.5\""), "{version}");
     let endpoint = format!("--endpoints={}", place.endpoint());
     assert_eq!(programs.run("etcdctl-3.7", &[&endpoint, "put", "foo", "bar"]).expect_success(), "OK\n");
     let (_, log) = server.end_with(Signal::TERM);

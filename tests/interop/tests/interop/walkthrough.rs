@@ -34,7 +34,7 @@ fn version_has_the_four_lines_that_scripts_read() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     let output = programs.run("etcd", &["--version"]).expect_success();
     let lines: Vec<&str> = output.lines().collect();
-    assert_eq!(lines.first(), Some(&"etcd Version: 3.7.1"));
+    assert_eq!(lines.first(), Some(&"etcd Version: 3.7.5"));
     for label in ["Git SHA: ", "Go Version: ", "Go OS/Arch: linux/"] {
         assert!(lines.iter().any(|line| line.starts_with(label)), "no {label:?} in\n{output}");
     }
