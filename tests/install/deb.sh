@@ -59,7 +59,7 @@ grep -q 'was not started' dpkg.log
 run_dpkg --purge etcd-server etcd-client
 is_enabled
 inside /usr/bin/etcdutl preflight --data-dir /var/lib/etcd/default >preflight.log
-sed -n 's/.*--hold-cluster-version=/ETCD_HOLD_CLUSTER_VERSION=/p' preflight.log >>"$root/etc/default/etcd"
+sed -n 's/.*ETCD_HOLD_CLUSTER_VERSION=/ETCD_HOLD_CLUSTER_VERSION=/p' preflight.log >>"$root/etc/default/etcd"
 start_unit
 grep -q oxetcd-version etcd.log
 [ "$(inside /usr/bin/etcdctl get written-by --print-value-only)" = go ]

@@ -7,17 +7,17 @@ use crate::access::{Access, authorise};
 use crate::answer::Refusal;
 use crate::applier::Applier;
 use crate::nested::decode_raft_request;
-use crate::quota::txn_cost;
+use crate::quota::{has_only_nested_puts, txn_cost};
 use crate::range_guard;
+use crate::release_marker::{PUT_TAG, TXN_TAG};
 use auth::Identity;
 use bytes::Bytes;
+use membership::{Change, Member};
 use prost::Message;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{AlarmType, InternalRaftRequest, RangeRequest};
-use types::Version;
-
-/// The first byte of a proposed put, which needs no check here.
-const PUT_KEY: u8 = 4 << 3 | 2;
+use proto::raftpb::ConfChange;
+use types::{RequestId, Version};
 
 impl Applier {
     /// Checks the encoded request of a client; returns the data to propose for it.
@@ -27,13 +27,30 @@ impl Applier {
     pub fn admit(&self, data: Bytes) -> Result<Bytes, Refusal> {
         // While the cluster version is undecided, the other members may be of any release.
         let may_be_before = |minor| self.cluster.version() < Some(Version::new(3, minor, 0));
-        if !may_be_before(7) || data.first() == Some(&PUT_KEY) {
+        let (gate, tag) = (self.alarm_gate(), data.first().copied());
+        let is_txn_under_alarm = tag == Some(TXN_TAG) && gate.enforced.is_some();
+        if !(may_be_before(7) || is_txn_under_alarm) || tag == Some(PUT_TAG) {
             return Ok(data);
         }
         let Ok(request) = decode_raft_request(data.clone()) else { return Ok(data) };
         let who = request.header.as_ref().map(Identity::from).unwrap_or_default();
         // A JWT can be newer than what this member has applied.
         let is_lagging = who.auth_revision > self.auth.revision();
+        // A lagging member may lack the permission: this error makes the client log in and try again.
+        let or_old = |denied| if is_lagging { auth::Refusal::OldRevision.into() } else { denied };
+        if let Some(txn) = &request.txn {
+            // Older releases count no nested puts for the quota, and check only a part of the permissions.
+            if is_txn_under_alarm && has_only_nested_puts(txn) {
+                gate.admit(txn_cost(txn))?;
+            }
+            if !may_be_before(7) {
+                return Ok(data);
+            }
+            if let Err(denied) = authorise(&self.auth, &who, Access::Txn(txn, &self.leases)) {
+                // As in apply, an alarm comes first.
+                return gate.admit(txn_cost(txn)).and(Err(or_old(denied)));
+            }
+        }
         if may_be_before(6) {
             // etcd 3.5 panics when it applies this.
             let alarm = request.alarm.filter(|alarm| alarm.action == AlarmAction::Activate as i32);
@@ -41,20 +58,36 @@ impl Applier {
                 return Err(Refusal::UnknownAlarmAction);
             }
             // Also without an alarm: one may be raised before this request is applied.
-            // A lagging member may lack the permission: this error makes the client log in and try again.
-            self.authorize_what_alarms_allow(&who, &request)
-                .map_err(|denied| if is_lagging { auth::Refusal::OldRevision.into() } else { denied })?;
+            if request.txn.is_none() {
+                self.authorize_what_alarms_allow(&who, &request).map_err(or_old)?;
+            }
+            if crate::auth::grants_empty_range(&request) {
+                return Err(auth::Refusal::InvalidManagement.into());
+            }
         }
         // A range that is permitted now stays so: any change to the auth store rejects all writes of this identity.
-        let may_fail = |range: &RangeRequest| {
-            range.revision != 0 || is_lagging || authorise(&self.auth, &who, Access::Range(range)).is_err()
-        };
+        let may_fail = |range: &RangeRequest| range.revision != 0 || is_lagging;
         let Some(guards) = request.txn.and_then(|txn| range_guard::guards(&txn, may_fail)) else {
             return Ok(data);
         };
         // Concatenated protobuf messages are merged.
         let guards = InternalRaftRequest { txn: Some(guards), ..InternalRaftRequest::default() };
         Ok([&data[..], &guards.encode_to_vec()].concat().into())
+    }
+
+    /// The entry to propose for a membership change.
+    pub fn encode_change(&self, change: &Change, id: RequestId) -> ConfChange {
+        let mut encoded = change.to_conf_change(Some(id));
+        if let Change::Update { id, peer_urls } = change
+            && self.cluster.version() < Some(Version::new(3, 7, 0))
+            && self.cluster.member(*id).is_some_and(|member| member.is_learner)
+        {
+            // Releases without `Rule::UPDATE_KEEPS_LEARNER` take this flag from the entry; the others ignore it.
+            let learner =
+                Member { id: *id, peer_urls: peer_urls.clone(), is_learner: true, ..Member::default() };
+            encoded.context = Some(learner.to_json().into());
+        }
+        encoded
     }
 
     /// Checks the requests that etcd up to 3.5.35 applies without a permission check while an alarm is enforced.

@@ -61,8 +61,9 @@ impl Applier {
     }
 
     fn change_auth(&mut self, index: LogIndex, request: &InternalRaftRequest) -> Result<(), auth::Refusal> {
+        let takes_any_range = !self.follows(Rule::REJECTS_EMPTY_PERMISSIONS);
         let (auth, buffer) = (Arc::make_mut(&mut self.auth), &mut self.buffer);
-        // For passwords in plain text, which only members below 3.5 write.
+        // For passwords in plain text, which are written only below cluster version 3.5.
         let mut salt = [0; 16];
         salt[..8].copy_from_slice(&index.0.to_be_bytes());
         if request.auth_enable.is_some() {
@@ -82,6 +83,8 @@ impl Applier {
             auth.grant_role(&grant.user, &grant.role, buffer)?;
         } else if let Some(revoke) = &request.auth_user_revoke_role {
             auth.revoke_role(&revoke.name, &revoke.role, buffer)?;
+        } else if let Some(grant) = request.auth_role_grant_permission.as_ref().filter(|_| takes_any_range) {
+            auth.grant_any_permission(grant, buffer)?;
         } else {
             change_roles(auth, request, buffer)?;
         }
@@ -104,6 +107,11 @@ fn change_roles(
         auth.revoke_permission(revoke, buffer)?;
     }
     Ok(())
+}
+
+/// Whether the request grants a permission whose range has no key.
+pub(crate) fn grants_empty_range(request: &InternalRaftRequest) -> bool {
+    request.auth_role_grant_permission.as_ref().is_some_and(Auth::grants_empty_range)
 }
 
 /// Whether the request is one that [`Applier::change_auth`] carries out.

@@ -37,6 +37,15 @@ impl Op {
             _ => at + 1,
         }
     }
+
+    /// How many transactions are open after this operation, if `depth` were before.
+    pub fn depth_after(&self, depth: usize) -> usize {
+        match self {
+            Self::If { .. } => depth + 1,
+            Self::End => depth - 1,
+            _ => depth,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -115,6 +124,16 @@ impl FlatTxn {
                 }
             }
         }
+    }
+
+    /// As [`crate::has_only_nested_puts`].
+    pub fn has_only_nested_puts(&self) -> bool {
+        let mut depth = 0;
+        let is_outer_put = |op: &Op| {
+            depth = op.depth_after(depth);
+            depth == 1 && matches!(op, Op::Put(_))
+        };
+        self.cost > 0 && !self.ops.iter().any(is_outer_put)
     }
 
     /// The nested form, without the levels beyond [`TXN_LEVELS_MAX`].

@@ -41,6 +41,7 @@ mod rules;
 mod steps;
 mod summary;
 mod txn;
+mod txn_access;
 pub mod v2;
 
 pub use self::auth::TokensOf;
@@ -57,10 +58,11 @@ pub use lease::Leases;
 pub use nested::{NestedError, TXN_LEVELS_MAX, TxnEncoder, merge_txn_field};
 pub use outlook::Outlook;
 pub use pending_response::PendingResponse;
-pub use quota::{LEASE_GRANT_COST, Quota, put_cost, txn_cost};
+pub use quota::{LEASE_GRANT_COST, Quota, has_only_nested_puts, put_cost, txn_cost};
 pub use read_txn::{ReadTxn, read_txn};
 pub use release_marker::release_marker;
 pub use response_body::ResponseBody;
+pub use rules::{newest_known_before, release_differences};
 pub use summary::{summarize, summarize_range, summarize_txn};
 pub use v2::writes_v2_key;
 

@@ -43,6 +43,12 @@ pub fn txn_cost(txn: &TxnRequest) -> u64 {
     branch_cost(&txn.success).max(branch_cost(&txn.failure))
 }
 
+/// Whether a transaction has puts, and all of them are in nested transactions. Older releases count it with 0 bytes.
+pub fn has_only_nested_puts(txn: &TxnRequest) -> bool {
+    let is_put = |operation: &RequestOp| matches!(operation.request, Some(Request::RequestPut(_)));
+    !txn.success.iter().chain(&txn.failure).any(is_put) && txn_cost(txn) > 0
+}
+
 fn branch_cost(operations: &[RequestOp]) -> u64 {
     let cost = |operation: &RequestOp| match &operation.request {
         Some(Request::RequestPut(put)) => put_cost(put),

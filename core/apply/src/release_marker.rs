@@ -8,7 +8,9 @@
 
 use crate::applier::Applier;
 use crate::entry::{Payload, decode_for_apply};
+use crate::flat_txn::FlatTxn;
 use crate::rules::{self, Rule};
+use crate::txn_access::TxnAccess;
 use auth::Identity;
 use membership::PeerRelease;
 use prost::Message;
@@ -102,24 +104,37 @@ impl Applier {
         self.markers.fallback = rules::applies_as(release);
     }
 
-    /// Whether a backported rule may change what `entry` does to the present state.
+    /// Whether a backported rule may change what `entry` does to the present state. A needless marker changes nothing.
     fn depends_on_release(&self, entry: &Entry) -> bool {
-        let gate = self.alarm_gate();
-        if gate.enforced.is_none()
-            || !self.auth.is_enabled()
-            || self.all_follow(Rule::CHECKS_PERMISSIONS_UNDER_ALARM)
-        {
+        let varies = |rule| !self.all_follow(rule);
+        let (has_alarm, has_auth) = (self.alarm_gate().enforced.is_some(), self.auth.is_enabled());
+        let skips_checks = has_alarm && has_auth && varies(Rule::CHECKS_PERMISSIONS_UNDER_ALARM);
+        let skips_quota = has_alarm && varies(Rule::COUNTS_NESTED_PUTS);
+        let skips_txn_checks = has_auth && varies(Rule::CHECKS_NESTED_TXNS);
+        let takes_any_range = varies(Rule::REJECTS_EMPTY_PERMISSIONS);
+        // Most entries are not decoded twice.
+        let is_candidate = match entry.data.as_deref().and_then(<[u8]>::first) {
+            None | Some(&PUT_TAG) => false,
+            Some(&TXN_TAG) => skips_quota || skips_txn_checks,
+            Some(_) => skips_quota || skips_txn_checks || takes_any_range,
+        };
+        let Some(Ok((Payload::Request(mut request), flat))) = is_candidate.then(|| decode_for_apply(entry))
+        else {
             return false;
+        };
+        let who = request.header.as_ref().map(Identity::from).unwrap_or_default();
+        let is_unchecked = || match &flat {
+            // Too deep or malformed for the check below.
+            Some(txn) => txn.cost == 0,
+            None => self.authorize_what_alarms_allow(&who, &request).is_err(),
+        };
+        if skips_checks && is_unchecked() || takes_any_range && crate::auth::grants_empty_range(&request) {
+            return true;
         }
-        match decode_for_apply(entry) {
-            // Too deep or malformed for the check below. A needless marker changes nothing.
-            Ok((_, Some(txn))) => txn.cost == 0,
-            Ok((Payload::Request(request), None)) => {
-                let who = request.header.as_ref().map(Identity::from).unwrap_or_default();
-                self.authorize_what_alarms_allow(&who, &request).is_err()
-            }
-            _ => false,
-        }
+        flat.or(request.txn.take().map(FlatTxn::from)).is_some_and(|txn| {
+            skips_quota && txn.has_only_nested_puts()
+                || skips_txn_checks && TxnAccess::fails_newer_check(&txn.ops, &who, &self.auth, &self.leases)
+        })
     }
 }
 
@@ -136,6 +151,9 @@ fn read_marker(entry: &Entry, index: u64) -> Option<Vec<Version>> {
 const KEY: &[u8] = b"\0oxetcd-releases";
 /// The first byte of a marker.
 const RANGE_TAG: u8 = 3 << 3 | 2;
+/// Likewise of a put and a transaction.
+pub(crate) const PUT_TAG: u8 = 4 << 3 | 2;
+pub(crate) const TXN_TAG: u8 = 6 << 3 | 2;
 
 /// How far after an entry its marker may be, which bounds the entries held in memory. This value and the next are part
 /// of the format: all members must end a search at the same entry.

@@ -1,7 +1,6 @@
 //! Txn in the Raft log, in three passes that can each pause: permissions of all operations, compares and checks along the
 //! taken path, then its operations. Nothing can fail after the first change.
 
-use crate::access::{Access, authorise};
 use crate::answer::{Refusal, put_bytes, put_inner_header};
 use crate::applier::Applier;
 use crate::compare::CompareRead;
@@ -13,7 +12,8 @@ use crate::read_txn::{Turn, compare_on};
 use crate::response::{Gap, Shape, put_operation};
 use crate::rules::Rule;
 use crate::steps::{Outcome, Step, Work};
-use auth::{Identity, Kind};
+use crate::txn_access::TxnAccess;
+use auth::Identity;
 use mvcc::{KeyRange, RangeRead, View};
 use prost::encoding::{WireType, encode_key, encode_varint};
 use proto::etcdserverpb::{PutRequest, RangeRequest};
@@ -30,7 +30,7 @@ pub(crate) struct Txn {
 
 #[expect(clippy::large_enum_variant, reason = "there is one, inside the boxed entry in progress")]
 enum Pass {
-    Authorize(Identity),
+    Authorize(TxnAccess),
     /// `reads` is for the metrics.
     Choose {
         compare: Option<CompareRead>,
@@ -47,6 +47,7 @@ impl Pass {
 struct Verdict {
     /// See [`crate::range_guard`].
     ignores_outer_ranges: bool,
+    is_guarded: bool,
     /// The first failed check.
     outcome: Outcome,
     /// Whether a failed check prevents the writes too, and not only the response.
@@ -54,8 +55,9 @@ struct Verdict {
 }
 
 impl Verdict {
-    fn note(&mut self, op: &Op, checked: Outcome) {
-        let is_ignored = self.ignores_outer_ranges && matches!(op, Op::Range { is_nested: false, .. });
+    fn note(&mut self, op: &Op, checked: Outcome, is_guarded: bool) {
+        let is_ignored =
+            self.ignores_outer_ranges && !is_guarded && matches!(op, Op::Range { is_nested: false, .. });
         self.is_rejected |= checked.is_err() && !is_ignored;
         self.outcome = self.outcome.and(checked);
     }
@@ -71,11 +73,18 @@ impl Applier {
         is_guarded: bool,
     ) -> Outcome {
         let gate = self.alarm_gate();
-        gate.admit(txn.cost)?;
+        let is_free = !self.follows(Rule::COUNTS_NESTED_PUTS) && txn.has_only_nested_puts();
+        gate.admit(if is_free { 0 } else { txn.cost })?;
         let checks_auth = gate.checks_auth && self.auth.is_enabled();
-        let pass = if checks_auth { Pass::Authorize(identity) } else { Pass::CHOOSE };
-        let ignores_outer_ranges = !is_guarded && !self.follows(Rule::OUTER_RANGES_REJECT);
-        let verdict = Verdict { ignores_outer_ranges, outcome: Ok(()), is_rejected: false };
+        let pass = if checks_auth {
+            let checks_nested = self.follows(Rule::CHECKS_NESTED_TXNS);
+            let checks_put_options = self.follows(Rule::CHECKS_PUT_OPTIONS_IN_TXNS);
+            Pass::Authorize(TxnAccess { who: identity, checks_nested, checks_put_options, depth: 0 })
+        } else {
+            Pass::CHOOSE
+        };
+        let ignores_outer_ranges = !self.follows(Rule::OUTER_RANGES_REJECT);
+        let verdict = Verdict { ignores_outer_ranges, is_guarded, outcome: Ok(()), is_rejected: false };
         self.begin(id, RequestKind::Txn, txn.cost, Work::Txn(Txn { ops: txn.ops, at: 0, pass, verdict }));
         Ok(())
     }
@@ -91,12 +100,14 @@ impl Txn {
     /// Continues until the step's budget is spent; returns the outcome at the end.
     pub fn advance(&mut self, step: &mut Step<'_>) -> mvcc::Result<Option<Outcome>> {
         let Self { ops, at, pass, verdict } = self;
-        if let Pass::Authorize(who) = pass {
+        if let Pass::Authorize(access) = pass {
             while let Some(op) = ops.get(*at) {
                 if step.budget.is_spent() {
                     return Ok(None);
                 }
-                verdict.note(op, authorize(op, who, step));
+                // Without checks in nested transactions, a guard does not make Go members check permissions.
+                let is_guarded = verdict.is_guarded && access.checks_nested;
+                verdict.note(op, authorize(op, access, step), is_guarded);
                 if verdict.is_rejected {
                     return Ok(Some(verdict.outcome));
                 }
@@ -117,7 +128,7 @@ impl Txn {
                     let Turn::Done(holds) = turn else { return Ok(None) };
                     (*succeeded, *compare) = (holds, None);
                 } else if !verdict.is_rejected {
-                    verdict.note(op, check(op, &before, step, reads));
+                    verdict.note(op, check(op, &before, step, reads), verdict.is_guarded);
                 }
                 step.budget.spend(1, 0);
                 *at = op.next(*at);
@@ -151,25 +162,14 @@ fn written_by(op: &Op) -> Option<KeyRange> {
     }
 }
 
-fn authorize(op: &Op, who: &Identity, step: &mut Step<'_>) -> Outcome {
-    step.budget.spend(1, 0);
-    match op {
-        Op::If { compares, .. } => {
-            step.budget.spend(compares.len(), 0);
-            for compare in compares.as_slice() {
-                step.auth.permit(who, Kind::Read, &compare.key, &compare.range_end)?;
-            }
-            Ok(())
-        }
-        Op::Range { request, .. } => authorise(step.auth, who, Access::Range(request)),
-        Op::Put(put) => {
-            step.budget
-                .spend(step.leases.keys(put.lease).map_or(0, |keys| keys.len().min(LEASE_CHECK_KEYS)), 0);
-            authorise(step.auth, who, Access::Put(put, step.leases))
-        }
-        Op::Delete(delete) => authorise(step.auth, who, Access::Delete(delete)),
-        Op::Else { .. } | Op::End | Op::Empty => Ok(()),
-    }
+fn authorize(op: &Op, access: &mut TxnAccess, step: &mut Step<'_>) -> Outcome {
+    let lookups = match op {
+        Op::If { compares, .. } => compares.len(),
+        Op::Put(put) => step.leases.keys(put.lease).map_or(0, |keys| keys.len().min(LEASE_CHECK_KEYS)),
+        _ => 0,
+    };
+    step.budget.spend(1 + lookups, 0);
+    access.check(op, step.auth, step.leases)
 }
 
 /// What checking the keys of a large lease counts as: it takes one lookup for each permission that they fall under.

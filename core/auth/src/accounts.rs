@@ -366,11 +366,28 @@ impl Auth {
         request: &AuthRoleGrantPermissionRequest,
         buffer: &mut Buffer,
     ) -> Outcome {
-        let granted = request.perm.as_ref().ok_or(Refusal::NoPermission)?;
-        let (key, end) = (&granted.key, &granted.range_end);
-        if !is_well_formed(key, end) {
+        if Self::grants_empty_range(request) {
             return Err(Refusal::InvalidManagement);
         }
+        self.grant_any_permission(request, buffer)
+    }
+
+    /// Whether the range of the permission has no key.
+    pub fn grants_empty_range(request: &AuthRoleGrantPermissionRequest) -> bool {
+        request.perm.as_ref().is_some_and(|granted| !is_well_formed(&granted.key, &granted.range_end))
+    }
+
+    /// As [`Auth::grant_permission`], but also for an empty range, as etcd did up to 3.5.7.
+    ///
+    /// # Errors
+    /// No permission is named, or there is no such role.
+    pub fn grant_any_permission(
+        &mut self,
+        request: &AuthRoleGrantPermissionRequest,
+        buffer: &mut Buffer,
+    ) -> Outcome {
+        let granted = request.perm.as_ref().ok_or(Refusal::NoPermission)?;
+        let (key, end) = (&granted.key, &granted.range_end);
         let mut role = Role::clone(self.roles.get(&request.name).ok_or(Refusal::RoleNotFound)?);
         // As in etcd only the first with this key is looked at; another one may be there twice then.
         let permissions = &mut role.key_permission;

@@ -79,28 +79,42 @@ pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateReque
     }
 }
 
-/// Adds a user; only the hash of the password is proposed.
+/// What an entry has of a password besides its hash. etcd 3.4 ignores the hash, and would store an empty password.
+fn for_etcd_3_4(host: &impl Host, password: &str) -> Result<Option<String>> {
+    let dialect = types::Dialect::new(host.view()?.state.cluster.version());
+    Ok(dialect.applies_as_before(5).then(|| password.to_owned()))
+}
+
+/// Adds a user; from cluster version 3.5 on only the hash of the password is proposed.
 pub async fn user_add(caller: &Caller<impl Host>, request: AuthUserAddRequest) -> Result<Answer> {
     caller.permit_administration().await?;
     let needs_password = request.options.is_none_or(|options| !options.no_password);
+    let password =
+        for_etcd_3_4(caller.host(), &request.password)?.filter(|_| needs_password).unwrap_or_default();
     let hashed_password =
         if needs_password { caller.hash_password(request.password).await? } else { String::new() };
-    let request = AuthUserAddRequest { password: String::new(), hashed_password, ..request };
+    let request = AuthUserAddRequest { password, hashed_password, ..request };
     caller.propose(Command::AuthUserAdd, &request).await
 }
 
-/// Changes a password; only its hash is proposed.
+/// Changes a password, which is proposed as by [`user_add`].
 pub async fn user_change_password(
     caller: &Caller<impl Host>,
     request: AuthUserChangePasswordRequest,
 ) -> Result<Answer> {
     caller.permit_administration().await?;
     let AuthUserChangePasswordRequest { name, password, mut hashed_password } = request;
+    let plain = for_etcd_3_4(caller.host(), &password)?;
+    if plain.as_ref().is_some_and(String::is_empty) && !hashed_password.is_empty() {
+        let text = "etcdserver: a hashed password needs cluster version 3.5; send the password itself";
+        return Err(crate::Error::new(api::Code::FailedPrecondition, text));
+    }
     // As in etcd: without a password the stored form counts that the client has made.
     if !password.is_empty() {
         hashed_password = caller.hash_password(password).await?;
     }
-    let request = AuthUserChangePasswordRequest { name, password: String::new(), hashed_password };
+    let request =
+        AuthUserChangePasswordRequest { name, password: plain.unwrap_or_default(), hashed_password };
     caller.propose(Command::AuthUserChangePassword, &request).await
 }
 

@@ -206,6 +206,7 @@ pub async fn stream_delete_range(
     copied_max: usize,
 ) -> Result<Response> {
     check::delete_range(request)?;
+    caller.catch_up_before_rejection(Access::Delete(request)).await?;
     let memory = Forecast::of_delete(request).reserve(caller, Access::Delete(request), copied_max).await?;
     write(caller, Command::DeleteRange, request, copied_max, memory).await
 }
@@ -231,6 +232,7 @@ pub async fn stream_txn(
         return response;
     }
     let leases = Leases::default();
+    caller.catch_up_before_rejection(Access::Txn(request, &leases)).await?;
     let memory = Forecast::of_txn(request).reserve(caller, Access::Txn(request, &leases), copied_max).await?;
     write(caller, Command::Txn, message, copied_max, memory).await
 }

@@ -16,7 +16,16 @@ pub struct PeerReleases(Vec<(MemberId, PeerRelease)>);
 impl PeerReleases {
     /// Takes the headers of a request to `transport`. Those of another cluster are ignored.
     pub fn record(&mut self, transport: &Transport, headers: &HeaderMap) {
-        self.record_in(transport.identity().cluster, headers);
+        self.record_news(transport, headers);
+    }
+
+    /// As [`PeerReleases::record`]; returns the sender if it is new or has changed its release.
+    pub fn record_news(
+        &mut self,
+        transport: &Transport,
+        headers: &HeaderMap,
+    ) -> Option<(MemberId, PeerRelease)> {
+        self.record_in(transport.identity().cluster, headers)
     }
 
     /// The senders with their releases.
@@ -24,11 +33,13 @@ impl PeerReleases {
         &self.0
     }
 
-    fn record_in(&mut self, cluster: ClusterId, headers: &HeaderMap) {
-        let Some(sender) = sender(cluster, headers) else { return };
+    fn record_in(&mut self, cluster: ClusterId, headers: &HeaderMap) -> Option<(MemberId, PeerRelease)> {
+        let sender = sender(cluster, headers)?;
+        let is_news = !self.0.contains(&sender);
         self.0.retain(|(id, _)| *id != sender.0);
         self.0.insert(0, sender);
         self.0.truncate(SENDERS_MAX);
+        is_news.then_some(sender)
     }
 }
 

@@ -75,19 +75,46 @@ async fn check(invocation: &Invocation) -> Result<(ClusterFacts, Vec<Finding>), 
         ("", endpoints) => running::ask(endpoints, &invocation.flags).await?,
         _ => return Err(Failure::arguments("--data-dir and --endpoints are mutually exclusive")),
     };
+    let (is_live, mut dialing) = (data_dir.is_empty(), None);
     match parsed {
         Ok((mut config, warnings)) => {
-            let is_live = data_dir.is_empty();
             if !is_live && !config.settings.is_given("data-dir") {
                 (config.data_dir, config.wal_dir) = (data_dir, wal_dir);
             }
             findings.extend(warnings);
-            findings.extend(member::check(&config, &facts, &topology, is_live).await);
+            findings.extend(member::check(&config, &facts, &topology, is_live, &mut dialing).await);
         }
         Err(finding) => findings.push(finding),
     }
+    if !is_live && topology.members.len() > 1 {
+        let dialing = dialing.map_or_else(|| running::page_dialing(&invocation.flags), Ok)?;
+        findings.extend(peer_releases(&facts, &topology, dialing).await);
+    }
     Ok((facts, findings))
 }
+
+/// A directory does not tell the releases of its cluster, so the peers are asked.
+async fn peer_releases(
+    facts: &ClusterFacts,
+    topology: &Topology,
+    dialing: rafthttp::Dialing,
+) -> Vec<Finding> {
+    let (client, mut facts) = (rafthttp::Client::new(dialing), facts.clone());
+    for (member, (_, urls)) in facts.members.iter_mut().zip(&topology.members) {
+        progress(&format!("asking {} for its release", member.name));
+        if let Ok(Ok(version)) = tokio::time::timeout(PEER_TIMEOUT, client.version(urls)).await {
+            member.release = version.etcdserver.parse().map_err(|_| version.etcdserver.clone());
+        }
+    }
+    if facts.members.iter().all(|member| member.release.is_err()) {
+        let text =
+            "no peer told its release; repeat with the member's flags after `--` while the other members run";
+        return vec![Finding::new(Grade::Remark, text)];
+    }
+    facts.release_findings()
+}
+
+const PEER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// Replaces the status line on a terminal.
 fn progress(step: &str) {

@@ -45,8 +45,8 @@ impl Recovery<'_> {
                 (walked, outcome) = (self.replay_log(history, &mut walk, target, ignore), "applied");
             }
             self.report.warn(&format!(
-                "entry {index} is a request without permission during an alarm, which etcd applies up to 3.5.35; \
-                 the archive does not name the release, and the request was {outcome}"
+                "entry {index} is a request that only older etcd releases apply, such as one without permission; the \
+                 archive does not name the release, and the request was {outcome}"
             ));
         }
         Ok((walk, walked?))

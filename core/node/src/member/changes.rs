@@ -84,7 +84,8 @@ fn match_index(replica: &Replica, id: MemberId) -> Option<u64> {
 fn propose_change(replica: &mut Replica, now: u64, id: RequestId, change: &Change) -> Result<(), Failure> {
     replica.may_propose()?;
     check_change(replica, now, change)?;
-    replica.raft.propose_conf_change(&change.to_conf_change(Some(id))).map_err(|error| Failure::from(&error))
+    let encoded = replica.apply.applier().encode_change(change, id);
+    replica.raft.propose_conf_change(&encoded).map_err(|error| Failure::from(&error))
 }
 
 /// The checks of etcd's server, in its order; all others follow when the change is applied.

@@ -1,9 +1,11 @@
 //! Whether a data directory or a running cluster can migrate between Go etcd and oxetcd, and by which steps.
 //!
-//! The caller collects the facts; the verdict is here. It errs on the side of "no", and an obstacle names its remedy.
+//! The caller collects the facts; the verdict is here. An obstacle could lose or expose data, and names its remedy.
 
+mod releases;
 mod setup;
 
+pub use releases::peer_warning;
 pub use setup::{Handshake, Setup, Topology};
 use types::{ETCD_VERSION, Version};
 
@@ -87,23 +89,16 @@ pub struct ClusterFacts {
     pub alarms: Vec<(String, String)>,
 }
 
-/// The oldest cluster version at which members of both kinds were tried side by side.
-const OLDEST: Version = Version::new(3, 5, 0);
-
-/// The first releases of their levels that decide about entries as oxetcd does, but for what `docs/compat.md` says. Those before forget that a learner is one when it
-/// moves to other URLs, let users do more in transactions than alone, or do not count puts of inner transactions against the quota.
-/// Members that differ in this end with different data or other voters.
-const AGREEING: [Version; 3] = [Version::new(3, 5, 33), Version::new(3, 6, 14), ETCD_VERSION];
-
 impl ClusterFacts {
-    /// The version to hold the cluster at (`--hold-cluster-version`), so that the way back stays open; none if it is oxetcd's own.
+    /// The version to hold the cluster at (`ETCD_HOLD_CLUSTER_VERSION`), so that rollback stays possible; none if it is oxetcd's own.
     pub fn held(&self) -> Option<Version> {
         self.version.map(Version::level).filter(|version| *version < ETCD_VERSION.level())
     }
 
     /// Everything that running members and their cluster are looked at for.
     pub fn findings(&self) -> Vec<Finding> {
-        let mut findings = vec![self.answers(), self.releases()];
+        let mut findings = vec![self.answers()];
+        findings.extend(self.release_findings());
         findings.extend(self.common_findings());
         findings.push(self.hashes());
         findings
@@ -168,44 +163,10 @@ impl ClusterFacts {
         }
     }
 
-    fn releases(&self) -> Finding {
-        let mut releases: Vec<Version> =
-            self.members.iter().filter_map(|member| member.release.clone().ok()).collect();
-        releases.sort_unstable();
-        releases.dedup();
-        let shown = releases.iter().map(Version::to_string).collect::<Vec<_>>().join(" and ");
-        let Some(newest) = releases.last().copied() else {
-            return Finding::new(Grade::Obstacle, "no member reported its version");
-        };
-        if newest.level() > ETCD_VERSION.level() {
-            let text = format!("members run {shown}, and oxetcd supports releases up to {ETCD_VERSION}");
-            return Finding::new(Grade::Obstacle, text);
-        }
-        let is_before = |agreeing: &Version| {
-            releases.iter().any(|release| release.level() == agreeing.level() && release < agreeing)
-        };
-        if self.members.len() > 1
-            && let Some(agreeing) = AGREEING.into_iter().find(is_before)
-        {
-            let text = format!(
-                "members run {shown}: before {agreeing} they apply some entries differently; upgrade all of them to \
-                 {agreeing} or later first, with Go etcd"
-            );
-            return Finding::new(Grade::Obstacle, text);
-        }
-        if releases[0].level() <= OLDEST && newest.level() >= ETCD_VERSION.level() {
-            let text = format!(
-                "members run {shown}: fine if those of {newest} run oxetcd; Go etcd 3.7 must not share a cluster with 3.5"
-            );
-            return Finding::new(Grade::Remark, text);
-        }
-        if releases.len() > 1 {
-            let text = format!(
-                "members run {shown}: fine during a rolling migration; otherwise upgrade them to one release first"
-            );
-            return Finding::new(Grade::Remark, text);
-        }
-        Finding::new(Grade::Fine, format!("members run {shown}"))
+    /// What the known releases of the members mean for a migration.
+    pub fn release_findings(&self) -> Vec<Finding> {
+        let releases = self.members.iter().filter_map(|member| member.release.clone().ok());
+        releases::findings(&releases.collect(), self.members.len())
     }
 
     fn version_finding(&self) -> Finding {
@@ -218,14 +179,10 @@ impl ClusterFacts {
             Some(version) if version.level() > level => {
                 Finding::new(Grade::Obstacle, format!("cluster version {version} is above {level}"))
             }
-            // A sole member never runs next to its old release.
-            Some(version)
-                if version < OLDEST && (self.members.len() > 1 || version < Version::new(3, 4, 0)) =>
-            {
-                let text =
-                    format!("cluster version {version}: upgrade to {} with Go etcd first", short(OLDEST));
-                Finding::new(Grade::Obstacle, text)
-            }
+            Some(version) if version < Version::new(3, 4, 0) => Finding::new(
+                Grade::Obstacle,
+                format!("cluster version {version}: upgrade to 3.4 with Go etcd first"),
+            ),
             Some(version) => Finding::new(Grade::Fine, format!("cluster version {version}")),
         }
     }
@@ -255,7 +212,7 @@ impl ClusterFacts {
         let mut order: Vec<&MemberFacts> = self.members.iter().collect();
         order.sort_by_key(|member| member.is_leader);
         let order = order.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
-        let hold = self.held().map(|version| format!(" and --hold-cluster-version={}", short(version)));
+        let hold = self.held().map(|version| format!(" and ETCD_HOLD_CLUSTER_VERSION={}", short(version)));
         let mut steps = vec![
             "run preflight on every member's host, with its flags after `--`".to_owned(),
             "save a snapshot: etcdctl snapshot save FILE".to_owned(),
@@ -269,9 +226,8 @@ impl ClusterFacts {
         ];
         steps.extend(match self.held() {
             Some(version) => vec![
-                format!("rollback: the same with etcd {} and without --hold-cluster-version", short(version)),
-                "to finish: restart each member without --hold-cluster-version; rollback ends there"
-                    .to_owned(),
+                format!("rollback: the same with etcd {}, which ignores that variable", short(version)),
+                "to finish: restart each member without that variable; rollback ends there".to_owned(),
             ],
             None => vec![
                 format!("rollback: the same with etcd {}", short(ETCD_VERSION)),
@@ -293,7 +249,7 @@ mod tests {
     use super::*;
 
     fn cluster(minor: u32) -> ClusterFacts {
-        let release = Ok(Version::new(3, minor, 1));
+        let release = Ok(Version::new(3, minor, if minor == 7 { 1 } else { 23 }));
         let member = |name| MemberFacts { hash: Some((-1, 7)), ..MemberFacts::new(name, release.clone()) };
         let mut members = vec![member("m1"), member("m2"), member("m3")];
         members[0].is_leader = true;
@@ -324,9 +280,10 @@ mod tests {
         );
         let run = |patch| Ok(Version::new(3, 6, patch));
         check(|facts| facts.members[2].release = run(14), Grade::Remark, "3.6.14 and 3.7.1");
-        check(|facts| facts.members[2].release = run(13), Grade::Obstacle, "to 3.6.14 or later");
+        check(|facts| facts.members[2].release = run(13), Grade::Remark, "during a NOSPACE alarm");
         check(|facts| facts.version = None, Grade::Obstacle, "no version yet");
-        check(|facts| facts.version = Some(Version::new(3, 4, 0)), Grade::Obstacle, "to 3.5 with Go etcd");
+        check(|facts| facts.version = Some(Version::new(3, 3, 0)), Grade::Obstacle, "to 3.4 with Go etcd");
+        check(|facts| *facts = cluster(4), Grade::Remark, "empty password");
         let sole_member_of_34 = |facts: &mut ClusterFacts| {
             *facts = cluster(4);
             facts.members.truncate(1);
@@ -343,7 +300,7 @@ mod tests {
     #[test]
     fn the_leader_comes_last_and_the_way_back_stays_open() {
         let steps = cluster(6).steps().join("\n");
-        assert!(steps.contains("m2, m3, m1:") && steps.contains("--hold-cluster-version=3.6"), "{steps}");
-        assert!(!cluster(7).steps().join("\n").contains("--hold-cluster-version"));
+        assert!(steps.contains("m2, m3, m1:") && steps.contains("ETCD_HOLD_CLUSTER_VERSION=3.6"), "{steps}");
+        assert!(!cluster(7).steps().join("\n").contains("HOLD"));
     }
 }

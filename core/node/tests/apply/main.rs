@@ -10,6 +10,7 @@ mod events;
 mod long_entries;
 mod maintenance;
 mod old_releases;
+mod patch_releases;
 mod poison;
 mod release_markers;
 mod requests;

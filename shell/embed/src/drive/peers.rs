@@ -108,7 +108,17 @@ impl Peers {
 
 async fn answer(request: HttpRequest, connection: Rc<HttpConnection>, local: Rc<Local>) -> HttpResponse {
     if rafthttp::serves(request.uri().path()) {
-        RELEASES.with_borrow_mut(|releases| releases.record(&transport(), request.headers()));
+        let news = RELEASES.with_borrow_mut(|releases| releases.record_news(&transport(), request.headers()));
+        if let Some((peer, membership::PeerRelease::Etcd(release))) = news
+            && let Some(warning) = node::preflight::peer_warning(release)
+        {
+            tracing::warn!(
+                "remote-member-id" = %peer,
+                "remote-member-version" = %release,
+                detail = warning.text,
+                "a peer runs an etcd release that may apply some requests differently"
+            );
+        }
         transport().answer(request, &connection).await
     } else {
         transport().limit_writes(&connection);

@@ -30,11 +30,13 @@ fn would_not_start(why: &str) -> Finding {
 }
 
 /// Whether the member would start and rejoin. `is_live`: the cluster's facts come from its running members.
+/// `dialing` gets the member's way to its peers.
 pub(super) async fn check(
     config: &Config,
     facts: &ClusterFacts,
     topology: &Topology,
     is_live: bool,
+    dialing: &mut Option<rafthttp::Dialing>,
 ) -> Vec<Finding> {
     match off_runtime(|| dry_run::v2_proxy(config)) {
         Some(Ok(())) => {
@@ -58,7 +60,7 @@ pub(super) async fn check(
         Err(why) => findings.push(would_not_start(&why)),
         Ok(dry_run) => {
             findings.push(Finding::new(Grade::Fine, "oxetcd accepts the flags and the files that they name"));
-            let client = rafthttp::Client::new(dry_run.dialing().clone());
+            let client = rafthttp::Client::new(dialing.insert(dry_run.dialing().clone()).clone());
             let own = setup.identity.map(|(_, id)| id);
             for (_, urls) in
                 topology.members.iter().filter(|(id, _)| topology.members.len() > 1 && Some(*id) != own)

@@ -13,8 +13,8 @@ use types::{ClusterId, MemberId, Version};
 /// How members are asked.
 struct Way {
     calls: Security,
-    /// For what no call tells.
-    pages: Security,
+    /// For what no RPC tells.
+    pages: rafthttp::Dialing,
     caller: Option<Credentials>,
     /// Bounds each question.
     timeout: Duration,
@@ -27,13 +27,19 @@ pub(super) async fn ask(
 ) -> Result<(ClusterFacts, Topology, Vec<Finding>), Failure> {
     let way = Way {
         calls: Security::new(flags, "")?,
-        pages: Security::speaking(Protocol::Http1, flags, "")?,
+        pages: page_dialing(flags)?,
         caller: credentials(flags, "", || {
             Err(Failure::arguments("the password is missing: --user NAME:PASSWORD, or --password"))
         })?,
         timeout: flags.duration("command-timeout"),
     };
     gather(endpoints, &way).await
+}
+
+/// How HTTP endpoints are reached with the TLS flags of this command.
+pub(super) fn page_dialing(flags: &Flags) -> Result<rafthttp::Dialing, Failure> {
+    let tls = Security::speaking(Protocol::Http1, flags, "")?.client;
+    Ok(rafthttp::Dialing { timeout: flags.duration("command-timeout"), source: None, tls })
 }
 
 async fn gather(endpoints: &[String], way: &Way) -> Result<(ClusterFacts, Topology, Vec<Finding>), Failure> {
@@ -51,8 +57,7 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<(ClusterFacts, Topolo
     super::progress("listing the members");
     let pb::MemberListResponse { header, members } =
         any.member_list(pb::MemberListRequest::default()).await.map_err(Failure::error)?;
-    let dialing = rafthttp::Dialing { timeout: way.timeout, source: None, tls: way.pages.client.clone() };
-    let pages = rafthttp::Client::new(dialing);
+    let pages = rafthttp::Client::new(way.pages.clone());
     let mut asked = Vec::new();
     for member in &members {
         super::progress(&format!("checking member {}", name_of(member)));

@@ -59,7 +59,7 @@ impl Setup {
             && hold < version.level()
         {
             reject(format!(
-                "--hold-cluster-version={} is below the cluster version; use {}",
+                "ETCD_HOLD_CLUSTER_VERSION or --hold-cluster-version={} is below the cluster version; use {}",
                 short(hold),
                 short(version)
             ));
