@@ -40,7 +40,7 @@ fn run(input: &[u8]) -> Outcome {
     let (first, second) = rest.split_at(rest.len() / 2);
     let written = writer.push(first).and_then(|()| writer.push(second)).and_then(|()| writer.finish());
     if let Ok(json) = written {
-        // Names of fields can come twice, which is refused; it is JSON all the same.
+        // Whether or not that is a request, reading it must not panic.
         let _refused = encode(&json, message);
     }
     let Ok(encoded) = encode(rest, message) else { return Outcome::Refused };
@@ -62,6 +62,8 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
         r#"{"peerURLs":["http://a:1","\u00e4\n"],"isLearner":true}"#,
         r#"{"action":"ACTIVATE","memberID":"18446744073709551615","alarm":7}"#,
         r#"{"name":"r","perm":{"permType":"READWRITE","key":"YQ"}}"#,
+        r#"{"compare":[null,{"lease":"null","version":" 1 "}],"success":[{"requestPut":{},"request_range":{}}],"success":[]}"#,
+        r#"{"key":[97,null],"rangeEnd":"YQ\r\n==\n","range_end":"","limit":1,"limit":2,"\ud800":"\ud83d\ude00"}"#,
     ];
     let seed = |(chosen, json): (usize, &str)| {
         let chosen = u8::try_from(chosen).expect("there are few");

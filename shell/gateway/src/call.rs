@@ -11,9 +11,10 @@ use grpc::{Body, BodyWriter, CallAnswers, CallRequests, Code, HttpConnection, Ht
 use http::{HeaderMap, Method, header, request};
 use proto::schema::Message;
 
+use crate::dialect::Dialect;
 use crate::from_json;
 use crate::metadata;
-use crate::reply::{error, last_line, stream_error, success};
+use crate::reply::{empty_stream, error, last_line, method_not_allowed, not_found, stream_error, success};
 use crate::requests::{RequestBody, Requests, invalid};
 use crate::routes::{Flow, Route};
 use crate::to_json::{JsonWriter, Malformed};
@@ -24,12 +25,13 @@ pub(crate) async fn answer(
     head: &request::Parts,
     body: RequestBody,
     connection: Rc<HttpConnection>,
+    dialect: Dialect,
 ) -> HttpResponse {
     let Some(route) = Route::of_path(path) else {
-        return error(&Status::new(Code::NotFound, "Not Found"));
+        return not_found(dialect);
     };
     if !is_post(head) {
-        return error(&Status::new(Code::Unimplemented, "Method Not Allowed"));
+        return method_not_allowed(dialect);
     }
     let charge = Charge::intake(connection.account(&head.headers), REQUEST_BYTES);
     match route.method().path {
@@ -39,17 +41,17 @@ pub(crate) async fn answer(
     }
     let requests = Requests::new(body, connection.clone());
     let answered = match route.flow {
-        Flow::Unary => unary(route, &head.headers, requests, &connection, charge).await,
+        Flow::Unary => unary(route, &head.headers, requests, &connection, charge, dialect).await,
         Flow::UnaryWaits => {
             connection.end_with_client();
-            unary(route, &head.headers, requests, &connection, charge).await
+            unary(route, &head.headers, requests, &connection, charge, dialect).await
         }
         Flow::Answers | Flow::Both => {
             connection.end_with_client();
-            stream(route, &head.headers, requests, &connection, charge).await
+            stream(route, &head.headers, requests, &connection, charge, dialect).await
         }
     };
-    answered.unwrap_or_else(|status| error(&status))
+    answered.unwrap_or_else(|status| error(&status, dialect))
 }
 
 /// Forms may name another method than the one that they are sent with.
@@ -66,20 +68,21 @@ async fn send_one(
     headers: &HeaderMap,
     mut requests: Requests,
     connection: &HttpConnection,
+    dialect: Dialect,
 ) -> Result<CallAnswers, Status> {
     let json = requests.next().await.inspect_err(|status| {
         if requests.was_rejected() {
             connection.count_rejected(route.method().path, status);
         }
     })?;
-    let message = json.map(|json| encode(&json, route.method().request)).transpose()?;
+    let message = json.map(|json| encode(&json, route.method().request, dialect)).transpose()?;
     let (sending, answers) = connection.call(route.method().path, metadata::of_request(headers)?).await?;
     sending.send_only(&message.unwrap_or_default())?;
     Ok(answers)
 }
 
-fn encode(json: &[u8], message: &'static Message) -> Result<Vec<u8>, Status> {
-    from_json::encode(json, message).map_err(|error| invalid(error.to_string()))
+fn encode(json: &[u8], message: &'static Message, dialect: Dialect) -> Result<Vec<u8>, Status> {
+    from_json::encode_in(json, message, dialect).map_err(|error| invalid(error.to_string()))
 }
 
 async fn unary(
@@ -88,8 +91,9 @@ async fn unary(
     requests: Requests,
     connection: &HttpConnection,
     charge: Charge,
+    dialect: Dialect,
 ) -> Result<HttpResponse, Status> {
-    let mut answers = send_one(route, headers, requests, connection).await?;
+    let mut answers = send_one(route, headers, requests, connection, dialect).await?;
     let metadata = answers.head().await?;
     let Some(length) = answers.message().await? else {
         return Err(Status::new(Code::Internal, "the RPC ended without a response"));
@@ -140,28 +144,34 @@ type Sending = Pin<Box<dyn Future<Output = Infallible>>>;
 async fn stream(
     route: &Route,
     headers: &HeaderMap,
-    requests: Requests,
+    mut requests: Requests,
     connection: &Rc<HttpConnection>,
     charge: Charge,
+    dialect: Dialect,
 ) -> Result<HttpResponse, Status> {
     let (mut sending, mut answers): (Sending, _) = match route.flow {
         Flow::Both => {
-            let call = connection.call(route.method().path, metadata::of_request(headers)?);
-            let (sending, answers) = call.await?;
-            (Box::pin(send_all(requests, route.method().request, sending)), answers)
+            let (metadata, message) = (metadata::of_request(headers)?, route.method().request);
+            let first = match dialect {
+                Dialect::V3_5 => first_request(&mut requests, message).await?,
+                Dialect::V3_7 => None,
+            };
+            let (sending, answers) = connection.call(route.method().path, metadata).await?;
+            (Box::pin(send_all(first, requests, message, sending, dialect)), answers)
         }
-        _ => (Box::pin(pending()), send_one(route, headers, requests, connection).await?),
+        _ => (Box::pin(pending()), send_one(route, headers, requests, connection, dialect).await?),
     };
     let metadata = match beside(&mut sending, answers.head()).await {
         Ok(metadata) => metadata,
-        Err(status) => return Ok(stream_error(&status)),
+        Err(status) => return Ok(stream_error(&status, dialect)),
     };
     if answers.has_ended() {
-        return Ok(HttpResponse::default());
+        return Ok(empty_stream(dialect));
     }
     let (response, connection) = (route.method().response, connection.clone());
     let body = move |writer: BodyWriter| async move {
-        beside(&mut sending, write_lines(answers, response, writer, &connection, charge.account())).await
+        let lines = write_lines(answers, response, writer, &connection, charge.account(), dialect);
+        beside(&mut sending, lines).await
     };
     Ok(success(&metadata, Body::written(body)))
 }
@@ -174,15 +184,36 @@ async fn beside<T>(sending: &mut Sending, receiving: impl Future<Output = T>) ->
     }
 }
 
-/// Sends all of `requests`, up to one that is none: behind that nothing can be told apart.
+/// The first request of a stream, encoded. If it is invalid, etcd 3.5 responds with UNKNOWN, where 3.7 stays silent.
+async fn first_request(
+    requests: &mut Requests,
+    message: &'static Message,
+) -> Result<Option<Vec<u8>>, Status> {
+    let json = requests.next().await;
+    let first = json.and_then(|json| json.map(|json| encode(&json, message, Dialect::V3_5)).transpose());
+    first.map_err(|status| match status.code {
+        Code::InvalidArgument => Status { code: Code::Unknown, ..status },
+        _ => status,
+    })
+}
+
+/// Sends `first`, then `requests` up to an invalid one: after that, the next cannot be found.
 async fn send_all(
+    mut first: Option<Vec<u8>>,
     mut requests: Requests,
     message: &'static Message,
     mut sending: CallRequests,
+    dialect: Dialect,
 ) -> Infallible {
-    while let Ok(Some(json)) = requests.next().await {
-        let Ok(message) = encode(&json, message) else { break };
-        if !matches!(sending.send(message).await, Ok(true)) {
+    loop {
+        let encoded = if let Some(first) = first.take() {
+            first
+        } else {
+            let Ok(Some(json)) = requests.next().await else { break };
+            let Ok(encoded) = encode(&json, message, dialect) else { break };
+            encoded
+        };
+        if !matches!(sending.send(encoded).await, Ok(true)) {
             break;
         }
     }
@@ -197,6 +228,7 @@ async fn write_lines(
     writer: BodyWriter,
     connection: &HttpConnection,
     account: &Rc<Account>,
+    dialect: Dialect,
 ) -> Result<(), Status> {
     let mut pipe = Reservation::intake(account);
     loop {
@@ -214,7 +246,7 @@ async fn write_lines(
             Ok(None) => return Ok(()),
             Ok(Some(line)) => writer.write_all(line).await,
             Err(status) => {
-                writer.write(last_line(&status).into()).await;
+                writer.write(last_line(&status, dialect).into()).await;
                 return Ok(());
             }
         }

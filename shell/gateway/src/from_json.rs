@@ -1,9 +1,10 @@
 //! JSON to protobuf: the request of a method, field by field into its encoded form.
 //!
-//! Nothing is built in between, so a request takes no more memory than its text. Source of the rules:
-//! `docs/internals/formats/gateway.md`.
+//! Nothing is built in between, so a request takes memory in proportion to its text. Every form that etcd 3.5 or 3.7
+//! accepts is accepted. Source of the rules: `docs/internals/formats/gateway.md`.
 
 use std::fmt;
+use std::ops::Range;
 
 use base64::Engine;
 use base64::alphabet;
@@ -16,16 +17,27 @@ use serde::de::{
 };
 use serde_json::value::RawValue;
 
-use crate::number;
+use crate::dialect::Dialect;
+use crate::{number, unicode};
 
 /// Encodes `json`, which has to be one value, as a `message`.
 ///
 /// # Errors
 /// It is no JSON, nested deeper than 128 levels, or has a field of another type than the message.
 pub fn encode(json: &[u8], message: &'static Message) -> Result<Vec<u8>, serde_json::Error> {
+    encode_in(json, message, Dialect::V3_7)
+}
+
+/// As [`encode`]; in the dialect of 3.5 an unknown enum name is an error too.
+pub(crate) fn encode_in(
+    json: &[u8],
+    message: &'static Message,
+    dialect: Dialect,
+) -> Result<Vec<u8>, serde_json::Error> {
     let mut encoded = Vec::new();
-    let mut reader = serde_json::Deserializer::from_slice(json);
-    reader.deserialize_map(Fields { message, out: &mut encoded })?;
+    let json = unicode::repair(json);
+    let mut reader = serde_json::Deserializer::from_str(&json);
+    reader.deserialize_any(Fields { message, dialect, out: &mut encoded })?;
     reader.end()?;
     Ok(encoded)
 }
@@ -33,6 +45,7 @@ pub fn encode(json: &[u8], message: &'static Message) -> Result<Vec<u8>, serde_j
 /// Reads an object as the fields of `message`.
 struct Fields<'a> {
     message: &'static Message,
+    dialect: Dialect,
     out: &'a mut Vec<u8>,
 }
 
@@ -43,43 +56,70 @@ impl<'de> Visitor<'de> for Fields<'_> {
         f.write_str("an object")
     }
 
+    fn visit_unit<E: Error>(self) -> Result<(), E> {
+        Ok(())
+    }
+
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
-        let mut seen = 0_u64;
-        let mut chosen = 0_u64;
-        while let Some(field) = object.next_key_seed(Name(self.message))? {
-            let Some((position, field)) = field else {
+        let Fields { message, dialect, out } = self;
+        let start = out.len();
+        // At most one for each field of the message, in the order of their bytes.
+        let mut written: Vec<Written> = Vec::new();
+        while let Some(name) = object.next_key_seed(Name(message))? {
+            let is_overridden = |(field, is_camel_case): &(&Field, bool)| {
+                !is_camel_case
+                    && written.iter().any(|old| old.field.number == field.number && old.is_camel_case)
+            };
+            let Some((field, is_camel_case)) = name.filter(|name| !is_overridden(name)) else {
                 object.next_value::<IgnoredAny>()?;
                 continue;
             };
-            if set_bit(&mut seen, position) {
-                return Err(A::Error::custom(format_args!("duplicate field \"{}\"", field.name)));
-            }
-            let is_there = object.next_value_seed(Value { field, is_element: false, out: &mut *self.out })?;
-            if let Label::Choice(choice) = field.label
-                && is_there
-                && set_bit(&mut chosen, choice.into())
-            {
-                let text = format_args!("field \"{}\" conflicts with another field of its oneof", field.name);
-                return Err(A::Error::custom(text));
-            }
+            let from = out.len();
+            object.next_value_seed(Value { field, is_element: false, dialect, out: &mut *out })?;
+            written.retain(|old| old.field.number != field.number);
+            written.push(Written { field, is_camel_case, bytes: from..out.len() });
         }
+        keep_only(&written, start, out);
         Ok(())
     }
 }
 
-/// Sets a bit and returns what it was. No message has more than 64 fields.
-fn set_bit(bits: &mut u64, position: usize) -> bool {
-    let bit = 1_u64.checked_shl(u32::try_from(position).unwrap_or(u32::MAX)).unwrap_or(0);
-    let was_set = *bits & bit != 0;
-    *bits |= bit;
-    was_set
+/// The value of a field that counts so far. As in etcd 3.5, the last one wins, but a name in camel case overrides the name
+/// from the .proto in either order.
+struct Written {
+    field: &'static Field,
+    is_camel_case: bool,
+    /// Its place in the output. For a field of a oneof, this is empty only if the value is null.
+    bytes: Range<usize>,
 }
 
-/// Finds a field, with its position, by either of its names.
+impl Written {
+    /// Of the fields of a oneof, etcd 3.5 keeps the one that is declared last.
+    fn displaces(&self, other: &Written) -> bool {
+        matches!(self.field.label, Label::Choice(_))
+            && self.field.label == other.field.label
+            && self.field.number > other.field.number
+            && !self.bytes.is_empty()
+    }
+}
+
+/// Removes from `out[start..]` the values that were overridden or displaced.
+fn keep_only(written: &[Written], start: usize, out: &mut Vec<u8>) {
+    let mut end = start;
+    for kept in written.iter().filter(|value| !written.iter().any(|other| other.displaces(value))) {
+        if kept.bytes.start != end {
+            out.copy_within(kept.bytes.clone(), end);
+        }
+        end += kept.bytes.len();
+    }
+    out.truncate(end);
+}
+
+/// Finds a field by either of its names, and tells whether that was the one in camel case.
 struct Name(&'static Message);
 
 impl<'de> DeserializeSeed<'de> for Name {
-    type Value = Option<(usize, &'static Field)>;
+    type Value = Option<(&'static Field, bool)>;
 
     fn deserialize<D: Deserializer<'de>>(self, name: D) -> Result<Self::Value, D::Error> {
         name.deserialize_str(self)
@@ -87,23 +127,24 @@ impl<'de> DeserializeSeed<'de> for Name {
 }
 
 impl Visitor<'_> for Name {
-    type Value = Option<(usize, &'static Field)>;
+    type Value = Option<(&'static Field, bool)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the name of a field")
     }
 
     fn visit_str<E: Error>(self, name: &str) -> Result<Self::Value, E> {
-        let mut fields = self.0.0.iter().enumerate();
-        Ok(fields.find(|(_, field)| field.name == name || field.is_json_name(name)))
+        let field = self.0.0.iter().find(|field| field.name == name || field.is_json_name(name));
+        Ok(field.map(|field| (field, field.name != name)))
     }
 }
 
-/// Reads the value of `field` and writes it, or nothing for null and for what it is without. Returns whether it is there.
+/// Reads the value of `field` and writes it, or nothing for null and for its default.
 struct Value<'a> {
     field: &'static Field,
-    /// Whether this is one of several, which cannot be null and are written whatever they are.
+    /// Whether this is one of several, which are written even if they are the default or null.
     is_element: bool,
+    dialect: Dialect,
     out: &'a mut Vec<u8>,
 }
 
@@ -128,7 +169,7 @@ impl Value<'_> {
     }
 
     /// A number or the name of one, as the text has it.
-    fn number<E: Error>(mut self, text: &str) -> Result<bool, E> {
+    fn number<E: Error>(mut self, text: &str) -> Result<(), E> {
         if text == "null" {
             return self.visit_unit();
         }
@@ -137,11 +178,14 @@ impl Value<'_> {
         let number = match (self.field.kind, quoted) {
             (Kind::Enum(values), Some(name)) => {
                 let Some((_, number)) = values.iter().find(|(known, _)| *known == name) else {
-                    return Ok(false);
+                    return match self.dialect {
+                        Dialect::V3_5 => Err(E::invalid_value(Unexpected::Str(&name), &self)),
+                        Dialect::V3_7 => Ok(()),
+                    };
                 };
                 Some(i128::from(*number))
             }
-            (_, Some(quoted)) => number::whole(&quoted),
+            (_, Some(quoted)) => number::whole(&quoted).or_else(|| number::loosely_quoted(text)),
             (_, None) => number::whole(text),
         };
         let encoded = number.and_then(|number| match self.field.kind {
@@ -152,14 +196,14 @@ impl Value<'_> {
         });
         let encoded = encoded.ok_or_else(|| E::invalid_value(Unexpected::Other(text), &self))?;
         self.varint(encoded);
-        Ok(true)
+        Ok(())
     }
 }
 
 impl<'de> DeserializeSeed<'de> for Value<'_> {
-    type Value = bool;
+    type Value = ();
 
-    fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<bool, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<(), D::Error> {
         let is_number =
             !matches!(self.field.kind, Kind::Bool | Kind::String | Kind::Bytes | Kind::Message(_));
         if is_number && !self.is_list() {
@@ -171,7 +215,7 @@ impl<'de> DeserializeSeed<'de> for Value<'_> {
 }
 
 impl<'de> Visitor<'de> for Value<'_> {
-    type Value = bool;
+    type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = match self.field.kind {
@@ -186,19 +230,24 @@ impl<'de> Visitor<'de> for Value<'_> {
         write!(f, "{kind} for field \"{}\"", self.field.name)
     }
 
-    fn visit_unit<E: Error>(self) -> Result<bool, E> {
-        if self.is_element { Err(E::invalid_type(Unexpected::Unit, &self)) } else { Ok(false) }
+    fn visit_unit<E: Error>(mut self) -> Result<(), E> {
+        match self.field.kind {
+            _ if !self.is_element => {}
+            Kind::String | Kind::Bytes | Kind::Message(_) => self.bytes(&[]),
+            _ => self.varint(0),
+        }
+        Ok(())
     }
 
-    fn visit_bool<E: Error>(mut self, value: bool) -> Result<bool, E> {
+    fn visit_bool<E: Error>(mut self, value: bool) -> Result<(), E> {
         if !matches!(self.field.kind, Kind::Bool) || self.is_list() {
             return Err(E::invalid_type(Unexpected::Bool(value), &self));
         }
         self.varint(value.into());
-        Ok(true)
+        Ok(())
     }
 
-    fn visit_str<E: Error>(mut self, text: &str) -> Result<bool, E> {
+    fn visit_str<E: Error>(mut self, text: &str) -> Result<(), E> {
         match self.field.kind {
             _ if self.is_list() => return Err(E::invalid_type(Unexpected::Str(text), &self)),
             Kind::String => self.bytes(text.as_bytes()),
@@ -208,19 +257,30 @@ impl<'de> Visitor<'de> for Value<'_> {
             }
             _ => return Err(E::invalid_type(Unexpected::Str(text), &self)),
         }
-        Ok(true)
+        Ok(())
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<bool, A::Error> {
-        if !self.is_list() {
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<(), A::Error> {
+        if self.is_list() {
+            let Value { field, dialect, out, .. } = self;
+            while list
+                .next_element_seed(Value { field, is_element: true, dialect, out: &mut *out })?
+                .is_some()
+            {}
+            return Ok(());
+        }
+        if !matches!(self.field.kind, Kind::Bytes) {
             return Err(A::Error::invalid_type(Unexpected::Seq, &self));
         }
-        let Value { field, out, .. } = self;
-        while list.next_element_seed(Value { field, is_element: true, out: &mut *out })?.is_some() {}
-        Ok(true)
+        let mut bytes = Vec::new();
+        while let Some(byte) = list.next_element::<Option<u8>>()? {
+            bytes.push(byte.unwrap_or(0));
+        }
+        self.bytes(&bytes);
+        Ok(())
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<bool, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<(), A::Error> {
         let Kind::Message(message) = self.field.kind else {
             return Err(A::Error::invalid_type(Unexpected::Map, &self));
         };
@@ -229,26 +289,30 @@ impl<'de> Visitor<'de> for Value<'_> {
         }
         encode_key(self.field.number, WireType::LengthDelimited, self.out);
         let start = self.out.len();
-        Fields { message, out: &mut *self.out }.visit_map(object)?;
+        Fields { message, dialect: self.dialect, out: &mut *self.out }.visit_map(object)?;
         let mut length = Vec::new();
         encode_varint((self.out.len() - start) as u64, &mut length);
         self.out.splice(start..start, length);
-        Ok(true)
+        Ok(())
     }
 }
 
-/// What `text` stands for in either alphabet, with or without padding. As in Go line breaks are passed over, but count when
-/// it is decided whether there is padding.
+/// Decodes either alphabet, with or without padding, and skips line breaks. etcd 3.7 counts them when it decides whether
+/// there is padding; 3.5 always expects it, in the standard alphabet.
 fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    let decode = |text: &str, alphabet, is_padded| {
+        let mode =
+            if is_padded { DecodePaddingMode::RequireCanonical } else { DecodePaddingMode::RequireNone };
+        let config = GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
+        GeneralPurpose::new(alphabet, config.with_decode_padding_mode(mode)).decode(text).ok()
+    };
     let alphabet = if text.contains(['-', '_']) { &alphabet::URL_SAFE } else { &alphabet::STANDARD };
     let is_padded = text.len().is_multiple_of(4);
-    let mode = if is_padded { DecodePaddingMode::RequireCanonical } else { DecodePaddingMode::RequireNone };
-    let config = GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
-    let engine = GeneralPurpose::new(alphabet, config.with_decode_padding_mode(mode));
-    if text.contains(['\r', '\n']) {
-        return engine.decode(text.replace(['\r', '\n'], "")).ok();
+    if !text.contains(['\r', '\n']) {
+        return decode(text, alphabet, is_padded);
     }
-    engine.decode(text).ok()
+    let joined = text.replace(['\r', '\n'], "");
+    decode(&joined, &alphabet::STANDARD, true).or_else(|| decode(&joined, alphabet, is_padded))
 }
 
 #[cfg(test)]
@@ -291,11 +355,12 @@ mod tests {
             ("+/8", b"\xfb\xff"),
             ("-_8", b"\xfb\xff"),
             ("Zm9v\\n", b"foo"),
+            ("+/\\r\\n8=\\n", b"\xfb\xff"),
             ("", b""),
         ] {
             assert_eq!(range(&format!("{{\"key\":\"{text}\"}}")).unwrap().key, bytes, "{text}");
         }
-        for text in ["Zm9v!", "Z", "+_8=", "Zm9v ", "+/8=\\n", "+/8=="] {
+        for text in ["Zm9v!", "Z", "+_8=", "Zm9v ", "+/8=="] {
             assert!(range(&format!("{{\"key\":\"{text}\"}}")).is_err(), "{text}");
         }
     }
@@ -335,9 +400,8 @@ mod tests {
             r#"{"serializable":"true"}"#,
             r#"{"serializable":1}"#,
             r#"{"sort_order":3000000000}"#,
-            r#"{"key":"","key":""}"#,
+            r#"{"key":[256]}"#,
             "[]",
-            "null",
             "7",
             "{",
             r#"{"key":"Zm9v"} x"#,
@@ -345,13 +409,32 @@ mod tests {
         ] {
             assert!(range(json).is_err(), "{json}");
         }
-        for json in [
-            r#"{"compare":[null]}"#,
-            r#"{"compare":{}}"#,
-            r#"{"success":[{"request_put":{},"request_range":{}}]}"#,
-            r#"{"success":[{"request_put":[]}]}"#,
-        ] {
+        for json in [r#"{"compare":{}}"#, r#"{"success":[{"request_put":[]}]}"#] {
             assert!(read::<TxnRequest>("/etcdserverpb.KV/Txn", json).is_err(), "{json}");
+        }
+    }
+
+    #[test]
+    fn loose_forms_of_etcd_3_5_mean_the_same_as_plain_ones() {
+        for (method, loose, plain) in [
+            ("KV/Range", "null", "{}"),
+            ("KV/Range", r#"{"key":[102,null,255],"limit":" -3 "}"#, r#"{"key":"ZgD/","limit":-3}"#),
+            ("KV/Range", r#"{"key":"YQ==","limit":1,"key":"Yg=="}"#, r#"{"limit":1,"key":"Yg=="}"#),
+            ("KV/Range", r#"{"limit":1,"limit":0,"key":"YQ==","key":null}"#, "{}"),
+            ("KV/Range", r#"{"rangeEnd":"YQ==","range_end":"Yg=="}"#, r#"{"range_end":"YQ=="}"#),
+            ("KV/Txn", r#"{"success":[{},{}],"success":[null]}"#, r#"{"success":[{}]}"#),
+            ("KV/Txn", r#"{"compare":[{"lease":"null","version":1}]}"#, r#"{"compare":[{"lease":0}]}"#),
+            ("KV/Txn", r#"{"compare":[{"version":1,"lease":null}]}"#, r#"{"compare":[{"version":1}]}"#),
+            ("Cluster/MemberAdd", r#"{"peerURLs":[null,"\ud800"]}"#, r#"{"peerURLs":["","\ufffd"]}"#),
+            (
+                "Watch/Watch",
+                r#"{"createRequest":{"filters":[null]}}"#,
+                r#"{"createRequest":{"filters":[0]}}"#,
+            ),
+        ] {
+            let message = Method::of_path(&format!("/etcdserverpb.{method}")).unwrap().request;
+            let encoded = |json: &str| encode(json.as_bytes(), message).unwrap();
+            assert_eq!(encoded(loose), encoded(plain), "{loose}");
         }
     }
 

@@ -22,7 +22,7 @@ pub(crate) fn of_request(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     for value in headers.get_all(header::AUTHORIZATION) {
         metadata.append(header::AUTHORIZATION, value.clone());
     }
-    if let Some(timeout) = headers.get(GRPC_TIMEOUT) {
+    if let Some(timeout) = headers.get(GRPC_TIMEOUT).filter(|timeout| !timeout.is_empty()) {
         let timeout = parse_timeout(timeout.as_bytes()).ok_or_else(|| {
             let text = String::from_utf8_lossy(timeout.as_bytes());
             invalid(format!("invalid grpc-timeout: timeout string is malformed: {text:?}"))

@@ -33,6 +33,16 @@ pub(crate) fn whole(text: &str) -> Option<i128> {
     Some(if is_negative { -value } else { value })
 }
 
+/// The value of a string that only etcd 3.5 takes for a number: an integer between spaces, or `null` for zero. `quoted`
+/// includes the quotes.
+pub(crate) fn loosely_quoted(quoted: &str) -> Option<i128> {
+    match quoted.strip_prefix('"')?.strip_suffix('"')?.trim_matches(' ') {
+        "null" => Some(0),
+        text if is_digits(text.strip_prefix('-').unwrap_or(text)) => whole(text),
+        _ => None,
+    }
+}
+
 fn exponent(text: &str) -> Option<i64> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     (!digits.is_empty() && is_digits(digits)).then(|| text.parse::<i32>().ok().map(i64::from))?

@@ -82,12 +82,14 @@ struct Scan {
     is_in_string: bool,
     /// Whether the next character of a string stands for itself.
     is_escaped: bool,
+    /// How many letters of a top-level `null` were read. etcd 3.5 takes it for an empty message.
+    null_letters: usize,
 }
 
 impl Scan {
     /// Whether a value has begun.
     fn is_inside(&self) -> bool {
-        self.depth > 0
+        self.depth > 0 || self.null_letters > 0
     }
 
     /// Where the first value in `json` ends, which begins as at the last call and may be longer now.
@@ -105,6 +107,13 @@ impl Scan {
                 continue;
             }
             match byte {
+                _ if self.depth == 0 && NULL.get(self.null_letters) == Some(&byte) => {
+                    self.null_letters += 1;
+                    if self.null_letters == NULL.len() {
+                        return Ok(Some(self.position));
+                    }
+                }
+                _ if self.null_letters > 0 => return Err(invalid(NOT_AN_OBJECT)),
                 b'{' | b'[' => self.depth += 1,
                 b'}' | b']' if self.depth > 0 => {
                     self.depth -= 1;
@@ -115,7 +124,7 @@ impl Scan {
                 b'"' if self.depth > 0 => self.is_in_string = true,
                 b' ' | b'\t' | b'\r' | b'\n' => {}
                 _ if self.depth > 0 => {}
-                _ => return Err(invalid("a request has to be a JSON object")),
+                _ => return Err(invalid(NOT_AN_OBJECT)),
             }
         }
         Ok(None)
@@ -127,6 +136,8 @@ pub(crate) fn invalid(text: impl Into<String>) -> Status {
     Status::new(Code::InvalidArgument, text.into())
 }
 
+const NULL: &[u8] = b"null";
+const NOT_AN_OBJECT: &str = "a request has to be a JSON object";
 /// JSON needs four bytes where a message has three, and more for escapes, names and spaces.
 const JSON_BYTES_PER_MESSAGE_BYTE: usize = 4;
 
@@ -150,20 +161,24 @@ mod tests {
 
     #[test]
     fn values_are_the_same_however_the_body_is_cut() {
-        let json = r#" {} {"a":"}\"{\\"}{"b":[{"c":"["}]}  "#;
+        let json = r#" {} null{"a":"}\"{\\"}{"b":[{"c":"["}]}  "#;
         for step in 1..=json.len() {
             let (values, is_inside) = cut(json, step).unwrap();
-            assert_eq!(values, ["{}", r#"{"a":"}\"{\\"}"#, r#"{"b":[{"c":"["}]}"#], "pieces of {step}");
+            assert_eq!(
+                values,
+                ["{}", "null", r#"{"a":"}\"{\\"}"#, r#"{"b":[{"c":"["}]}"#],
+                "pieces of {step}"
+            );
             assert!(!is_inside);
         }
     }
 
     #[test]
     fn what_is_no_object_is_refused_and_what_is_not_whole_is_seen() {
-        for json in ["7", "{} x", "\"{}\"", "}", "null"] {
+        for json in ["7", "{} x", "\"{}\"", "}", "nul l", "n{}"] {
             assert!(cut(json, 1).is_err(), "{json}");
         }
-        for json in ["{", "{} {\"a\":\"}", "[{}"] {
+        for json in ["{", "{} {\"a\":\"}", "[{}", "nul"] {
             assert!(cut(json, 1).unwrap().1, "{json}");
         }
     }

@@ -23,6 +23,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 
 use crate::call;
+use crate::dialect::Dialect;
 use crate::requests::Gone;
 
 /// Whether the client asks for a websocket.
@@ -43,7 +44,12 @@ fn words(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
 /// Answers the handshake; the call of `path` begins when the response has left.
 ///
 /// Source: RFC 6455, section 4.2.
-pub(crate) fn accept(path: String, mut head: request::Parts, connection: &HttpConnection) -> HttpResponse {
+pub(crate) fn accept(
+    path: String,
+    mut head: request::Parts,
+    connection: &HttpConnection,
+    dialect: Dialect,
+) -> HttpResponse {
     let version = head.headers.get(SEC_WEBSOCKET_VERSION).map(HeaderValue::as_bytes);
     let Some(key) = head.headers.get(SEC_WEBSOCKET_KEY).filter(|_| version == Some(b"13")) else {
         let mut refusal = text_error(400, "Bad Request");
@@ -68,7 +74,7 @@ pub(crate) fn accept(path: String, mut head: request::Parts, connection: &HttpCo
         head.headers.insert(AUTHORIZATION, authorization);
     }
     head.method = Method::POST;
-    connection.upgrade(move |io, connection| serve(io, path, head, connection));
+    connection.upgrade(move |io, connection| serve(io, path, head, connection, dialect));
     response
 }
 
@@ -83,7 +89,13 @@ fn authorization(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Carries one call, to its end or until the client leaves.
-async fn serve(io: Upgraded, path: String, head: request::Parts, connection: Rc<HttpConnection>) {
+async fn serve(
+    io: Upgraded,
+    path: String,
+    head: request::Parts,
+    connection: Rc<HttpConnection>,
+    dialect: Dialect,
+) {
     let bytes_max = Some(connection.message_received_max());
     let config = WebSocketConfig::default()
         .read_buffer_size(READ_BUFFER_BYTES)
@@ -102,7 +114,7 @@ async fn serve(io: Upgraded, path: String, head: request::Parts, connection: Rc<
         }
     };
     let answering = async {
-        let response = call::answer(&path, &head, body.boxed_unsync(), connection).await;
+        let response = call::answer(&path, &head, body.boxed_unsync(), connection, dialect).await;
         let mut lines = Lines { body: response.into_body(), held: Vec::new() };
         while let Some(line) = lines.next().await {
             outgoing.send(Message::text(line)).await?;

@@ -142,8 +142,9 @@ fn calls_are_answered_one_after_the_other_on_a_connection() {
             served.send("/v3/kv/put", "", "{}").await;
             let answer = served.read_to("}").await;
             assert!(answer.starts_with("HTTP/1.1 400 Bad Request\r\n"), "{answer}");
+            let text = "etcdserver: key is not provided";
             assert!(
-                answer.ends_with(r#"{"code":3,"message":"etcdserver: key is not provided"}"#),
+                answer.ends_with(&format!(r#"{{"error":"{text}","code":3,"message":"{text}"}}"#)),
                 "{answer}"
             );
         }
@@ -217,10 +218,11 @@ fn a_stream_answers_while_its_requests_come() {
         // A server that stops does not wait for it.
         served.drain.advance(Phase::Draining);
         let answer = served.read_to("0\r\n\r\n").await;
-        assert!(
-            answer.contains(r#"{"error":{"code":14,"message":"etcdserver: server stopped"}}"#),
-            "{answer}"
+        let line = concat!(
+            r#"{"error":{"grpc_code":14,"http_code":503,"message":"etcdserver: server stopped","#,
+            r#""http_status":"Service Unavailable","code":14}}"#
         );
+        assert!(answer.contains(line), "{answer}");
         served.connection.await.unwrap();
     });
 }
@@ -228,19 +230,16 @@ fn a_stream_answers_while_its_requests_come() {
 #[test]
 fn an_error_is_a_status_before_the_first_answer_and_a_line_behind_it() {
     served(async |mut served| {
+        let error = r#"{"error":{"grpc_code":5,"http_code":404,"message":"no lease","http_status":"Not Found","code":5}}"#;
         served.send("/v3/lease/keepalive", "", "{}").await;
         let answer = served.read_to("}}\n").await;
         assert!(answer.starts_with("HTTP/1.1 404 Not Found\r\n"), "{answer}");
-        assert!(answer.ends_with("\r\n\r\n{\"error\":{\"code\":5,\"message\":\"no lease\"}}\n"), "{answer}");
+        assert!(answer.ends_with(&format!("\r\n\r\n{error}\n")), "{answer}");
         served.send("/v3/lease/keepalive", "", r#"{"ID":1} {"ID":"2"} {} {"ID":3}"#).await;
         let answer = served.read_to("0\r\n\r\n").await;
         assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
         let lines: Vec<_> = answer.lines().filter(|line| line.starts_with('{')).collect();
-        let expected = [
-            r#"{"result":{"ID":"1"}}"#,
-            r#"{"result":{"ID":"2"}}"#,
-            r#"{"error":{"code":5,"message":"no lease"}}"#,
-        ];
+        let expected = [r#"{"result":{"ID":"1"}}"#, r#"{"result":{"ID":"2"}}"#, error];
         assert_eq!(lines, expected);
     });
 }

@@ -29,6 +29,7 @@ mod grpc_proxy;
 mod hanging_disk;
 mod history;
 mod hops;
+mod json_gateway;
 mod kill;
 mod large_answers;
 mod leader_losses;

@@ -1,6 +1,7 @@
 //! Whole sessions with one member: our tools and Go's, on our server and on Go's, print the same.
 
 use crate::command_line::{unescape, without_log, words};
+use crate::json_gateway::with_old_error_fields;
 use interop::{Outcome, Place, Programs, Scratch, Server};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -53,7 +54,9 @@ impl Session<'_> {
     fn printed(&self, line: &str) -> String {
         if let Some(request) = line.strip_prefix("http ") {
             let (path, body) = request.split_once(' ').unwrap_or((request, ""));
-            return ask(&self.place.endpoint(), path, body);
+            let response = ask(&self.place.endpoint(), path, body);
+            // Whether Go's protojson puts a space after a comma depends on a hash of the binary.
+            return if path.starts_with("/v3/") { response.replace(", \"", ",\"") } else { response };
         }
         let (line, last) = line.split_once(" ... ").map_or((line, None), |(line, last)| (line, Some(last)));
         let (line, input) = line.split_once(" <<< ").unwrap_or((line, ""));
@@ -232,7 +235,10 @@ fn compare(name: &str, script: &str, pairs: &[(&str, &'static str)]) {
     let mut differences = String::new();
     for (server, tools) in pairs {
         for ((line, expected), printed) in commands(script).zip(&expected).zip(run(server, tools)) {
-            if *expected != printed {
+            let is_own_gateway = *server == "etcd" && line.starts_with("http /v3/");
+            let expected =
+                if is_own_gateway { with_old_error_fields(expected, |_| ()) } else { expected.clone() };
+            if expected != printed {
                 differences +=
                     &format!("==== {line}\n-- etcdctl{tools} on {server}: {printed}\n-- Go: {expected}\n");
             }

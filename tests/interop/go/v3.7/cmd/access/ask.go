@@ -32,6 +32,7 @@ type pair struct{ ours, theirs *server }
 // server is one of the two.
 type server struct {
 	endpoint string
+	isGo     bool
 	grpc     *grpc.ClientConn
 	// token is what the present somebody shows here.
 	token string
@@ -46,7 +47,7 @@ func connect(ours, theirs string) (*pair, error) {
 		if err != nil {
 			return nil, err
 		}
-		found[i] = &server{endpoint: endpoint, grpc: connection}
+		found[i] = &server{endpoint: endpoint, isGo: i == 1, grpc: connection}
 	}
 	return &pair{found[0], found[1]}, nil
 }
@@ -190,7 +191,29 @@ func askByJSON(s *server, who identity, c call) answer {
 	if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
 		return answer{fmt.Sprintf("%d, %v", response.StatusCode, err), true}
 	}
-	return answer{fmt.Sprintf("%d %s", response.StatusCode, c.comparable(body)), response.StatusCode != http.StatusOK}
+	return answer{fmt.Sprintf("%d %s", response.StatusCode, c.comparable(s.withOldErrorFields(body))), response.StatusCode != http.StatusOK}
+}
+
+// httpStatuses are those of the gRPC codes with which streams fail here.
+var httpStatuses = map[float64]int{2: 500, 3: 400, 5: 404, 7: 403, 9: 400, 16: 401}
+
+// withOldErrorFields adds to a JSON error of Go etcd the fields of 3.5, which oxetcd must have at every cluster version.
+func (s *server) withOldErrorFields(text []byte) []byte {
+	var object map[string]any
+	if !s.isGo || json.Unmarshal(text, &object) != nil {
+		return text
+	}
+	if inner, isStream := object["error"].(map[string]any); isStream {
+		status := httpStatuses[inner["code"].(float64)]
+		inner["grpc_code"], inner["http_code"], inner["http_status"] = inner["code"], status, http.StatusText(status)
+	} else if object["code"] != nil {
+		object["error"] = object["message"]
+	}
+	text, err := json.Marshal(object)
+	if err != nil {
+		panic(err)
+	}
+	return text
 }
 
 func askByWebsocket(s *server, _ identity, c call) answer {
@@ -211,5 +234,5 @@ func askByWebsocket(s *server, _ identity, c call) answer {
 	if err != nil {
 		return answer{err.Error(), true}
 	}
-	return answer{c.comparable(message), strings.Contains(string(message), `"error"`)}
+	return answer{c.comparable(s.withOldErrorFields(message)), strings.Contains(string(message), `"error"`)}
 }

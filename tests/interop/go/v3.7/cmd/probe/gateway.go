@@ -66,14 +66,11 @@ var gatewayCalls = []gatewayRequest{
 		"success":[{"requestRange":{"key":"Zm9v"}}]}`},
 	{path: "/v3beta/kv/range", body: `{"key": "Zm9v"}`},
 	{path: "/v3alpha/kv/range", body: `{"key": "Zm9v"}`},
-	// Spellings.
+	// Spellings. Writes must work on etcd 3.5 too; json_gateway.rs has the other forms of base64.
 	{path: "/v3/kv/range", body: ``},
 	{path: "/v3/kv/range", body: ` `},
 	{path: "/v3/kv/range", body: `{}`},
-	{path: "/v3/kv/put", body: `{"key":"Zm9v","value":"-_8","prev_kv":true}`},
-	{path: "/v3/kv/put", body: `{"key":"Zm9v","value":"+/8=","prevKv":true}`},
-	{path: "/v3/kv/put", body: `{"key":"Zm9v","value":"Zg==\n","prevKv":true}`, anyText: true},
-	{path: "/v3/kv/put", body: `{"key":"Zm9v","value":"Zg\n","prevKv":true}`},
+	{path: "/v3/kv/put", body: `{"key":"Zm9v","value":"+/8=","prev_kv":true}`},
 	{path: "/v3/kv/put", body: `{"key":"Zm9v","value":"\u0041A==","prevKv":true}`},
 	{path: "/v3/kv/range", body: `{"key":"Zm9v","limit":1,"revision":"2"}`},
 	{path: "/v3/kv/range", body: `{"key":"Zm9v","limit":1.0,"revision":2e0}`},
@@ -97,25 +94,20 @@ var gatewayCalls = []gatewayRequest{
 	{path: "/v3/kv/range", body: `{"key":"Zm9v"}`, headers: []string{
 		"Content-Type: application/x-www-form-urlencoded", "X-HTTP-Method-Override: GET"}},
 	{path: "/v3/kv/range", body: `{"key":"Zm9v"}`, headers: []string{"X-HTTP-Method-Override: GET"}},
-	// What is no request.
+	// What is no request. The forms that only etcd 3.5 accepts are in json_gateway.rs.
 	{path: "/v3/kv/range", body: `{"key":"Zm9v"`, anyText: true},
 	{path: "/v3/kv/range", body: `{"key":Zm9v}`, anyText: true},
 	{path: "/v3/kv/range", body: `{"key":"Zm9v!"}`, anyText: true},
 	{path: "/v3/kv/range", body: `{"key":7}`, anyText: true},
 	{path: "/v3/kv/range", body: `{"key":["Zm9v"]}`, anyText: true},
-	{path: "/v3/kv/range", body: `{"key":"Zm9v","key":"Zm9v"}`, anyText: true},
-	{path: "/v3/kv/range", body: `{"range_end":"","rangeEnd":""}`, anyText: true},
 	{path: "/v3/kv/range", body: `{"limit":1.5}`, anyText: true},
 	{path: "/v3/kv/range", body: `{"limit":"one"}`, anyText: true},
 	{path: "/v3/kv/range", body: `{"limit":9223372036854775808}`, anyText: true},
 	{path: "/v3/kv/range", body: `{"serializable":"true"}`, anyText: true},
 	{path: "/v3/kv/range", body: `{"sort_order":true}`, anyText: true},
 	{path: "/v3/kv/range", body: `[]`, anyText: true},
-	{path: "/v3/kv/range", body: `null`, anyText: true},
 	{path: "/v3/kv/range", body: `7`, anyText: true},
-	{path: "/v3/kv/txn", body: `{"success":[null]}`, anyText: true},
 	{path: "/v3/kv/txn", body: `{"success":{}}`, anyText: true},
-	{path: "/v3/kv/txn", body: `{"success":[{"request_put":{},"request_range":{}}]}`, anyText: true},
 	// Errors of the server.
 	{path: "/v3/kv/put", body: `{}`},
 	{path: "/v3/kv/range", body: `{"key":"Zm9v","revision":1000}`},
@@ -244,6 +236,9 @@ func scrubValue(value any, anyText bool) {
 			scrubValue(element, anyText)
 		}
 	case map[string]any:
+		if text, isText := value["error"].(string); isText && anyText && text == value["message"] {
+			value["error"] = "any"
+		}
 		for name, field := range value {
 			text, isText := field.(string)
 			_, isNumber := field.(json.Number)
