@@ -759,6 +759,8 @@ impl Cluster {
 #[cfg(test)]
 mod rejoin_test;
 #[cfg(test)]
+mod release_test;
+#[cfg(test)]
 mod slow_disk_test;
 #[cfg(test)]
 mod tests;

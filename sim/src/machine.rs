@@ -360,12 +360,14 @@ impl Machine {
         self.seen.pop_front()
     }
 
-    /// An idle member finishes every request: entries that it could apply wait for I/O, never for a timer or the next request.
+    /// An idle member finishes every request: entries that it could apply wait for I/O or a release marker, never for a
+    /// timer or the next request.
     fn assert_no_lost_wake_up(&self) {
         let (commit, applied) = (self.member().status().commit, self.member().applier().applied().0);
         let is_busy = || self.due.values().any(|due| !matches!(due, Due::Wake | Due::Scrub));
+        let awaits_marker = self.member().applier().awaits_marker().is_some();
         assert!(
-            commit == applied || is_busy() || self.member().corruption().is_some(),
+            commit == applied || awaits_marker || is_busy() || self.member().corruption().is_some(),
             "the member sleeps at entry {applied}, although {commit} is committed"
         );
     }

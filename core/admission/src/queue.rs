@@ -259,7 +259,7 @@ mod tests {
         assert!(budget.check_stored(1024 * MIB, 780 * MIB) && budget.is_memory_full());
         let _held = Request::new(&account(&clients, "user"), 30 * MIB);
         assert!(!budget.check_stored(1024 * MIB, 780 * MIB) && !budget.is_memory_full());
-        assert!(!Clients::default().budget().check_stored(1024 * MIB, 1000 * MIB));
+        assert!(!crate::Clients::default().budget().check_stored(1024 * MIB, 1000 * MIB));
     }
 
     #[test]

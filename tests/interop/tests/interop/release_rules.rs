@@ -1,0 +1,153 @@
+//! Requests on which the patch releases of Go etcd disagree, sent to both kinds of member of a mixed cluster.
+
+use crate::clusters::ask;
+use interop::{Cluster, Programs, ours};
+use std::process::Command;
+
+const ROOT: &str = "--user=root:secret";
+/// `own`, `secret` and `blind` in base64.
+const KEYS: [&str; 3] = ["b3du", "c2VjcmV0", "YmxpbmQ="];
+
+/// Runs `test` on two Go members and one of oxetcd, the last, for each release.
+fn with_each_release(name: &str, test: impl Fn(&Programs, &mut Cluster)) {
+    let releases = std::env::var("OXETCD_RELEASES").unwrap_or_else(|_| "etcd-3.6".into());
+    for release in releases.split(' ') {
+        let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", release]) else { return };
+        eprintln!("with {release}");
+        let go = programs.path(release);
+        let mut cluster =
+            Cluster::start(name, &[&go, &go, &go], &["--bcrypt-cost=4", "--strict-reconfig-check=false"]);
+        for index in 0..3 {
+            let url = format!("{}/version", base(&cluster, index));
+            let is_decided = || {
+                let text = programs.run_command(Command::new("curl").args(["-s", &url])).stdout;
+                text.contains(r#""etcdcluster":"3."#) && !text.contains(r#""etcdcluster":"3.0"#)
+            };
+            let has_version = (0..300).any(|_| {
+                is_decided() || {
+                    std::thread::sleep(std::time::Duration::from_millis(100));
+                    false
+                }
+            });
+            assert!(has_version, "the cluster version is not decided");
+        }
+        cluster.stop(2);
+        cluster.run(2, &ours("etcd"), &[]);
+        test(&programs, &mut cluster);
+    }
+}
+
+fn base(cluster: &Cluster, index: usize) -> String {
+    format!("http://{}", cluster.endpoint(index).trim_start_matches("http://"))
+}
+
+fn post(programs: &Programs, base: &str, path: &str, token: &str, body: &str) -> String {
+    let mut curl = Command::new("curl");
+    curl.args(["-sS", "-H", &format!("Authorization: {token}"), "-d", body, &format!("{base}/v3/{path}")]);
+    programs.run_command(&mut curl).stdout
+}
+
+fn nested_put(key: &str) -> String {
+    format!(r#"{{"success":[{{"request_txn":{{"success":[{{"request_put":{{"key":"{key}"}}}}]}}}}]}}"#)
+}
+
+/// Asserts that `arguments` print the same on all members, once each has caught up.
+fn assert_agree(programs: &Programs, cluster: &Cluster, user: &[&str], arguments: &[&str]) -> String {
+    let state = |index| {
+        let ask = |arguments: &[&str]| ask(programs, &cluster.endpoint(index), &[user, arguments].concat());
+        ask(&["get", "any"]);
+        let text = ask(arguments);
+        text.lines().filter(|line| !line.contains("MemberID")).collect::<Vec<_>>().join("\n")
+    };
+    let states: Vec<_> = (0..3).map(state).collect();
+    assert!(states.iter().all(|state| *state == states[0]), "{states:#?}");
+    state(0)
+}
+
+const ALL_KEYS: [&str; 4] = ["get", "", "--prefix", "-w=fields"];
+
+#[test]
+fn a_forbidden_transaction_has_the_same_effect_on_all_members() {
+    with_each_release("release-auth", |programs, cluster| {
+        // Through oxetcd, which must give etcd 3.4 the password itself.
+        let ours = cluster.endpoint(2);
+        post(programs, &base(cluster, 2), "lease/grant", "", r#"{"ID":1,"TTL":600}"#);
+        for command in [
+            "put secret v --lease=1",
+            "user add root:secret",
+            "user add user:first",
+            "role add user",
+            "user grant-role user user",
+            "role grant-permission user readwrite own",
+            "role grant-permission user write blind",
+            "auth enable",
+        ] {
+            ask(programs, &ours, &command.split(' ').collect::<Vec<_>>());
+        }
+        let log_in = |index, name: &str, password: &str| {
+            let body = format!(r#"{{"name":"{name}","password":"{password}"}}"#);
+            let response = post(programs, &base(cluster, index), "auth/authenticate", "", &body);
+            Some(response.split(r#""token":""#).nth(1)?.split('"').next()?.to_owned())
+        };
+        let change = r#"{"name":"user","password":"second"}"#;
+        post(
+            programs,
+            &base(cluster, 2),
+            "auth/user/changepw",
+            &log_in(2, "root", "secret").unwrap(),
+            change,
+        );
+        assert_agree(programs, cluster, &[ROOT], &ALL_KEYS);
+        let [own, secret, blind] = KEYS;
+        let requests = [
+            nested_put(secret),
+            format!(r#"{{"success":[{{"request_put":{{"key":"{blind}","prev_kv":true}}}}]}}"#),
+            format!(r#"{{"success":[{{"request_put":{{"key":"{own}","lease":1}}}}]}}"#),
+        ];
+        for index in [2, 0] {
+            assert_eq!(log_in(index, "user", ""), None);
+            let token = log_in(index, "user", "second").unwrap();
+            for request in &requests {
+                let before = assert_agree(programs, cluster, &[ROOT], &ALL_KEYS);
+                let response = post(programs, &base(cluster, index), "kv/txn", &token, request);
+                let is_denied = response.contains("permission denied");
+                assert!(is_denied || index == 0, "{response}");
+                assert_eq!(
+                    assert_agree(programs, cluster, &[ROOT], &ALL_KEYS) == before,
+                    is_denied,
+                    "{response}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn a_nested_put_during_an_alarm_and_the_update_of_a_learner_leave_all_members_equal() {
+    with_each_release("release-alarm", |programs, cluster| {
+        let (go, ours) = (base(cluster, 0), base(cluster, 2));
+        let alarm = |action: &str| {
+            let body = format!(r#"{{"action":"{action}","memberID":1,"alarm":"NOSPACE"}}"#);
+            assert!(post(programs, &go, "maintenance/alarm", "", &body).contains("NOSPACE"));
+        };
+        alarm("ACTIVATE");
+        for (base, may_apply) in [(&ours, false), (&go, true)] {
+            let before = assert_agree(programs, cluster, &[], &ALL_KEYS);
+            let is_rejected =
+                post(programs, base, "kv/txn", "", &nested_put(KEYS[0])).contains("space exceeded");
+            assert!(is_rejected || may_apply);
+            assert_eq!(assert_agree(programs, cluster, &[], &ALL_KEYS) == before, is_rejected);
+        }
+        alarm("DEACTIVATE");
+        assert!(post(programs, &ours, "kv/txn", "", &nested_put(KEYS[0])).contains("succeeded"));
+
+        let (learner, moved) = (cluster.add_place("learner"), cluster.add_place("moved"));
+        let url = |index| format!("--peer-urls={}", cluster.peer_url(index));
+        let added =
+            ask(programs, &cluster.endpoint(2), &["member", "add", "learner", "--learner", &url(learner)]);
+        let id = added.split_whitespace().nth(1).unwrap();
+        ask(programs, &cluster.endpoint(2), &["member", "update", id, &url(moved)]);
+        let members = assert_agree(programs, cluster, &[], &["member", "list"]);
+        assert!(members.contains(&format!("{}, , true", cluster.peer_url(moved))), "{members}");
+    });
+}
