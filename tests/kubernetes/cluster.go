@@ -63,7 +63,7 @@ func (m *member) start(p program) {
 	if p == oxetcd {
 		binary = filepath.Join(*oxetcdBin, "etcd")
 	}
-	m.program, m.process = p, spawn(m.name, binary, m.pods[p].flags)
+	m.program, m.process = p, spawn(m.name, binary, m.pods[p].flags, m.pods[p].variables...)
 }
 
 // awaitReady waits for every probe of every pod, and checks which program responds.
@@ -116,7 +116,7 @@ func (m *member) clientFlags() []string {
 
 func (m *member) preflight() {
 	arguments := slices.Concat([]string{"preflight"}, m.clientFlags(), []string{"--"}, m.pods[oxetcd].flags)
-	writeFile(m.path("preflight.txt"), must(run(filepath.Join(*oxetcdBin, "etcdutl"), arguments...)))
+	writeFile(m.path("preflight.txt"), must(runWith(m.pods[oxetcd].variables, filepath.Join(*oxetcdBin, "etcdutl"), arguments...)))
 }
 
 // endpoint runs a subcommand of `etcdctl endpoint`.

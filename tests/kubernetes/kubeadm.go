@@ -17,6 +17,7 @@ type fields = map[string]any
 // A pod is what the kubelet would take from etcd's manifest.
 type pod struct {
 	flags      []string
+	variables  []string
 	probePaths []string
 }
 
@@ -36,7 +37,7 @@ func (c cluster) provision(m *member) {
 // patchPod generates m's pod for oxetcd, with the patch in the manual.
 func (m *member) patchPod() {
 	patch := captures("(?s)```yaml\n(# [^\n]*etcd\\+json.yaml\n.*?)```", string(must(os.ReadFile(*manual))))[0]
-	writeFile(m.path("patches/etcd+json.yaml"), []byte(strings.ReplaceAll(patch, "version=3.6", "version="+*release)))
+	writeFile(m.path("patches/etcd+json.yaml"), []byte(strings.ReplaceAll(patch, "3.6", *release)))
 	m.pods[oxetcd] = renderPod("--config="+m.path("kubeadm.yaml"), "localhost/oxetcd:")
 }
 
@@ -86,7 +87,11 @@ func renderPod(config, image string) pod {
 	if found := captures(`image: (.*)`, manifest)[0]; !strings.HasPrefix(found, image) {
 		check(fmt.Errorf("the manifest has image %s, want %s", found, image))
 	}
-	return pod{captures(`(?m)^ +- (--.*)$`, manifest), captures(`httpGet:\s+host: .*\s+path: (.*)`, manifest)}
+	var variables []string
+	for _, match := range regexp.MustCompile(`- name: (ETCD_\w+)\s+value: "?([^"\n]*)`).FindAllStringSubmatch(manifest, -1) {
+		variables = append(variables, match[1]+"="+match[2])
+	}
+	return pod{captures(`(?m)^ +- (--.*)$`, manifest), variables, captures(`httpGet:\s+host: .*\s+path: (.*)`, manifest)}
 }
 
 // captures returns the first group of every match; there must be one.

@@ -31,10 +31,11 @@ func command(ctx context.Context, binary string, arguments ...string) *exec.Cmd 
 	return c
 }
 
-func spawn(name, binary string, arguments []string) *process {
+func spawn(name, binary string, arguments []string, variables ...string) *process {
 	logFile := must(os.OpenFile(filepath.Join(*directory, name+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
 	defer logFile.Close()
 	p := &process{name: name, command: command(context.Background(), binary, arguments...), exited: make(chan struct{})}
+	p.command.Env = append(p.command.Env, variables...)
 	p.command.Stdout, p.command.Stderr = logFile, logFile
 	check(p.command.Start())
 	go func() {
@@ -66,11 +67,16 @@ func (p *process) end(signal syscall.Signal) {
 
 // run returns the standard output of a short command.
 func run(binary string, arguments ...string) ([]byte, error) {
+	return runWith(nil, binary, arguments...)
+}
+
+// runWith is run with more environment variables.
+func runWith(variables []string, binary string, arguments ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	var stderr bytes.Buffer
 	c := command(ctx, binary, arguments...)
-	c.Stderr = &stderr
+	c.Env, c.Stderr = append(c.Env, variables...), &stderr
 	stdout, err := c.Output()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w\n%s%s", c, err, stdout, &stderr)

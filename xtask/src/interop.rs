@@ -59,15 +59,15 @@ pub fn restores(count: u64, seed: u64) -> anyhow::Result<()> {
     process::run(test.env("CI", "true").args(["--", "backup::acceptance::", "--nocapture"]))
 }
 
-/// Runs mixed clusters with the patch releases of Go etcd that CI does not build.
+/// Runs mixed clusters, migrations and rollbacks with every pinned release of Go etcd.
 ///
 /// # Errors
 /// As [`run`], and when the machine cannot run the test.
 pub fn releases() -> anyhow::Result<()> {
     let mut test = prepare()?;
     // With CI set, a skip is a failure.
-    test.env("OXETCD_RELEASES", tools::patch_releases()?.join(" ")).env("CI", "true");
-    process::run(test.args(["--", "releases::"]))
+    test.env("OXETCD_RELEASES", tools::releases()?.join(" ")).env("CI", "true");
+    process::run(test.args(["--", "releases::", "release_rules::", "differ::random_scripts_leave"]))
 }
 
 fn tests() -> Command {

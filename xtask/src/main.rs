@@ -62,7 +62,7 @@ enum Task {
     },
     /// Builds static binaries as a tarball, an OCI image and a Debian package, into target/dist.
     Dist(dist::Options),
-    /// Builds the reference programs (Go etcd 3.5, 3.6, 3.7; 3.4 from a package; bbolt) into target/interop/bin.
+    /// Builds the reference programs (Go etcd 3.4 to 3.7, bbolt) into target/interop/bin.
     InteropTools,
     /// Builds our programs and the reference programs, then runs the tests in tests/interop.
     Interop {
@@ -90,7 +90,7 @@ enum Task {
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
-    /// Runs mixed clusters with the patch releases of Go etcd that CI does not build.
+    /// Runs mixed clusters, migrations and rollbacks with eight releases of Go etcd, from 3.4.23 on.
     Releases,
     /// Flips bits in stopped members, and kills members and alternates them with Go etcd; no wrong response or false alarm is allowed.
     BitFlips(bit_flips::Options),
@@ -100,9 +100,10 @@ enum Task {
     Patroni,
     /// Migrates the cluster of a real kube-apiserver from Go etcd to the dist build (or OXETCD_BIN) and back, under load.
     Kubernetes {
-        /// The Go etcd release to start on and roll back to.
-        #[arg(long, default_value = "3.6", value_parser = ["3.5", "3.6", "3.7"])]
-        from: String,
+        /// The Go etcd release to start on and roll back to: 3.5, 3.6, 3.7, or a pinned patch release such as 3.5.16.
+        /// The default is the release that kubeadm installs.
+        #[arg(long)]
+        from: Option<String>,
     },
     /// Builds and runs the fuzz targets in fuzz/; what they find lands in target/fuzz/findings.
     Fuzz {
@@ -188,7 +189,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Mixes(options) => mixes::run(&options),
         Task::Patroni => patroni::run(),
-        Task::Kubernetes { from } => kubernetes::run(&from),
+        Task::Kubernetes { from } => kubernetes::run(from),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),
         Task::Fuzz { target, seconds, .. } => {
             fuzz::run(target.as_deref(), &fuzz::Length { seconds, seed: None })

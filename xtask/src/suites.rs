@@ -17,7 +17,7 @@ const EXPECTED: &str = include_str!("../../tests/suites/expected.txt");
 const SUITES: [&str; 2] = ["common", "e2e"];
 
 /// The module whose example of a configuration file a test reads.
-const ROOT_MODULE: &str = "go.etcd.io/etcd/v3@v3.7.1";
+const ROOT_MODULE: &str = "go.etcd.io/etcd/v3@v3.7.3";
 
 /// How long one test may take.
 const LIMIT: Duration = Duration::from_secs(240);

@@ -3,7 +3,7 @@
 //! Everything lands in `target/interop`. A program is made again only when the file that pins its version changed.
 
 use crate::{conda, process};
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -68,18 +68,58 @@ const ON_DEMAND_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "mixes", module: "interop/go/v3.7", package: "./cmd/mixes" },
 ];
 
-/// Further patch releases for `cargo xtask releases`, built on demand.
-const PATCH_RELEASES: &[GoProgram] =
-    &[GoProgram { name: "etcd-3.5.37", module: "interop/go/v3.5.37", package: "go.etcd.io/etcd/server/v3" }];
+/// Older patch releases that deployers install, built on demand.
+const PATCH_RELEASES: &[GoProgram] = &[
+    GoProgram { name: "etcd-3.5.9", module: "interop/go/v3.5.9", package: "go.etcd.io/etcd/server/v3" },
+    GoProgram { name: "etcd-3.5.16", module: "interop/go/v3.5.16", package: "go.etcd.io/etcd/server/v3" },
+    GoProgram { name: "etcd-3.5.24", module: "interop/go/v3.5.24", package: "go.etcd.io/etcd/server/v3" },
+    GoProgram { name: "etcd-3.6.5", module: "interop/go/v3.6.5", package: "go.etcd.io/etcd/server/v3" },
+];
 
-/// Builds the patch releases of Go etcd that CI does not test, and returns their names.
+/// The release in Debian 12's package `etcd-server`. The tags of 3.4 are not valid Go module versions.
+const DEBIAN_RELEASE: &str = "3.4.23";
+
+/// Builds or fetches the servers that `cargo xtask releases` runs against, and returns their names.
 ///
 /// # Errors
-/// When a build fails.
-pub fn patch_releases() -> anyhow::Result<Vec<&'static str>> {
-    let bin = directory().join("bin");
-    std::fs::create_dir_all(&bin)?;
-    PATCH_RELEASES.iter().map(|program| build_once(program, &bin).map(|()| program.name)).collect()
+/// When a build or the download fails.
+pub fn releases() -> anyhow::Result<Vec<String>> {
+    let mut names = vec![unpack_debian_release()?];
+    for name in PATCH_RELEASES.iter().map(|program| program.name).chain(["etcd-3.5", "etcd-3.6", "etcd-3.7"])
+    {
+        go_reference(name)?;
+        names.push(name.to_owned());
+    }
+    Ok(names)
+}
+
+/// Puts Debian's server into `bin/` without installing its package, and returns its name.
+fn unpack_debian_release() -> anyhow::Result<String> {
+    let name = format!("etcd-{DEBIAN_RELEASE}");
+    let program = directory().join("bin").join(&name);
+    let is_release = |program: &Path| {
+        let version = process::output(Command::new(program).arg("--version"));
+        version.is_ok_and(|text| text.starts_with(&format!("etcd Version: {DEBIAN_RELEASE}\n")))
+    };
+    if is_release(&program) {
+        return Ok(name);
+    }
+    eprintln!("interop: fetching Debian's etcd-server");
+    let advice =
+        format!("use Debian 12, or copy the server of etcd {DEBIAN_RELEASE} to {}", program.display());
+    let unpacked = directory().join("debian");
+    let _missing = std::fs::remove_dir_all(&unpacked);
+    std::fs::create_dir_all(&unpacked)?;
+    std::fs::create_dir_all(directory().join("bin"))?;
+    process::run(Command::new("apt-get").current_dir(&unpacked).args(["download", "etcd-server"]))
+        .with_context(|| format!("cannot fetch etcd-server; run `apt-get update`, {advice}"))?;
+    let package = std::fs::read_dir(&unpacked)?.next().context("apt-get downloaded no package")??.path();
+    process::run(Command::new("dpkg-deb").arg("--extract").arg(package).arg(&unpacked))?;
+    let server = unpacked.join("usr/bin/etcd");
+    ensure!(is_release(&server), "this system's etcd-server is another release; {advice}");
+    std::fs::rename(server, &program)?;
+    std::fs::remove_dir_all(&unpacked)?;
+    Ok(name)
 }
 
 /// Builds one Go program and returns its path.
@@ -131,10 +171,10 @@ pub fn etcd() -> anyhow::Result<Option<PathBuf>> {
 /// # Errors
 /// As [`go_program`].
 pub fn go_reference(name: &str) -> anyhow::Result<PathBuf> {
-    let program = GO_PROGRAMS.iter().find(|program| program.name == name);
+    let program = GO_PROGRAMS.iter().chain(PATCH_RELEASES).find(|program| program.name == name);
     let bin = directory().join("bin");
     std::fs::create_dir_all(&bin)?;
-    build_once(program.with_context(|| format!("no Go program {name}"))?, &bin)?;
+    build_once(program.with_context(|| format!("{name} is not pinned in tests/interop/go"))?, &bin)?;
     Ok(bin.join(name))
 }
 

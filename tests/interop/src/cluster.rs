@@ -136,6 +136,15 @@ impl Cluster {
         member.server = Some(Server::start(command, member.place.path()));
     }
 
+    /// As [`Cluster::run`], with variables in its environment instead of flags.
+    ///
+    /// # Panics
+    /// If it does not start.
+    pub fn run_with_variables(&mut self, index: usize, program: &Path, variables: &[(&str, &str)]) {
+        self.spawn(index, program, variables);
+        self.server(index).wait_for(READY);
+    }
+
     /// Starts member `index` with these variables in its environment, and waits for nothing.
     ///
     /// # Panics

@@ -13,6 +13,7 @@ mod gcs_mock;
 mod place;
 mod program;
 mod relay;
+mod release;
 mod s3_server;
 mod server;
 
@@ -24,5 +25,6 @@ pub use directory::{Scratch, contents, copy};
 pub use gcs_mock::GcsMock;
 pub use place::{Place, free_ports};
 pub use program::{Outcome, Programs, ours, skip};
+pub use release::Release;
 pub use s3_server::S3Server;
 pub use server::Server;

@@ -27,11 +27,16 @@ fn put_at_last(programs: &Programs, endpoint: &str, value: &str) {
 
 /// Every member has the same history.
 pub(crate) fn check_hashes(programs: &Programs, cluster: &Cluster) {
+    check_hashes_with(programs, cluster, &[]);
+}
+
+/// The same with more flags for etcdctl, such as `--user`.
+pub(crate) fn check_hashes_with(programs: &Programs, cluster: &Cluster, flags: &[&str]) {
     // A linearizable read of each shows that it has applied what the others have.
     for index in 0..cluster.len() {
-        ask(programs, &cluster.endpoint(index), &["get", "k"]);
+        ask(programs, &cluster.endpoint(index), &[flags, &["get", "k"]].concat());
     }
-    let hashes = ask(programs, &cluster.endpoints(), &["endpoint", "hashkv"]);
+    let hashes = ask(programs, &cluster.endpoints(), &[flags, &["endpoint", "hashkv"]].concat());
     // Members of 3.5 do not say which revision it is of, which stands behind it.
     let parts: Vec<&str> = hashes.lines().filter_map(|line| line.split(", ").nth(1)).collect();
     assert_eq!(parts.len(), cluster.len(), "{hashes}");
@@ -272,29 +277,6 @@ fn members_are_added_promoted_and_removed() {
     assert!(cluster.server(0).wait().success());
     assert!(cluster.server(0).log().contains("the member has been permanently removed from the cluster"));
     put_at_last(&programs, &cluster.endpoint(2), "two are left");
-}
-
-#[test]
-fn a_running_cluster_is_switched_over_and_back() {
-    let names = ["etcd", "etcd-3.7", "etcd-3.6", "etcd-3.5", "etcdctl-3.7", "witness"];
-    let Some(programs) = Programs::find(&names) else { return };
-    for (name, extra) in [
-        ("etcd-3.7", &[][..]),
-        ("etcd-3.6", &["--hold-cluster-version=3.6"]),
-        ("etcd-3.5", &["--hold-cluster-version=3.5"]),
-    ] {
-        let theirs = programs.path(name);
-        let mut cluster = Cluster::start(name, &[&theirs, &theirs, &theirs], &[]);
-        let witness = Witness::start(&programs, &cluster);
-        for (program, extra) in [(&ours("etcd"), extra), (&theirs, &[])] {
-            for index in 0..cluster.len() {
-                cluster.stop(index);
-                cluster.run(index, program, extra);
-            }
-        }
-        println!("{name}: {}", witness.judge());
-        check_hashes(&programs, &cluster);
-    }
 }
 
 /// Whoever cannot keep the directories of the members switches over by new members, one at a time.

@@ -1,7 +1,7 @@
 //! Random scripts of calls to our server and to Go's side by side: the answers must be equal to the byte. And
 //! to mixed clusters, whose members must keep the same state.
 
-use interop::{Programs, Scratch, ours};
+use interop::{Programs, Release, Scratch, ours};
 
 /// Scripts, each with a seed of its own: twice every combination of the flags that `differ` gives both servers.
 const SCRIPTS: u64 = 16;
@@ -28,11 +28,11 @@ fn random_scripts_are_answered_as_go_answers_them() {
 
 #[test]
 fn random_scripts_leave_the_members_of_a_mixed_cluster_in_the_same_state() {
-    for release in ["etcd-3.5", "etcd-3.6", "etcd-3.7"] {
-        let Some(programs) = Programs::find(&["etcd", release, "differ"]) else { return };
+    let Some(programs) = Programs::find(&["etcd", "differ"]) else { return };
+    for release in Release::selected() {
         let scratch = Scratch::new("mixed");
         let ours = format!("--ours={}", ours("etcd").display());
-        let theirs = format!("--theirs={}", programs.path(release).display());
+        let theirs = format!("--theirs={}", programs.path(&release.name).display());
         let directory = format!("--directory={}", scratch.path().join("members").display());
         programs.run("differ", &["--mixed", "--calls=1000", &ours, &theirs, &directory]).expect_success();
     }

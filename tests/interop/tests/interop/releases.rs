@@ -1,29 +1,126 @@
-//! Mixed clusters with the patch releases of Go etcd. CI runs 3.5.33; `cargo xtask releases` runs the others.
+//! Mixed clusters with the releases of Go etcd. CI runs the references; `cargo xtask releases` adds older patch releases.
 
-use crate::clusters::ask;
-use interop::{Cluster, Programs, ours};
+use crate::clusters::{Witness, ask, check_hashes_with};
+use interop::{Cluster, Programs, Release, ours};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 const ROOT: &str = "--user=root:secret";
 
+/// Writes that must be committed after each restart; the members take a snapshot after 500.
+const WRITES_PER_STEP: u64 = 300;
+
+#[test]
+fn a_rolling_migration_and_its_rollback_lose_no_write() {
+    Release::selected().iter().for_each(|release| migrate_and_roll_back(release, false));
+}
+
+#[test]
+fn a_rolling_migration_and_its_rollback_lose_no_write_with_auth() {
+    Release::selected().iter().for_each(|release| migrate_and_roll_back(release, true));
+}
+
+fn migrate_and_roll_back(release: &Release, has_auth: bool) {
+    let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcdctl-3.7", "witness"]) else { return };
+    println!("Go etcd {release}");
+    let (go, oxetcd) = (programs.path(&release.name), ours("etcd"));
+    let flags = ["--bcrypt-cost=4", "--snapshot-count=500"];
+    let mut cluster = Cluster::start(&format!("migration-{release}"), &[&go, &go, &go], &flags);
+    await_cluster_version(&programs, &cluster, release);
+    let mut witness = Command::new(programs.path("witness"));
+    witness.args(["--endpoints", &cluster.endpoints()]);
+    let root: &[&str] = if has_auth { &[ROOT] } else { &[] };
+    if has_auth {
+        enable_auth(&programs, &cluster.endpoint(0));
+        witness.arg("--user=writer:secret");
+    }
+    let witness = Witness::call(witness);
+    await_writes(&programs, &cluster.endpoint(0), root);
+    let endpoint = format!("--endpoints={}", cluster.endpoint(0));
+    programs.run("etcdutl", &[&["preflight", &endpoint], root].concat()).expect_success();
+
+    // Go etcd ignores the variable, so the rollback changes the binary alone.
+    let minor = format!("3.{}", release.minor);
+    for program in [&oxetcd, &go] {
+        for index in 0..cluster.len() {
+            cluster.stop(index);
+            cluster.run_with_variables(index, program, &[("ETCD_HOLD_CLUSTER_VERSION", &minor)]);
+            await_writes(&programs, &cluster.endpoint(index), root);
+        }
+        await_cluster_version(&programs, &cluster, release);
+    }
+    println!("{}", witness.judge());
+    check_hashes_with(&programs, &cluster, root);
+    if has_auth {
+        for index in 0..cluster.len() {
+            let endpoint = format!("--endpoints={}", cluster.endpoint(index));
+            let outcome = programs.run("etcdctl-3.7", &[&endpoint, "--user=writer:secret", "put", "k", "v"]);
+            assert!(outcome.code() != 0 && outcome.stderr.contains("permission denied"), "{outcome:?}");
+        }
+    }
+}
+
+/// Adds root, and a user who may use only the keys of the witness.
+fn enable_auth(programs: &Programs, endpoint: &str) {
+    for command in [
+        "user add root:secret",
+        "user add writer:secret",
+        "role add writer",
+        "role grant-permission writer readwrite witness/ --prefix",
+        "user grant-role writer writer",
+        "auth enable",
+    ] {
+        ask(programs, endpoint, &command.split(' ').collect::<Vec<_>>());
+    }
+}
+
+fn await_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(start.elapsed() < Duration::from_secs(60), "timeout waiting for {what}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+fn await_cluster_version(programs: &Programs, cluster: &Cluster, release: &Release) {
+    let version = format!(r#""etcdcluster":"3.{}.0""#, release.minor);
+    for index in 0..cluster.len() {
+        let mut curl = Command::new("curl");
+        curl.args(["-sSf", &format!("http://{}/version", cluster.endpoint(index))]);
+        await_until(&version, || programs.run_command(&mut curl).expect_success().contains(&version));
+    }
+}
+
+/// Waits until the member at `endpoint` has applied [`WRITES_PER_STEP`] more writes.
+fn await_writes(programs: &Programs, endpoint: &str, flags: &[&str]) {
+    let endpoint = format!("--endpoints={endpoint}");
+    let arguments = [&[endpoint.as_str(), "get", "k", "--write-out=fields"], flags].concat();
+    let mut first = None;
+    await_until("writes", || {
+        // The read fails during an election.
+        let fields = programs.run("etcdctl-3.7", &arguments).stdout;
+        let revision = fields.lines().find_map(|line| line.strip_prefix("\"Revision\" : ")?.parse().ok());
+        revision.is_some_and(|revision: u64| revision >= *first.get_or_insert(revision) + WRITES_PER_STEP)
+    });
+}
+
 #[test]
 fn a_request_without_permission_during_an_alarm_has_the_same_effect_on_all_members() {
-    let releases = std::env::var("OXETCD_RELEASES").unwrap_or_else(|_| "etcd-3.5".into());
-    for release in releases.split(' ') {
-        let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", release]) else { return };
-        let (go, oxetcd) = (programs.path(release), ours("etcd"));
+    let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
+    for release in Release::selected() {
+        println!("Go etcd {release}");
+        // Earlier releases skip permission checks while an alarm is active.
+        let is_checked = (release.minor, release.patch) >= (5, 36);
+        let (go, oxetcd) = (programs.path(&release.name), ours("etcd"));
         let mut cluster = Cluster::start("releases", &[&go, &go, &go], &["--bcrypt-cost=4"]);
-        raise_alarm_with_auth(&programs, &mut cluster);
+        await_cluster_version(&programs, &cluster, &release);
+        raise_alarm_with_auth(&programs, &cluster);
         let endpoint = format!("--endpoints={}", cluster.endpoint(0));
         let attempt = |arguments: &[&str]| {
             let outcome =
                 programs.run("etcdctl-3.7", &[&[&endpoint, "--user=user:secret"], arguments].concat());
             let is_denied = outcome.stderr.contains("permission denied");
-            assert_eq!(
-                (outcome.code() != 0, is_denied),
-                (release != "etcd-3.5", release != "etcd-3.5"),
-                "{outcome:?}"
-            );
+            assert_eq!((outcome.code() != 0, is_denied), (is_checked, is_checked), "{outcome:?}");
         };
 
         // The swapped member replays these before it knows any peer.
@@ -47,8 +144,7 @@ fn a_request_without_permission_during_an_alarm_has_the_same_effect_on_all_membe
     }
 }
 
-fn raise_alarm_with_auth(programs: &Programs, cluster: &mut Cluster) {
-    (0..cluster.len()).for_each(|index| cluster.server(index).wait_for(r#""cluster-version":"3.5""#));
+fn raise_alarm_with_auth(programs: &Programs, cluster: &Cluster) {
     let endpoint = cluster.endpoint(0);
     for key in ["k1", "k2", "k3", "k4"] {
         ask(programs, &endpoint, &["put", key, "v"]);

@@ -7,7 +7,7 @@
 // A seed decides everything. What differs is printed with the fewest steps that were found to show it, and with the
 // command that repeats them; the status is then 1. The differences on purpose are those in compare.go.
 //
-// With --mixed, one oxetcd member and two of Go etcd 3.5, 3.6 or 3.7 form a cluster. Random users send random requests
+// With --mixed, one oxetcd member and two of Go etcd 3.4 to 3.7 form a cluster. Random users send random requests
 // to random members, and the KV, auth, lease and alarm state of all members must stay equal.
 package main
 

@@ -46,8 +46,8 @@ func compareMixed(comparison comparison, calls, every int) error {
 			return fmt.Errorf("%w\nafter:\n%s\nto find the call, repeat with --seed %d --every 1", err, recent, c.script.seed)
 		}
 	}
-	fmt.Printf("seed %d with etcd 3.%d: %d calls, %d of them rejected, up to revision %d, in %.1f s\n",
-		c.script.seed, c.minor, calls, calls-succeeded, known.revision, time.Since(start).Seconds())
+	fmt.Printf("seed %d with etcd 3.%d.%d: %d calls, %d of them rejected, up to revision %d, in %.1f s\n",
+		c.script.seed, c.minor, c.patch, calls, calls-succeeded, known.revision, time.Since(start).Seconds())
 	if succeeded < calls/10 {
 		return fmt.Errorf("only %d of %d calls succeeded, which proves little", succeeded, calls)
 	}

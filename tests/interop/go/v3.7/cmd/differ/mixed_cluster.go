@@ -28,9 +28,9 @@ const (
 type mixedCluster struct {
 	comparison
 	members [mixedMembers]*member
-	// minor is that of the Go release: 5 for 3.5.
-	minor  int
-	tokens map[string]string
+	// minor and patch are those of the Go release: 5 and 16 for 3.5.16.
+	minor, patch int
+	tokens       map[string]string
 }
 
 // start starts or restarts one member. All share a working directory, where their Unix sockets are.
@@ -69,7 +69,7 @@ func (c *mixedCluster) settle() error {
 		if err := c.get(1, call{maintenanceStatus, &pb.StatusRequest{}}, &status); err != nil {
 			return err
 		}
-		if _, err := fmt.Sscanf(status.Version, "3.%d", &c.minor); err != nil {
+		if _, err := fmt.Sscanf(status.Version, "3.%d.%d", &c.minor, &c.patch); err != nil {
 			return err
 		}
 		state, err := c.stateOf(oxetcd)

@@ -1,15 +1,18 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"go.etcd.io/bbolt"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -50,14 +53,54 @@ func (c *mixedCluster) stateOf(index int) (map[record]string, error) {
 	defer db.Close()
 	state := map[record]string{{"header", "revision"}: fmt.Sprint(revision)}
 	return state, db.View(func(tx *bbolt.Tx) error {
+		compacted := tx.Bucket([]byte("meta")).Get([]byte("finishedCompactRev"))
 		for _, bucket := range replicatedBuckets {
 			cursor := tx.Bucket([]byte(bucket)).Cursor()
 			for key, value := cursor.First(); key != nil; key, value = cursor.Next() {
+				if bucket == "key" && index == oxetcd && c.compactsLastTombstones() && isTombstoneAt(key, compacted) {
+					continue
+				}
+				if bucket == "authUsers" && c.minor == 4 {
+					value = passwordHash.ReplaceAllFunc(value, passwordOf)
+				}
 				state[record{bucket, string(key)}] = string(value)
 			}
 		}
 		return nil
 	})
+}
+
+// compactsLastTombstones tells whether the Go release removes the tombstones at the compaction revision, which 3.4.34 and
+// 3.5.16 fixed. Reads and hashes do not show them.
+func (c *mixedCluster) compactsLastTombstones() bool {
+	return c.minor == 4 && c.patch < 34 || c.minor == 5 && c.patch < 16
+}
+
+// isTombstoneAt tells whether key, of the key bucket, is a tombstone with the main revision of the encoded revision.
+func isTombstoneAt(key, revision []byte) bool {
+	const mainLength = 8
+	return len(revision) > mainLength && len(key) == len(revision)+1 && bytes.HasPrefix(key, revision[:mainLength])
+}
+
+var (
+	passwordHash = regexp.MustCompile(`\$2a\$\d\d\$[./A-Za-z0-9]{53}`)
+	// passwords caches passwordOf, because bcrypt is slow.
+	passwords = map[string][]byte{}
+)
+
+// passwordOf returns the password of the script that hash stands for, or else hash. At cluster version 3.4 each member
+// hashes a password with its own salt.
+func passwordOf(hash []byte) []byte {
+	if known, ok := passwords[string(hash)]; ok {
+		return known
+	}
+	for _, candidate := range []string{password, ""} {
+		if bcrypt.CompareHashAndPassword(hash, []byte(candidate)) == nil {
+			passwords[string(hash)] = fmt.Appendf(nil, "<hash of %q>", candidate)
+			return passwords[string(hash)]
+		}
+	}
+	return hash
 }
 
 func (c *mixedCluster) saveSnapshot(index int, path string) error {

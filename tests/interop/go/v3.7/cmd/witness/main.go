@@ -1,6 +1,6 @@
 // Command witness puts into a cluster and watches it until its standard input ends, then judges what it saw.
 //
-//	witness --endpoints E,E,...
+//	witness --endpoints E,E,... [--user NAME:PASSWORD]
 //
 // Each writer counts up in a key of its own. A number that was acknowledged has to appear in the watch exactly once, and
 // no number more than once; events have to come in order of their revisions, each revision once. In the end every member
@@ -23,8 +23,10 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
 )
 
 const (
@@ -77,13 +79,25 @@ type observer struct {
 }
 
 func (o *observer) run(ctx context.Context, client *clientv3.Client) {
-	for response := range client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(1)) {
+	for response := range client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(o.last+1)) {
+		if *user != "" && isFailedLogin(response.Err()) {
+			o.run(ctx, client)
+			return
+		}
 		o.mu.Lock()
 		if err := o.take(response); err != nil && o.err == nil {
 			o.err = err
 		}
 		o.mu.Unlock()
 	}
+}
+
+// isFailedLogin tells whether the client gave up a watch while it reconnected: a leader change failed its login, or the
+// member does not have the simple token, which a restart drops.
+func isFailedLogin(err error) bool {
+	var failure rpctypes.EtcdError
+	return errors.As(err, &failure) && failure.Code() == codes.Unavailable ||
+		err != nil && err.Error() == rpctypes.ErrGRPCInvalidAuthToken.Error()
 }
 
 func (o *observer) take(response clientv3.WatchResponse) error {
@@ -117,6 +131,8 @@ func (o *observer) reached(revision int64) (bool, error) {
 	return o.last >= revision, o.err
 }
 
+var user = flag.String("user", "", "NAME:PASSWORD, for a cluster with auth")
+
 func main() {
 	endpoints := flag.String("endpoints", "", "host:port of every member, with commas between them")
 	writers := flag.Int("writers", 8, "how many keys are written at the same time")
@@ -128,9 +144,10 @@ func main() {
 }
 
 func connect(sync time.Duration, endpoints ...string) (*clientv3.Client, error) {
+	name, password, _ := strings.Cut(*user, ":")
 	return clientv3.New(clientv3.Config{
 		Endpoints: endpoints, DialTimeout: settleTimeout, Logger: zap.NewNop(), AutoSyncInterval: sync,
-		DialKeepAliveTime: time.Second, DialKeepAliveTimeout: time.Second,
+		DialKeepAliveTime: time.Second, DialKeepAliveTimeout: time.Second, Username: name, Password: password,
 	})
 }
 
