@@ -57,9 +57,19 @@ impl Applier {
             if alarm.is_some_and(|alarm| AlarmType::try_from(alarm.alarm).is_err()) {
                 return Err(Refusal::UnknownAlarmAction);
             }
+            // etcd 3.4 stores an alarm of this type, which later releases ignore.
+            if alarm.is_some_and(|alarm| alarm.alarm == AlarmType::None as i32)
+                && self.dialect().applies_as_before(5)
+            {
+                return Err(Refusal::UnknownAlarmAction);
+            }
             // Also without an alarm: one may be raised before this request is applied.
             if request.txn.is_none() {
                 self.authorize_what_alarms_allow(&who, &request).map_err(or_old)?;
+            }
+            // etcd 3.4 panics when it applies this.
+            if request.auth_role_grant_permission.as_ref().is_some_and(|grant| grant.perm.is_none()) {
+                return Err(auth::Refusal::NoPermission.into());
             }
             if crate::auth::grants_empty_range(&request) {
                 return Err(auth::Refusal::InvalidManagement.into());

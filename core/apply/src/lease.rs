@@ -6,8 +6,9 @@ use crate::applier::{Applier, Effect};
 use crate::counts::RequestKind;
 use crate::deletion::LeaseDeletion;
 use crate::quota::LEASE_GRANT_COST;
+use crate::rules::Rule;
 use crate::steps::Work;
-use auth::Identity;
+use auth::{Identity, Kind};
 use backend::Bucket;
 use bytes::Bytes;
 use prost::Message;
@@ -125,7 +126,11 @@ impl Applier {
         request: &LeaseRevokeRequest,
     ) -> Result<(), Refusal> {
         let lease = LeaseId(request.id);
-        if let Err(refusal) = self.check_write(identity, Access::Lease(lease.0, &self.leases), 0) {
+        let mut checked = self.check_write(identity, Access::Lease(lease.0, &self.leases), 0);
+        if !self.follows(Rule::EXEMPTS_ROOT_FROM_LEASE_CHECK) && self.alarm_gate().checks_auth {
+            checked = checked.and_then(|()| self.permit_lease_keys(identity, lease.0));
+        }
+        if let Err(refusal) = checked {
             self.effects.push(Effect::LeaseKept(lease));
             return Err(refusal);
         }
@@ -134,6 +139,11 @@ impl Applier {
         let deletion = LeaseDeletion { lease, keys: keys.into(), last: None };
         self.begin(id, RequestKind::LeaseRevoke, 0, Work::RevokeLease(deletion));
         Ok(())
+    }
+
+    /// The check of a revocation, without the exemption for root.
+    pub(crate) fn permit_lease_keys(&self, who: &Identity, lease: i64) -> Result<(), Refusal> {
+        self.leases.keys(lease).map_or(Ok(()), |keys| Ok(self.auth.permit_keys(who, Kind::Write, keys)?))
     }
 
     pub(crate) fn lease_checkpoint(&mut self, request: &LeaseCheckpointRequest) -> Answer {

@@ -131,6 +131,10 @@ impl Applier {
         if skips_checks && is_unchecked() || takes_any_range && crate::auth::grants_empty_range(&request) {
             return true;
         }
+        if let Some(revoke) = request.lease_revoke.filter(|_| varies(Rule::EXEMPTS_ROOT_FROM_LEASE_CHECK)) {
+            let is_root = self.auth.permit_administration(&who).is_ok();
+            return is_root && self.permit_lease_keys(&who, revoke.id).is_err();
+        }
         flat.or(request.txn.take().map(FlatTxn::from)).is_some_and(|txn| {
             skips_quota && txn.has_only_nested_puts()
                 || skips_txn_checks && TxnAccess::fails_newer_check(&txn.ops, &who, &self.auth, &self.leases)

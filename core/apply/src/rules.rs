@@ -21,13 +21,17 @@ const fn v3(minor: u32, patch: u32) -> Version {
 const NEWEST_COMPARED: [Version; 4] = [v3(4, 44), v3(5, 37), v3(6, 18), v3(7, 5)];
 
 /// For each rule that an operator must know of: the feature, and what a release without the rule does.
-const DIFFERENCES: [(Rule, &str); 7] = [
+const DIFFERENCES: [(Rule, &str); 8] = [
     (Rule::CHECKS_NESTED_TXNS, "with auth, it does not check permissions in nested transactions"),
     (
         Rule::CHECKS_PUT_OPTIONS_IN_TXNS,
         "with auth, it does not check prev_kv and the lease of a put in a transaction",
     ),
     (Rule::CHECKS_PERMISSIONS_UNDER_ALARM, "with auth, it checks no permissions during an alarm"),
+    (
+        Rule::EXEMPTS_ROOT_FROM_LEASE_CHECK,
+        "it rejects a lease revocation by root whose token predates an auth change",
+    ),
     (Rule::REJECTS_EMPTY_PERMISSIONS, "it grants permissions for empty key ranges"),
     (Rule::COUNTS_NESTED_PUTS, "it applies the puts of nested transactions during a NOSPACE alarm"),
     (
@@ -39,6 +43,11 @@ const DIFFERENCES: [(Rule, &str); 7] = [
         "it stores an empty password for a user who is added or changed through Go etcd 3.5",
     ),
 ];
+
+/// Whether `peer` may take a learner for a voter after a member update that did not say that it is one.
+pub fn forgets_learners(peer: PeerRelease) -> bool {
+    applies_as(peer).is_some_and(|release| !Rule::UPDATE_KEEPS_LEARNER.holds_in(release))
+}
 
 /// How Go etcd `release` applies entries differently from the newest release, one clause for each feature.
 pub fn release_differences(release: Version) -> impl Iterator<Item = &'static str> {
@@ -60,6 +69,8 @@ impl Rule {
     pub const TAKES_HASHED_PASSWORDS: Self = Self { minor: 5, backports: &[] };
     /// A permission whose range has no key is rejected.
     pub const REJECTS_EMPTY_PERMISSIONS: Self = Self { minor: 6, backports: &[v3(4, 25), v3(5, 8)] };
+    /// Root may revoke a lease without a check of its keys, which an outdated auth revision fails.
+    pub const EXEMPTS_ROOT_FROM_LEASE_CHECK: Self = Self { minor: 6, backports: &[v3(4, 27), v3(5, 10)] };
     /// Every active alarm is enforced, not only the type that changed last.
     pub const ENFORCES_ALL_ALARMS: Self = Self { minor: 6, backports: &[] };
     /// Permissions are checked while an alarm is enforced.
@@ -99,8 +110,8 @@ impl Applier {
 
     /// Whether the entry that was begun last is applied with `rule`.
     ///
-    /// A backported rule holds unless the entry's release marker names only releases without it. Such rules add checks,
-    /// so a request is rejected if the peers disagree or are unknown.
+    /// A backported rule holds unless the entry's release marker names only releases without it, and so also if the peers
+    /// disagree or are unknown.
     pub(crate) fn follows(&self, rule: Rule) -> bool {
         let releases = self.markers.releases_of(self.begun.0);
         let is_marked = || releases.is_empty() || releases.iter().any(|release| rule.holds_in(*release));

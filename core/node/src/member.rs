@@ -456,7 +456,7 @@ impl Member {
             replica.raft.campaign();
         }
         self.proposals.propose_parked(replica, now);
-        self.changes.propose_changes(replica, now);
+        self.changes.propose_changes(replica, &self.internal.markers, now);
         self.internal.propose_due(replica, &mut self.primary_lessor, now);
         if let Some(maintenance) = &mut self.maintenance {
             maintenance.check_if_due(replica, now);

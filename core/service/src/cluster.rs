@@ -54,6 +54,14 @@ pub async fn member_update(
     if !is_alone && (request.peer_ur_ls.is_empty() || !is_usable()) {
         return Err(error::BAD_MEMBER_URLS.into());
     }
+    // The entry tells older releases whether the member is a learner, which another member may just have changed.
+    let has_learner = |cluster: &membership::Cluster| {
+        cluster.version() < Some(types::Version::new(3, 7, 0))
+            && cluster.member(MemberId(request.id)).is_none_or(|member| member.is_learner)
+    };
+    if has_learner(&caller.view()?.state.cluster) {
+        read::linearizable_view(caller.host()).await?;
+    }
     let change = Change::Update { id: MemberId(request.id), peer_urls: request.peer_ur_ls };
     propose::change(caller.host(), change).await?;
     let (header, members) = answer(caller)?;

@@ -3,6 +3,7 @@
 use crate::member::event::Event;
 use crate::member::io::Failure;
 use crate::member::proposals::AGE_NS_MAX;
+use crate::member::release_markers::ReleaseMarkers;
 use crate::member::replica::Replica;
 use apply::Refusal;
 use membership::{Change, Connections, StrictRefusal};
@@ -24,6 +25,8 @@ struct PendingConfChange {
     change: Change,
     /// When it was first looked at.
     since: Option<u64>,
+    /// Whether an update has told all peers that the member to promote is a learner.
+    is_prepared: bool,
 }
 
 /// Membership changes that wait for the one in progress, oldest first.
@@ -38,12 +41,12 @@ impl ConfChanges {
         if self.queue.len() >= WAITING_MAX {
             replica.outbox.fail(id, Failure::TooManyRequests);
         } else {
-            self.queue.push_back(PendingConfChange { id, change, since: None });
+            self.queue.push_back(PendingConfChange { id, change, since: None, is_prepared: false });
         }
     }
 
     /// Proposes the next change when the one before is applied; the checks see what that one has left.
-    pub fn propose_changes(&mut self, replica: &mut Replica, now: u64) {
+    pub fn propose_changes(&mut self, replica: &mut Replica, releases: &ReleaseMarkers, now: u64) {
         // The client has timed out, and would not expect it later.
         for pending in &mut self.queue {
             pending.since.get_or_insert(now);
@@ -56,8 +59,13 @@ impl ConfChanges {
         // Without a leader they wait for one, as in etcd.
         while replica.raft.status().leader.is_some()
             && replica.raft.takes_conf_change()
-            && let Some(PendingConfChange { id, change, .. }) = self.queue.pop_front()
+            && let Some(pending) = self.queue.pop_front()
         {
+            if !pending.is_prepared && prepare_promotion(replica, releases, now, &pending.change) {
+                self.queue.push_front(PendingConfChange { is_prepared: true, ..pending });
+                continue;
+            }
+            let PendingConfChange { id, change, .. } = pending;
             if let Err(failure) = propose_change(replica, now, id, &change) {
                 let event = rejection(replica, change, failure.clone());
                 replica.events.push(event);
@@ -65,6 +73,20 @@ impl ConfChanges {
             }
         }
     }
+}
+
+/// A peer that has forgotten that a member is a learner would reject its promotion, and then count other voters than this
+/// member. Proposes an update that corrects such peers, and returns whether it did.
+fn prepare_promotion(replica: &mut Replica, releases: &ReleaseMarkers, now: u64, change: &Change) -> bool {
+    let (Change::Promote(id), applier) = (change, replica.apply.applier()) else { return false };
+    let mut peers = applier.cluster().members().filter_map(|member| releases.release_of(member.id));
+    let is_needed = peers.any(apply::forgets_learners) && check_change(replica, now, change).is_ok();
+    let Some(learner) = applier.cluster().member(*id).filter(|member| is_needed && member.is_learner) else {
+        return false;
+    };
+    let update = applier
+        .encode_change(&Change::Update { id: *id, peer_urls: learner.peer_urls.clone() }, RequestId(0));
+    replica.may_propose().is_ok() && replica.raft.propose_conf_change(&update).is_ok()
 }
 
 fn rejection(replica: &Replica, change: Change, failure: Failure) -> Event {

@@ -65,7 +65,7 @@ impl ReleaseMarkers {
         }
     }
 
-    fn release_of(&self, id: MemberId) -> Option<PeerRelease> {
+    pub fn release_of(&self, id: MemberId) -> Option<PeerRelease> {
         self.peers.iter().find(|(peer, _)| *peer == id).map(|(_, release)| *release)
     }
 }

@@ -123,3 +123,29 @@ fn the_update_of_a_learner_says_that_it_is_one() {
     );
     assert_eq!(Change::from_conf_change(&encoded).unwrap(), update);
 }
+
+#[test]
+fn root_with_an_outdated_token_revokes_a_lease_only_where_its_peers_do() {
+    for (patch, is_revoked) in [(9, false), (10, true)] {
+        let mut machine = member(5, &[patch]);
+        let outdated = machine.encode(1, "root", request!(lease_revoke: LeaseRevokeRequest { id: 1 }));
+        machine.forwarded("root", add_role("later"));
+        machine.commit_data(outdated);
+        assert_eq!(machine.get("secret").is_none(), is_revoked);
+    }
+}
+
+#[test]
+fn what_etcd_3_4_cannot_apply_is_not_proposed() {
+    let mut machine = member(4, &[23]);
+    let last = machine.member.status().last;
+    let grant = AuthRoleGrantPermissionRequest { name: "user".into(), perm: None };
+    assert_eq!(
+        machine.ask("root", request!(auth_role_grant_permission: grant)),
+        Err(auth::Refusal::NoPermission.into())
+    );
+    let alarm =
+        AlarmRequest { action: AlarmAction::Activate.into(), member_id: 1, alarm: AlarmType::None.into() };
+    assert_eq!(machine.ask("root", request!(alarm: alarm)), Err(Refusal::UnknownAlarmAction));
+    assert_eq!(machine.member.status().last, last);
+}

@@ -64,6 +64,40 @@ fn assert_agree(programs: &Programs, cluster: &Cluster, user: &[&str], arguments
     state(0)
 }
 
+#[test]
+fn a_learner_that_go_members_have_forgotten_is_promoted_on_all_members() {
+    with_each_release("release-promote", |programs, cluster| {
+        let learner = cluster.add_place("learner");
+        let url = format!("--peer-urls={}", cluster.peer_url(learner));
+        let added = ask(programs, &cluster.endpoint(2), &["member", "add", "learner", "--learner", &url]);
+        let id = added.split_whitespace().nth(1).unwrap();
+        let initial = format!("--initial-cluster={}", cluster.initial_cluster());
+        cluster.run(learner, &ours("etcd"), &[&initial, "--initial-cluster-state=existing"]);
+        ask(programs, &cluster.endpoint(0), &["member", "update", id, &url]);
+        let members = ask(programs, &cluster.endpoint(2), &["member", "list"]);
+        let own = members
+            .lines()
+            .find(|line| line.contains(&cluster.peer_url(2)))
+            .unwrap()
+            .split(',')
+            .next()
+            .unwrap();
+        ask(programs, &cluster.endpoint(cluster.leader(programs)), &["move-leader", own]);
+        ask(programs, &cluster.endpoint(2), &["member", "promote", id]);
+        assert!(!assert_agree(programs, cluster, &[], &["member", "list"]).contains("true"));
+        // The lists agree even if the promotion was rejected. Only a voter can lead.
+        let go = members
+            .lines()
+            .find(|line| line.contains(&cluster.peer_url(0)))
+            .unwrap()
+            .split(',')
+            .next()
+            .unwrap();
+        ask(programs, &cluster.endpoint(2), &["move-leader", go]);
+        ask(programs, &cluster.endpoint(0), &["move-leader", id]);
+    });
+}
+
 const ALL_KEYS: [&str; 4] = ["get", "", "--prefix", "-w=fields"];
 
 #[test]
