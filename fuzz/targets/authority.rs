@@ -1,6 +1,7 @@
-//! The filter that replaces an `:authority` which h2 would reject, on raw bytes and in front of h2 itself.
+//! The filter that replaces an `:authority` which h2 would reject, on raw bytes and in front of h2 itself; and the
+//! filters that escape request targets in HTTP/2 and HTTP/1.
 //!
-//! It is private to `shell/grpc`, so its file is compiled in here.
+//! They are private to `shell/grpc` and `shell/net`, so their files are compiled in here.
 #![no_main]
 
 #[path = "../../shell/grpc/src/authority.rs"]
@@ -8,6 +9,9 @@ mod authority;
 #[path = "../../shell/grpc/src/scanner.rs"]
 #[allow(dead_code, reason = "the filter uses a part of it")]
 mod scanner;
+#[path = "../../shell/net/src/targets.rs"]
+#[allow(dead_code, reason = "timeouts are not fuzzed")]
+mod targets;
 
 use authority::OddNames;
 use fuzz::{Input, Outcome};
@@ -22,10 +26,12 @@ fuzz::target!(run, seeds);
 
 fn run(bytes: &[u8]) -> Outcome {
     let mut input = Input::new(bytes);
-    match input.byte() % 3 {
+    match input.byte() % 5 {
         0 => raw(1 + usize::from(input.byte()), input.rest()),
         1 => header_blocks(&mut input),
-        _ => any_authority(input.byte(), input.rest()),
+        2 => any_authority(input.byte(), input.rest()),
+        3 => http2_paths(1 + usize::from(input.byte()), input.rest()),
+        _ => http1_targets(1 + usize::from(input.byte()), input.byte(), input.rest()),
     }
 }
 
@@ -83,9 +89,60 @@ fn any_authority(form: u8, value: &[u8]) -> Outcome {
     Outcome::Accepted
 }
 
+/// However the bytes are cut, the same comes out, and h2 accepts any path of visible or non-ASCII bytes.
+fn http2_paths(step: usize, bytes: &[u8]) -> Outcome {
+    let escape = |bytes: &[u8], step: usize| {
+        let mut names = OddNames::default();
+        names.escape_paths();
+        filter_with(names, bytes, step)
+    };
+    let whole = escape(bytes, usize::MAX);
+    assert_eq!(escape(bytes, step), whole, "cut or whole it is the same");
+    let visible = bytes.iter().copied().filter(|byte| *byte > b' ' && *byte != 0x7f);
+    let path: Vec<u8> = b"/v2/".iter().copied().chain(visible).take(126).collect();
+    let block = [&[0x82, 0x87, 0x04, path.len() as u8][..], &path, b"\x01\x01a"].concat();
+    let accepted = requests(&escape(&headers_frame(1, 0, &block), step));
+    let target = accepted[&1].1.path_and_query().expect("it has a path").as_str();
+    let escapes = path.iter().filter(|byte| net::must_escape_in_target(**byte)).count();
+    assert_eq!(target.len(), path.len() + 2 * escapes, "nothing is cut off");
+    Outcome::of(whole != bytes)
+}
+
+/// However the bytes are cut, all come out, some of them escaped. Each body has `length` bytes, or chunks if that is 255.
+fn http1_targets(step: usize, length: u8, bytes: &[u8]) -> Outcome {
+    let escape = |step: usize| {
+        let (mut position, mut passed, mut room) = (targets::Position::default(), Vec::new(), vec![0; step]);
+        for mut piece in bytes.chunks(step) {
+            while !piece.is_empty() {
+                let (read, written) = position.copy(piece, &mut room);
+                assert!(written > 0, "nothing would mean the end of the connection");
+                passed.extend_from_slice(&room[..written]);
+                piece = &piece[read..];
+                if position == targets::Position::HeadEnd {
+                    position.begin_body((length < 255).then_some(length.into()));
+                }
+            }
+        }
+        passed
+    };
+    let whole = escape(4096);
+    assert_eq!(escape(step), whole, "cut or whole it is the same");
+    let mut rest = &whole[..];
+    for byte in bytes {
+        let escaped = || rest.strip_prefix(format!("%{byte:02X}").as_bytes());
+        rest = rest.strip_prefix(&[*byte]).or_else(escaped).expect("it is kept or escaped");
+    }
+    assert!(rest.is_empty());
+    Outcome::of(whole != bytes)
+}
+
 /// What the filter gives for `bytes`, which arrive and leave `step` at a time.
 fn filter(bytes: &[u8], step: usize) -> Vec<u8> {
-    let (mut names, mut passed) = (OddNames::default(), Vec::new());
+    filter_with(OddNames::default(), bytes, step)
+}
+
+fn filter_with(mut names: OddNames, bytes: &[u8], step: usize) -> Vec<u8> {
+    let mut passed = Vec::new();
     for piece in bytes.chunks(step).chain([&[][..]]) {
         if names.is_done() {
             passed.extend_from_slice(piece);
@@ -171,6 +228,10 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
         ("compressed", b"\x41\x96\xd0\x7a\xbe\x94\x10\x54\xd4\x44\xa8\x20\x05\x95\x04\x0b\x81\x66\xe0\x82\xa6\x2d\x1b\xff"),
     ];
     let mut seeds = vec![("any".to_owned(), b"\x02\x00#initially=[a:1;b:2]".to_vec())];
+    let call = headers_frame(1, 0, b"\x82\x87\x04\x05/a?\"#\x01\x01a");
+    seeds.push(("path".to_owned(), [&[3, 2][..], &call].concat()));
+    let chunked = b"\x04\x02\xffPUT /# HTTP/1.1\r\nA: b\r\n\r\n1;x\r\n#\r\n0\r\n\r\nGET /\" HTTP/1.1\n\n";
+    seeds.push(("targets".to_owned(), chunked.to_vec()));
     for (name, authority) in authorities {
         let block = [POST, authority, b"\x40\x01x\x01y"].concat();
         seeds.push((format!("raw-{name}"), [&[0, 3][..], &headers_frame(1, 0, &block)].concat()));

@@ -184,7 +184,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let (notices, received) = channel();
     let mut mailboxes = open_mailboxes(&net, &member, 0);
     mailboxes.extend(open_mailboxes(&peers.pool, &member, net.threads()));
-    peers.serve(peer_listeners, http_only(), local)?;
+    peers.serve(peer_listeners, peer_limits(), local)?;
     let limits = client_limits(&options);
     let spans = options.tracing.map(spans::Exporter::start).transpose()?;
     let driver = Driver {
@@ -554,6 +554,11 @@ fn serve_monitoring(net: &NetPool, listeners: Vec<Listener>, site: &Arc<Site>) -
         services
     })?;
     Ok(())
+}
+
+/// Go etcd has a read timeout on the peer port alone.
+fn peer_limits() -> grpc::Limits {
+    grpc::Limits { first_bytes_timeout: Duration::from_secs(10), ..http_only() }
 }
 
 pub(crate) fn http_only() -> grpc::Limits {

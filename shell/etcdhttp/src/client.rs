@@ -2,6 +2,7 @@
 
 use crate::dashboard;
 use crate::health::{Checkup, health};
+use crate::paths::normalize_path;
 use crate::profiles::{profiles, traces};
 use crate::prometheus;
 use crate::query::Query;
@@ -17,7 +18,7 @@ use v3rpc::Local;
 
 /// Answers a request on a client listener, which came by `connection`.
 pub async fn handle(
-    request: HttpRequest,
+    mut request: HttpRequest,
     connection: Rc<HttpConnection>,
     local: Rc<Local>,
     site: Arc<Site>,
@@ -26,8 +27,9 @@ pub async fn handle(
     if let Some(refusal) = settings.hosts.refuse(request.uri(), request.headers(), &connection.peer) {
         return refusal;
     }
+    let unclean = normalize_path(&mut request);
     // Before CORS: no other origin may read it, whatever `--cors` allows.
-    if site.has_dashboard && dashboard::serves(request.uri().path()) {
+    if site.has_dashboard && unclean.is_none() && dashboard::serves(request.uri().path()) {
         return Box::pin(dashboard::handle(&request, &connection, &local)).await;
     }
     if settings.cors.refuses(request.headers()) {
@@ -40,10 +42,13 @@ pub async fn handle(
     }
     let mut response = if request.method() == Method::OPTIONS {
         HttpResponse::default()
+    } else if let Some(response) = unclean {
+        response
     } else if let Some(page) = settings.pages.find(path) {
         page(request).await
     } else if settings.has_gateway && gateway::serves(path) {
-        gateway::handle(request, connection).await
+        let cluster_version = local.member().view().and_then(|view| view.state.cluster.version());
+        gateway::handle_at_version(request, connection, cluster_version).await
     } else if site.v2.is_some()
         && v2http::serves(path)
         && local.member().standing() == node::Standing::Suspended
@@ -87,7 +92,10 @@ async fn answer(request: &HttpRequest, local: &Local, site: &Site) -> HttpRespon
 }
 
 /// Answers a request on a listener for metrics and health alone (`--listen-metrics-urls`).
-pub async fn handle_monitoring(request: HttpRequest, local: Rc<Local>, site: Arc<Site>) -> HttpResponse {
+pub async fn handle_monitoring(mut request: HttpRequest, local: Rc<Local>, site: Arc<Site>) -> HttpResponse {
+    if let Some(response) = normalize_path(&mut request) {
+        return response;
+    }
     monitoring(&request, &local, &site).await
 }
 

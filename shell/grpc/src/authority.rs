@@ -5,7 +5,10 @@
 //! Go's servers take any text for `:authority`; h2 refuses such a call, and cannot be told not to. Nobody looks at the
 //! value, so its letters are exchanged for others before h2 sees them: as many of them, in as many bytes. Then no frame changes its
 //! length, and both ends agree on what their tables of headers hold (RFC 7541, section 4).
+//!
+//! Where plain HTTP is served too, the bytes of `:path` that Go takes and h2 does not are percent-encoded, as for HTTP/1.
 
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use http::uri::Authority;
@@ -23,18 +26,29 @@ pub(crate) struct OddNames {
     passing: usize,
     /// `None` before the first call.
     is_odd: Option<bool>,
+    /// Whether paths are escaped. Ends if the first call is an RPC.
+    escapes_paths: bool,
 }
 
 impl OddNames {
+    /// For a connection that serves plain HTTP too.
+    pub(crate) fn escape_paths(&mut self) {
+        self.escapes_paths = true;
+    }
+
+    fn is_looking(&self) -> bool {
+        self.is_odd != Some(false) || self.escapes_paths
+    }
+
     /// Whether there is nothing to look at any more.
     pub(crate) fn is_done(&self) -> bool {
-        self.is_odd == Some(false) && self.held.is_empty()
+        !self.is_looking() && self.held.is_empty()
     }
 
     /// Takes what was read; nothing at the end of the connection.
     pub(crate) fn take(&mut self, bytes: &[u8]) {
         self.held.extend_from_slice(bytes);
-        while self.is_odd != Some(false) && self.checked < self.held.len() {
+        while self.is_looking() && self.checked < self.held.len() {
             let left = &mut self.held[self.checked..];
             if self.passing == 0 {
                 let Some([l0, l1, l2, frame_kind, flags]) = left.first_chunk() else { break };
@@ -48,14 +62,23 @@ impl OddNames {
                         break;
                     };
                     let is_odd = block_of(&mut frame[HEADER_BYTES..], flags).is_some_and(amend);
+                    let path = self.escapes_paths.then(|| Path::of(frame)).flatten();
+                    if self.is_odd.is_none() && path.as_ref().is_some_and(Path::is_rpc) {
+                        self.escapes_paths = false;
+                    }
                     self.is_odd.get_or_insert(is_odd);
+                    if let Some(escaped) = path.and_then(|path| path.escape_in(frame)) {
+                        let replaced = self.checked..self.checked + self.passing;
+                        self.passing = escaped.len();
+                        self.held.splice(replaced, escaped);
+                    }
                 }
             }
             let passed = self.passing.min(self.held.len() - self.checked);
             self.passing -= passed;
             self.checked += passed;
         }
-        if bytes.is_empty() || self.is_odd == Some(false) {
+        if bytes.is_empty() || !self.is_looking() {
             self.checked = self.held.len();
         }
     }
@@ -80,6 +103,11 @@ impl OddNames {
 
 /// The headers in the payload of a HEADERS frame, if they end there. Source: RFC 9113, section 6.2.
 fn block_of(payload: &mut [u8], flags: u8) -> Option<&mut [u8]> {
+    let range = block_range(payload, flags)?;
+    payload.get_mut(range)
+}
+
+fn block_range(payload: &[u8], flags: u8) -> Option<Range<usize>> {
     if flags & 0x4 == 0 {
         return None;
     }
@@ -87,7 +115,87 @@ fn block_of(payload: &mut [u8], flags: u8) -> Option<&mut [u8]> {
     let padding = if is_padded { usize::from(*payload.first()?) } else { 0 };
     let start = usize::from(is_padded) + if flags & 0x20 != 0 { 5 } else { 0 };
     let end = payload.len().checked_sub(padding)?;
-    payload.get_mut(start..end)
+    Some(start..end)
+}
+
+/// A `:path` that is spelled out in a HEADERS frame.
+struct Path {
+    text: Vec<u8>,
+    /// Where its length and bytes are in the frame.
+    range: Range<usize>,
+    /// Whether both ends add it to their tables of headers.
+    is_indexed: bool,
+}
+
+impl Path {
+    fn of(frame: &[u8]) -> Option<Self> {
+        let block = block_range(&frame[HEADER_BYTES..], frame[4])?;
+        let (mut at, frame) = (HEADER_BYTES + block.start, &frame[..HEADER_BYTES + block.end]);
+        let read = |(start, end, is_compressed): Text| {
+            if is_compressed { decompress(&frame[start..end]) } else { Some(frame[start..end].to_vec()) }
+        };
+        loop {
+            let first = *frame.get(at)?;
+            let (prefix_bits, has_value) = representation(first);
+            let name = number(frame, &mut at, prefix_bits)?;
+            if !has_value {
+                continue;
+            }
+            // Two entries of the fixed table have this name.
+            let is_path = match name {
+                0 => read(text(frame, &mut at)?)? == b":path",
+                _ => name == usize::from(PATH) || name == usize::from(PATH + 1),
+            };
+            let (start, value) = (at, text(frame, &mut at)?);
+            if is_path {
+                return Some(Self { text: read(value)?, range: start..at, is_indexed: first >= 0x40 });
+            }
+        }
+    }
+
+    /// Whether it begins like `/package.Service/`.
+    fn is_rpc(&self) -> bool {
+        self.text.split(|byte| b"/?".contains(byte)).nth(1).is_some_and(|first| first.contains(&b'.'))
+    }
+
+    /// `frame` with this path escaped; `None` if it stays as it is.
+    fn escape_in(&self, frame: &[u8]) -> Option<Vec<u8>> {
+        // A longer entry leaves our table before it leaves the client's, which can fail the connection later. So h2 may as
+        // well reject the request; but at `#` it would cut the path short and go on.
+        let must_escape = |byte: u8| net::must_escape_in_target(byte) && (!self.is_indexed || byte == b'#');
+        if !self.text.iter().copied().any(must_escape) {
+            return None;
+        }
+        let mut text = Vec::new();
+        for &byte in &self.text {
+            if must_escape(byte) {
+                text.extend(format!("%{byte:02X}").bytes());
+            } else {
+                text.push(byte);
+            }
+        }
+        // Source: RFC 7541, section 5.1.
+        let mut length = vec![text.len().min(0x7f) as u8];
+        let mut rest = text.len().checked_sub(0x7f);
+        while let Some(value) = rest {
+            rest = Some(value >> 7).filter(|rest| *rest > 0);
+            length.push((value & 0x7f) as u8 | u8::from(rest.is_some()) << 7);
+        }
+        let mut escaped = [&frame[..self.range.start], &length, &text, &frame[self.range.end..]].concat();
+        let payload_bytes = Some(escaped.len() - HEADER_BYTES).filter(|bytes| *bytes <= PAYLOAD_BYTES_MAX)?;
+        escaped[..3].copy_from_slice(&u32::try_from(payload_bytes).ok()?.to_be_bytes()[1..]);
+        Some(escaped)
+    }
+}
+
+/// For the first byte of a header: the bits of its number, and whether a value follows. Source: RFC 7541, section 6.
+fn representation(first: u8) -> (u32, bool) {
+    match first {
+        0x80.. => (7, false),
+        0x40.. => (6, true),
+        0x20.. => (5, false),
+        _ => (4, true),
+    }
 }
 
 /// Exchanges the value of `:authority` if it is none, and returns whether that was so.
@@ -133,12 +241,7 @@ fn find_authority(block: &[u8]) -> Option<Found> {
         if *first == 0x80 | AUTHORITY {
             return Some(Found::Empty { at });
         }
-        let (prefix_bits, has_value) = match first {
-            0x80.. => (7, false),
-            0x40.. => (6, true),
-            0x20.. => (5, false),
-            _ => (4, true),
-        };
+        let (prefix_bits, has_value) = representation(*first);
         let name = number(block, &mut at, prefix_bits)?;
         if !has_value {
             continue;
@@ -192,14 +295,16 @@ struct LetterCode {
     code: u32,
 }
 
-/// Reads a compressed text; `None` if it has letters that no name has.
+/// Reads a compressed text; `None` if it is malformed.
 fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
-    let (mut text, mut held, mut held_bits) = (Vec::new(), 0_u32, 0);
+    let (mut text, mut held, mut held_bits) = (Vec::new(), 0_u64, 0);
     for byte in bytes {
-        held = held << 8 | u32::from(*byte);
+        held = held << 8 | u64::from(*byte);
         held_bits += 8;
-        while let Some(found) =
-            CODES.iter().find(|one| one.bits <= held_bits && held >> (held_bits - one.bits) == one.code)
+        while let Some(found) = CODES
+            .iter()
+            .take_while(|one| one.bits <= held_bits)
+            .find(|one| held >> (held_bits - one.bits) == u64::from(one.code))
         {
             text.push(found.letter);
             held_bits -= found.bits;
@@ -244,18 +349,13 @@ fn fill(bytes: &mut [u8], text: &[u8]) -> bool {
     true
 }
 
-/// The codes of at most [`CODE_BITS_MAX`] bits, the shortest first.
+/// The codes of all bytes, the shortest first.
 ///
 /// Source: RFC 7541, appendix B: codes of one length count up with the letters, and go on with the next length.
 static CODES: LazyLock<Vec<LetterCode>> = LazyLock::new(|| {
-    let bits_of = |letter: u8| match letter {
-        0 => 13,
-        b' '..=b'~' => u32::from(CODE_BITS[usize::from(letter - b' ')]),
-        _ => u32::MAX,
-    };
     let (mut codes, mut code) = (Vec::new(), 0);
     for bits in 5..=CODE_BITS_MAX {
-        for letter in (0..=b'~').filter(|letter| bits_of(*letter) == bits) {
+        for letter in (0..=u8::MAX).filter(|letter| u32::from(CODE_BITS[usize::from(*letter)]) == bits) {
             codes.push(LetterCode { letter, bits, code });
             code += 1;
         }
@@ -264,15 +364,23 @@ static CODES: LazyLock<Vec<LetterCode>> = LazyLock::new(|| {
     codes
 });
 
-/// How long the codes from the space to the tilde are. Source: RFC 7541, appendix B.
-const CODE_BITS: [u8; 95] = [
-    6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 8, 15, 6, 12,
-    10, 13, 6, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 8, 7, 8, 13, 19, 13, 14, 6,
-    15, 5, 6, 5, 6, 5, 6, 6, 6, 5, 7, 7, 6, 6, 6, 5, 6, 7, 6, 5, 5, 6, 7, 7, 7, 7, 7, 15, 11, 14, 13,
+/// How long the code of each byte is. Source: RFC 7541, appendix B.
+const CODE_BITS: [u8; 256] = [
+    13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28, 28, 28,
+    28, 28, 28, 28, 28, 28, 6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6, 5, 5, 5, 6, 6, 6, 6, 6,
+    6, 6, 7, 8, 15, 6, 12, 10, 13, 6, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 8, 7,
+    8, 13, 19, 13, 14, 6, 15, 5, 6, 5, 6, 5, 6, 6, 6, 5, 7, 7, 6, 6, 6, 5, 6, 7, 6, 5, 5, 6, 7, 7, 7, 7, 7,
+    15, 11, 14, 13, 28, 20, 22, 20, 20, 22, 22, 22, 23, 22, 23, 23, 23, 23, 23, 24, 23, 24, 24, 22, 23, 24,
+    23, 23, 23, 23, 21, 22, 23, 22, 23, 23, 24, 22, 21, 20, 22, 22, 23, 23, 21, 23, 22, 22, 24, 21, 22, 23,
+    23, 21, 21, 22, 21, 23, 22, 23, 23, 20, 22, 22, 22, 23, 22, 22, 23, 26, 26, 20, 19, 22, 23, 22, 25, 26,
+    26, 26, 27, 27, 26, 24, 25, 19, 21, 26, 27, 27, 26, 27, 24, 21, 21, 26, 26, 28, 27, 27, 27, 20, 24, 20,
+    21, 22, 21, 21, 23, 22, 22, 25, 25, 24, 24, 26, 23, 26, 27, 26, 26, 27, 27, 27, 27, 27, 28, 27, 27, 27,
+    27, 27, 26,
 ];
-const CODE_BITS_MAX: u32 = 15;
+const CODE_BITS_MAX: u32 = 30;
 /// Numbers of names in the fixed table. Source: RFC 7541, appendix A.
 const AUTHORITY: u8 = 1;
+const PATH: u8 = 4;
 const ACCEPT_CHARSET: u8 = 15;
 /// What a frame may have, as we announce no other size. Source: RFC 9113, section 6.5.2.
 const PAYLOAD_BYTES_MAX: usize = 16_384;
@@ -351,6 +459,44 @@ mod tests {
             }
             assert_eq!(passed, expected, "in parts of {size}");
         }
+    }
+
+    /// A HEADERS frame with a method, this `:path`, and a scheme.
+    fn call(first: u8, path: &str, is_compressed: bool) -> Vec<u8> {
+        let path = if is_compressed { compressed(path) } else { path.into() };
+        let length = u8::try_from(path.len()).unwrap();
+        let flag = u8::from(is_compressed) << 7;
+        let length = if length < 127 { vec![flag | length] } else { vec![flag | 127, length - 127] };
+        let block = [&[0x82, first], &length[..], &path, b"\x87"].concat();
+        [&[0, 0, u8::try_from(block.len()).unwrap(), 1, 4, 0, 0, 0, 1][..], &block].concat()
+    }
+
+    fn with_escaped_paths(calls: &[u8]) -> Vec<u8> {
+        let (mut names, mut passed) = (OddNames::default(), Vec::new());
+        names.escape_paths();
+        for piece in calls.chunks(5) {
+            names.take(piece);
+            names.give(usize::MAX, |bytes| passed.extend_from_slice(bytes));
+        }
+        passed
+    }
+
+    #[test]
+    fn paths_are_escaped_unless_the_first_call_is_an_rpc() {
+        let (raw, escaped) = ("/a?\\é#\"".repeat(8), "/a?\\%C3%A9%23%22".repeat(8));
+        for is_compressed in [false, true] {
+            let (page, odd) = (call(4, "/version", is_compressed), call(4, &raw, is_compressed));
+            let passed = with_escaped_paths(&[page.clone(), odd.clone()].concat());
+            assert_eq!(passed, [page, call(4, &escaped, false)].concat());
+            let calls = [call(4, "/etcdserverpb.KV/Put", is_compressed), odd].concat();
+            assert_eq!(with_escaped_paths(&calls), calls);
+        }
+    }
+
+    #[test]
+    fn an_indexed_path_grows_only_rather_than_being_cut_short() {
+        assert_eq!(with_escaped_paths(&call(0x44, "/a?\"", false)), call(0x44, "/a?\"", false));
+        assert_eq!(with_escaped_paths(&call(0x44, "/a#b", false)), call(0x44, "/a%23b", false));
     }
 
     #[test]

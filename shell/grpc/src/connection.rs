@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admission::Reservation;
-use net::{Connection, Drain, Peer, Version};
+use net::{Connection, ConnectionLimit, Drain, Peer, Version};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::accounts::Accounts;
@@ -42,9 +42,10 @@ pub struct Limits {
     pub keepalive_interval: Duration,
     /// How long it may take to answer, and how long it may take none of the bytes that wait for it.
     pub keepalive_timeout: Duration,
-    /// How long a connection may take to say what it speaks.
+    /// How long a connection may take to say what it speaks. With the default, [`Duration::MAX`], silent connections and
+    /// idle HTTP/1 connections are closed only to make room for others.
     pub first_bytes_timeout: Duration,
-    /// How long an HTTP/1 request's head may take.
+    /// How long an HTTP/1 request's head may take, and how long an idle connection is kept at least.
     pub read_header_timeout: Duration,
     /// Connections of one thread that have not yet said what they speak; the oldest of more are closed.
     pub undecided_max: usize,
@@ -64,7 +65,7 @@ impl Default for Limits {
             ping_interval_min: Duration::from_secs(5),
             keepalive_interval: Duration::from_secs(2 * 60 * 60),
             keepalive_timeout: Duration::from_secs(20),
-            first_bytes_timeout: Duration::from_secs(10),
+            first_bytes_timeout: Duration::MAX,
             read_header_timeout: Duration::from_secs(5 * 60),
             undecided_max: 4096,
             connections_max: u64::MAX,
@@ -93,9 +94,17 @@ fn connection_bytes(peer: &Peer) -> u64 {
     if peer.is_encrypted { 36 << 10 } else { 24 << 10 }
 }
 
+/// Whether descriptors and memory are left for a good many more connections.
+fn has_room(services: &Services, peer: &Rc<Peer>, limit: Option<&ConnectionLimit>) -> bool {
+    let has_memory = services.admission.as_ref().is_none_or(|admission| {
+        Reservation::intake(&admission.open(peer, None, false)).try_add(16 * connection_bytes(peer)).is_ok()
+    });
+    has_memory && !limit.is_some_and(ConnectionLimit::is_nearly_reached)
+}
+
 /// Serves `connection` if the listener offers its protocol.
 pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits: &Limits) {
-    let Connection { io, version, negotiated_h2, peer, follower, counters, .. } = connection;
+    let Connection { io, version, negotiated_h2, peer, follower, counters, limit, .. } = connection;
     let mut _memory = None;
     if let Some(admission) = &services.admission {
         let account = admission.open(&peer, None, false);
@@ -135,6 +144,10 @@ pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits
         }
         (Version::Http1(first), Protocols::Both | Protocols::HttpOnly) => {
             let http = connect();
+            if limits.first_bytes_timeout == Duration::MAX {
+                let (services, peer) = (services.clone(), peer.clone());
+                http.keep_idle_while(move || has_room(&services, &peer, limit.as_ref()));
+            }
             let handler = |request| services.answer_http(request, http.clone());
             Box::pin(net::serve_http1(io, first, &http, limits.read_header_timeout, follower, handler)).await;
         }

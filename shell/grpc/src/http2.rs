@@ -43,6 +43,9 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     let interval_min = Some(limits.ping_interval_min).filter(|_| !peer.is_encrypted);
     let meter = Meter::new(PingPolicy { interval_min }, Instant::now());
     let wire = Wire::new(io, PREFACE, meter, activity.clone());
+    if http.is_some() {
+        wire.escape_paths();
+    }
     let connection = match handshake(&wire, limits, &follower, services.admission.is_some()).await {
         Ok(Some(connection)) => connection,
         Ok(None) => return,

@@ -77,6 +77,11 @@ impl<IO> Wire<IO> {
         Wire { state: Rc::new(RefCell::new(state)) }
     }
 
+    /// See [`OddNames::escape_paths`].
+    pub(crate) fn escape_paths(&self) {
+        self.state.borrow_mut().names.escape_paths();
+    }
+
     /// When the client last gave a sign of life: it sent something, or took something while we do not read.
     pub(crate) fn last_sign(&self) -> Instant {
         self.state.borrow().last_sign

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+use crate::connection_limit::ConnectionLimit;
 use crate::drain::{Follower, Phase};
 use crate::http1::Upgraded;
 use crate::pool::Counters;
@@ -51,6 +52,8 @@ pub struct Connection {
     pub follower: Follower,
     /// The server's counters.
     pub counters: Arc<Counters>,
+    /// The limit that it counts towards, if a listener has accepted it.
+    pub limit: Option<ConnectionLimit>,
 }
 
 impl Connection {
@@ -71,7 +74,15 @@ impl Connection {
             _ if follower.phase() == Phase::Closing => {}
             Ok(Ok(Version::Http1(bytes))) if bytes.is_empty() => {}
             Ok(Ok(version)) => {
-                return Some(Self { io, version, negotiated_h2: false, peer, follower, counters });
+                return Some(Self {
+                    io,
+                    version,
+                    negotiated_h2: false,
+                    peer,
+                    follower,
+                    counters,
+                    limit: None,
+                });
             }
             Ok(Err(error)) => {
                 tracing::debug!(peer = ?peer.address, %error, "connection failed before a request")

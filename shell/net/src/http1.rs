@@ -12,16 +12,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{self, HeaderName, HeaderValue};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 use crate::LocalFuture;
 use crate::body::Body;
 use crate::connection::Peer;
 use crate::drain::{Follower, Phase};
+use crate::request_reader::{KeepsIdle, RequestReader};
 use crate::short_reads::ShortReads;
 use crate::write_timeout::{Patience, WriteTimeout};
 
@@ -39,6 +40,7 @@ pub struct HttpConnection {
     /// What takes over behind the present response.
     successor: RefCell<Option<Successor>>,
     patience: Rc<Patience>,
+    keeps_idle: Cell<Option<KeepsIdle>>,
 }
 
 /// The bytes of a connection that speaks HTTP no more.
@@ -58,6 +60,7 @@ impl HttpConnection {
             ends_with_client: Cell::new(false),
             successor: RefCell::new(None),
             patience: Rc::default(),
+            keeps_idle: Cell::new(None),
         }
     }
 
@@ -76,6 +79,12 @@ impl HttpConnection {
     /// accepted nothing.
     pub fn close_stalled_if(&self, gives_up: impl Fn(Duration) -> bool + 'static) {
         self.patience.gives_up.replace(Some(Box::new(gives_up)));
+    }
+
+    /// Makes [`serve_http1`] ask `keeps` each time that the connection has been idle for the header timeout, instead of
+    /// closing it. Call it before that function.
+    pub fn keep_idle_while(&self, keeps: impl Fn() -> bool + 'static) {
+        self.keeps_idle.set(Some(Box::new(keeps)));
     }
 
     /// Hands the connection over to `successor` once the present request is answered, which has to be with status 101.
@@ -116,7 +125,12 @@ pub async fn serve_http1(
     handler: impl Fn(HttpRequest) -> LocalFuture<HttpResponse>,
 ) {
     let read_bytes = Rc::new(Cell::new(0));
+    let io = WriteTimeout::adjustable(io, http.patience.clone());
+    let io = Rc::new(RefCell::new(Rewind { first, io: ShortReads { io, read_bytes: read_bytes.clone() } }));
+    let reader = RequestReader::new(Shared(io.clone()), read_header_timeout, http.keeps_idle.take());
+    let reader = Rc::new(RefCell::new(reader));
     let service = service_fn(|request: HttpRequest| {
+        reader.borrow_mut().begin_body(request.body().size_hint().exact());
         http.ends_with_client.set(false);
         http.patience.gives_up.take();
         // Only closing the connection frees the buffer that a long head has needed.
@@ -131,15 +145,13 @@ pub async fn serve_http1(
             Ok::<_, Infallible>(response)
         })
     });
-    let io = WriteTimeout::adjustable(io, http.patience.clone());
-    let io = Rc::new(RefCell::new(Rewind { first, io: ShortReads { io, read_bytes: read_bytes.clone() } }));
     let mut connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(read_header_timeout)
+        // hyper's timeout cannot tell an idle connection from a slow head.
+        .header_read_timeout(None)
         .half_close(true)
         // As Go writes names; scripts that grep for them expect it.
         .title_case_headers(true)
-        .serve_connection(TokioIo::new(Shared(io.clone())), service);
+        .serve_connection(TokioIo::new(tokio::io::join(Shared(reader.clone()), Shared(io.clone()))), service);
     let mut is_told = false;
     let ended = poll_fn(|cx| {
         match follower.phase() {
@@ -168,7 +180,7 @@ pub async fn serve_http1(
         let _ended = tokio::time::timeout(FAREWELL, Shared(io).shutdown()).await;
         return;
     };
-    io.borrow_mut().first.splice(..0, unread);
+    io.borrow_mut().first.splice(..0, unread.into_iter().chain(reader.borrow_mut().take_held()));
     tokio::select! {
         () = successor(Box::new(Shared(io))) => {}
         () = follower.reached(Phase::Closing) => {}

@@ -24,10 +24,12 @@ mod listen;
 mod mailbox;
 mod outbox;
 mod pool;
+mod request_reader;
 mod secure;
 mod short_reads;
 mod socket_file;
 mod status;
+mod targets;
 mod waiters;
 mod write_timeout;
 
@@ -44,6 +46,7 @@ pub use outbox::Outbox;
 pub use pool::{AcceptLimits, Counters, Draining, Handler, NetPool, Server};
 pub use socket_file::SocketFile;
 pub use status::{Code, Status};
+pub use targets::must_escape_in_target;
 pub use waiters::{Ticket, Waiters, Waiting};
 pub use write_timeout::WriteTimeout;
 

@@ -69,11 +69,16 @@ impl Listener {
     }
 
     /// Binds a TCP address; port 0 picks a free one. An unspecified address, be it `0.0.0.0` or `::`, takes IPv6 and IPv4, as in
-    /// Go.
+    /// Go. An IPv4-mapped address stands for its IPv4 address.
     ///
     /// # Errors
     /// What the system says, such as `AddrInUse`.
     pub fn tcp(address: SocketAddr, options: SocketOptions) -> io::Result<Listener> {
+        let address = match address.ip().to_canonical() {
+            ip if ip.is_ipv4() => SocketAddr::new(ip, address.port()),
+            // Keeps the scope ID.
+            _ => address,
+        };
         if address.ip() == Ipv4Addr::UNSPECIFIED {
             let every = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), address.port());
             match Self::bind(every, options) {

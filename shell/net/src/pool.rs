@@ -32,7 +32,7 @@ pub type Handler = Rc<dyn Fn(Connection) -> LocalFuture<()>>;
 /// Limits on the connections of one server.
 #[derive(Clone, Copy, Debug)]
 pub struct AcceptLimits {
-    /// How long a new connection may stay silent.
+    /// How long a new connection may stay silent; at most ten seconds where only a TLS handshake can follow.
     pub first_bytes_timeout: Duration,
     /// Connections of one thread whose protocol is not yet known; the oldest of more are closed.
     pub undecided_max: usize,
@@ -191,7 +191,7 @@ pub struct Counters {
     pub accepted: AtomicU64,
     /// Connections open now.
     pub open: AtomicU64,
-    /// Connections closed because too many that came later had not said what they speak either.
+    /// Connections closed before they said what they speak, because there were too many or descriptors ran short.
     pub crowded_out: AtomicU64,
     /// Connections ended because the client sent too many frames that ask for nothing.
     pub floods: AtomicU64,
@@ -332,7 +332,7 @@ fn obey(command: Command, index: usize, servers: &mut BTreeMap<ServerId, LocalSe
         Command::Run(work) => work(),
         Command::Open { id, offer, counters } => {
             let handler = (offer.handler)(index);
-            let (drain, undecided) = (Drain::new(), HandshakeLimit::default());
+            let (drain, undecided) = (Drain::new(), HandshakeLimit::new(counters.clone()));
             servers.insert(
                 id,
                 LocalServer { offer, handler, drain, counters, undecided, acceptors: Vec::new() },
@@ -384,7 +384,7 @@ impl LocalServer {
         let (handler, timeout) = (self.handler.clone(), self.offer.limits.first_bytes_timeout);
         let open = CountedOpen::new(self.counters.clone());
         let follower = self.drain.follow();
-        let counters = self.counters.clone();
+        let (counters, limit) = (self.counters.clone(), permit.0.clone());
         let serve = |undecided| async move {
             if let Some((io, protocol)) =
                 settle(io, &security, &mut peer, timeout, &follower, &counters).await
@@ -392,15 +392,13 @@ impl LocalServer {
                     Connection::detect(io, Rc::new(peer), follower, counters, timeout).await
             {
                 drop(undecided);
-                handler(Connection { negotiated_h2: protocol == Some(tls::Protocol::Http2), ..connection })
-                    .await;
+                let negotiated_h2 = protocol == Some(tls::Protocol::Http2);
+                handler(Connection { negotiated_h2, limit: Some(permit.0.clone()), ..connection }).await;
             }
             drop((open, permit));
         };
         let start = |undecided| unwind::spawn_local(serve(undecided)).abort_handle();
-        if self.undecided.join(self.offer.limits.undecided_max, start) {
-            self.counters.crowded_out.fetch_add(1, Ordering::Relaxed);
-        }
+        self.undecided.join(self.offer.limits.undecided_max, limit, start);
     }
 
     fn end(self, grace: Duration, done: Done) {

@@ -23,6 +23,7 @@ pub(crate) async fn settle(
     counters: &Counters,
 ) -> Option<(Upgraded, Option<tls::Protocol>)> {
     let began = Instant::now();
+    let timeout = if matches!(security, Security::Tls(_)) { timeout.min(HELLO_TIMEOUT) } else { timeout };
     let settled = async {
         let (server, is_optional) = match security {
             Security::Plain => return Some((io, None)),
@@ -65,5 +66,7 @@ async fn begin<IO: AsyncRead + Unpin>(mut io: IO) -> io::Result<Rewind<IO>> {
     Ok(Rewind { first, io })
 }
 
+/// For the first byte on a listener that requires TLS. Source: etcd's `transport`, `tlsHandshakeTimeout`.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of a record that belongs to a handshake; no request begins with it. Source: RFC 8446, section 5.1.
 const TLS_HANDSHAKE: u8 = 0x16;

@@ -60,5 +60,5 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for ShortReads<IO> {
 }
 
 /// One less than hyper's first buffer.
-const READ_BYTES_MAX: usize = (8 << 10) - 1;
+pub(crate) const READ_BYTES_MAX: usize = (8 << 10) - 1;
 const BULK_BYTES: usize = 16 << 20;

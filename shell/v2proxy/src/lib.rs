@@ -58,8 +58,11 @@ impl Proxy {
     }
 
     /// Responds to a client's request.
-    pub async fn handle(&self, request: HttpRequest, connection: &HttpConnection) -> HttpResponse {
+    pub async fn handle(&self, mut request: HttpRequest, connection: &HttpConnection) -> HttpResponse {
         const CONFIG: &str = "/v2/config/local/proxy";
+        if let Some(response) = etcdhttp::normalize_path(&mut request) {
+            return response;
+        }
         let headers = request.headers().clone();
         let mut response = match (request.method(), request.uri().path()) {
             (_, "/metrics") => {

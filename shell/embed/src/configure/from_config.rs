@@ -354,7 +354,7 @@ fn address(url: &Url) -> Result<Address, String> {
         "localhost" => dial::blocking::socket_address("localhost:0").map_err(|error| error.to_string())?.ip(),
         host => host.parse().map_err(|_| format!("expected IP in URL for binding ({url})"))?,
     };
-    let address = SocketAddr::new(ip, port);
+    let address = SocketAddr::new(ip.to_canonical(), port);
     Ok(if url.scheme() == Scheme::Https { Address::TcpTls(address) } else { Address::Tcp(address) })
 }
 

@@ -106,8 +106,11 @@ impl Peers {
     }
 }
 
-async fn answer(request: HttpRequest, connection: Rc<HttpConnection>, local: Rc<Local>) -> HttpResponse {
-    if rafthttp::serves(request.uri().path()) {
+async fn answer(mut request: HttpRequest, connection: Rc<HttpConnection>, local: Rc<Local>) -> HttpResponse {
+    if let Some(response) = etcdhttp::normalize_path(&mut request) {
+        transport().limit_writes(&connection);
+        response
+    } else if rafthttp::serves(request.uri().path()) {
         let news = RELEASES.with_borrow_mut(|releases| releases.record_news(&transport(), request.headers()));
         if let Some((peer, membership::PeerRelease::Etcd(release))) = news
             && let Some(warning) = node::preflight::peer_warning(release)

@@ -83,6 +83,74 @@ fn silent_crowd_keeps_nobody_out() {
 }
 
 #[test]
+fn silent_and_idle_connections_are_closed_only_to_make_room() {
+    const REQUEST: &[u8] = b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n";
+    let limits = Limits { read_header_timeout: Duration::from_millis(20), ..Limits::default() };
+    // Each thread closes its own oldest connections.
+    let pool = grpc::NetPool::start(std::num::NonZeroUsize::MIN, "net").unwrap();
+    let [roomy, full, single] = [u64::MAX, 4, 1].map(|connections_max| {
+        let (listener, address) = listen();
+        let limits = Limits { connections_max, ..limits };
+        pool.serve(vec![listener], limits, |_| crate::common::services()).unwrap();
+        address
+    });
+    let connect = |address| {
+        let socket = TcpStream::connect(address).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        socket
+    };
+    let [mut silent, mut idle] = [roomy; 2].map(connect);
+    idle.write_all(REQUEST).unwrap();
+    let mut flood = [full; 4].map(connect);
+    // It waits in the backlog until the flood is ten seconds old.
+    assert!(talk(full, b"GET /version HTTP/1.0\r\n\r\n").starts_with("HTTP/1.0 200"));
+    assert_eq!(flood[0].read(&mut [0]).unwrap(), 0, "the oldest made room");
+    for (socket, count) in [(&mut silent, 1), (&mut idle, 2), (&mut flood[3], 1)] {
+        socket.write_all(b"GET /version HTTP/1.0\r\n\r\n").unwrap();
+        let mut answers = String::new();
+        socket.read_to_string(&mut answers).unwrap();
+        assert_eq!(answers.matches("200 OK").count(), count, "{answers}");
+    }
+    assert!(talk(single, REQUEST).starts_with("HTTP/1.1 200"), "an idle connection makes room too");
+}
+
+#[test]
+fn raw_bytes_are_escaped_in_targets_and_nowhere_else() {
+    let fixture = start(Limits::default());
+    let fake = "GET /\"# HTTP/1.1\r\n\r\n";
+    let long = fake.repeat(2000);
+    let requests = format!(
+        "GET /echo?a={{\"b\":\"<#é>\"}} HTTP/1.1\r\nA: \"#\r\n\r\n\
+         \r\nPUT /echo?# HTTP/1.1\nContent-Length: {}\n\n{long}\
+         PUT /echo?< HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n{:x};a\r\n{fake}\r\n0\r\nB: \"\r\n\r\n\
+         GET /echo?> HTTP/1.0\r\n\r\n",
+        long.len(),
+        fake.len(),
+    );
+    let expected = [
+        "/echo?a={%22b%22:%22%3C%23%C3%A9%3E%22} ".to_owned(),
+        format!("/echo?%23 {long}"),
+        format!("/echo?%3C {fake}"),
+        "/echo?%3E ".to_owned(),
+    ];
+    for step in [1, 7, usize::MAX] {
+        let mut socket = TcpStream::connect(fixture.address).unwrap();
+        socket.set_nodelay(true).unwrap();
+        requests.as_bytes().chunks(step).for_each(|piece| socket.write_all(piece).unwrap());
+        let mut answers = String::new();
+        socket.read_to_string(&mut answers).unwrap();
+        assert!(answers.split(['[', ']']).skip(1).step_by(2).eq(&expected), "in pieces of {step}");
+    }
+}
+
+#[test]
+fn an_ipv4_mapped_address_is_its_ipv4_address() {
+    let mapped = "[::ffff:127.0.0.1]:0".parse().unwrap();
+    let listener = grpc::Listener::tcp(mapped, grpc::SocketOptions::default()).unwrap();
+    TcpStream::connect(("127.0.0.1", listener.tcp_address().unwrap().port())).unwrap();
+}
+
+#[test]
 fn head_that_takes_too_long_ends_its_connection() {
     let fixture = start(Limits { read_header_timeout: Duration::from_millis(20), ..Limits::default() });
     assert_eq!(talk(fixture.address, b"GET /version HTTP/1.1\r\nHost: x\r\nA: "), "");

@@ -19,7 +19,10 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers a request, with the pages of `--enable-pprof` if `has_profiles`.
-pub(super) async fn answer(proxy: Rc<Proxy>, request: HttpRequest, has_profiles: bool) -> HttpResponse {
+pub(super) async fn answer(proxy: Rc<Proxy>, mut request: HttpRequest, has_profiles: bool) -> HttpResponse {
+    if let Some(response) = etcdhttp::normalize_path(&mut request) {
+        return response;
+    }
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     if has_profiles {
         let command_line: Vec<_> =

@@ -82,6 +82,11 @@ pub fn services_with(waiters: &Waiters<()>) -> Services {
     services.http(|request, connection| async move {
         match request.uri().path() {
             "/version" => http::Response::new(Bytes::from_static(b"{\"etcdserver\":\"3.7.1\"}").into()),
+            "/echo" => {
+                let target = Bytes::from(format!("[{} ", request.uri()));
+                let body = http_body_util::BodyExt::collect(request.into_body()).await.unwrap().to_bytes();
+                http::Response::new(Bytes::from([&target, &body, &b"]"[..]].concat()).into())
+            }
             "/peer" => http::Response::new(Bytes::from(connection.peer.address.unwrap().to_string()).into()),
             _ => text_error(404, "404 page not found"),
         }
