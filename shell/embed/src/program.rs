@@ -129,15 +129,20 @@ fn serve(
     write_notices(log, notices);
     advertise_own_address(config);
     let running = match begin(config, build, log, signals) {
-        Ok(running) => running,
+        Ok(Some(running)) => running,
+        Ok(None) => return finish(config, log, &Ended::Removed),
         Err(error) => {
             log.write(log::Level::Fatal, "discovery failed", &[("error", Value::Text(&error))]);
             log.flush();
             return 1;
         }
     };
-    let ended = running.wait_ended();
-    if let Ended::Failed(reason) = &ended {
+    finish(config, log, &running.wait_ended())
+}
+
+/// Logs how the member has ended, and returns the exit code.
+fn finish(config: &Config, log: &Log, ended: &Ended) -> i32 {
+    if let Ended::Failed(reason) = ended {
         log.write(
             log::Level::Fatal,
             "stopping the member after a fatal error",
@@ -146,7 +151,7 @@ fn serve(
         log.flush();
         return 1;
     }
-    if ended == Ended::Removed {
+    if *ended == Ended::Removed {
         let error = "the member has been permanently removed from the cluster";
         tracing::warn!(error, "server error");
         tracing::warn!("data-dir" = %config.data_dir, "data-dir used by this member must be removed");
@@ -172,13 +177,14 @@ fn advertise_own_address(config: &mut Config) {
     }
 }
 
-/// Starts the member and serves clients. A v2 proxy runs in here, and returns only on failure.
+/// Starts the member and serves clients. A v2 proxy runs in here, and returns only on failure. `None` if the data
+/// directory is that of a removed member.
 fn begin(
     config: &Config,
     build: Build,
     log: &Log,
     signals: std::io::Result<Signals>,
-) -> Result<Arc<Running>, String> {
+) -> Result<Option<Arc<Running>>, String> {
     let signals = signals.map_err(|error| format!("cannot wait for signals: {error}"))?;
     config.check_listeners().map_err(|error| error.to_string())?;
     let grace = Duration::from_secs(5) + 2 * config.election_timeout;
@@ -199,6 +205,11 @@ fn begin(
         Err(error) if v2_proxy::is_fallback(config, &error) => {
             tracing::warn!("discovery cluster is full, falling back to proxy");
             return Err(v2_proxy::run(config));
+        }
+        Err(error) if is_of_removed_member(&error) && !config.settings.bool("force-new-cluster") => {
+            tracing::warn!(%error, "cannot start a removed member");
+            notify_ready();
+            return Ok(None);
         }
         Err(error) => return Err(error.to_string()),
     };
@@ -229,12 +240,29 @@ fn begin(
     match running.wait_ready() {
         Ok(()) => {}
         // It was told to stop before clients could come; that is no failure.
-        Err(StartError::Stopped) => return Ok(running),
+        Err(StartError::Stopped) => return Ok(Some(running)),
+        Err(StartError::Removed) => {
+            notify_ready();
+            return Ok(Some(running));
+        }
         Err(error) => return Err(error.to_string()),
     }
     running.serve_clients().map_err(|error| error.to_string())?;
     announce_ready(config, &running);
-    Ok(running)
+    Ok(Some(running))
+}
+
+/// [`node::BootError`] is exhaustive, and has no variant for this.
+fn is_of_removed_member(error: &StartError) -> bool {
+    matches!(error, StartError::Boot(node::BootError::Refused { reason, .. }) if reason.contains("permanently removed"))
+}
+
+/// A removed member notifies too, as in Go: systemd counts an exit before that as a failure, whatever the exit code.
+fn notify_ready() {
+    // The service manager may not listen; a member that runs is worth more than one that says so.
+    if let Err(error) = os::notify::ready() {
+        tracing::warn!(error = %error, "failed to notify init daemon");
+    }
 }
 
 fn announce_ready(config: &Config, running: &Running) {
@@ -253,10 +281,7 @@ fn announce_ready(config: &Config, running: &Running) {
         "published local member to cluster through raft"
     );
     tracing::info!("ready to serve client requests");
-    // The service manager may not listen; a member that runs is worth more than one that says so.
-    if let Err(error) = os::notify::ready() {
-        tracing::warn!(error = %error, "failed to notify init daemon");
-    }
+    notify_ready();
     let (grpc, http) = (&config.listen_client_urls, &config.listen_client_http_urls);
     let traffic = if http.is_empty() { "grpc+http" } else { "grpc" };
     let urls = grpc.iter().map(|url| (url, traffic)).chain(http.iter().map(|url| (url, "http")));

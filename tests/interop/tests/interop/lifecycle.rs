@@ -1,9 +1,10 @@
 //! Starting with the flags that etcd's own tests pass, and ending by signals.
 
-use interop::{Place, Programs, ours};
+use interop::{Cluster, Place, Programs, ours};
 use rustix::process::Signal;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::Command;
 use std::time::Duration;
@@ -130,4 +131,37 @@ fn flags_are_taken_as_etcd_takes_them() {
         &["--listen-client-urls=http://127.0.0.1:1", &client, "--auth-token=simple", "-max-wals", "3"],
     );
     server.stop();
+}
+
+/// systemd restarts a `Type=notify` service that exits with another code than 0, or before it has notified.
+#[test]
+fn a_removed_member_exits_as_a_success_for_systemd() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
+    let (own, place) = (ours("etcd"), Place::new("removed"));
+    let flags = ["--strict-reconfig-check=false"];
+    let mut cluster = Cluster::start("removed", &[own.as_path(); 3], &flags);
+    let path = place.path().join("notify");
+    let manager = UnixDatagram::bind(&path).unwrap();
+    manager.set_nonblocking(true).unwrap();
+    let endpoint = format!("--endpoints={}", cluster.endpoint(0));
+    let ctl = |args: &[&str]| programs.run("etcdctl-3.7", &[&[endpoint.as_str()], args].concat());
+    let list = ctl(&["member", "list"]).expect_success();
+    let remove = |name: &str| {
+        let line = list.lines().find(|line| line.split(", ").nth(2) == Some(name)).unwrap();
+        ctl(&["member", "remove", line.split(',').next().unwrap()]).expect_success();
+    };
+    // The third misses its removal. The second may apply its own.
+    cluster.stop(2);
+    ctl(&["put", "k", "v"]).expect_success();
+    remove("m3");
+    remove("m2");
+    assert!(cluster.server(1).wait().success());
+    for index in [1, 2, 1, 2] {
+        cluster.spawn(index, &own, &[("NOTIFY_SOCKET", path.to_str().unwrap())]);
+        let (status, log) = (cluster.server(index).wait(), cluster.server(index).log());
+        assert!(status.success() && log.contains("permanently removed from the cluster"), "{status}: {log}");
+        let mut message = [0; 7];
+        manager.recv(&mut message).unwrap();
+        assert_eq!(&message, b"READY=1");
+    }
 }
