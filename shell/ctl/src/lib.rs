@@ -34,6 +34,7 @@ mod tree;
 mod txn;
 mod upkeep;
 mod user;
+mod v2_backup;
 mod version;
 mod watch;
 
@@ -45,6 +46,11 @@ pub fn main() -> ExitCode {
     if args == [b"--version"] {
         version::print_all();
         return ExitCode::SUCCESS;
+    }
+    if std::env::var_os(legacy::API_VARIABLE).is_some_and(|api| api == "2")
+        && let Some(resolved) = v2_backup::resolve(&args)
+    {
+        return cli::perform(resolved);
     }
     let resolved = cli::resolve(&tree::PROGRAM, args.clone());
     cli::perform(legacy::with_hint(resolved, &args))

@@ -26,6 +26,7 @@ mod tree;
 mod verify;
 mod version;
 
+pub use backup::backup as backup_directory;
 pub use cli::{self, format};
 pub use defrag::defragment_directory;
 pub use login::credentials;

@@ -168,7 +168,9 @@ fn v2_waits_for_capable_members_and_then_starts_with_equal_indexes() {
 
 #[test]
 fn backups_restore_the_v2_store() {
-    let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcd-3.5", "etcdctl-3.5"]) else { return };
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl", "etcd-3.5", "etcdctl-3.5"]) else {
+        return;
+    };
     let (go, own, place) = (programs.path("etcd-3.5"), ours("etcd"), Place::new("v2-backup"));
     let endpoint = place.endpoint();
     let v3 = |words: &[&str]| {
@@ -186,15 +188,30 @@ fn backups_restore_the_v2_store() {
     assert!(backup("etcdutl", "locked", true).stderr.contains("--with-v3=false"));
     backup("etcdutl", "live", false).expect_success();
     v3(&["put", "k", "kept"]);
+    // As kubespray does, into a directory that exists and also gets a snapshot.
+    let shared = place.path().join("shared");
+    std::fs::create_dir(&shared).unwrap();
+    v3(&["snapshot", "save", shared.join("snapshot.db").to_str().unwrap()]);
+    let mut command = std::process::Command::new(programs.path("etcdctl"));
+    command.env("ETCDCTL_API", "2").args(["backup", "--data-dir"]).arg(place.data());
+    programs.run_command(command.arg("--backup-dir").arg(&shared)).expect_success();
+    assert_eq!(std::fs::read_dir(&shared).unwrap().count(), 2);
+    assert!(backup("etcdctl", "shared", false).stderr.contains("not empty"));
     server.kill();
     let stopped =
         [("etcdutl", "full", true), ("etcdctl-3.5", "go-full", true), ("etcdctl-3.5", "go-v2", false)];
     for (tool, name, with_v3) in stopped {
         backup(tool, name, with_v3).expect_success();
     }
-    for (name, program) in
-        [("live", &own), ("live", &go), ("full", &own), ("full", &go), ("go-full", &own), ("go-v2", &own)]
-    {
+    for (name, program) in [
+        ("live", &own),
+        ("live", &go),
+        ("shared", &go),
+        ("full", &own),
+        ("full", &go),
+        ("go-full", &own),
+        ("go-v2", &own),
+    ] {
         std::fs::remove_dir_all(place.data()).unwrap();
         interop::copy(&place.path().join(name), &place.data());
         for force in ["--force-new-cluster", "--force-new-cluster=false"] {
