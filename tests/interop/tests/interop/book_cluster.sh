@@ -1,4 +1,4 @@
-# The cluster script of the book and the replacement of its second member, as a reader types them. Runs in a directory
+# Starts three members and replaces the second, with the commands that an operator types. Runs in a directory
 # with bin/etcd and bin/etcdctl; what it prints is checked by walkthrough.rs.
 mkdir etcd_cluster
 cd etcd_cluster || exit 1

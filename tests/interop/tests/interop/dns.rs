@@ -37,7 +37,7 @@ fn members_find_each_other_through_another_cluster() {
     let server = service.start(&ours("etcd"), &[]);
     let endpoint = format!("--endpoints={}", service.endpoint());
     for arguments in [
-        &["put", "/_etcd/registry/book/_config/size", "2"][..],
+        &["put", "/_etcd/registry/demo/_config/size", "2"][..],
         &["user", "add", "root:secret"],
         &["user", "grant-role", "root", "root"],
         &["auth", "enable"],
@@ -45,7 +45,7 @@ fn members_find_each_other_through_another_cluster() {
         programs.run("etcdctl", &[&[endpoint.as_str()], arguments].concat()).expect_success();
     }
     let find = format!("--discovery-endpoints={}", service.endpoint());
-    let who = ["--discovery-user=root", "--discovery-password=secret", "--discovery-token=book"];
+    let who = ["--discovery-user=root", "--discovery-password=secret", "--discovery-token=demo"];
     let members = [("--name=a", Place::new("found-a")), ("--name=b", Place::new("found-b"))];
     // Each waits for the other.
     let servers = std::thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! The first steps of somebody who has read a book about etcd: start it with nothing, put and get, press Ctrl-C.
+//! A new user's first steps: start a member without flags, try each etcdctl command, run a cluster, press Ctrl-C.
 
 #[path = "../../../../core/config/tests/appendix/mod.rs"]
 mod appendix;
@@ -63,7 +63,7 @@ fn a_server_without_arguments_has_etcds_ids_directories_and_log() {
     }
 }
 
-/// Rows D1 to D6 of the walkthrough, word for word.
+/// Checks the exact output of the basic key-value commands.
 fn tour(etcdctl: &str) {
     let Some(programs) = Programs::find(&["etcd", etcdctl]) else { return };
     let Some(_ports) = default_ports() else { return };
@@ -98,7 +98,7 @@ fn tour(etcdctl: &str) {
     check(&["txn", "--interactive"], typed, answered);
     check(&["get", "user1"], "", "");
     if etcdctl == "etcdctl" {
-        // The book sets no endpoint for this one, which etcd's refuses.
+        // An empty `--endpoints=` means the default; Go's etcdctl rejects it.
         let snapshot = scratch.path().join("my.db").display().to_string();
         let saved = programs.run(etcdctl, &["--endpoints=", "snapshot", "save", &snapshot]);
         assert!(saved.expect_success().contains(&format!("Snapshot saved at {snapshot}\n")));
@@ -107,16 +107,16 @@ fn tour(etcdctl: &str) {
 }
 
 #[test]
-fn the_tour_of_the_book_works_with_gos_etcdctl() {
+fn the_tour_works_with_gos_etcdctl() {
     tour("etcdctl-3.7");
 }
 
 #[test]
-fn the_tour_of_the_book_works_with_our_etcdctl() {
+fn the_tour_works_with_our_etcdctl() {
     tour("etcdctl");
 }
 
-/// Rows D7 to D18 of the walkthrough, with one endpoint: watch, leases, lock, election, status, snapshot.
+/// With one endpoint: watch, leases, lock, election, status, snapshot.
 fn second_tour(etcdctl: &str) {
     let Some(programs) = Programs::find(&["etcd", etcdctl, "etcdctl"]) else { return };
     let place = Place::new("second-tour");
@@ -154,7 +154,7 @@ fn second_tour(etcdctl: &str) {
     assert_eq!(run(&["get", "sample"]), "");
     watch.stop();
     if etcdctl == "etcdctl" {
-        // The book types the word twice, for which etcd's shows help.
+        // A doubled word is accepted; Go's etcdctl shows its help.
         let granted = run(&["lease", "grant", "60"]);
         let lease = granted.split(' ').nth(1).expect("the second word is the lease");
         assert_eq!(run(&["lease", "lease", "revoke", lease]), format!("lease {lease} revoked\n"));
@@ -197,11 +197,11 @@ fn the_second_half_of_the_tour_works_with_our_etcdctl() {
     second_tour("etcdctl");
 }
 
-/// Rows C1 to C3 and D20 to D24 of the walkthrough.
-fn cluster_of_the_book(etcdctl: &str) {
+/// Bootstraps three members and replaces the second.
+fn cluster_script(etcdctl: &str) {
     let Some(programs) = Programs::find(&["etcd", etcdctl]) else { return };
     let Some(_ports) = default_ports() else { return };
-    let scratch = Scratch::new("book-cluster");
+    let scratch = Scratch::new("cluster-script");
     let bin = scratch.path().join("bin");
     std::fs::create_dir(&bin).expect("a directory can be made");
     for (name, program) in [("etcd", "etcd"), ("etcdctl", etcdctl)] {
@@ -243,17 +243,17 @@ Hello, World
 }
 
 #[test]
-fn the_cluster_of_the_book_works_with_gos_etcdctl() {
-    cluster_of_the_book("etcdctl-3.7");
+fn the_cluster_script_works_with_gos_etcdctl() {
+    cluster_script("etcdctl-3.7");
 }
 
 #[test]
-fn the_cluster_of_the_book_works_with_our_etcdctl() {
-    cluster_of_the_book("etcdctl");
+fn the_cluster_script_works_with_our_etcdctl() {
+    cluster_script("etcdctl");
 }
 
 #[test]
-fn every_flag_of_the_appendix_starts_a_member_at_its_default() {
+fn every_flag_of_3_5_starts_a_member_at_its_default() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
     let Some(_ports) = default_ports() else { return };
     for (flag, value) in appendix::APPENDIX {
@@ -261,7 +261,7 @@ fn every_flag_of_the_appendix_starts_a_member_at_its_default() {
         let mut command = Command::new(ours("etcd"));
         command.current_dir(scratch.path()).arg(format!("--{flag}={value}"));
         if flag == "listen-client-urls" {
-            // The book's release asks for this one beside it, as every other does.
+            // Every etcd release requires this flag together with `--listen-client-urls`.
             command.arg(format!("--advertise-client-urls={value}"));
         }
         Server::start(command, scratch.path()).stop();
