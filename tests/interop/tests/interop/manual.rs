@@ -2,12 +2,13 @@
 //!
 //! A page is one `bash -euo pipefail` script, in an empty directory and in network and PID namespaces of its own: it may
 //! use fixed ports and cannot leak a process. A `text` block directly after an `sh` block is that block's whole standard
-//! output, with `...` for any text within a line.
+//! output, with `...` for any text within a line. A page that mentions `GO_ETCD` gets the path of Go etcd 3.6 in that variable.
 
 use interop::{Programs, Scratch, ours, skip};
 use std::path::Path;
 use std::process::Command;
 
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
 const NAMESPACES: [&str; 5] = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"];
 const END_OF_BLOCK: &str = "==end-of-block==";
 
@@ -40,15 +41,22 @@ fn output_matches(shown: &str, output: &str) -> bool {
         && shown.lines().zip(output.lines()).all(|(shown, line)| line_matches(shown, line.trim_end()))
 }
 
+fn read_page(name: &str) -> String {
+    std::fs::read_to_string(Path::new(DOCS).join(name).with_extension("md")).expect("the page exists")
+}
+
 fn run_page(name: &str) {
-    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl", "etcd-3.6"]) else { return };
-    let probe =
-        Command::new("unshare").args(NAMESPACES).args(["bash", "-c", "type ip curl jq openssl"]).output();
+    let page = read_page(name);
+    let go_etcd = page.contains("GO_ETCD").then_some("etcd-3.6");
+    let needed: Vec<_> = ["etcd", "etcdctl", "etcdutl"].into_iter().chain(go_etcd).collect();
+    let Some(programs) = Programs::find(&needed) else { return };
+    let mut tools = vec!["ip"];
+    tools.extend(["curl", "jq", "openssl"].into_iter().filter(|tool| page.contains(tool)));
+    let find_tools = format!("type {}", tools.join(" "));
+    let probe = Command::new("unshare").args(NAMESPACES).args(["bash", "-c", &find_tools]).output();
     if !probe.is_ok_and(|output| output.status.success()) {
-        return skip("namespaces, ip, curl, jq and openssl are needed");
+        return skip(&format!("user namespaces and {} are needed", tools.join(", ")));
     }
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    let page = std::fs::read_to_string(docs.join(name).with_extension("md")).expect("the page exists");
     let examples = examples(&page);
     assert!(examples.iter().any(|example| example.output.is_some()), "{name}.md shows no output");
 
@@ -58,7 +66,8 @@ fn run_page(name: &str) {
     let scratch = Scratch::new(&format!("manual-{name}"));
     let mut command = Command::new("unshare");
     command.args(NAMESPACES).args(["timeout", "100", "bash", "-euo", "pipefail", "-c", &script]);
-    command.current_dir(scratch.path()).env_clear().env("GO_ETCD", programs.path("etcd-3.6"));
+    command.current_dir(scratch.path()).env_clear().env("TMPDIR", scratch.path());
+    command.envs(go_etcd.map(|name| ("GO_ETCD", programs.path(name))));
     command.env("PATH", format!("{}:{}", ours("").display(), std::env::var("PATH").expect("PATH is set")));
     let outcome = programs.run_command(&mut command);
 
@@ -95,9 +104,11 @@ pages!(
     migration,
     monitoring,
     overload,
+    proxies,
     tls,
     top,
     troubleshooting,
+    tutorial,
     v2
 );
 
@@ -109,6 +120,19 @@ fn continuous_backup() {
 #[test]
 fn undo() {
     run_page("undo");
+}
+
+/// The page cites a test as a link to its file, with the test's name in backticks as the text.
+#[test]
+fn the_tests_that_the_guarantees_cite_exist() {
+    let page = read_page("guarantees");
+    let links = page.split("[`").skip(1).filter_map(|rest| rest.split_once(')')?.0.split_once("`]("));
+    let cited: Vec<_> = links.filter(|(_, target)| target.starts_with("../")).collect();
+    assert!(!cited.is_empty(), "guarantees.md cites no test");
+    for (test, file) in cited {
+        let source = std::fs::read_to_string(Path::new(DOCS).join(file)).unwrap_or_default();
+        assert!(source.contains(&format!("fn {test}(")), "guarantees.md: {file} has no test `{test}`");
+    }
 }
 
 #[test]
