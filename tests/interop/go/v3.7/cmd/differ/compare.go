@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -57,6 +58,10 @@ func level(request, message proto.Message) {
 	case *pb.StatusResponse:
 		message.DbSize, message.DbSizeInUse = 0, 0
 		message.RaftIndex, message.RaftAppliedIndex = 0, 0
+		for index, text := range message.Errors {
+			// Go's protobuf library puts one or two spaces between fields, depending on a hash of the binary.
+			message.Errors[index] = strings.ReplaceAll(text, "  ", " ")
+		}
 		slices.Sort(message.Errors)
 	case *pb.AlarmResponse:
 		// As in the errors above, they are in the order of a Go map.

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"sort"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/health/grpc_health_v1"
@@ -168,6 +169,10 @@ func (t *transcript) status(heading string) {
 	defer cancel()
 	answer, err := t.upkeep.Status(ctx, &pb.StatusRequest{})
 	if err == nil {
+		for index, text := range answer.Errors {
+			// Go's protobuf library puts one or two spaces between fields, depending on a hash of the binary.
+			answer.Errors[index] = strings.ReplaceAll(text, "  ", " ")
+		}
 		// Alarms come in no order.
 		sort.Strings(answer.Errors)
 		answer = &pb.StatusResponse{Errors: answer.Errors, DowngradeInfo: answer.DowngradeInfo, IsLearner: answer.IsLearner}
