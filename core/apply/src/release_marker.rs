@@ -14,6 +14,7 @@ use crate::txn_access::TxnAccess;
 use auth::Identity;
 use membership::PeerRelease;
 use prost::Message;
+use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
 use proto::raftpb::{Entry, EntryType};
 use std::collections::BTreeSet;
@@ -43,6 +44,12 @@ pub(crate) struct Markers {
     /// What an entry without a marker is applied as.
     fallback: Option<Version>,
     first_unmarked: Option<LogIndex>,
+    /// The last entry that a member which replays it may apply differently.
+    last_unmarked: Option<LogIndex>,
+    /// Whether the driver decides an entry without a marker.
+    has_driver: bool,
+    /// Whether the search has ended without one, and waits for the driver.
+    is_exhausted: bool,
 }
 
 impl Markers {
@@ -61,6 +68,7 @@ impl Applier {
                 return true;
             }
             (self.markers.entry, self.markers.releases) = (LogIndex(entry.index), None);
+            self.markers.is_exhausted = false;
         }
         if self.markers.releases.is_some() {
             return true;
@@ -74,6 +82,10 @@ impl Applier {
             bytes += ENTRY_OVERHEAD_BYTES + later.data.as_ref().map_or(0, |data| data.len());
             // Raft elects no leader while a configuration change is unapplied, so a marker might never be committed.
             if later.r#type() != EntryType::EntryNormal || bytes >= SEARCH_BYTES_MAX {
+                if self.markers.has_driver {
+                    self.markers.is_exhausted = true;
+                    return false;
+                }
                 self.end_marker_search();
                 return true;
             }
@@ -92,6 +104,54 @@ impl Applier {
             self.markers.releases = Some(self.markers.fallback.into_iter().collect());
             self.markers.first_unmarked.get_or_insert(index);
         }
+    }
+
+    /// Makes an entry without a marker wait for [`Applier::decide_unmarked`]. For a running member, which knows its peers.
+    pub fn leave_unmarked_to_driver(&mut self) {
+        self.markers.has_driver = true;
+    }
+
+    /// Whether the entry that awaits a marker can get none.
+    pub fn lacks_marker(&self) -> bool {
+        self.markers.is_exhausted && self.awaits_marker().is_some()
+    }
+
+    /// Applies the entry that [lacks a marker](Applier::lacks_marker) as `peers` would now. Go members have applied it
+    /// without oxetcd, and mostly still run the same release.
+    pub fn decide_unmarked(&mut self, peers: impl IntoIterator<Item = PeerRelease>) {
+        assert!(self.lacks_marker(), "a marker comes first");
+        self.markers.releases = Some(peers.into_iter().filter_map(rules::applies_as).collect());
+        self.markers.first_unmarked.get_or_insert(self.markers.entry);
+        self.markers.last_unmarked = Some(self.markers.entry);
+    }
+
+    /// Takes the entries of the WAL at a start. Go etcd may have applied some of them in a way that the log does not tell.
+    pub fn note_applied_before(&mut self, entries: &[Entry]) {
+        if self.all_follow(Rule::CHECKS_NESTED_TXNS) {
+            return;
+        }
+        let (mut was_exposed, mut last) = (self.auth.is_enabled() || !self.alarms.is_empty(), None);
+        for entry in entries.iter().take_while(|entry| entry.index <= self.applied.0.0) {
+            let is_put = entry.data.as_deref().and_then(<[u8]>::first) == Some(&PUT_TAG);
+            let Some(Ok((Payload::Request(request), flat))) = (!is_put).then(|| decode_for_apply(entry))
+            else {
+                continue;
+            };
+            let raises_alarm = request.alarm.is_some_and(|alarm| alarm.action != AlarmAction::Get as i32);
+            was_exposed |=
+                raises_alarm || request.auth_disable.is_some() || crate::auth::grants_empty_range(&request);
+            let writes_keys =
+                request.txn.is_some() || request.delete_range.is_some() || request.lease_revoke.is_some();
+            if writes_keys || flat.is_some() || crate::auth::changes(&request) {
+                last = Some(LogIndex(entry.index));
+            }
+        }
+        self.markers.last_unmarked = last.filter(|_| was_exposed);
+    }
+
+    /// The last entry that peers must get as part of a snapshot, because the log does not tell how it was applied.
+    pub fn last_unmarked(&self) -> Option<LogIndex> {
+        self.markers.last_unmarked
     }
 
     /// The first entry that needed a marker and had none.

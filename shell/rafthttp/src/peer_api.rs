@@ -21,6 +21,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const HASH_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
+/// In a response to `/version`: the cluster version that the member holds. It counts as its release.
+pub const HOLD: http::HeaderName = http::HeaderName::from_static("x-oxetcd-hold-cluster-version");
+
 /// What a member says at `/version`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct PeerVersion {
@@ -36,10 +39,16 @@ impl Client {
     /// # Errors
     /// That of the last URL.
     pub async fn version(&self, urls: &[String]) -> Result<PeerVersion, Error> {
+        self.version_and_hold(urls).await.map(|(version, _)| version)
+    }
+
+    async fn version_and_hold(&self, urls: &[String]) -> Result<(PeerVersion, Option<Version>), Error> {
         let mut last = Error::Timeout;
         for url in urls {
             let version = self.get(url, "/version").await.and_then(|response| {
-                serde_json::from_slice(response.body()).map_err(|error| Error::Answer(error.to_string()))
+                let hold = response.headers().get(HOLD).and_then(|hold| hold.to_str().ok()?.parse().ok());
+                let version = serde_json::from_slice(response.body());
+                version.map(|version| (version, hold)).map_err(|error| Error::Answer(error.to_string()))
             });
             match version {
                 Ok(version) => return Ok(version),
@@ -157,7 +166,7 @@ pub async fn lowest_release_with(
     // All at once: one that does not answer keeps nobody waiting.
     let ask = |urls: Vec<String>| {
         let client = client.clone();
-        unwind::spawn_local(async move { client.version(&urls).await })
+        unwind::spawn_local(async move { client.version_and_hold(&urls).await })
     };
     let asked: Vec<_> = members.into_iter().map(ask).collect();
     let mut lowest: Option<Version> = None;
@@ -165,7 +174,7 @@ pub async fn lowest_release_with(
     for (position, answer) in asked.into_iter().enumerate() {
         let version =
             answer.await.ok().and_then(|result| result.inspect_err(|error| failed(position, error)).ok());
-        let release = version.and_then(|version| version.etcdserver.parse::<Version>().ok());
+        let release = version.and_then(|(version, hold)| hold.or(version.etcdserver.parse::<Version>().ok()));
         is_complete &= release.is_some();
         lowest = lowest.into_iter().chain(release.map(Version::level)).min();
     }

@@ -73,6 +73,14 @@ pub struct ChangeUnderWay {
     until: u64,
 }
 
+#[cfg(test)]
+impl ChangeUnderWay {
+    /// Keeps further changes from being asked for.
+    pub fn endless() -> Self {
+        Self { place: usize::MAX, id: RequestId(0), until: u64::MAX }
+    }
+}
+
 /// Entries that a learner may lack when it becomes a voter.
 const PROMOTION_LAG: u64 = 20;
 /// Nodes at most, the empty ones included.

@@ -1,5 +1,7 @@
-//! Entries that only older releases apply, under all faults: members agree, whatever each believes its peers to run.
+//! Entries that only older releases apply, under all faults: members agree. While a marker can be committed,
+//! that holds whatever each believes its peers to run.
 
+use super::faults::ChangeUnderWay;
 use super::{Cluster, Plan, SECOND_NS, Text};
 use membership::PeerRelease;
 use prost::Message as _;
@@ -39,11 +41,20 @@ fn run(seed: u64) -> Result<(i64, i64), Text> {
         alarm: Some(AlarmRequest { action, member_id: 1, alarm }),
         ..Default::default()
     };
+    // Just before a membership change there is no room for a marker, so there the members must know the truth.
+    let common_patch = seed.is_multiple_of(2).then(|| seed.is_multiple_of(4));
     let mut sent = 0;
     while cluster.now < cluster.plan.lasts_ns {
+        if common_patch.is_none() {
+            cluster.change = Some(ChangeUnderWay::endless());
+        }
         let ids: Vec<_> = cluster.nodes.iter().map(|node| node.id).collect();
         for machine in cluster.nodes.iter_mut().flat_map(|node| &mut node.machine) {
-            let release = PeerRelease::Etcd(Version::new(3, 7, u32::from(cluster.rng.chance(1, 2))));
+            let release = PeerRelease::Etcd(Version::new(
+                3,
+                7,
+                u32::from(common_patch.unwrap_or(cluster.rng.chance(1, 2))),
+            ));
             machine.member_mut().set_peer_releases(&Vec::from_iter(ids.iter().map(|id| (*id, release))));
         }
         let has_alarm = cluster

@@ -201,7 +201,7 @@ impl ApplyStage {
         next.is_none_or(|next| self.applier.prepare(next, self.waiting.iter().skip(1).chain(later)))
     }
 
-    /// For a replay outside a member.
+    /// For what decides how the next entry is applied.
     pub fn applier_mut(&mut self) -> &mut Applier {
         &mut self.applier
     }
@@ -543,10 +543,10 @@ impl ApplyStage {
         let is_due = has_reached_count
             || self.wal_budget.needs_snapshot(now)
             || self.is_snapshot_requested
-            || self
-                .applier
-                .last_unreadable()
-                .is_some_and(|unreadable| self.last_snapshot < unreadable && unreadable <= index);
+            || [self.applier.last_unreadable(), self.applier.last_unmarked()]
+                .into_iter()
+                .flatten()
+                .any(|unreadable| self.last_snapshot < unreadable && unreadable <= index);
         if self.snapshot.is_some() || !is_due {
             return;
         }

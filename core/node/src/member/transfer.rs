@@ -172,7 +172,15 @@ impl Transfers {
             return LogIndex(0);
         }
         let caught_up = LogIndex(index.0.saturating_sub(replica.settings.catch_up_entries))
-            .max(replica.apply.wal_budget.floor());
+            .max(replica.apply.wal_budget.floor())
+            .max(
+                replica
+                    .apply
+                    .applier()
+                    .last_unmarked()
+                    .filter(|unmarked| *unmarked <= index)
+                    .unwrap_or_default(),
+            );
         if replica.raft.status().role != Role::Leader {
             return caught_up;
         }

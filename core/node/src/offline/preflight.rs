@@ -47,7 +47,7 @@ impl Finding {
     /// `subject`, a member or its configuration, turns the v2 API on.
     pub fn v2_enabled(subject: &str) -> Self {
         let text = format!(
-            "{subject} enables the v2 API; keep --enable-v2, and run only Go etcd 3.5 or this oxetcd release on the \
+            "{subject} enables the v2 API; keep --enable-v2, and run only Go etcd 3.4, 3.5 or this oxetcd release on the \
              other members"
         );
         Self::new(Grade::Remark, text)
@@ -148,7 +148,10 @@ impl ClusterFacts {
             .filter_map(|member| member.release.as_ref().err().map(|why| format!("{} ({why})", member.name)))
             .collect();
         if !silent.is_empty() {
-            let text = format!("no response from {}; all members have to be healthy", silent.join(", "));
+            let text = format!(
+                "no response from {}; all members must be healthy, and with auth preflight needs --user",
+                silent.join(", ")
+            );
             return Finding::new(Grade::Obstacle, text);
         }
         match self.members.iter().find(|member| member.is_leader) {

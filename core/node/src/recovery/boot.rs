@@ -683,6 +683,8 @@ fn assemble(
     let settings = config.settings(own);
     let last_snapshot = LogIndex(log.snapshot.index);
     let (mut applier, drops_v2_keys) = (Applier::new(options, restored), v2.is_none());
+    applier.leave_unmarked_to_driver();
+    applier.note_applied_before(&log.entries);
     applier.restore_v2(v2.unwrap_or_default(), config.now_ns());
     let mut stage = ApplyStage::new(
         applier,

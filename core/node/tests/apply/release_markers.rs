@@ -135,17 +135,35 @@ fn a_marker_counts_within_32_mib() {
     let large =
         Entry { data: Some(put_entry(RequestId(1), "k", &"v".repeat(1 << 20))), ..Default::default() };
     for (count, takes_effect) in [(31, true), (32, false)] {
-        let mut machine = member(held(), &[OLD]);
-        machine.commit(delete_then(&machine, vec![large.clone(); count]));
+        let mut machine = member(held(), &[NEW]);
+        let following = vec![large.clone(); count].into_iter().chain([marker(&machine, 0, OLD)]);
+        machine.commit(delete_then(&machine, following));
         assert_eq!(machine.get("a").is_none(), takes_effect, "{count}");
     }
 }
 
 #[test]
-fn a_membership_change_never_waits_for_a_marker() {
-    let mut machine = member(held(), &[OLD]);
-    machine.commit(delete_then(&machine, [add_third_learner(), marker(&machine, 0, OLD)]));
-    assert!(machine.get("a").is_some());
+fn before_a_membership_change_the_present_peers_decide_and_a_snapshot_records_that() {
+    for (own, logged) in [(OLD, NEW), (NEW, OLD)] {
+        let mut machine = member(held(), &[own]);
+        let index = LogIndex(machine.member.status().last.0 + 1);
+        machine.commit(delete_then(&machine, [add_third_learner(), marker(&machine, 0, logged)]));
+        assert_eq!(machine.get("a").is_none(), own == OLD);
+        assert_eq!(machine.member.raft().term_of(LogIndex(index.0 - 1)), None, "peers get a snapshot");
+        assert_eq!(Machine::boot(machine.disk.kill(), held()).unwrap().get("a").is_none(), own == OLD);
+    }
+}
+
+#[test]
+fn what_was_applied_before_a_start_with_auth_is_not_replayed_to_peers() {
+    for (hold, is_kept) in [(held().hold, false), (None, true)] {
+        let config = || BootConfig { hold, ..held() };
+        let mut machine = member(config(), &[]);
+        machine.commit(vec![delete(&machine, "root", "a")]);
+        let before = LogIndex(machine.member.status().last.0 - 1);
+        let machine = Machine::boot(machine.stop(), config()).unwrap();
+        assert_eq!(machine.member.raft().term_of(before).is_some(), is_kept);
+    }
 }
 
 #[test]

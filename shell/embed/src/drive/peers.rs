@@ -27,6 +27,8 @@ const LOOK_PAUSE: Duration = Duration::from_millis(250);
 thread_local! {
     static TRANSPORT: RefCell<Option<Rc<Transport>>> = const { RefCell::new(None) };
     static RELEASES: RefCell<PeerReleases> = RefCell::default();
+    /// `--hold-cluster-version`, for the leader to respect.
+    static HOLD: RefCell<Option<http::HeaderValue>> = const { RefCell::new(None) };
 }
 
 /// The transport; only on the Raft thread.
@@ -72,7 +74,9 @@ impl Peers {
             acquaintances,
         };
         let member = member.clone();
+        let hold = options.boot.hold.and_then(|version| version.to_string().try_into().ok());
         pool.run_on(0, move || {
+            HOLD.set(hold);
             let queue = member.clone();
             let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
             let transport = Transport::new(settings, Box::new(deliver));
@@ -125,7 +129,10 @@ async fn answer(mut request: HttpRequest, connection: Rc<HttpConnection>, local:
         transport().answer(request, &connection).await
     } else {
         transport().limit_writes(&connection);
-        etcdhttp::handle_peer(request, &local).await
+        let hold = HOLD.with_borrow(Clone::clone).filter(|_| request.uri().path() == "/version");
+        let mut response = etcdhttp::handle_peer(request, &local).await;
+        response.headers_mut().extend(hold.map(|hold| (rafthttp::HOLD, hold)));
+        response
     }
 }
 

@@ -10,6 +10,15 @@ const KEYS: [&str; 3] = ["b3du", "c2VjcmV0", "YmxpbmQ="];
 
 /// Runs `test` on two Go members and one of oxetcd, the last, for each release.
 fn with_each_release(name: &str, test: impl Fn(&Programs, &mut Cluster)) {
+    with_go_cluster(name, |programs, cluster| {
+        cluster.stop(2);
+        cluster.run(2, &ours("etcd"), &[]);
+        test(programs, cluster);
+    });
+}
+
+/// Runs `test` on three Go members, for each release.
+fn with_go_cluster(name: &str, test: impl Fn(&Programs, &mut Cluster)) {
     let releases = std::env::var("OXETCD_RELEASES").unwrap_or_else(|_| "etcd-3.6".into());
     for release in releases.split(' ') {
         let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", release]) else { return };
@@ -17,24 +26,28 @@ fn with_each_release(name: &str, test: impl Fn(&Programs, &mut Cluster)) {
         let go = programs.path(release);
         let mut cluster =
             Cluster::start(name, &[&go, &go, &go], &["--bcrypt-cost=4", "--strict-reconfig-check=false"]);
-        for index in 0..3 {
-            let url = format!("{}/version", base(&cluster, index));
-            let is_decided = || {
-                let text = programs.run_command(Command::new("curl").args(["-s", &url])).stdout;
-                text.contains(r#""etcdcluster":"3."#) && !text.contains(r#""etcdcluster":"3.0"#)
-            };
-            let has_version = (0..300).any(|_| {
-                is_decided() || {
-                    std::thread::sleep(std::time::Duration::from_millis(100));
-                    false
-                }
-            });
-            assert!(has_version, "the cluster version is not decided");
-        }
-        cluster.stop(2);
-        cluster.run(2, &ours("etcd"), &[]);
+        (0..3).for_each(|index| drop(await_version(&programs, &cluster, index)));
         test(&programs, &mut cluster);
     }
+}
+
+/// A member's `/version`, once the cluster version is decided.
+fn await_version(programs: &Programs, cluster: &Cluster, index: usize) -> String {
+    let url = format!("{}/version", base(cluster, index));
+    for _ in 0..300 {
+        let text = programs.run_command(Command::new("curl").args(["-s", &url])).stdout;
+        if text.contains(r#""etcdcluster":"3."#) && !text.contains(r#""etcdcluster":"3.0"#) {
+            return text;
+        }
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
+    panic!("the cluster version is not decided");
+}
+
+fn log_in(programs: &Programs, base: &str, name: &str, password: &str) -> Option<String> {
+    let body = format!(r#"{{"name":"{name}","password":"{password}"}}"#);
+    let response = post(programs, base, "auth/authenticate", "", &body);
+    Some(response.split(r#""token":""#).nth(1)?.split('"').next()?.to_owned())
 }
 
 fn base(cluster: &Cluster, index: usize) -> String {
@@ -98,6 +111,43 @@ fn a_learner_that_go_members_have_forgotten_is_promoted_on_all_members() {
     });
 }
 
+#[test]
+fn a_new_member_agrees_about_a_forbidden_transaction_from_before_the_migration() {
+    for is_migrated in [false, true] {
+        with_go_cluster("release-history", |programs, cluster| {
+            let endpoint = cluster.endpoint(0);
+            for command in ["user add root:secret", "user add user:secret", "auth enable"] {
+                ask(programs, &endpoint, &command.split(' ').collect::<Vec<_>>());
+            }
+            let token = log_in(programs, &base(cluster, 0), "user", "secret").unwrap();
+            post(programs, &base(cluster, 0), "kv/txn", &token, &nested_put(KEYS[1]));
+            let expected = assert_agree(programs, cluster, &[ROOT], &["get", "secret", "--keys-only"]);
+            for index in (0..3).filter(|_| is_migrated) {
+                cluster.stop(index);
+                cluster.run(index, &ours("etcd"), &[]);
+            }
+            let new = cluster.add_place("new");
+            let url = format!("--peer-urls={}", cluster.peer_url(new));
+            ask(programs, &endpoint, &[ROOT, "member", "add", "new", &url]);
+            let initial = format!("--initial-cluster={}", cluster.initial_cluster());
+            cluster.run(new, &ours("etcd"), &[&initial, "--initial-cluster-state=existing"]);
+            let found = ask(programs, &cluster.endpoint(new), &[ROOT, "get", "secret", "--keys-only"]);
+            assert_eq!(found.trim(), expected.trim());
+        });
+    }
+}
+
+#[test]
+fn one_member_that_holds_the_cluster_version_is_enough() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7"]) else { return };
+    let (etcd, mut cluster) = (ours("etcd"), Cluster::with_places("release-hold", 3, &[]));
+    // The member that holds never leads.
+    let holding: &[&str] =
+        &["--hold-cluster-version=3.6", "--election-timeout=30000", "--initial-election-tick-advance=false"];
+    cluster.begin(&[(&etcd, &[]), (&etcd, &[]), (&etcd, holding)]);
+    assert!(await_version(&programs, &cluster, 0).contains(r#""etcdcluster":"3.6.0""#));
+}
+
 const ALL_KEYS: [&str; 4] = ["get", "", "--prefix", "-w=fields"];
 
 #[test]
@@ -118,11 +168,7 @@ fn a_forbidden_transaction_has_the_same_effect_on_all_members() {
         ] {
             ask(programs, &ours, &command.split(' ').collect::<Vec<_>>());
         }
-        let log_in = |index, name: &str, password: &str| {
-            let body = format!(r#"{{"name":"{name}","password":"{password}"}}"#);
-            let response = post(programs, &base(cluster, index), "auth/authenticate", "", &body);
-            Some(response.split(r#""token":""#).nth(1)?.split('"').next()?.to_owned())
-        };
+        let log_in = |index, name, password| log_in(programs, &base(cluster, index), name, password);
         let change = r#"{"name":"user","password":"second"}"#;
         post(
             programs,

@@ -21,6 +21,11 @@ pub(super) fn findings(releases: &BTreeSet<Version>, members: usize) -> Vec<Find
         (Grade::Remark, format!(": fine if those of {newest} run oxetcd; {rule}"))
     } else if oldest.level() != newest.level() {
         (Grade::Remark, ": fine during a rolling migration; otherwise finish the upgrade first".to_owned())
+    } else if !apply::release_differences(*oldest).eq(apply::release_differences(*newest)) {
+        (
+            Grade::Remark,
+            ": they disagree about the requests named below; upgrade them to one release first".to_owned(),
+        )
     } else {
         (Grade::Fine, String::new())
     };
@@ -79,6 +84,13 @@ mod tests {
             releases.iter().for_each(|release| assert_eq!(worst(release, 3).grade, grade, "{release}"));
         }
         assert_eq!(worst("3.5.5", 1).grade, Grade::Fine);
+    }
+
+    #[test]
+    fn patch_releases_that_disagree_are_named() {
+        let summary =
+            |other| findings(&[Version::new(3, 5, 16), Version::new(3, 5, other)].into(), 3)[0].grade;
+        assert_eq!([24, 37].map(summary), [Grade::Fine, Grade::Remark]);
     }
 
     #[test]

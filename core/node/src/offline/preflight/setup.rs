@@ -67,6 +67,16 @@ impl Setup {
         if self.forces_new_cluster && topology.members.len() > 1 {
             reject("--force-new-cluster would split the member from its cluster; remove the flag".into());
         }
+        if let (Some(hold), Some(version)) = (self.hold, facts.held())
+            && hold > version
+        {
+            let (hold, version) = (short(hold), short(version));
+            let text = format!(
+                "these flags hold the cluster version at {hold}, so it will rise from {version} and end rollback to \
+                 etcd {version}; set ETCD_HOLD_CLUSTER_VERSION={version} to keep that"
+            );
+            findings.push(Finding::new(Grade::Remark, text));
+        }
         if self.enables_v2 {
             findings.push(Finding::v2_enabled("this member's configuration"));
         }
@@ -118,6 +128,7 @@ mod tests {
     #[test]
     fn a_member_that_would_not_rejoin_is_rejected() {
         assert_eq!(worst(|setup| setup.hold = Some(Version::new(3, 6, 0))), None);
+        assert_eq!(worst(|setup| setup.hold = Some(Version::new(3, 7, 0))), Some(Grade::Remark));
         let changes: [fn(&mut Setup); 4] = [
             |setup| setup.identity = Some((ClusterId(8), MemberId(1))),
             |setup| setup.identity = Some((ClusterId(7), MemberId(3))),
