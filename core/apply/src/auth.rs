@@ -7,6 +7,7 @@ use crate::rules::Rule;
 use crate::steps::STEP_KEYS;
 use auth::{Auth, Identity};
 use proto::etcdserverpb::{InternalAuthenticateRequest, InternalRaftRequest};
+use std::borrow::Cow;
 use std::sync::Arc;
 use types::LogIndex;
 
@@ -62,10 +63,17 @@ impl Applier {
 
     fn change_auth(&mut self, index: LogIndex, request: &InternalRaftRequest) -> Result<(), auth::Refusal> {
         let takes_any_range = !self.follows(Rule::REJECTS_EMPTY_PERMISSIONS);
+        let hashes_empty = !self.follows(Rule::TAKES_HASHED_PASSWORDS) && sets_empty_password(request);
         let (auth, buffer) = (Arc::make_mut(&mut self.auth), &mut self.buffer);
         // For passwords in plain text, which are written only below cluster version 3.5.
         let mut salt = [0; 16];
         salt[..8].copy_from_slice(&index.0.to_be_bytes());
+        let mut request = Cow::Borrowed(request);
+        if hashes_empty {
+            let (request, hash) = (request.to_mut(), Auth::hash_of_empty_password(salt));
+            request.auth_user_add.iter_mut().for_each(|add| add.hashed_password.clone_from(&hash));
+            request.auth_user_change_password.iter_mut().for_each(|it| it.hashed_password.clone_from(&hash));
+        }
         if request.auth_enable.is_some() {
             auth.enable(buffer)?;
         } else if request.auth_disable.is_some() {
@@ -86,7 +94,7 @@ impl Applier {
         } else if let Some(grant) = request.auth_role_grant_permission.as_ref().filter(|_| takes_any_range) {
             auth.grant_any_permission(grant, buffer)?;
         } else {
-            change_roles(auth, request, buffer)?;
+            change_roles(auth, &request, buffer)?;
         }
         Ok(())
     }
@@ -107,6 +115,14 @@ fn change_roles(
         auth.revoke_permission(revoke, buffer)?;
     }
     Ok(())
+}
+
+/// Whether the request sets a password and has none in plain text.
+pub(crate) fn sets_empty_password(request: &InternalRaftRequest) -> bool {
+    let added =
+        request.auth_user_add.as_ref().filter(|add| add.options.is_none_or(|options| !options.no_password));
+    added.is_some_and(|add| add.password.is_empty())
+        || request.auth_user_change_password.as_ref().is_some_and(|change| change.password.is_empty())
 }
 
 /// Whether the request grants a permission whose range has no key.

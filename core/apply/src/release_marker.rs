@@ -191,6 +191,9 @@ impl Applier {
         if skips_checks && is_unchecked() || takes_any_range && crate::auth::grants_empty_range(&request) {
             return true;
         }
+        if varies(Rule::TAKES_HASHED_PASSWORDS) && crate::auth::sets_empty_password(&request) {
+            return true;
+        }
         if let Some(revoke) = request.lease_revoke.filter(|_| varies(Rule::EXEMPTS_ROOT_FROM_LEASE_CHECK)) {
             let is_root = self.auth.permit_administration(&who).is_ok();
             return is_root && self.permit_lease_keys(&who, revoke.id).is_err();

@@ -65,8 +65,9 @@ pub fn newest_known_before(release: Version) -> Option<Version> {
 impl Rule {
     /// A simple token ends with the index of the entry before the login, not with that of the login.
     pub const TOKEN_HAS_PREVIOUS_INDEX: Self = Self { minor: 5, backports: &[] };
-    /// An entry may have the hash of a password instead of the password.
-    pub const TAKES_HASHED_PASSWORDS: Self = Self { minor: 5, backports: &[] };
+    /// An entry may have the hash of a password instead of the password. Without this rule an empty password is hashed like
+    /// any other. The backport lets a marker decide, as members of 3.5 can run at cluster version 3.4.
+    pub const TAKES_HASHED_PASSWORDS: Self = Self { minor: 5, backports: &[v3(5, 0)] };
     /// A permission whose range has no key is rejected.
     pub const REJECTS_EMPTY_PERMISSIONS: Self = Self { minor: 6, backports: &[v3(4, 25), v3(5, 8)] };
     /// Root may revoke a lease without a check of its keys, which an outdated auth revision fails.

@@ -372,6 +372,12 @@ impl Auth {
         self.grant_any_permission(request, buffer)
     }
 
+    /// The `hashed_password` of a request that sets the empty password.
+    pub fn hash_of_empty_password(salt: [u8; 16]) -> String {
+        base64::engine::general_purpose::STANDARD
+            .encode(password::hash(b"", PLAIN_COST, salt).unwrap_or_default())
+    }
+
     /// Whether the range of the permission has no key.
     pub fn grants_empty_range(request: &AuthRoleGrantPermissionRequest) -> bool {
         request.perm.as_ref().is_some_and(|granted| !is_well_formed(&granted.key, &granted.range_end))

@@ -149,3 +149,20 @@ fn what_etcd_3_4_cannot_apply_is_not_proposed() {
     assert_eq!(machine.ask("root", request!(alarm: alarm)), Err(Refusal::UnknownAlarmAction));
     assert_eq!(machine.member.status().last, last);
 }
+
+#[test]
+fn an_entry_with_only_a_hash_sets_the_empty_password_only_among_members_of_3_4() {
+    for (other, is_hash_taken) in [(Version::new(3, 4, 23), false), (Version::new(3, 5, 37), true)] {
+        let mut machine = member(4, &[23, 23]);
+        let peers = [(MemberId(1), Version::new(3, 4, 23)), (MemberId(2), other)];
+        machine.member.set_peer_releases(&peers.map(|(id, release)| (id, PeerRelease::Etcd(release))));
+        let change = AuthUserChangePasswordRequest {
+            name: "user".into(),
+            password: String::new(),
+            hashed_password: "YQ==".into(),
+        };
+        machine.forwarded("root", request!(auth_user_change_password: change));
+        let stored = &machine.member.applier().auth().user("user").unwrap().password;
+        assert_eq!((*stored == "a", stored.starts_with(b"$2")), (is_hash_taken, !is_hash_taken));
+    }
+}

@@ -10,7 +10,9 @@ fn check(outcome: &Outcome, code: i32, texts: &[&str]) {
 #[test]
 fn a_cluster_is_told_whether_and_how_it_can_be_switched_over() {
     let Some(programs) = Programs::find(&["etcdutl", "etcd-3.7", "etcd-3.6", "etcdctl-3.7"]) else { return };
-    for (name, hold) in [("etcd-3.6", "ETCD_HOLD_CLUSTER_VERSION=3.6\n"), ("etcd-3.7", "downgrade enable 3.6")] {
+    for (name, hold) in
+        [("etcd-3.6", "ETCD_HOLD_CLUSTER_VERSION=3.6\n"), ("etcd-3.7", "downgrade enable 3.6")]
+    {
         let theirs = programs.path(name);
         let mut cluster = Cluster::start(&format!("preflight-{name}"), &[&theirs, &theirs, &theirs], &[]);
         let endpoint = format!("--endpoints={}", cluster.endpoint(0));
