@@ -76,7 +76,7 @@ pub(crate) fn find<'a>(rows: &'a [Row], scenario: &str, figure: &str) -> Option<
 /// Rows as Markdown.
 pub(crate) fn table<'a>(rows: impl IntoIterator<Item = &'a Row>) -> String {
     let mut text =
-        String::from("| Scenario | Figure | oxetcd | Go | Ratio (95% interval) |\n|---|---|--:|--:|---|\n");
+        String::from("| Scenario | Figure | oxetcd | Go | Ratio (low to high) |\n|---|---|--:|--:|---|\n");
     text.extend(
         rows.into_iter().map(|row| format!("| `{}` | {} | {} |\n", row.scenario, row.figure, row.cells())),
     );

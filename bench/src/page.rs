@@ -66,7 +66,7 @@ pub(crate) fn is_headline(row: &Row) -> bool {
 
 fn summary(rows: &[Row]) -> anyhow::Result<String> {
     let mut text = String::from(
-        "| Load | Figure | oxetcd | Go | Ratio (95% interval) | Scenario |\n|---|---|--:|--:|---|---|\n",
+        "| Load | Figure | oxetcd | Go | Ratio (low to high) | Scenario |\n|---|---|--:|--:|---|---|\n",
     );
     for (load, label, scenario, figure) in SUMMARY {
         let row = data::find(rows, scenario, figure);
@@ -83,7 +83,7 @@ fn summary(rows: &[Row]) -> anyhow::Result<String> {
 
 fn backup(rows: &[Row]) -> anyhow::Result<String> {
     let mut text = String::from(
-        "| Load | Figure | With backup | Without | Ratio (95% interval) |\n|---|---|--:|--:|---|\n",
+        "| Load | Figure | With backup | Without | Ratio (low to high) |\n|---|---|--:|--:|---|\n",
     );
     for (load, label, figure) in BACKUP {
         let find = |prefix| data::find(rows, "backup", &format!("{prefix}{figure}"));

@@ -145,6 +145,8 @@ struct Asked {
     place: Option<(LogIndex, RequestNumber)>,
     /// What it came to, once it was applied.
     outcome: Option<Outcome>,
+    /// Whether an alarm may reject it before its proposal, because older releases would apply it.
+    may_be_capped: bool,
 }
 
 /// A member and its clients.
@@ -334,6 +336,10 @@ impl<'a> Session<'a> {
         if !self.shape.has_quota() {
             return wrong(format!("the member has put entry {first} into the log without a reason"));
         }
+        // Release markers change nothing.
+        if self.machine.member().applier().awaits_marker().is_some() {
+            return Ok(());
+        }
         for index in first.0..=last.0 {
             self.history.begin_at(op, Step::Alarm);
             self.placed.push_back(Placed { index: LogIndex(index), what: Place::Alarm });
@@ -400,6 +406,7 @@ impl<'a> Session<'a> {
                 Err(
                     Failure::NoLeader | Failure::LeaderChanged | Failure::TooManyRequests | Failure::Stopped,
                 ) => Ok(()),
+                Err(Failure::Refused(Refusal::NoSpace)) if asked.may_be_capped => Ok(()),
                 other => Err(what(format!("was not taken and is answered with {other:?}"))),
             };
         };

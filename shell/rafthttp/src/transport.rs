@@ -229,7 +229,8 @@ impl Transport {
         let releases: Vec<_> = self.peers.borrow().values().filter_map(|peer| peer.release.get()).collect();
         if is_unsafe_mix(&releases) {
             tracing::warn!(
-                "Go etcd 3.7 members crash on entries from the 3.5 members of this cluster; stop one of the two"
+                "Go etcd 3.7 members crash on entries from the 3.5 members of this cluster, unless they run 3.7.4 or \
+                 later; stop one of the two"
             );
         }
     }

@@ -113,7 +113,11 @@ impl Session<'_> {
             self.placed.push_back(Placed { index, what: Place::Request(id) });
             (index, number)
         });
-        self.asked.insert(id, Asked { client, request, place, outcome: None });
+        let has_alarm = self.model.has_no_space_alarm()
+            || self.placed.iter().any(|placed| matches!(placed.what, Place::Alarm));
+        let may_be_capped =
+            has_alarm && matches!(&request, Request::Txn(txn) if apply::has_only_nested_puts(txn));
+        self.asked.insert(id, Asked { client, request, place, outcome: None, may_be_capped });
     }
 
     /// The member lets a linearizable read look at the newest view.
