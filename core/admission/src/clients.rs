@@ -116,6 +116,13 @@ impl Clients {
         Self { budget, rates, leases_max, table: Mutex::default(), rejections: Default::default() }
     }
 
+    /// Lets the intake take half as much again. For a default budget, where the real limit is the memory of the process
+    /// ([`MemoryBudget::fit_into`]). Call it before any client is opened.
+    #[must_use]
+    pub fn with_larger_intake(self) -> Self {
+        Self { budget: Arc::new(MemoryBudget::new(self.budget.bytes()).with_larger_intake()), ..self }
+    }
+
     /// The default of `--max-leases` for a budget: leases then take about a quarter as much again.
     pub fn default_leases_max(budget_bytes: u64) -> u64 {
         (budget_bytes >> 10).max(LEASES_MAX_MIN)

@@ -14,7 +14,7 @@ pub const BUDGET_BYTES_MIN: u64 = 32 << 20;
 ///
 /// Work in progress gets three quarters; the rest is for the Raft log, the write buffer and the allocator. A client may hold
 /// a multiple of what is still free (a dynamic threshold, as in shared-buffer switches): alone it gets a good half of the
-/// budget, and however much it wants, some is left for the next one. The intake may take 1.5 times the budget more, by the
+/// budget, and however much it wants, some is left for the next one. The intake may take as much as the budget again, by the
 /// same rule. Both shrink when the process runs short of memory ([`MemoryBudget::fit_into`]).
 #[derive(Debug)]
 pub struct MemoryBudget {
@@ -85,13 +85,17 @@ impl MemoryBudget {
         Self {
             bytes,
             work: Pool::new(bytes.map_or(UNLIMITED, |bytes| bytes / 4 * 3)),
-            intake: Pool::new(bytes.map_or(UNLIMITED, |bytes| bytes.saturating_add(bytes / 2))),
+            intake: Pool::new(bytes.unwrap_or(UNLIMITED)),
             shared: AtomicU64::new(0),
             queue: Queue::default(),
             peak: AtomicU64::new(0),
             is_memory_full: AtomicBool::new(false),
             growth_waker: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn with_larger_intake(self) -> Self {
+        Self { intake: Pool::new(self.intake.full.saturating_add(self.intake.full / 2)), ..self }
     }
 
     /// The budget of a process that may use `memory_bytes`: half of it.

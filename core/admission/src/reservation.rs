@@ -322,7 +322,7 @@ pub(crate) mod tests {
         let reads: Vec<_> = std::iter::from_fn(|| reserve(&account, MIB).ok()).collect();
         let mut watchers = Reservation::intake(&account);
         while watchers.try_add(MIB).is_ok() {}
-        assert_eq!((reads.len(), watchers.bytes()), (336, 672 * MIB));
+        assert_eq!((reads.len(), watchers.bytes()), (336, 448 * MIB));
         Incoming::new(account.clone()).try_set(MIB).unwrap();
     }
 

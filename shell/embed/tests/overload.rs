@@ -298,7 +298,7 @@ fn a_flood_of_connections_is_refused_and_leaves_room_for_other_clients() {
         let address = Some(SocketAddr::from(([127, 0, 0, 2], 0)));
         let account = member.clients().open(admission::Origin { address, ..Default::default() }, 0);
         let mut watchers = admission::Reservation::intake(&account);
-        watchers.try_add(BUDGET / 2 * 3 / 8 * 7 - (1 << 20)).unwrap();
+        watchers.try_add(BUDGET / 8 * 7 - (1 << 20)).unwrap();
         let mut idle = Vec::new();
         for _ in 0..60 {
             idle.push(member.socket(2).await);
@@ -406,7 +406,7 @@ fn a_response_is_compressed_only_if_that_fits() {
 fn a_flood_of_watchers_is_rejected_and_cancelling_makes_room() {
     run("watchers", &[], async |member| {
         let mut stream = member.connect(2).await.open("Watch/Watch", "identity").await;
-        (0..72_000).for_each(|_| stream.send(&watch(0)));
+        (0..48_000).for_each(|_| stream.send(&watch(0)));
         let mut created = 0;
         let rejected = loop {
             match stream.next::<WatchResponse>().await.unwrap() {
@@ -414,12 +414,12 @@ fn a_flood_of_watchers_is_rejected_and_cancelling_makes_room() {
                 _ => created += 1,
             }
         };
-        assert!(rejected.cancel_reason.ends_with(TOO_MANY) && created > 60_000, "{created}: {rejected:?}");
+        assert!(rejected.cancel_reason.ends_with(TOO_MANY) && created > 40_000, "{created}: {rejected:?}");
         // At a second each, the rest would outlast the test. Some get the room of requests that are done.
-        for _ in created + 1..72_000 {
+        for _ in created + 1..48_000 {
             created += u64::from(!stream.next::<WatchResponse>().await.unwrap().canceled);
         }
-        assert!(created < 69_000, "{created}");
+        assert!(created < 46_000, "{created}");
         assert_eq!(member.clients().holders()[0].watchers(), created);
         let mut other = member.connect(3).await.start("Watch/Watch", &watch(0)).await;
         assert!(!other.next::<WatchResponse>().await.unwrap().canceled);

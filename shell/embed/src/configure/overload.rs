@@ -8,6 +8,7 @@ use service::overload::Overload;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientLimits {
     budget_bytes: Option<u64>,
+    is_default_budget: bool,
     request_bytes_max: u64,
     leases_max: Option<u64>,
     rates: RateLimits,
@@ -35,7 +36,14 @@ impl ClientLimits {
         };
         let rates =
             settings.text("client-rate-limits").parse::<RateLimits>().map_err(|error| error.to_string())?;
-        Ok(Self { budget_bytes, request_bytes_max: config.max_request_bytes, leases_max, rates })
+        let is_default_budget = settings.int("memory-budget-bytes") == 0;
+        Ok(Self {
+            budget_bytes,
+            is_default_budget,
+            request_bytes_max: config.max_request_bytes,
+            leases_max,
+            rates,
+        })
     }
 
     pub fn start(&self, buffer: &backend::Limits) -> Overload {
@@ -45,6 +53,7 @@ impl ClientLimits {
             "limiting clients"
         );
         let clients = Clients::new(self.budget_bytes, self.rates.clone(), self.leases_max);
+        let clients = if self.is_default_budget { clients.with_larger_intake() } else { clients };
         let (largest, memory) = (clients.budget().request_bytes_max(), os::memory::limit_bytes());
         if self.request_bytes_max > largest {
             tracing::warn!(
