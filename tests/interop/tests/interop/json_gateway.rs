@@ -78,6 +78,17 @@ impl Member {
         let status = head.split(' ').nth(1).expect("there is a status");
         format!("{status}{}{}\n{}", header("Content-Type:"), header("Www-Authenticate:"), lines.join("\n"))
     }
+
+    /// Go's gateway is a gRPC client of its own server, and both have a timer for a request's deadline. On a busy machine
+    /// the server's may fire first, which changes the error. This returns the usual response, from the gateway's timer.
+    fn ask_go(&self, request: &str, body: &str) -> String {
+        let is_usual = |response: &String| {
+            !request.ends_with("Grpc-Timeout: 2S")
+                || response.contains(r#""grpc_code":4,"#) && response.contains("context deadline exceeded")
+                || response.contains(r#""code":4,"message":"context deadline exceeded""#)
+        };
+        (0..10).map(|_| self.ask(request, body)).find(is_usual).expect("the gateway's timer fires first")
+    }
 }
 
 /// Replaces the message of a JSON parser, whose wording is no promise.
@@ -236,7 +247,12 @@ fn errors_follow_the_cluster_version_and_keep_the_fields_of_3_5() {
     let mut differences = Vec::new();
     for (request, body) in ERRORS {
         let [old, new, at_old, at_new] = std::thread::scope(|scope| {
-            let asking = members.each_ref().map(|member| scope.spawn(|| member.ask(request, body)));
+            let asking = [
+                scope.spawn(|| members[0].ask_go(request, body)),
+                scope.spawn(|| members[1].ask_go(request, body)),
+                scope.spawn(|| members[2].ask(request, body)),
+                scope.spawn(|| members[3].ask(request, body)),
+            ];
             asking.map(|thread| thread.join().expect("the member responds"))
         });
         let new = with_old_error_fields(&new, Value::sort_all_objects);
