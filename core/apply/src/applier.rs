@@ -316,6 +316,11 @@ impl Applier {
         (self.buffer.bytes() + self.frozen_bytes) as u64
     }
 
+    /// Bytes of the index that tombstones in the buffers refer to. A change of the index before their commit copies them.
+    pub fn borrowed_bytes(&self) -> usize {
+        self.buffer.borrowed_bytes() + self.frozen.iter().map(|frozen| frozen.borrowed_bytes()).sum::<usize>()
+    }
+
     /// Changes in the buffer since the last freeze.
     pub fn buffered_operations(&self) -> usize {
         self.buffer.operations()

@@ -2,6 +2,7 @@
 
 use crate::schema::{Bucket, META_CONF_STATE, META_CONSISTENT_INDEX, META_TERM};
 use crate::segment::{Record, Segment};
+use crate::tombstones::KeyBlock;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -48,6 +49,7 @@ pub struct Buffer {
     changes: Changes,
     operations: usize,
     bytes: usize,
+    borrowed_bytes: usize,
 }
 
 impl Buffer {
@@ -56,6 +58,19 @@ impl Buffer {
         self.operations += 1;
         self.bytes += RECORD_OVERHEAD + value.len();
         self.segment.push(Record { revision, is_tombstone, value });
+    }
+
+    /// Appends the tombstone of the key at `position` of `keys`, without a copy of the key. Its value has `value_len` bytes.
+    pub fn push_tombstone(
+        &mut self,
+        revision: Revision,
+        keys: Arc<dyn KeyBlock>,
+        position: usize,
+        value_len: usize,
+    ) {
+        self.operations += 1;
+        self.bytes += RECORD_OVERHEAD + value_len;
+        self.borrowed_bytes += self.segment.push_tombstone(revision, keys, position);
     }
 
     /// Sets a key of a bucket other than `key`.
@@ -90,6 +105,11 @@ impl Buffer {
         self.bytes
     }
 
+    /// Bytes of the keys that its tombstones refer to. They cost memory only once their owner changes them.
+    pub fn borrowed_bytes(&self) -> usize {
+        self.borrowed_bytes
+    }
+
     /// Cuts the buffer: returns what it held, ready to commit, and is empty again. Only between entries (contract C5).
     pub fn freeze(&mut self, consistent: Consistent) -> Arc<Frozen> {
         let mut taken = std::mem::take(self);
@@ -103,7 +123,8 @@ impl Buffer {
         if let Some(json) = &consistent.conf_state {
             meta.insert(META_CONF_STATE.into(), Some(json.clone()));
         }
-        Arc::new(Frozen { segment: taken.segment, changes: taken.changes, bytes: taken.bytes, consistent })
+        let Self { segment, changes, bytes, borrowed_bytes, .. } = taken;
+        Arc::new(Frozen { segment, changes, bytes, borrowed_bytes, consistent })
     }
 }
 
@@ -117,6 +138,7 @@ pub struct Frozen {
     segment: Arc<Segment>,
     changes: Changes,
     bytes: usize,
+    borrowed_bytes: usize,
     /// The last entry in it.
     pub consistent: Consistent,
 }
@@ -125,6 +147,11 @@ impl Frozen {
     /// Estimate of its bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// As [`Buffer::borrowed_bytes`].
+    pub fn borrowed_bytes(&self) -> usize {
+        self.borrowed_bytes
     }
 
     /// Its part of the `key` bucket.
@@ -138,23 +165,24 @@ impl Frozen {
     #[doc(hidden)]
     pub fn apart(&self) -> [Arc<Self>; 2] {
         let part = |segment: Arc<Segment>, changes: Changes| {
-            Arc::new(Self { segment, changes, bytes: self.bytes, consistent: self.consistent.clone() })
+            Arc::new(Self { segment, changes, consistent: self.consistent.clone(), ..*self })
         };
         [part(Arc::default(), self.changes.clone()), part(self.segment.clone(), Changes::new())]
     }
 
     /// Commits it as one transaction. The records of a large entry are written as they are read, in bounded memory.
     pub(crate) async fn commit(&self, db: &mut bolt::Db, cx: &vfs::Cx) -> bolt::Result<bolt::Root> {
-        if self.segment.len() <= BATCH_RECORDS_MAX {
-            return db.commit(cx, self.to_batch()).await;
+        let (batch, batched) = self.to_batch();
+        if batched == self.segment.len() {
+            return db.commit(cx, batch).await;
         }
         let pair = |record: Record| (record.with_key(Bytes::copy_from_slice), record.value);
-        let rest = &mut self.segment.iter().skip(BATCH_RECORDS_MAX).map(pair);
-        db.commit_appending(cx, self.to_batch(), Bucket::Key.name().as_bytes(), rest).await
+        let rest = &mut self.segment.iter().skip(batched).map(pair);
+        db.commit_appending(cx, batch, Bucket::Key.name().as_bytes(), rest).await
     }
 
-    /// The same as a batch of bolt, up to [`BATCH_RECORDS_MAX`] records.
-    fn to_batch(&self) -> bolt::Batch {
+    /// The same as a batch of bolt, with only the first records if they are many; and their number.
+    fn to_batch(&self) -> (bolt::Batch, usize) {
         let mut batch = bolt::Batch::default();
         for (bucket, changes) in &self.changes {
             let name = bucket.name().as_bytes();
@@ -166,16 +194,22 @@ impl Frozen {
             }
         }
         let name = Bucket::Key.name().as_bytes();
-        let mut left = BATCH_RECORDS_MAX;
+        // Other values are in memory anyway.
+        let bytes_max = if self.borrowed_bytes > 0 { BATCH_COPIED_BYTES_MAX } else { usize::MAX };
+        let (mut records, mut bytes) = (0, 0);
         self.segment.for_each(|record| {
             let key = record.with_key(Bytes::copy_from_slice);
             batch.put(name, key, record.value.clone());
-            left -= 1;
-            if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            (records, bytes) = (records + 1, bytes + record.value.len());
+            if records == BATCH_RECORDS_MAX || bytes >= bytes_max {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
         });
         // Revisions only ascend, so pages of this bucket are filled, as etcd does.
         batch.set_fill_percent(name, KEY_FILL_PERCENT);
-        batch
+        (batch, records)
     }
 }
 
@@ -183,4 +217,5 @@ impl Frozen {
 const RECORD_OVERHEAD: usize = 33;
 /// More than [`Limits::operations`] by default.
 const BATCH_RECORDS_MAX: usize = 16_384;
+const BATCH_COPIED_BYTES_MAX: usize = 1 << 20;
 const KEY_FILL_PERCENT: u32 = 90;

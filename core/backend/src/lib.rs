@@ -28,6 +28,7 @@ pub use schema::{
     Bucket, META_CONF_STATE, META_CONSISTENT_INDEX, META_FINISHED_COMPACT, META_SCHEDULED_COMPACT,
 };
 pub use segment::{Record, Segment};
+pub use tombstones::KeyBlock;
 pub use writer::{Compaction, Event, Task, Writer, WriterStep};
 
 /// What the backend can fail with.

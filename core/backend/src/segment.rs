@@ -1,9 +1,10 @@
 //! The part of the write buffer that readers share: records of the `key` bucket in order of revision.
 
-use crate::tombstones::Tombstones;
+use crate::tombstones::{KeyBlock, Tombstones};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use types::Revision;
 
 /// One change of one key.
@@ -44,6 +45,13 @@ struct Records {
     packed: Tombstones,
 }
 
+impl Records {
+    fn assert_ascends(&self, revision: Revision) {
+        let last = self.plain.last().map(|last| last.revision).max(self.packed.last_revision());
+        assert!(last < Some(revision), "revision {revision} does not ascend");
+    }
+}
+
 impl Segment {
     /// Appends a record; only the owner of the buffer does.
     ///
@@ -51,13 +59,21 @@ impl Segment {
     /// If its revision is not above the last one.
     pub(crate) fn push(&self, record: Record) {
         let mut records = self.records.write();
-        let last = records.plain.last().map(|last| last.revision).max(records.packed.last_revision());
-        assert!(last < Some(record.revision), "revision {} does not ascend", record.revision);
-        if Tombstones::takes(&record) {
-            records.packed.push(&record);
-        } else {
-            records.plain.push(record);
-        }
+        records.assert_ascends(record.revision);
+        records.plain.push(record);
+    }
+
+    /// As [`Segment::push`], for the tombstone of the key at `position` of `keys`. Returns the bytes of memory that the
+    /// segment newly refers to.
+    pub(crate) fn push_tombstone(
+        &self,
+        revision: Revision,
+        keys: Arc<dyn KeyBlock>,
+        position: usize,
+    ) -> usize {
+        let mut records = self.records.write();
+        records.assert_ascends(revision);
+        records.packed.push(revision, keys, position)
     }
 
     /// The value of the record at `revision`.
@@ -147,17 +163,37 @@ mod tests {
         assert!(segment.at_or_after(Revision::new(10, 0)).is_none());
     }
 
+    #[derive(Debug)]
+    struct Block(u64);
+
+    impl KeyBlock for Block {
+        fn tombstone(&self, position: usize) -> Bytes {
+            format!("key {position} of block {}", self.0).into()
+        }
+
+        fn memory_bytes(&self) -> usize {
+            0
+        }
+    }
+
     #[test]
     fn the_tombstones_of_large_transactions_are_found_like_any_record() {
         let (segment, mut rng, mut all) = (Segment::default(), Prng::new(1), Vec::new());
+        let (mut block, mut position) = (Arc::new(Block(0)), 0);
         for main in 2..30 {
             for sub in 0..rng.below(300).cast_signed() {
-                let padding = if rng.chance(1, 500) { 70_000 } else { rng.below(9) as usize };
-                let value = Bytes::from(format!("key{}{}", sub / 7, ".".repeat(padding)));
-                let record =
-                    Record { revision: Revision::new(main, sub), is_tombstone: rng.chance(19, 20), value };
-                all.push((record.revision, record.is_tombstone, record.value.clone()));
-                segment.push(record);
+                let revision = Revision::new(main, sub);
+                if rng.chance(1, 30) {
+                    block = Arc::new(Block(rng.next_u64()));
+                }
+                position = (position + rng.below(4) as usize) % 64;
+                let (value, is_tombstone) = (block.tombstone(position), rng.chance(19, 20));
+                all.push((revision, is_tombstone, value.clone()));
+                if is_tombstone && rng.chance(19, 20) {
+                    segment.push_tombstone(revision, block.clone(), position);
+                } else {
+                    segment.push(Record { revision, is_tombstone, value });
+                }
             }
         }
         assert!(segment.records.read().packed.len() > all.len() / 2 && segment.len() == all.len());

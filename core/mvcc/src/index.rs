@@ -16,6 +16,7 @@ mod history;
 mod key_range;
 mod keys;
 mod leaf;
+mod lent_keys;
 #[cfg(test)]
 mod model_test;
 mod restore;
@@ -36,8 +37,10 @@ pub use keys::SplitKey;
 pub use restore::{OutOfOrder, Record, Records, Restorer};
 pub use scan::Scan;
 
+use backend::KeyBlock;
 use bytes::Bytes;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tree::Tree;
 use types::Revision;
@@ -98,6 +101,20 @@ impl Index {
         self.tree.change(key, |history| history.tombstone(revision)).ok_or(NotFound)??;
         self.live_keys.store(self.live_keys() - 1, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// As [`Index::tombstone`]; returns where the key's bytes are, for the write buffer to refer to.
+    pub(crate) fn tombstone_lending(
+        &self,
+        key: &[u8],
+        revision: Revision,
+    ) -> Result<(Arc<dyn KeyBlock>, usize), NotFound> {
+        let lent = self.tree.change_in_leaf(key, |leaf, at| {
+            leaf.change(at, |history| history.tombstone(revision)).map(|()| (leaf.lend_keys(), at))
+        });
+        let (keys, position) = lent.ok_or(NotFound)??;
+        self.live_keys.store(self.live_keys() - 1, Ordering::Relaxed);
+        Ok((keys, position))
     }
 
     /// The state of `key` at main revision `at`; `None` if it was not alive then.

@@ -70,6 +70,11 @@ pub type Deleted = (Bytes, Option<Bytes>);
 /// Keys looked at in one step of a deletion that does all of them at once.
 const DELETE_STEP_KEYS: usize = 1024;
 
+/// The first tombstones of a transaction copy their keys, unless those are long. The others refer to the index, which costs a
+/// copy of the leaf if that changes before the commit.
+const COPIED_TOMBSTONES_MAX: i64 = 64;
+const COPIED_KEY_BYTES_MAX: usize = 4 << 10;
+
 /// What a record counts as until it is read, if the index does not know its length.
 const UNKNOWN_RECORD_BYTES: usize = 256 << 10;
 
@@ -328,15 +333,25 @@ impl WriteTxn<'_> {
         let mut deleted = Vec::with_capacity(found.len());
         for (key, state) in found {
             let previous = if wants_previous { Some(self.value(&state)?) } else { None };
-            let revision = self.next_revision();
-            let record = KeyValue { key: key.clone(), ..KeyValue::default() }.encode_to_vec();
-            self.buffer.push_record(revision, true, record.into());
-            let known = self.store.index.tombstone(&key, revision);
-            assert!(known.is_ok(), "a key that was found can be deleted");
+            self.write_tombstone(&key);
             budget.spend(0, previous.as_ref().unwrap_or(&key).len());
             deleted.push((key, previous));
         }
         Ok(deleted)
+    }
+
+    fn write_tombstone(&mut self, key: &Bytes) {
+        let revision = self.next_revision();
+        let record = KeyValue { key: key.clone(), ..KeyValue::default() };
+        let known = if revision.sub < COPIED_TOMBSTONES_MAX && key.len() <= COPIED_KEY_BYTES_MAX {
+            self.buffer.push_record(revision, true, record.encode_to_vec().into());
+            self.store.index.tombstone(key, revision)
+        } else {
+            self.store.index.tombstone_lending(key, revision).map(|(keys, position)| {
+                self.buffer.push_tombstone(revision, keys, position, record.encoded_len());
+            })
+        };
+        assert!(known.is_ok(), "a key that was found can be deleted");
     }
 
     /// Reads a range as the transaction sees it; a revision of 0 sees its own writes.

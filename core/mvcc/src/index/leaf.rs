@@ -2,12 +2,14 @@
 
 use super::history::History;
 use super::keys::{Keys, common_len, reserve};
+use super::lent_keys::LendableKeys;
 use std::ops::{Bound, Range};
+use std::sync::Arc;
 
 /// Up to [`Leaf::KEYS_MAX`] keys in order.
 #[derive(Debug, Default)]
 pub(super) struct Leaf {
-    keys: Keys,
+    keys: LendableKeys,
     histories: Vec<History>,
     /// Keys that are alive.
     live: usize,
@@ -53,6 +55,11 @@ impl Leaf {
     /// The keys.
     pub fn keys(&self) -> &Keys {
         &self.keys
+    }
+
+    /// The keys as they are now, without a copy.
+    pub fn lend_keys(&mut self) -> Arc<Keys> {
+        self.keys.lend()
     }
 
     /// What is known about the key at `at`.
@@ -130,7 +137,7 @@ impl Leaf {
     /// Removes the keys at `dead`, which ascends.
     pub fn remove(&mut self, dead: &[usize]) {
         let left: Vec<usize> = (0..self.len()).filter(|at| dead.binary_search(at).is_err()).collect();
-        self.keys = self.keys.select(left.iter().copied());
+        self.keys = self.keys.select(left.iter().copied()).into();
         let mut at = 0;
         self.histories.retain(|_| {
             at += 1;
@@ -164,8 +171,8 @@ impl Leaf {
 
     /// The keys from `at` on.
     fn split_off(&mut self, at: usize) -> Self {
-        let keys = self.keys.select(at..self.len());
-        self.keys = self.keys.select(0..at);
+        let keys = self.keys.select(at..self.len()).into();
+        self.keys = self.keys.select(0..at).into();
         let histories = self.histories.split_off(at);
         self.histories.shrink_to_fit();
         self.live = live_len(&self.histories);
@@ -216,7 +223,7 @@ impl LeafBuilder {
     }
 
     fn end_leaf(&mut self) {
-        let keys = self.keys.select(0..self.keys.len());
+        let keys = self.keys.select(0..self.keys.len()).into();
         self.keys.clear();
         let mut histories = Vec::with_capacity(self.histories.len());
         histories.append(&mut self.histories);
@@ -251,7 +258,7 @@ impl LeafReader {
         if !self.has_next {
             while self.histories.len() == 0 {
                 let leaf = self.leaves.next()?;
-                (self.keys, self.histories) = (leaf.keys, leaf.histories.into_iter());
+                (self.keys, self.histories) = (leaf.keys.into_owned(), leaf.histories.into_iter());
             }
             self.keys.copy_to(self.keys.len() - self.histories.len(), &mut self.key);
             self.has_next = true;

@@ -209,12 +209,18 @@ impl Tree {
 
     /// Changes what is known about `key`; `None` if there is no such key.
     pub fn change<R>(&self, key: &[u8], change: impl FnOnce(&mut History) -> R) -> Option<R> {
+        self.change_in_leaf(key, |leaf, at| leaf.change(at, change))
+    }
+
+    /// Hands the leaf of `key` and its position there to `change`, which adds and removes no key; `None` if there is no such
+    /// key.
+    pub fn change_in_leaf<R>(&self, key: &[u8], change: impl FnOnce(&mut Leaf, usize) -> R) -> Option<R> {
         let _writer = self.writer.write();
         let directory = self.directory.load();
         let mut shell = directory.leaf(directory.find(key)).write();
         let leaf = in_use(&mut shell);
         let at = leaf.keys().search(key).ok()?;
-        Some(leaf.change(at, change))
+        Some(change(leaf, at))
     }
 
     /// Hands the next `keys_max` keys (at least one) behind `after` to `retain`, in order, and removes those that it

@@ -240,7 +240,13 @@ impl ApplyStage {
     /// whole.
     pub fn is_held_up(&self) -> bool {
         !self.applier.is_amid_entry()
-            && self.applier.buffered_bytes() >= self.settings.limits.bytes_hard as u64
+            && (self.applier.buffered_bytes() >= self.settings.limits.bytes_hard as u64
+                || self.borrows_much())
+    }
+
+    /// Whether the index must not change until a commit is done, because that could copy too much of it.
+    fn borrows_much(&self) -> bool {
+        self.applier.borrowed_bytes() >= self.settings.limits.bytes_hard
     }
 
     /// Does what time asks for: cuts the buffer when its oldest change is old enough.
@@ -262,9 +268,10 @@ impl ApplyStage {
 
     /// Does a bounded part of a compaction's index work; true while more is left (contract C9).
     pub fn step_compaction(&mut self, now: u64) -> bool {
+        let borrows_much = self.borrows_much();
         let Some(pending) = self.compactions.front_mut() else { return false };
         let since = pending.held.take().map_or(now, |(since, _)| since);
-        if self.applier.delays_compaction(pending.revision, now - since >= HOLD_NS_MAX) {
+        if borrows_much || self.applier.delays_compaction(pending.revision, now - since >= HOLD_NS_MAX) {
             pending.held = Some((since, now));
             return false;
         }
