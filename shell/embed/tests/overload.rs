@@ -122,8 +122,12 @@ impl Member {
     }
 
     async fn metrics(&self) -> String {
+        self.get("/metrics").await
+    }
+
+    async fn get(&self, path: &str) -> String {
         let (mut socket, mut page) = (self.socket(3).await, String::new());
-        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+        socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await.unwrap();
         socket.read_to_string(&mut page).await.unwrap();
         page
     }
@@ -349,6 +353,19 @@ fn a_client_that_pauses_its_connection_gets_the_values_that_it_deleted() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         tokio::spawn(connection);
         assert_eq!(rpc.next::<DeleteRangeResponse>().await.unwrap().prev_kvs.len(), 100);
+    });
+}
+
+#[test]
+fn full_memory_fails_the_health_check_but_no_probe() {
+    run("full", &["--memory-budget=256MiB"], async |member| {
+        assert!(member.clients().budget().check_stored(1 << 30, 1 << 30));
+        assert!(member.get("/health").await.contains("MEMORY FULL"));
+        for path in ["/livez", "/readyz", "/health?exclude=NOSPACE", "/health?serializable=true"] {
+            assert!(member.get(path).await.starts_with("HTTP/1.0 200"), "{path}");
+        }
+        assert!(!member.clients().budget().check_stored(1 << 30, 0));
+        assert!(member.get("/health").await.starts_with("HTTP/1.0 200"));
     });
 }
 

@@ -65,6 +65,11 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
         tracing::warn!("serving /health false; no leader");
         return Err(no_leader());
     }
+    // As with NOSPACE, writes are rejected and a restart does not help.
+    let is_full = local.member().overload.clients.budget().is_memory_full();
+    if is_full && !asks_this_member && !query.values("exclude").any(|excluded| excluded == "NOSPACE") {
+        return Err("MEMORY FULL".to_owned());
+    }
     let kind = if asks_this_member { ReadKind::Serializable } else { ReadKind::Linearizable };
     read(local, kind).await.map_err(|error| {
         tracing::warn!(error, "serving /health false; Range fails");
