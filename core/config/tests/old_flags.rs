@@ -2,30 +2,30 @@
 
 #![allow(clippy::unwrap_used)]
 
-mod appendix;
 mod common;
+mod flags_of_3_5;
 
-use appendix::APPENDIX;
 use common::{accept, accept_args, extra, refusal, usage_error};
 use config::Style;
+use flags_of_3_5::FLAGS_OF_3_5;
 
 #[test]
-fn every_flag_of_the_appendix_is_taken_with_its_default() {
-    for (name, value) in APPENDIX {
+fn every_flag_of_3_5_is_taken_with_its_default() {
+    for (name, value) in FLAGS_OF_3_5 {
         // Alone it is an error in etcd of every release: the next test.
         if name != "listen-client-urls" {
             accept_args(&[format!("--{name}={value}")], &[]);
         }
     }
-    let all: Vec<_> = APPENDIX.iter().map(|(name, value)| format!("--{name}={value}")).collect();
+    let all: Vec<_> = FLAGS_OF_3_5.iter().map(|(name, value)| format!("--{name}={value}")).collect();
     let (config, _) = accept_args(&all, &[]);
     assert_eq!((config.snapshot_count, config.logging.style), (100_000, Style::Capnslog));
     assert_eq!(config.data_dir, "${name}.etcd");
 }
 
 #[test]
-fn every_flag_of_the_appendix_is_taken_from_the_environment() {
-    for (name, value) in APPENDIX {
+fn every_flag_of_3_5_is_taken_from_the_environment() {
+    for (name, value) in FLAGS_OF_3_5 {
         if name == "listen-client-urls" || value.is_empty() {
             continue;
         }
@@ -42,7 +42,7 @@ fn client_urls_alone_need_an_advertised_one() {
 }
 
 #[test]
-fn the_appendix_earns_these_lines() {
+fn the_flags_of_3_5_log_these_lines() {
     for (line, lines) in [
         ("--discovery=", &[][..]),
         ("--proxy=off", &[]),

@@ -27,7 +27,7 @@ pub(super) fn find(root: &'static Command, mut args: Vec<Vec<u8>>) -> Found {
             args.remove(position);
             path.push(next);
         } else if path.len() > 1 && !command.commands.is_empty() && word == command.name {
-            // `lease lease revoke` stands in books and scripts.
+            // Go's etcdctl accepts `lease lease revoke`.
             notes.push(format!("Note: the word \"{word}\" is doubled in \"{} {word}\"", path_name(&path)));
             args.remove(position);
         } else {

@@ -201,7 +201,7 @@ const SNAPSHOT: Command = Command {
     ..Command::EMPTY
 };
 
-/// Moved to etcdutl with 3.6; scripts and books still call it here.
+/// Moved to etcdutl with 3.6; scripts written for 3.5 still call it here.
 fn snapshot_status(invocation: &Invocation) -> Result<(), Failure> {
     warn("Deprecated: Use `etcdutl snapshot status` instead.\n");
     utl::snapshot_status(invocation, upkeep::LOCK_TIMEOUT)

@@ -79,7 +79,7 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     flag("socket-reuse-port", Kind::Bool, "false", "Set SO_REUSEPORT on listeners.")
         .key("socket-options.reuse-port"),
-    flag("socket-reuse-address", Kind::Bool, "false", "Set SO_REUSEADDR on listeners.")
+    flag("socket-reuse-address", Kind::Bool, "false", "Has no effect: listeners always have SO_REUSEADDR.")
         .key("socket-options.reuse-address"),
     flag("enable-grpc-gateway", Kind::Bool, "true", "Serve the JSON gateway to the gRPC API at /v3/."),
     flag("raft-read-timeout", Kind::Duration, "5s", "Read timeout of peer connections, at least 5s.")

@@ -26,10 +26,10 @@ pub(super) const FLAGS: &[Flag] = &[
         "client-cert-file",
         Kind::Text,
         "",
-        "Client certificate for the member's connections to its own client port.",
+        "Only validated: the JSON gateway does not connect to its own member.",
     )
     .key("client-transport-security.client-cert-file"),
-    flag("client-key-file", Kind::Text, "", "Private key for --client-cert-file.")
+    flag("client-key-file", Kind::Text, "", "Private key for --client-cert-file; only validated.")
         .key("client-transport-security.client-key-file"),
     flag("client-crl-file", Kind::Text, "", "CRL to check client certificates against.")
         .key("ClientTLSInfo.CRLFile"),

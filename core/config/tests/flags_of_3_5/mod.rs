@@ -1,7 +1,7 @@
-//! What the manual of etcd 3.5.0-pre says of flags; the tests beside real programs read it too.
+//! The flags of etcd 3.5.0-pre. The interop tests use them too.
 
-/// Every flag of the appendix of the 3.5.0-pre manual with the default printed there.
-pub const APPENDIX: [(&str, &str); 76] = [
+/// Every flag of etcd 3.5.0-pre with its documented default.
+pub const FLAGS_OF_3_5: [(&str, &str); 76] = [
     ("name", "default"),
     ("data-dir", "${name}.etcd"),
     ("wal-dir", ""),

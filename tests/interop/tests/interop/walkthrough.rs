@@ -1,7 +1,7 @@
 //! A new user's first steps: start a member without flags, try each etcdctl command, run a cluster, press Ctrl-C.
 
-#[path = "../../../../core/config/tests/appendix/mod.rs"]
-mod appendix;
+#[path = "../../../../core/config/tests/flags_of_3_5/mod.rs"]
+mod flags_of_3_5;
 
 use interop::{Outcome, Place, Programs, Scratch, Server, ours, skip};
 use rustix::process::Signal;
@@ -256,8 +256,8 @@ fn the_cluster_script_works_with_our_etcdctl() {
 fn every_flag_of_3_5_starts_a_member_at_its_default() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
     let Some(_ports) = default_ports() else { return };
-    for (flag, value) in appendix::APPENDIX {
-        let scratch = Scratch::new("appendix");
+    for (flag, value) in flags_of_3_5::FLAGS_OF_3_5 {
+        let scratch = Scratch::new("flags-of-3-5");
         let mut command = Command::new(ours("etcd"));
         command.current_dir(scratch.path()).arg(format!("--{flag}={value}"));
         if flag == "listen-client-urls" {
