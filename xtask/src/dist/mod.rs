@@ -12,17 +12,11 @@ use anyhow::{Context, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const PROGRAMS: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
+/// The packages, each with a program of its name.
+pub const PROGRAMS: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const RUSTFLAGS: &str = "-Ctarget-feature=+crt-static";
 const ETCD_BYTES_MAX: u64 = 40_000_000;
-/// The arguments of `cargo build` for [`Options::quick`].
-const QUICK: [&str; 4] = [
-    "--config=profile.release.opt-level=1",
-    "--config=profile.release.lto='off'",
-    "--config=profile.release.codegen-units=16",
-    "--config=profile.release.debug=false",
-];
 
 /// A CPU architecture, as Debian, OCI and etcd's releases name it.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -73,7 +67,7 @@ pub struct Options {
     /// Then installs and runs each artifact in namespaces of its own. Needs root, skopeo and umoci.
     #[arg(long)]
     test: bool,
-    /// Builds with little optimization and no line tables, to test the packaging. The binaries are larger, and their size is not checked.
+    /// Compiles as `./build` does, to test the packaging. The binaries are larger, and their size is not checked.
     #[arg(long)]
     quick: bool,
     /// Further arguments for `cargo build`.
@@ -155,8 +149,10 @@ pub fn ci() -> anyhow::Result<()> {
 
 /// Compiles what [`ci`] needs on otherwise idle CPU time.
 pub fn prebuild() -> Option<Prebuild> {
-    let mut command = process::cargo(&["build", "--release", "--locked"]);
-    command.args(QUICK).args(PROGRAMS.map(|name| format!("--package={name}")));
+    let mut command = process::cargo(&["build", "--profile=quick", "--locked"]);
+    command.args(PROGRAMS.map(|name| format!("--package={name}")));
+    // As in `./build`, which would otherwise start again.
+    command.env("CFLAGS", format!("-g0 {}", std::env::var("CFLAGS").unwrap_or_default()));
     set_environment(&mut command, Arch::HOST);
     Prebuild::start(&command)
 }
@@ -169,11 +165,26 @@ pub fn binaries() -> anyhow::Result<PathBuf> {
     build(Arch::HOST, &Options::default())
 }
 
+/// Compiles `packages` as for a release, into [`host_directory`], and leaves their symbols in them.
+///
+/// # Errors
+/// When the build fails.
+pub fn compile_for_host(packages: &[&str]) -> anyhow::Result<()> {
+    let mut command = process::cargo(&["build", "--release", "--locked"]);
+    set_environment(&mut command, Arch::HOST);
+    process::run(command.args(packages.iter().map(|name| format!("--package={name}"))))
+}
+
+/// See [`compile_for_host`].
+pub fn host_directory() -> PathBuf {
+    process::target().join(Arch::HOST.triple()).join("release")
+}
+
 fn build(arch: Arch, options: &Options) -> anyhow::Result<PathBuf> {
     let stage = files::empty(arch.stage())?;
     let (bin, symbols) = (stage.join("bin"), files::empty(stage.join("symbols"))?);
     let mut command = Command::new(process::root().join("build"));
-    command.args(QUICK.iter().filter(|_| options.quick)).args(&options.cargo).env("BINDIR", &bin);
+    command.args((!options.quick).then_some("--release")).args(&options.cargo).env("BINDIR", &bin);
     set_environment(&mut command, arch);
     process::run(&mut command)?;
     for program in PROGRAMS {
