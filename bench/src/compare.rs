@@ -22,7 +22,7 @@ use crate::{overload, page};
 #[command(mut_arg("seconds", |seconds| seconds
     .help("Of each load; 20 with --all")
     .default_value("2")
-    .default_value_ifs([("all", "true", "20"), ("plots", "true", "20")])))]
+    .default_value_if("all", "true", "20")))]
 pub(crate) struct Compare {
     /// Program under test
     #[arg(long)]
@@ -35,18 +35,15 @@ pub(crate) struct Compare {
     #[command(flatten)]
     tools: Tools,
     /// The full matrix, which takes hours: every scenario, long loads, unsteady pairs repeated, a run with GOGC=400
-    #[arg(long)]
+    #[arg(long, alias = "plots")]
     all: bool,
     /// Pairs of runs; 7 with --all
-    #[arg(long, default_value_t = 3, default_value_ifs([("all", "true", "7"), ("plots", "true", "7")]))]
+    #[arg(long, default_value_t = 3, default_value_if("all", "true", "7"))]
     pairs: usize,
     /// Only scenarios of these names, such as put,get-tls
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// As --all, and also runs the scenarios of the plots
-    #[arg(long)]
-    plots: bool,
-    /// Measures nothing: reports the runs in --results
+    /// Measures nothing: publishes the runs in --results, which must be of one commit
     #[arg(long)]
     report: bool,
     /// One pair of a fraction of a second, which shows nothing but that it works
@@ -58,7 +55,7 @@ pub(crate) struct Compare {
     /// Where the figures of each run are kept
     #[arg(long, default_value = "target/bench")]
     results: PathBuf,
-    /// Page to update; its data file and plots are in the directory of the same name
+    /// Page to update after a run of the default scenarios; its data file and plots are in the directory of the same name
     #[arg(long)]
     write: Option<PathBuf>,
     /// Prints the figures and leaves the page alone
@@ -83,7 +80,8 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
     }
     let (rows, failed) =
         if compare.report { (rows(&compare.results)?, Vec::new()) } else { compare.measure_all(&chosen)? };
-    let page = compare.write.as_ref().filter(|_| !compare.no_write);
+    let is_whole_set = compare.report || compare.only.is_empty() && !compare.all && failed.is_empty();
+    let page = compare.write.as_ref().filter(|_| is_whole_set && !compare.no_write);
     let is_judged = |row: &Row| row.scenario == overload::NAME;
     if !rows.iter().all(is_judged) {
         let is_shown = |row: &&Row| if page.is_some() { page::is_headline(row) } else { !is_judged(row) };
@@ -93,25 +91,20 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
         print!("\n{}", overload::verdict::table(&rows)?);
     }
     if let Some(path) = page {
-        page::update(path, rows)?;
+        page::publish(path, &rows)?;
     }
     ensure!(failed.is_empty(), "these have failed: {}", failed.join(", "));
     Ok(())
 }
 
 impl Compare {
-    fn is_full(&self) -> bool {
-        self.all || self.plots
-    }
-
     fn chosen(&self) -> anyhow::Result<Vec<&'static Scenario>> {
         for name in &self.only {
             let is_known = SCENARIOS.iter().any(|scenario| scenario.name == name);
             ensure!(is_known, "unknown scenario {name:?}; choose from {}", names());
         }
         let is_chosen = |scenario: &&Scenario| match &self.only[..] {
-            [] if self.is_full() => self.plots || !scenario.is_drawn,
-            [] => page::is_in_summary(scenario.name),
+            [] => self.all || page::is_published(scenario),
             only => only.iter().any(|name| name == scenario.name),
         };
         Ok(SCENARIOS.iter().filter(is_chosen).collect())
@@ -178,7 +171,7 @@ impl Compare {
             let saturated = run("theirs, to find its limit", &theirs, true, None)?;
             half_load = saturated.get(OPERATIONS_PER_SECOND).map(|per_second| per_second / 2.0);
         }
-        let is_thorough = self.is_full() && !self.short;
+        let is_thorough = self.all && !self.short;
         let probe_disk = || (is_thorough && !scenario.only_reads).then(|| sync_ms(&self.extent)).transpose();
         let wanted = self.pairs.min(scenario.pairs_max);
         for number in 0..2 * wanted {
@@ -243,10 +236,11 @@ impl Compare {
     }
 }
 
-/// The rows of all scenarios that have results in a directory.
+/// The rows of the published scenarios that have results in a directory.
 fn rows(directory: &Path) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for name in [FLOORS].into_iter().chain(SCENARIOS.iter().map(|scenario| scenario.name)) {
+    let published = SCENARIOS.iter().filter(|scenario| page::is_published(scenario));
+    for name in [FLOORS].into_iter().chain(published.map(|scenario| scenario.name)) {
         let results: Option<Results> =
             read(directory, name).context("unreadable results: remove the file or measure again")?;
         rows.extend(results.iter().flat_map(|results| results.rows(name)));
@@ -305,11 +299,11 @@ mod tests {
     }
 
     #[test]
-    fn the_default_is_the_summary_set() {
+    fn the_default_is_the_published_set() {
         let has =
             |flags| ["slow-leader", "put-tls", "sizes"].map(|name| plan(flags).unwrap().0.contains(&name));
-        assert_eq!(has(""), [true, false, false]);
-        assert_eq!(has("--all"), [true, true, false]);
+        assert_eq!(has(""), [true, false, true]);
+        assert_eq!(has("--all"), [true, true, true]);
         assert_eq!(has("--plots"), [true, true, true]);
         assert!(plan("--only put,nothing").unwrap_err().to_string().contains("\"nothing\""));
     }

@@ -29,7 +29,7 @@ impl Row {
         self.ratio_low.zip(self.ratio_high)
     }
 
-    /// Whether the server is over 10% worse than Go's, with an interval, if there is one, that excludes parity.
+    /// Whether the server is over 10% worse than Go's, and worse in every pair.
     pub(crate) fn is_worse(&self) -> bool {
         let Some(ratio) = self.ratio else { return false };
         let (low, high) = self.interval().unwrap_or((ratio, ratio));
@@ -38,7 +38,7 @@ impl Row {
         is_worse && !self.figure.contains("load generator")
     }
 
-    /// The ratio and its interval.
+    /// The ratio and its range.
     pub(crate) fn ratio_text(&self) -> String {
         let interval = self.interval().map(|(low, high)| format!(" ({} to {})", shown(low), shown(high)));
         self.ratio.map(shown).into_iter().chain(interval).collect()
@@ -59,14 +59,6 @@ pub(crate) fn to_csv(rows: &[Row]) -> anyhow::Result<String> {
     let mut writer = csv::Writer::from_writer(Vec::new());
     rows.iter().try_for_each(|row| writer.serialize(row))?;
     Ok(String::from_utf8(writer.into_inner()?)?)
-}
-
-/// Replaces the scenarios that were `measured`, and sorts by scenario.
-pub(crate) fn merged(mut rows: Vec<Row>, measured: Vec<Row>) -> Vec<Row> {
-    rows.retain(|row| measured.iter().all(|new| new.scenario != row.scenario));
-    rows.extend(measured);
-    rows.sort_by(|a, b| a.scenario.cmp(&b.scenario));
-    rows
 }
 
 pub(crate) fn find<'a>(rows: &'a [Row], scenario: &str, figure: &str) -> Option<&'a Row> {
@@ -106,13 +98,6 @@ pub(crate) mod tests {
             ratio_high,
             ..Row::default()
         }
-    }
-
-    #[test]
-    fn a_partial_run_replaces_only_its_scenarios() {
-        let row = |scenario, figure| row(scenario, figure, [1.0; 3]);
-        let merged = merged(vec![row("get", "old"), row("put", "old")], vec![row("get", "new")]);
-        assert_eq!(merged, [row("get", "new"), row("put", "old")]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use stdx::prng::Prng;
 
 use crate::load::{Kind, Load};
 use crate::process::{ALONE, Server, Setting, context_switches, cpu_seconds};
-use crate::run::Run;
+use crate::run::{FULL_SECONDS, Run};
 
 /// Starts on empty directories.
 pub(crate) fn start(run: &mut Run<'_>) -> anyhow::Result<()> {
@@ -35,10 +35,10 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     start_again(run, "", &mut server)
 }
 
-/// The same for several numbers of keys, up to ten times as many.
+/// The same for several numbers of keys; in a full run up to ten times as many.
 pub(crate) fn sizes(run: &mut Run<'_>) -> anyhow::Result<()> {
     let mut count = run.extent.many / 100;
-    while count <= run.extent.many * 10 {
+    while count <= run.extent.many * if run.extent.seconds < FULL_SECONDS { 1 } else { 10 } {
         let mut server = filled(run, count)?;
         start_again(run, &format!("{count} {KEYS}"), &mut server)?;
         count *= 10;

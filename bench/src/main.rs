@@ -110,7 +110,7 @@ struct Consensus {
 fn main() -> anyhow::Result<()> {
     match Arguments::parse().command {
         Command::Compare(compare) => compare::run(compare),
-        Command::Render { page } => page::update(&page, Vec::new()),
+        Command::Render { page } => page::publish(&page, &data::read(&page::data_file(&page))?),
         Command::Agree(agree) => agree::run(&agree),
         Command::Profile(profile) => profile::run(&profile),
         Command::Index(index) => index::run(&index),

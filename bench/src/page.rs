@@ -1,49 +1,48 @@
 //! Renders the plots of docs/benchmarks.md, and its blocks between `<!-- NAME -->` and `<!-- end -->`, from the data file.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 
 use crate::data::{self, Row};
 use crate::keys::{FIRST_READ, KEYS};
-use crate::overload;
 use crate::results::BASELINE;
-use crate::run::{ANONYMOUS_MIB, FULL_SECONDS, OPERATIONS_PER_SECOND, P99, TIME};
-use crate::scenarios::{CLIENTS, SCENARIOS};
+use crate::run::{ANONYMOUS_MIB, OPERATIONS_PER_SECOND, P99, TIME};
+use crate::scenarios::{CLIENTS, SCENARIOS, Scenario};
 use crate::svg::{Curve, chart};
 
-/// Merges `measured` into the data file of `page` and renders it. Writes nothing if rendering fails.
-pub(crate) fn update(page: &Path, measured: Vec<Row>) -> anyhow::Result<()> {
-    for (path, text) in files(page, measured)? {
+/// Replaces the data file of `page` with `rows` and renders it. Writes nothing if rendering fails.
+pub(crate) fn publish(page: &Path, rows: &[Row]) -> anyhow::Result<()> {
+    for (path, text) in files(page, rows)? {
         std::fs::write(&path, text).with_context(|| format!("write {}", path.display()))?;
     }
     Ok(())
 }
 
+/// The data file of `page`.
+pub(crate) fn data_file(page: &Path) -> PathBuf {
+    page.with_extension("").join("results.csv")
+}
+
 /// The new contents of the data file, the page and the plots.
-fn files(page: &Path, measured: Vec<Row>) -> anyhow::Result<Vec<(PathBuf, String)>> {
-    let directory = page.with_extension("");
-    let results = directory.join("results.csv");
-    let rows = data::merged(data::read(&results)?, measured);
+fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
     let mut text = std::fs::read_to_string(page).with_context(|| format!("read {}", page.display()))?;
     for (name, block) in [
-        ("summary", summary(&rows)?),
+        ("run", run(rows)?),
+        ("summary", summary(rows)?),
         (
             "worse",
             data::table(rows.iter().filter(|row| row.go.is_some() && row.is_worse() && !is_headline(row))),
         ),
-        ("backup", backup(&rows)?),
-        ("overload", overload::verdict::table(&rows)?),
+        ("backup", backup(rows)?),
         ("scenarios", scenarios()?),
-        ("runs", runs(&rows)?),
     ] {
         text = with_block(&text, name, &block)?;
     }
-    let mut files = vec![(results, data::to_csv(&rows)?), (page.to_owned(), text)];
+    let mut files = vec![(data_file(page), data::to_csv(rows)?), (page.to_owned(), text)];
     for (file, title, axis, figure) in PLOTS {
-        files.push((directory.join(file), chart(title, axis, &curves(&rows, axis, figure)?)));
+        files.push((page.with_extension("").join(file), chart(title, axis, &curves(rows, axis, figure)?)));
     }
     Ok(files)
 }
@@ -55,9 +54,11 @@ fn with_block(page: &str, name: &str, block: &str) -> anyhow::Result<String> {
     Ok(format!("{before}{begin}\n\n{block}\n{end}{after}"))
 }
 
-/// Whether the summary has a figure of this scenario. These are what `compare` runs by default.
-pub(crate) fn is_in_summary(name: &str) -> bool {
-    SUMMARY.iter().any(|(_, _, scenario, _)| *scenario == name)
+/// Whether the page has figures of this scenario. These are what `compare` runs by default.
+pub(crate) fn is_published(scenario: &Scenario) -> bool {
+    scenario.is_drawn
+        || scenario.name == "backup"
+        || SUMMARY.iter().any(|(_, _, name, _)| *name == scenario.name)
 }
 
 pub(crate) fn is_headline(row: &Row) -> bool {
@@ -65,20 +66,32 @@ pub(crate) fn is_headline(row: &Row) -> bool {
 }
 
 fn summary(rows: &[Row]) -> anyhow::Result<String> {
-    let mut text = String::from(
-        "| Load | Figure | oxetcd | Go | Ratio (low to high) | Scenario |\n|---|---|--:|--:|---|---|\n",
-    );
+    let mut text =
+        String::from("| Load | Figure | oxetcd | Go | Ratio (low to high) | Load generator | Scenario |\n");
+    text.push_str("|---|---|--:|--:|---|---|---|\n");
     for (load, label, scenario, figure) in SUMMARY {
         let row = data::find(rows, scenario, figure);
-        ensure!(
-            row.is_some() || rows.iter().all(|row| row.scenario != *scenario),
-            "the results lack {figure:?}: measure again with --only {scenario}"
-        );
-        let cells = row.map_or_else(|| " |  | not measured".to_owned(), Row::cells);
-        let mark = if row.is_some_and(Row::is_worse) { " **(worse)**" } else { "" };
-        writeln!(text, "| {load} | {label}{mark} | {cells} | `{scenario}` |")?;
+        let row = row
+            .with_context(|| format!("the results lack {figure:?}: measure again with --only {scenario}"))?;
+        let mark = if row.is_worse() { " **(worse)**" } else { "" };
+        writeln!(
+            text,
+            "| {load} | {label}{mark} | {} | {} | `{scenario}` |",
+            row.cells(),
+            generator(scenario)
+        )?;
     }
     Ok(text)
+}
+
+fn generator(scenario: &str) -> &'static str {
+    match scenario {
+        _ if scenario.starts_with("spread-") => "etcd's `benchmark`",
+        _ if scenario.starts_with("restart") => "none",
+        "kubernetes" => "kube-apiserver",
+        "far-snapshot" => "`etcdctl`",
+        _ => "oxetcd's",
+    }
 }
 
 fn backup(rows: &[Row]) -> anyhow::Result<String> {
@@ -90,7 +103,9 @@ fn backup(rows: &[Row]) -> anyhow::Result<String> {
         let cells = find("").zip(find(BASELINE)).map(|(with, without)| {
             [data::shown(with.oxetcd), data::shown(without.oxetcd), with.ratio_text()].join(" | ")
         });
-        writeln!(text, "| {load} | {label} | {} |", cells.as_deref().unwrap_or(" |  | not measured"))?;
+        let cells = cells
+            .with_context(|| format!("the results lack {figure:?}: measure again with --only backup"))?;
+        writeln!(text, "| {load} | {label} | {cells} |")?;
     }
     Ok(text)
 }
@@ -98,30 +113,23 @@ fn backup(rows: &[Row]) -> anyhow::Result<String> {
 fn scenarios() -> anyhow::Result<String> {
     let mut text = String::from("| Scenario | Workload | Run by |\n|---|---|---|\n");
     for scenario in SCENARIOS {
-        let flag = if scenario.is_drawn { "`--plots`" } else { "`--all`" };
-        let set = if is_in_summary(scenario.name) { "default" } else { flag };
+        let set = if is_published(scenario) { "default" } else { "`--all`" };
         writeln!(text, "| `{}` | {} | {set} |", scenario.name, scenario.about)?;
     }
     Ok(text)
 }
 
-/// Where each scenario's figures come from, newest first.
-fn runs(rows: &[Row]) -> anyhow::Result<String> {
-    let mut runs = BTreeMap::<_, Vec<String>>::new();
-    for scenario in SCENARIOS {
-        if let Some(row) = rows.iter().find(|row| row.scenario == scenario.name) {
-            let seconds = row.seconds.unwrap_or(FULL_SECONDS);
-            let run = format!("{} | {} | {} | {seconds}", row.machine, row.commit, row.pairs);
-            runs.entry(run).or_default().push(format!("`{}`", scenario.name));
-        }
+/// Where the figures come from: one commit, one machine and one method.
+fn run(rows: &[Row]) -> anyhow::Result<String> {
+    // The machine starts with the date, which may change during a run.
+    let origin =
+        |row: &Row| (row.commit.clone(), row.machine.split_once("; ").map(|it| it.1.to_owned()), row.seconds);
+    let first = rows.first().context("there are no results: run `cargo xtask compare`")?;
+    if let Some(other) = rows.iter().find(|row| origin(row) != origin(first)) {
+        let names = [first, other].map(|row| format!("{} ({}; {})", row.scenario, row.commit, row.machine));
+        bail!("{} are from different runs: run `cargo xtask compare`", names.join(" and "));
     }
-    let mut text = String::from(
-        "| Scenarios | Date and machine | Commit | Pairs | `--seconds` |\n|---|---|---|--:|--:|\n",
-    );
-    for (run, names) in runs.iter().rev() {
-        writeln!(text, "| {} | {run} |", names.join(", "))?;
-    }
-    Ok(text)
+    Ok(format!("Commit {}, measured on {}.\n", first.commit, first.machine))
 }
 
 /// The curves through figures named like `10 clients: p99, ms`.
@@ -132,7 +140,10 @@ fn curves(rows: &[Row], axis: &str, figure: &str) -> anyhow::Result<[Curve; 2]> 
         let point =
             |row: &Row| row.figure.strip_suffix(&suffix)?.parse().ok().zip(side(row).filter(|y| *y > 0.0));
         let points: Vec<_> = rows.iter().filter_map(point).collect();
-        ensure!(!points.is_empty(), "the results lack {figure:?} by {axis}: measure again with --plots");
+        ensure!(
+            !points.is_empty(),
+            "the results lack {figure:?} by {axis}: measure again with --only clients,sizes"
+        );
         Ok(points)
     };
     Ok([("oxetcd", points(|row| Some(row.oxetcd))?), ("Go etcd", points(|row| row.go)?)])
@@ -146,6 +157,7 @@ const SUMMARY: &[(&str, &str, &str, &str)] = &[
     ("", "put p99, ms", "spread-steady", P99),
     ("Three members, saturated", "CPU per linearizable get, µs", "spread-get", CLUSTER_CPU),
     ("", "CPU per put, µs", "spread-put", CLUSTER_CPU),
+    ("", "puts/s", "spread-put", OPERATIONS_PER_SECOND),
     ("", "puts/s, all sent to the leader", "put-three", OPERATIONS_PER_SECOND),
     ("Three members, kube-apiserver", "CPU per object created, µs", "kubernetes", CLUSTER_CPU),
     ("Leader's fsync takes 300 ms", "put p50, ms", "slow-leader", "puts: p50, ms"),
@@ -189,26 +201,36 @@ const PLOTS: [(&str, &str, &str, &str); 4] = [
 mod tests {
     use super::*;
 
-    /// The names of the committed files that `measured` would change.
-    fn changed_by(measured: Vec<Row>) -> anyhow::Result<Vec<String>> {
-        let mut files = files(Path::new("../docs/benchmarks.md"), measured)?;
+    const PAGE: &str = "../docs/benchmarks.md";
+
+    /// The names of the committed files that would change if `edit` changed their data.
+    fn changed_by(edit: impl FnOnce(&mut Vec<Row>)) -> anyhow::Result<Vec<String>> {
+        let mut rows = data::read(&data_file(Path::new(PAGE)))?;
+        edit(&mut rows);
+        let mut files = files(Path::new(PAGE), &rows)?;
         files.retain(|(path, text)| std::fs::read_to_string(path).ok().as_ref() != Some(text));
         Ok(files.iter().map(|(path, _)| path.file_name().unwrap().to_string_lossy().into_owned()).collect())
     }
 
     #[test]
     fn committed_page_and_plots_match_the_committed_data() {
-        let stale = changed_by(Vec::new()).unwrap();
+        let stale = changed_by(|_| ()).unwrap();
         assert!(stale.is_empty(), "{stale:?} are stale: run `cargo run --profile ci -p bench -- render`");
     }
 
     #[test]
     fn new_figures_reach_the_data_file_the_page_and_the_plot() {
-        let mut rows = data::read(Path::new("../docs/benchmarks/results.csv")).unwrap();
-        for row in rows.iter_mut().filter(|row| row.figure.ends_with(OPERATIONS_PER_SECOND)) {
-            row.oxetcd *= 2.0;
-        }
-        assert_eq!(changed_by(rows).unwrap(), ["results.csv", "benchmarks.md", "throughput.svg"]);
+        let double = |rows: &mut Vec<Row>| {
+            let rates = rows.iter_mut().filter(|row| row.figure.ends_with(OPERATIONS_PER_SECOND));
+            rates.for_each(|row| row.oxetcd *= 2.0);
+        };
+        assert_eq!(changed_by(double).unwrap(), ["results.csv", "benchmarks.md", "throughput.svg"]);
+    }
+
+    #[test]
+    fn figures_of_two_commits_are_not_published() {
+        let error = changed_by(|rows| rows[3].commit.push_str("-dirty")).unwrap_err();
+        assert!(error.to_string().contains("are from different runs"), "{error}");
     }
 
     #[test]
@@ -220,8 +242,10 @@ mod tests {
 
     #[test]
     fn a_missing_figure_is_an_error() {
-        for (scenario, remedy) in [("put", "--only put"), ("sizes", "--plots")] {
-            let error = changed_by(vec![Row { scenario: scenario.into(), ..Row::default() }]).unwrap_err();
+        for (scenario, remedy) in
+            [("put", "--only put"), ("backup", "--only backup"), ("sizes", "clients,sizes")]
+        {
+            let error = changed_by(|rows| rows.retain(|row| row.scenario != scenario)).unwrap_err();
             assert!(error.to_string().ends_with(remedy), "{error}");
         }
     }

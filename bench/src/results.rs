@@ -1,11 +1,10 @@
-//! Raw figures of each run, one file per scenario, and their medians and intervals.
+//! Raw figures of each run, one file per scenario, and their medians and ranges.
 
 use std::path::Path;
 
 use anyhow::Context;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use stdx::prng::Prng;
 
 use crate::data::{Row, shown};
 
@@ -121,7 +120,7 @@ impl Results {
             let (ours, theirs): (Vec<f64>, Vec<f64>) = values.iter().copied().unzip();
             let ratios: Vec<f64> =
                 values.iter().map(|(ours, theirs)| ours / theirs).filter(|ratio| ratio.is_finite()).collect();
-            let (low, high) = interval(&ratios).unzip();
+            let (low, high) = range(&ratios).unzip();
             Some(Row {
                 figure: name.to_owned(),
                 oxetcd: rounded(median(&ours)?),
@@ -173,17 +172,10 @@ pub(crate) fn write(directory: &Path, name: &str, kept: &impl Serialize) -> anyh
         .with_context(|| format!("write {}", path.display()))
 }
 
-/// The 95% bootstrap interval of the median of three or more ratios.
-fn interval(ratios: &[f64]) -> Option<(f64, f64)> {
-    if ratios.len() < 3 {
-        return None;
-    }
-    let mut prng = Prng::new(1);
-    let mut draw = || ratios[usize::try_from(prng.below(ratios.len() as u64)).unwrap_or(0)];
-    let mut medians: Vec<f64> =
-        (0..DRAWS).filter_map(|_| median(&ratios.iter().map(|_| draw()).collect::<Vec<_>>())).collect();
-    medians.sort_by(f64::total_cmp);
-    Some((medians[DRAWS / 40], medians[DRAWS - 1 - DRAWS / 40]))
+/// The lowest and the highest of two or more ratios.
+fn range(ratios: &[f64]) -> Option<(f64, f64)> {
+    let all = || ratios.iter().copied();
+    all().reduce(f64::min).zip(all().reduce(f64::max)).filter(|_| ratios.len() > 1)
 }
 
 pub(crate) fn median(values: &[f64]) -> Option<f64> {
@@ -205,7 +197,6 @@ const NOTICED_FROM: f64 = 0.1;
 pub(crate) const P50: &str = "p50, ms";
 /// Prefix of the figures of oxetcd without the feature that a scenario measures.
 pub(crate) const BASELINE: &str = "baseline, ";
-const DRAWS: usize = 2000;
 
 #[cfg(test)]
 mod tests {
@@ -229,7 +220,7 @@ mod tests {
         let results = Results { pairs, ..Results::default() };
         let rows = results.rows("put");
         assert_eq!((rows[0].pairs, rows[0].unsteady_pairs), (7, 1));
-        assert_eq!(rows.iter().map(Row::cells).collect::<Vec<_>>(), ["4.00 | 10.0 | 0.40 (0.20 to 0.60)"]);
+        assert_eq!(rows.iter().map(Row::cells).collect::<Vec<_>>(), ["4.00 | 10.0 | 0.40 (0.10 to 0.70)"]);
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub(crate) struct Scenario {
     pub(crate) about: &'static str,
     /// Whether a part runs at half of what the other program can do.
     pub(crate) has_half_load: bool,
-    /// Whether it is there for its drawing, and left out unless that is asked for.
+    /// Whether it is there for a plot.
     pub(crate) is_drawn: bool,
     /// Whether it waits for no disk, so that the disk cannot spoil a pair.
     pub(crate) only_reads: bool,
@@ -240,7 +240,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         ..scenario(overload::NAME, "One client overloads three members that hold 1 GB.", overload::run)
     },
     drawn(scenario("clients", "1 to 1000 clients put, ten on a connection.", numbers_of_clients)),
-    drawn(scenario("sizes", "Restarts on 10,000 to ten million keys, as in `keys`.", keys::sizes)),
+    drawn(scenario(
+        "sizes",
+        "Restarts on 10,000 to a million keys as in `keys`; ten million with `--all`.",
+        keys::sizes,
+    )),
 ];
 
 /// The names of all.

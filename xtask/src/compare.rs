@@ -1,6 +1,6 @@
 //! Builds what `bench` measures, and starts it.
 
-use crate::{conda, kubernetes, process, tools};
+use crate::{conda, dist, kubernetes, process, tools};
 use anyhow::ensure;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 /// Scenarios that together use every part of the instrument.
 const CI_SCENARIOS: &str = "put,objects,get-tls,mixed,watch,keep-alive,ranges,keys,overload";
 
-/// Measures oxetcd, or the programs in `OXETCD_BIN`, and Go etcd in turn, and updates docs/benchmarks.md with its data file and plots.
+/// Measures oxetcd as `cargo xtask dist` compiles it, or the programs in `OXETCD_BIN`, and Go etcd in turn, and updates docs/benchmarks.md with its data file and plots.
 /// `arguments` are those of `bench compare`.
 ///
 /// With `--short`, and for help, the programs of the tests are taken and nothing is written.
@@ -62,11 +62,15 @@ impl Build {
         if let Build::Test = self {
             return process::build(&programs.iter().flat_map(|name| ["--bin", name]).collect::<Vec<_>>());
         }
-        // One at a time, so that the server gets none of the load generator's features.
-        for package in programs {
-            process::run(&mut process::cargo(&["build", "--release", "--locked", "--package", package]))?;
+        // Apart, so that the server gets none of the load generator's features.
+        let (bench, shipped): (Vec<&str>, Vec<_>) = programs.iter().partition(|name| **name == "bench");
+        if !shipped.is_empty() {
+            dist::compile_for_host(&dist::PROGRAMS)?;
         }
-        Ok(process::target().join("release"))
+        if !bench.is_empty() {
+            dist::compile_for_host(&bench)?;
+        }
+        Ok(dist::host_directory())
     }
 
     fn bench_and_server(self) -> anyhow::Result<(PathBuf, PathBuf)> {
