@@ -1,7 +1,10 @@
 //! Every check and test of the project, in the order in which a mistake is cheapest to find.
 
-use crate::{codegen, compare, dist, fuzz, go_lint, interop, oracle, process, script_lint, tidy};
-use anyhow::{Context, bail};
+use crate::prerequisites::{CLIPPY, RUSTFMT, Tool};
+use crate::{
+    codegen, compare, dist, fuzz, go_lint, interop, oracle, process, script_lint, tally, tidy, tools,
+};
+use anyhow::bail;
 use std::time::Instant;
 
 /// A part of the run. `name` is what `--only` takes.
@@ -11,28 +14,35 @@ struct Step {
 }
 
 const STEPS: &[Step] = &[
-    Step { name: "fmt", run: || cargo(&["fmt", "--all", "--check"]) },
+    Step { name: "fmt", run: || cargo_with(&RUSTFMT, "the format check", &["fmt", "--all", "--check"]) },
     Step { name: "tidy", run: tidy::run },
     Step { name: "scripts", run: script_lint::run },
     Step { name: "codegen", run: codegen::check },
     Step { name: "go", run: go_lint::run },
     Step {
         name: "clippy",
-        run: || cargo(&["clippy", "--profile=ci", "--workspace", "--all-targets", "--", "-Dwarnings"]),
+        run: || {
+            cargo_with(
+                &CLIPPY,
+                "linting",
+                &["clippy", "--profile=ci", "--workspace", "--all-targets", "--", "-Dwarnings"],
+            )
+        },
     },
-    Step { name: "test", run: || cargo(&["test", "--profile=ci", "--workspace", "--exclude=interop"]) },
+    Step { name: "test", run: test },
     Step { name: "doc", run: doc },
     Step { name: "oracle", run: oracle::ci },
-    Step { name: "interop", run: || interop::run(None) },
+    Step { name: "interop", run: || interop::test(None) },
     Step { name: "bench", run: compare::ci },
     Step { name: "fuzz", run: fuzz::ci },
     Step { name: "build", run: dist::ci },
 ];
 
-/// Runs all steps, or the one that `only` names, and prints the seconds each took.
+/// Runs all steps, or the one that `only` names, and ends with the counts of [`tally::finish`]. With `CI=true` it stops at the
+/// first step that fails.
 ///
 /// # Errors
-/// The first step that fails; the ones after it are not run.
+/// If there is no such step.
 pub fn run(only: Option<&str>) -> anyhow::Result<()> {
     let steps: Vec<&Step> = STEPS.iter().filter(|step| only.is_none_or(|name| name == step.name)).collect();
     if steps.is_empty() {
@@ -41,19 +51,31 @@ pub fn run(only: Option<&str>) -> anyhow::Result<()> {
     }
     let start = Instant::now();
     // Many tests mostly wait.
-    let _prebuilds = only.is_none().then(|| (dist::prebuild(), fuzz::prebuild()));
+    let prebuilds = only.is_none().then(|| (dist::prebuild(), fuzz::prebuild()));
     for step in steps {
         eprintln!("ci: {} ...", step.name);
         let step_start = Instant::now();
-        (step.run)().with_context(|| format!("ci step {} (again: cargo xtask ci --only {0})", step.name))?;
-        eprintln!("ci: {} passed in {} s", step.name, step_start.elapsed().as_secs());
+        let is_ok = tally::check(&format!("cargo xtask ci --only {}", step.name), step.run);
+        let outcome = if is_ok { "done" } else { "FAILED" };
+        eprintln!("ci: {} {outcome} in {} s", step.name, step_start.elapsed().as_secs());
+        if !is_ok && process::is_ci() {
+            break;
+        }
     }
-    eprintln!("ci: passed in {} s", start.elapsed().as_secs());
-    Ok(())
+    drop(prebuilds);
+    eprintln!("ci: took {} s", start.elapsed().as_secs());
+    tally::finish()
 }
 
-fn cargo(arguments: &[&str]) -> anyhow::Result<()> {
-    process::run(&mut process::cargo(arguments))
+fn cargo_with(tool: &Tool, check: &str, arguments: &[&str]) -> anyhow::Result<()> {
+    if tool.allows(check)? { process::run(&mut process::cargo(arguments)) } else { Ok(()) }
+}
+
+fn test() -> anyhow::Result<()> {
+    // Some end-to-end tests also run with Go's programs.
+    tools::go_programs()?;
+    let mut command = process::cargo(&["test", "--profile=ci", "--workspace", "--exclude=interop"]);
+    tally::run_tests(command.args((!process::is_ci()).then_some("--no-fail-fast")))
 }
 
 fn doc() -> anyhow::Result<()> {

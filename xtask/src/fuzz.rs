@@ -8,6 +8,7 @@
 //! found interesting for the next one, `findings/` inputs that failed, `log/` the words of libFuzzer.
 
 use crate::prebuild::Prebuild;
+use crate::prerequisites::{CLIPPY, CXX, RUSTFMT};
 use crate::process;
 use anyhow::{Context, bail};
 use std::num::NonZero;
@@ -73,8 +74,12 @@ pub fn ci() -> anyhow::Result<()> {
     if !can_build()? {
         return Ok(());
     }
-    process::run(&mut process::cargo(&["fmt", "--manifest-path", MANIFEST, "--check"]))?;
-    process::run(&mut clippy(&host()?))?;
+    if RUSTFMT.allows("the format check of the fuzz targets")? {
+        process::run(&mut process::cargo(&["fmt", "--manifest-path", MANIFEST, "--check"]))?;
+    }
+    if CLIPPY.allows("linting the fuzz targets")? {
+        process::run(&mut clippy(&host()?))?;
+    }
     run(None, &Length { seconds: CI_SECONDS, seed: Some(CI_SEED) })
 }
 
@@ -145,16 +150,9 @@ pub fn replay(name: &str, file: &Path) -> anyhow::Result<()> {
 
 const MANIFEST: &str = "fuzz/Cargo.toml";
 
-/// True if the compiler of libFuzzer's sources is there. A missing one is an error if the variable `CI` is `true`.
+/// True if the compiler of libFuzzer's sources is there.
 fn can_build() -> anyhow::Result<bool> {
-    if std::env::var_os("CXX").is_some() || process::is_installed("c++") {
-        return Ok(true);
-    }
-    if std::env::var("CI").is_ok_and(|value| value == "true") {
-        bail!("no C++ compiler is installed; libFuzzer needs one");
-    }
-    eprintln!("fuzz: SKIPPED: no C++ compiler is installed");
-    Ok(false)
+    CXX.allows("fuzzing")
 }
 
 fn directory() -> PathBuf {

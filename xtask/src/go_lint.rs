@@ -1,10 +1,10 @@
 //! Checks our Go code with gofmt and `go vet`, except for the files in `xtask/go-lint-exempt.txt`.
 
-use crate::{process, tools};
+use crate::prerequisites::GO;
+use crate::process;
 use anyhow::ensure;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 const EXEMPT: &str = include_str!("../go-lint-exempt.txt");
 
@@ -13,13 +13,13 @@ const EXEMPT: &str = include_str!("../go-lint-exempt.txt");
 /// # Errors
 /// The first finding.
 pub fn run() -> anyhow::Result<()> {
-    if !tools::has("go", "the check of Go code")? {
+    if !GO.allows("the check of Go code")? {
         return Ok(());
     }
     let (root, mut files) = (process::root(), Vec::new());
     find_go_files(&root, &mut files)?;
     files.retain(|file| !EXEMPT.lines().any(|exempt| root.join(exempt) == *file));
-    let unformatted = process::output(Command::new("gofmt").arg("-l").args(&files))?;
+    let unformatted = process::output(process::tool("gofmt").arg("-l").args(&files))?;
     ensure!(unformatted.is_empty(), "not formatted; run `gofmt -w` on:\n{unformatted}");
     let packages: BTreeSet<&Path> = files.iter().filter_map(|file| file.parent()).collect();
     packages.into_iter().try_for_each(|package| process::run(process::go(package).args(["vet", "-p=2", "."])))

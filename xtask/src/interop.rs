@@ -1,6 +1,7 @@
 //! Runs `tests/interop`: our programs beside real etcd and real clients.
 
-use crate::{process, tools};
+use crate::prerequisites::CURL;
+use crate::{process, tally, tools};
 use std::process::Command;
 
 /// Builds everything that the tests start, then runs those whose name contains `filter`.
@@ -10,18 +11,34 @@ use std::process::Command;
 ///
 /// # Errors
 /// When a build or a test fails.
-pub fn run(filter: Option<&str>) -> anyhow::Result<()> {
+pub fn test(filter: Option<&str>) -> anyhow::Result<()> {
     // They cost a second build of the program.
     if filter.is_none_or(|filter| filter.contains("fail_points")) {
         tools::build_with_fail_points()?;
     }
-    process::run(prepare()?.arg("--").args(filter))
+    let mut test = prepare()?;
+    // Without a name, those of `oxetcd/tests/e2e` are left to `cargo test`.
+    test.args(filter.map(|_| "--test=e2e")).arg("--").args(filter);
+    if CURL.is_available()? {
+        return tally::run_tests(&mut test);
+    }
+    let names = process::output(test.arg("--list"))?;
+    tally::skip(names.lines().filter(|line| line.ends_with(": test")).count(), "the interop tests need curl")
+}
+
+/// As [`test()`], and ends with the counts of [`tally::finish`].
+///
+/// # Errors
+/// As [`tally::finish`].
+pub fn run(filter: Option<&str>) -> anyhow::Result<()> {
+    tally::check("cargo xtask interop", || test(filter));
+    tally::finish()
 }
 
 /// Runs clusters for so many minutes while everything happens to them that can happen to machines.
 ///
 /// # Errors
-/// As [`run`].
+/// As [`test()`].
 pub fn soak(minutes: u64) -> anyhow::Result<()> {
     let mut test = prepare()?;
     test.env("OXETCD_SOAK_MINUTES", minutes.to_string());
@@ -31,7 +48,7 @@ pub fn soak(minutes: u64) -> anyhow::Result<()> {
 /// Keeps leases alive through so many leader losses, on the release build unless `OXETCD_BIN` names another.
 ///
 /// # Errors
-/// As [`run`], and when the machine cannot run the test.
+/// As [`test()`], and when the machine cannot run the test.
 pub fn leader_losses(losses: u32) -> anyhow::Result<()> {
     tools::go_program("etcdctl-3.7")?;
     tools::go_program("leases")?;
@@ -51,7 +68,7 @@ pub fn leader_losses(losses: u32) -> anyhow::Result<()> {
 /// Compares `count` point-in-time restores with the cluster that was archived.
 ///
 /// # Errors
-/// As [`run`], and when the machine cannot run the test.
+/// As [`test()`], and when the machine cannot run the test.
 pub fn restores(count: u64, seed: u64) -> anyhow::Result<()> {
     let mut test = prepare()?;
     test.env("OXETCD_RESTORES", count.to_string()).env("OXETCD_RESTORES_SEED", seed.to_string());
@@ -62,7 +79,7 @@ pub fn restores(count: u64, seed: u64) -> anyhow::Result<()> {
 /// Runs mixed clusters, migrations and rollbacks with every pinned release of Go etcd.
 ///
 /// # Errors
-/// As [`run`], and when the machine cannot run the test.
+/// As [`test()`], and when the machine cannot run the test.
 pub fn releases() -> anyhow::Result<()> {
     let mut test = prepare()?;
     // With CI set, a skip is a failure.

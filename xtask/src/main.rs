@@ -19,12 +19,14 @@ mod mixes;
 mod oracle;
 mod patroni;
 mod prebuild;
+mod prerequisites;
 mod process;
 mod robustness;
 mod script_lint;
 mod semver;
 mod sim;
 mod suites;
+mod tally;
 mod tidy;
 mod tools;
 

@@ -1,6 +1,7 @@
 //! Running other programs: one way to start them, one way to fail.
 
 use anyhow::{Context, bail};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -9,16 +10,32 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().map_or_else(PathBuf::new, Path::to_path_buf)
 }
 
+/// Whether everything must run: a skip is then a failure.
+pub fn is_ci() -> bool {
+    std::env::var("CI").is_ok_and(|value| value == "true")
+}
+
+/// `program`, with the Go that `.ci/install` fetched, if any, first in `PATH`.
+pub fn tool(program: impl AsRef<OsStr>) -> Command {
+    let (mut command, go) = (Command::new(program), root().join("target/tools/go/bin"));
+    if go.is_dir() {
+        let mut path = go.into_os_string();
+        path.extend([":".into(), std::env::var_os("PATH").unwrap_or_default()]);
+        command.env("PATH", path);
+    }
+    command
+}
+
 /// The cargo that started us, with the workspace as its directory.
 pub fn cargo(arguments: &[&str]) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut command = tool(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root()).args(arguments);
     command
 }
 
 /// Go in `directory`, always with the same settings, so that all builds share a cache.
 pub fn go(directory: &Path) -> Command {
-    let mut command = Command::new("go");
+    let mut command = tool("go");
     command.current_dir(directory).env("GOTOOLCHAIN", "local").env("GOWORK", "off").env("CGO_ENABLED", "0");
     command
 }

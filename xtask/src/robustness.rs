@@ -4,6 +4,7 @@
 //! Only a round whose fault could not be set up is drawn again ([`follower_kept_up`]).
 
 use crate::go_tests::{GoTests, Outcome};
+use crate::prerequisites::GO;
 use crate::{process, tools};
 use anyhow::{bail, ensure};
 use std::num::NonZeroUsize;
@@ -120,7 +121,7 @@ fn follower_kept_up(output: &str) -> bool {
 }
 
 fn build(options: &Options) -> anyhow::Result<GoTests> {
-    ensure!(process::is_installed("go"), "`go` is not installed");
+    GO.require()?;
     let mut binaries = vec![
         ("etcd", options.etcd.clone().map_or_else(tools::build_with_fail_points, Ok)?),
         ("etcdctl", tools::go_program("etcdctl-3.7")?),

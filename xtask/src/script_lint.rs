@@ -1,10 +1,12 @@
 //! Checks shell scripts with ShellCheck, the GitHub workflows with actionlint, and the dashboard with Biome and TypeScript.
 
-use crate::{conda, process, tools};
+use crate::prerequisites::{MICROMAMBA, NPM, SHELLCHECK};
+use crate::{conda, process};
 use std::process::Command;
 
 /// Git pathspecs. The two that are excluded predate the check.
-const SCRIPTS: [&str; 4] = ["*.sh", "packaging/debian/p*", ":!*/book_cluster.sh", ":!*/dns_cluster.sh"];
+const SCRIPTS: [&str; 5] =
+    ["*.sh", ".ci/install", "packaging/debian/p*", ":!*/e2e/cluster.sh", ":!*/dns_cluster.sh"];
 
 /// The dashboard's page, with the configuration of its checks.
 const DASHBOARD: &str = "shell/etcdhttp/dashboard";
@@ -19,7 +21,7 @@ const DASHBOARD_CHECKS: [(&str, &[&str]); 2] = [
 /// # Errors
 /// Their findings.
 pub fn run() -> anyhow::Result<()> {
-    if tools::has("shellcheck", "the check of shell scripts")? {
+    if SHELLCHECK.allows("the check of shell scripts")? {
         let scripts =
             process::output(Command::new("git").current_dir(process::root()).arg("ls-files").args(SCRIPTS))?;
         let mut shellcheck = Command::new("shellcheck");
@@ -30,12 +32,12 @@ pub fn run() -> anyhow::Result<()> {
                 .args(scripts.lines()),
         )?;
     }
-    if process::is_installed("actionlint") || tools::has("micromamba", "the check of workflows")? {
+    if process::is_installed("actionlint") || MICROMAMBA.allows("the check of workflows")? {
         process::run(
             Command::new(conda::program("actionlint", "actionlint=1.7.12")?).current_dir(process::root()),
         )?;
     }
-    if tools::has("npm", "the check of the dashboard")? {
+    if NPM.allows("the check of the dashboard")? {
         for (package, command) in DASHBOARD_CHECKS {
             let mut npm = Command::new("npm");
             npm.current_dir(process::root().join(DASHBOARD));

@@ -4,6 +4,7 @@
 //! must pass, in `expected.txt`. Everything else lands in `target/suites`.
 
 use crate::go_tests::{GoTests, Outcome, go};
+use crate::prerequisites::GO;
 use crate::{process, tools};
 use anyhow::{Context, bail};
 use std::collections::BTreeSet;
@@ -38,9 +39,7 @@ pub struct Selection {
 /// # Errors
 /// When a build fails, or a test that is expected to pass does not.
 pub fn run(selection: &Selection) -> anyhow::Result<()> {
-    if !process::is_installed("go") {
-        bail!("`go` is not installed");
-    }
+    GO.require()?;
     let suites = build()?;
     let expected: BTreeSet<String> = EXPECTED
         .lines()

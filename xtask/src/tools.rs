@@ -2,6 +2,7 @@
 //!
 //! Everything lands in `target/interop`. A program is made again only when the file that pins its version changed.
 
+use crate::prerequisites::{GO, MAVEN, MICROMAMBA, NPM, PROTOC, PYTHON};
 use crate::{conda, process};
 use anyhow::{Context, bail, ensure};
 use std::fs::Permissions;
@@ -146,7 +147,7 @@ pub fn go_program(name: &str) -> anyhow::Result<PathBuf> {
 /// # Errors
 /// As [`run`].
 pub fn oracle() -> anyhow::Result<Option<PathBuf>> {
-    if !has("go", "the comparison with Go's raft library")? {
+    if !GO.allows("the comparison with Go's Raft library")? {
         return Ok(None);
     }
     let bin = directory().join("bin");
@@ -160,7 +161,7 @@ pub fn oracle() -> anyhow::Result<Option<PathBuf>> {
 /// # Errors
 /// As [`run`].
 pub fn etcd() -> anyhow::Result<Option<PathBuf>> {
-    if !has("go", "the comparison with Go etcd")? {
+    if !GO.is_available()? {
         return Ok(None);
     }
     go_reference("etcd-3.7").map(Some)
@@ -183,42 +184,48 @@ pub fn directory() -> PathBuf {
     process::root().join("target/interop")
 }
 
+/// Builds the releases of Go etcd and our test programs in Go, if there is a Go.
+///
+/// # Errors
+/// As [`run`].
+pub fn go_programs() -> anyhow::Result<()> {
+    let bin = directory().join("bin");
+    std::fs::create_dir_all(&bin)?;
+    if GO.is_available()? {
+        GO_PROGRAMS.iter().try_for_each(|program| build_once(program, &bin))?;
+        // Go's own cache sees whether their sources changed.
+        OWN_GO_PROGRAMS.iter().try_for_each(|program| build(program, &bin))?;
+    }
+    Ok(())
+}
+
 /// Makes what the machine can make.
 ///
 /// # Errors
 /// When a build fails. A missing toolchain is an error if the variable `CI` is `true`; otherwise it is reported and
 /// the tests that need its programs skip themselves.
 pub fn run() -> anyhow::Result<()> {
-    let bin = directory().join("bin");
-    std::fs::create_dir_all(&bin)?;
-    if has("go", "the tests against Go etcd")? {
-        for program in GO_PROGRAMS {
-            build_once(program, &bin)?;
-        }
-        for program in OWN_GO_PROGRAMS {
-            build(program, &bin)?; // Go's own cache sees whether its sources changed
-        }
-    }
-    if has("python3", "the test with the Python client")? {
+    go_programs()?;
+    if PYTHON.is_available()? {
         make_venv()?;
     }
-    if has("protoc", "the test with the Rust client etcd-client")? {
+    if PROTOC.is_available()? {
         let manifest = "tests/interop/rust-client/Cargo.toml";
         let target = directory().join("rust-client");
         process::run(
             process::cargo(&["build", "--locked", "--manifest-path", manifest, "--target-dir"]).arg(target),
         )?;
     }
-    if has("mvn", "the test with the Java client jetcd")? {
+    if MAVEN.is_available()? {
         make_java()?;
     }
-    if has("npm", "the tests with the Node client etcd3 and with Azurite")? {
+    if NPM.is_available()? {
         make_node()?;
         // Later versions need Node 21.
         let azurite = npm_packages("azurite")?.join("node_modules/.bin/azurite-blob");
         write_script("azurite", &format!("exec node '{}' \"$@\"", azurite.display()))?;
     }
-    if process::is_installed("weed") || has("micromamba", "the tests with the S3 server SeaweedFS")? {
+    if process::is_installed("weed") || MICROMAMBA.is_available()? {
         // 4.18 holds back writes for its first 15 s.
         let weed = conda::program("weed", "seaweedfs=4.09")?;
         write_script("weed", &format!("exec '{}' \"$@\"", weed.display()))?;
@@ -240,18 +247,6 @@ pub fn build_with_fail_points() -> anyhow::Result<PathBuf> {
     Ok(kept)
 }
 
-/// True if `program` is installed; see [`run`] for what happens if it is not.
-pub fn has(program: &str, purpose: &str) -> anyhow::Result<bool> {
-    if process::is_installed(program) {
-        return Ok(true);
-    }
-    if std::env::var("CI").is_ok_and(|value| value == "true") {
-        bail!("`{program}` is not installed; {purpose} needs it");
-    }
-    eprintln!("interop: SKIPPED {purpose}: `{program}` is not installed");
-    Ok(false)
-}
-
 fn build_once(program: &GoProgram, bin: &Path) -> anyhow::Result<()> {
     let pins = std::fs::read_to_string(module(program).join("go.mod"))?;
     let made = directory().join("made").join(program.name);
@@ -264,6 +259,7 @@ fn build_once(program: &GoProgram, bin: &Path) -> anyhow::Result<()> {
 }
 
 fn build(program: &GoProgram, bin: &Path) -> anyhow::Result<()> {
+    GO.require()?;
     let mut command = process::go(&module(program));
     command.args(["build", "-p=2", "-buildvcs=false", "-o"]).arg(bin.join(program.name)).arg(program.package);
     process::run(&mut command)

@@ -24,7 +24,7 @@ impl Browser {
     /// # Panics
     /// If it does not start; and as [`skip`].
     pub fn start(name: &str) -> Option<Self> {
-        if Command::new("chromium").arg("--version").output().is_err() {
+        if !Command::new("chromium").arg("--version").output().is_ok_and(|output| output.status.success()) {
             skip("chromium is not installed");
             return None;
         }

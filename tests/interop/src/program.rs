@@ -22,7 +22,7 @@ impl Programs {
         match names.iter().find(|name| !path_of(name).exists()) {
             None => Some(Self(())),
             Some(missing) => {
-                skip(&format!("{missing} is not built; `cargo xtask interop` builds it"));
+                skip(&format!("{missing} is missing; `cargo xtask interop-tools` makes it"));
                 None
             }
         }
@@ -61,13 +61,20 @@ impl Programs {
     }
 }
 
-/// One of our own programs.
+/// One of our own programs: from `OXETCD_BIN`, or the one that Cargo built for this test.
+///
+/// # Panics
+/// If there is neither, because a program from an earlier build may be stale.
 pub fn ours(name: &str) -> PathBuf {
-    let directory = std::env::var_os("OXETCD_BIN").map_or_else(|| root().join("target/ci"), PathBuf::from);
-    directory.join(name)
+    let built = || Some(PathBuf::from(std::env::var_os("CARGO_BIN_EXE_etcd")?).parent()?.to_owned());
+    let directory = std::env::var_os("OXETCD_BIN").map(PathBuf::from).or_else(built);
+    directory
+        .expect("run `cargo xtask interop [NAME]`, which builds the programs, or set OXETCD_BIN")
+        .join(name)
 }
 
-/// Says that a test did not run, in spite of the test runner's capture.
+/// Says that a test did not run, in spite of the test runner's capture. `cargo xtask` counts the lines of the file that it
+/// names in `OXETCD_SKIPS`.
 ///
 /// # Panics
 /// If the variable `CI` is `true`: there everything must run.
@@ -75,6 +82,12 @@ pub fn skip(reason: &str) {
     assert!(std::env::var("CI").is_ok_and(|value| value == "true").eq(&false), "cannot run: {reason}");
     let test = std::thread::current().name().unwrap_or("a test").to_owned();
     let _ = writeln!(std::io::stderr(), "SKIPPED {test}: {reason}");
+    if let Some(path) = std::env::var_os("OXETCD_SKIPS") {
+        let file = std::fs::File::options().append(true).open(path);
+        let line = format!("{test}\t{reason}\n");
+        file.and_then(|mut file| file.write_all(line.as_bytes()))
+            .expect("OXETCD_SKIPS names a writable file");
+    }
 }
 
 /// The directory of the workspace.

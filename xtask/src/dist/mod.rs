@@ -7,7 +7,8 @@ mod licences;
 mod man;
 
 use crate::prebuild::Prebuild;
-use crate::{process, tools};
+use crate::prerequisites::{INSTALL_TESTS, PACKAGING};
+use crate::{process, tally};
 use anyhow::{Context, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -135,14 +136,13 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
 /// # Errors
 /// As [`run`].
 pub fn ci() -> anyhow::Result<()> {
-    if !tools::has("dpkg-deb", "packaging")? {
+    if !PACKAGING.allows("packaging")? {
         return build(Arch::HOST, &Options { quick: true, ..Options::default() }).map(drop);
     }
-    let has_tools = tools::has("skopeo", "the install tests")? && tools::has("umoci", "the install tests")?;
+    let has_tools = INSTALL_TESTS.allows("testing the packages")?;
     let is_root = process::output(Command::new("id").arg("-u"))?.trim() == "0";
-    if !is_root {
-        ensure!(std::env::var_os("CI").is_none(), "the install tests need root");
-        eprintln!("dist: skipped the install tests, which need root");
+    if has_tools && !is_root {
+        tally::skip(1, "testing the packages needs root")?;
     }
     run(&Options { test: has_tools && is_root, quick: true, ..Options::default() })
 }
@@ -151,8 +151,6 @@ pub fn ci() -> anyhow::Result<()> {
 pub fn prebuild() -> Option<Prebuild> {
     let mut command = process::cargo(&["build", "--profile=quick", "--locked"]);
     command.args(PROGRAMS.map(|name| format!("--package={name}")));
-    // As in `./build`, which would otherwise start again.
-    command.env("CFLAGS", format!("-g0 {}", std::env::var("CFLAGS").unwrap_or_default()));
     set_environment(&mut command, Arch::HOST);
     Prebuild::start(&command)
 }

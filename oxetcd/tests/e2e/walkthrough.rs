@@ -1,6 +1,6 @@
 //! A new user's first steps: start a member without flags, try each etcdctl command, run a cluster, press Ctrl-C.
 
-#[path = "../../../../core/config/tests/flags_of_3_5/mod.rs"]
+#[path = "../../../core/config/tests/flags_of_3_5/mod.rs"]
 mod flags_of_3_5;
 
 use interop::{Outcome, Place, Programs, Scratch, Server, ours, skip};
@@ -208,7 +208,7 @@ fn cluster_script(etcdctl: &str) {
         std::os::unix::fs::symlink(programs.path(program), bin.join(name)).expect("a link can be made");
     }
     let mut command = Command::new("timeout");
-    command.args(["50", "bash", "-c", include_str!("book_cluster.sh")]).current_dir(scratch.path());
+    command.args(["50", "bash", "-c", include_str!("cluster.sh")]).current_dir(scratch.path());
     let Outcome { stdout, stderr, .. } = programs.run_command(&mut command);
     let expected = "\
 264ae6bc59e99892, started, m1, http://127.0.0.1:2380, http://127.0.0.1:2379, false

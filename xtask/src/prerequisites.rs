@@ -1,0 +1,109 @@
+//! The tools that checks need, each with a test of whether it is fit for them. An unfit tool counts as missing.
+
+use crate::{process, tally};
+use anyhow::ensure;
+use std::process::Stdio;
+
+/// Something that `.ci/install` installs, unless its name says otherwise.
+pub struct Tool {
+    name: &'static str,
+    /// A shell command that succeeds if it is fit.
+    probe: &'static str,
+}
+
+/// The version is that of the `go.mod` files.
+pub const GO: Tool = Tool {
+    name: "Go 1.26 or later",
+    probe: r"GOTOOLCHAIN=local go version | grep -E ' go1\.(2[6-9]|[3-9][0-9])' && command -v gofmt",
+};
+pub const PYTHON: Tool = Tool {
+    name: "Python 3.10 or later, with venv",
+    probe: "python3 -c 'import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))'",
+};
+pub const PROTOC: Tool = Tool {
+    name: "protoc, with its .proto files",
+    probe: "protoc -o /dev/null google/protobuf/descriptor.proto",
+};
+pub const MAVEN: Tool = Tool { name: "Maven and a JDK", probe: "mvn --version && javac -version" };
+pub const NPM: Tool = Tool {
+    name: "npm and Node 18 or later",
+    probe: "npm --version && node -e 'process.exit(parseInt(process.versions.node) < 18 ? 1 : 0)'",
+};
+pub const MICROMAMBA: Tool = Tool {
+    name: "micromamba, which you install by hand (mamba.readthedocs.io)",
+    probe: "micromamba --version",
+};
+pub const CURL: Tool = Tool { name: "curl with HTTP/2", probe: "curl --version | grep HTTP2" };
+pub const CXX: Tool = Tool { name: "a C++ compiler", probe: "${CXX:-c++} --version" };
+pub const RUSTFMT: Tool = Tool { name: "rustfmt", probe: "cargo fmt --version" };
+pub const CLIPPY: Tool = Tool { name: "Clippy", probe: "cargo clippy --version" };
+pub const SHELLCHECK: Tool =
+    Tool { name: "ShellCheck and git", probe: "shellcheck --version && git rev-parse HEAD" };
+pub const PACKAGING: Tool = Tool {
+    name: "dpkg-deb, gcc and git",
+    probe: "dpkg-deb --version && gcc --version && git rev-parse HEAD",
+};
+pub const INSTALL_TESTS: Tool = Tool {
+    name: "skopeo, umoci, jq, socat, dnsmasq and systemd",
+    probe: "skopeo --version && umoci --version && jq --version && socat -V && dnsmasq --version && systemd-analyze --version",
+};
+
+impl Tool {
+    /// Whether it is installed and fit.
+    pub fn is_fit(&self) -> bool {
+        let mut shell = process::tool("sh");
+        shell.current_dir(process::root()).args(["-c", self.probe]);
+        shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        shell.status().is_ok_and(|status| status.success())
+    }
+
+    /// As [`Tool::is_fit`], for tests that count their own skips. The summary lists a missing tool.
+    ///
+    /// # Errors
+    /// If it is missing and the variable `CI` is `true`.
+    pub fn is_available(&self) -> anyhow::Result<bool> {
+        if self.is_fit() {
+            return Ok(true);
+        }
+        ensure!(!process::is_ci(), "missing or unfit: {}", self.name);
+        tally::note_missing(self.name);
+        Ok(false)
+    }
+
+    /// As [`Tool::is_available`], and counts `check` as skipped if it is missing.
+    ///
+    /// # Errors
+    /// As [`Tool::is_available`].
+    pub fn allows(&self, check: &str) -> anyhow::Result<bool> {
+        let is_available = self.is_available()?;
+        if !is_available {
+            tally::skip(1, &format!("{check} needs {}", self.name))?;
+        }
+        Ok(is_available)
+    }
+
+    /// For a command that can do nothing without it.
+    ///
+    /// # Errors
+    /// If it is missing.
+    pub fn require(&self) -> anyhow::Result<()> {
+        ensure!(self.is_fit(), "this needs {}; on Debian or Ubuntu run .ci/install", self.name);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_go_counts_as_missing() {
+        for (version, is_fit) in [("1.19.8", false), ("1.25.9", false), ("1.26.0", true), ("1.30", true)] {
+            let fake = format!(
+                "go() {{ echo go version go{version} linux/amd64; }}; gofmt() {{ :; }}; {}",
+                GO.probe
+            );
+            assert_eq!(Tool { probe: fake.leak(), ..GO }.is_fit(), is_fit, "{version}");
+        }
+    }
+}
