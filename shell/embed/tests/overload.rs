@@ -358,7 +358,7 @@ fn a_client_that_pauses_its_connection_gets_the_values_that_it_deleted() {
 
 #[test]
 fn full_memory_fails_the_health_check_but_no_probe() {
-    run("full", &["--memory-budget=256MiB"], async |member| {
+    run("full", &[], async |member| {
         assert!(member.clients().budget().check_stored(1 << 30, 1 << 30));
         assert!(member.get("/health").await.contains("MEMORY FULL"));
         for path in ["/livez", "/readyz", "/health?exclude=NOSPACE", "/health?serializable=true"] {
