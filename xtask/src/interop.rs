@@ -45,7 +45,7 @@ pub fn soak(minutes: u64) -> anyhow::Result<()> {
     process::run(test.args(["--", "soak::", "--nocapture"]))
 }
 
-/// Keeps leases alive through so many leader losses, on the release build unless `OXETCD_BIN` names another.
+/// Keeps leases alive through so many leader losses, on the programs of `./build` unless `OXETCD_BIN` names another.
 ///
 /// # Errors
 /// As [`test()`], and when the machine cannot run the test.

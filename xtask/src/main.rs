@@ -77,7 +77,7 @@ enum Task {
         #[arg(long, default_value_t = 30)]
         minutes: u64,
     },
-    /// Keeps 30 leases of 5 s alive while three members of the release build (or of OXETCD_BIN) lose their leader. Needs root.
+    /// Keeps 30 leases of 5 s alive while three members from ./build (or of OXETCD_BIN) lose their leader. Needs root.
     LeaderLosses {
         /// How often; the leader is killed, paused and given a hung disk in turn.
         #[arg(long, default_value_t = 20)]
@@ -96,7 +96,7 @@ enum Task {
     Releases,
     /// Flips bits in stopped members, and kills members and alternates them with Go etcd; no wrong response or false alarm is allowed.
     BitFlips(bit_flips::Options),
-    /// Runs seeded mixes of clients against the release build (or OXETCD_BIN) and Go etcd in memory cgroups. Needs root.
+    /// Runs seeded mixes of clients against the etcd of ./build (or OXETCD_BIN) and Go etcd in memory cgroups. Needs root.
     Mixes(mixes::Options),
     /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
     Patroni,

@@ -21,7 +21,7 @@ pub struct Options {
     plan: bool,
 }
 
-/// Tests the release build, or the `etcd` in `OXETCD_BIN`.
+/// Tests the programs of `./build`, or the `etcd` in `OXETCD_BIN`.
 ///
 /// # Errors
 /// When a build fails, or oxetcd is killed in a mix or fails a request in one that Go etcd serves whole.

@@ -4,7 +4,7 @@
 
 use crate::prerequisites::{GO, MAVEN, MICROMAMBA, NPM, PROTOC, PYTHON};
 use crate::{conda, process};
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

@@ -19,6 +19,7 @@ mod leaf;
 mod lent_keys;
 #[cfg(test)]
 mod model_test;
+mod orphans;
 mod restore;
 mod restore_sort;
 mod revisions;
@@ -39,6 +40,8 @@ pub use scan::Scan;
 
 use backend::KeyBlock;
 use bytes::Bytes;
+use orphans::Orphans;
+use parking_lot::Mutex;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -54,6 +57,7 @@ pub struct Index {
     tree: Tree,
     /// Keys that are alive now.
     live_keys: AtomicUsize,
+    orphans: Mutex<Orphans>,
 }
 
 impl Index {
@@ -203,9 +207,21 @@ mod tests {
         index.put(b"k", rev(2, 0), 0);
         index.tombstone(b"k", rev(3, 0)).unwrap();
         assert_eq!(index.compact(3).as_slice(), [rev(3, 0)]);
-        assert_eq!((index.get(b"k", 3), index.len()), (None, 1));
+        assert_eq!((index.get(b"k", 3), index.len()), (None, 0), "its key takes no memory");
         assert!(index.compact(4).is_empty());
         assert!(index.is_empty());
+    }
+
+    #[test]
+    fn a_resumed_compaction_keeps_the_tombstones_whose_keys_were_not_restored() {
+        let mut restorer = Restorer::new();
+        for (revision, key) in [(rev(2, 0), b"z"), (rev(3, 0), b"a"), (rev(3, 1), b"b"), (rev(3, 3), b"c")] {
+            let record = Record { revision, is_tombstone: true, key, create_revision: 0, version: 0, len: 0 };
+            restorer.record(&record).unwrap();
+        }
+        let index = restorer.finish();
+        assert!(index.is_empty());
+        assert_eq!(index.compact(3).as_slice(), [rev(3, 0), rev(3, 1), rev(3, 3)]);
     }
 
     #[test]

@@ -32,6 +32,9 @@ pub async fn status(caller: &Caller<impl Host>, _: StatusRequest) -> Result<Stat
         errors.push(error::NO_LEADER.text.to_owned());
     }
     errors.extend(view.state.alarms.iter().map(alarm_text));
+    if caller.overload().clients.budget().is_memory_full() {
+        errors.push(crate::overload::MEMORY_FULL.to_owned());
+    }
     Ok(StatusResponse {
         header: Some(caller.header().at(view.state.store.revision())),
         version: types::ETCD_VERSION.to_string(),

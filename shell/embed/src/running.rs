@@ -173,12 +173,12 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let mut member = new_member(&options, &runtime)?;
     member.backup = backup.as_ref().map(|backup| backup.feed.clone());
     member.overload = overload;
-    crate::drive::heap_thread::spawn(&member.overload.clients)?;
     member.stats.log = log_stats;
     member.stats.disk = disk.in_flight();
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();
     let member = Arc::new(member);
     halt_on_panic(&member);
+    crate::drive::heap_thread::spawn(&member)?;
     let net = NetPool::start(options.net_threads, "net")?;
     let peers = Peers::start(&options, &member, disk.clone(), acquaintances)?;
     let (notices, received) = channel();

@@ -361,6 +361,9 @@ fn full_memory_fails_the_health_check_but_no_probe() {
     run("full", &[], async |member| {
         assert!(member.clients().budget().check_stored(1 << 30, 1 << 30));
         assert!(member.get("/health").await.contains("MEMORY FULL"));
+        let status =
+            member.connect(1).await.call::<StatusResponse>("Maintenance/Status", &StatusRequest {}).await;
+        assert!(status.unwrap().errors.concat().contains("memory is full"));
         for path in ["/livez", "/readyz", "/health?exclude=NOSPACE", "/health?serializable=true"] {
             assert!(member.get(path).await.starts_with("HTTP/1.0 200"), "{path}");
         }

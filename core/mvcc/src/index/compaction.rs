@@ -10,7 +10,7 @@ use types::Revision;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeepSet {
     /// Ascending, without duplicates.
-    revisions: Arc<[Revision]>,
+    revisions: Arc<Vec<Revision>>,
 }
 
 impl KeepSet {
@@ -69,15 +69,22 @@ impl Compaction {
     }
 
     /// Compacts the next `keys_max` keys (at least one) and returns, after the last one, the revisions at or below the
-    /// compaction's whose records stay on disk: each once, in the order of their keys. There may be millions, so it is for
+    /// compaction's whose records stay on disk: each once, in no order. There may be millions, so it is for
     /// somebody else to sort them.
     pub fn step(&mut self, index: &Index, keys_max: usize) -> Option<Vec<Revision>> {
         let Self { at, keep, last } = self;
+        if last.is_none() {
+            // Growing would need its memory twice. Pages that stay unused cost none.
+            keep.reserve(index.len());
+        }
         *last = index.tree.retain(last.as_deref(), keys_max, |history| {
             history.kept_by_compaction(*at, |revision| keep.push(revision));
             history.compact(*at)
         });
-        last.is_none().then(|| std::mem::take(keep))
+        last.is_none().then(|| {
+            index.orphans.lock().compact(*at, keep);
+            std::mem::take(keep)
+        })
     }
 }
 
@@ -109,6 +116,9 @@ impl HashKeep {
     /// compacted one that are fed.
     pub fn step(&mut self, index: &Index, keys_max: usize) -> Option<KeepSet> {
         let last = self.last.take();
+        if last.is_none() {
+            self.alive.reserve(index.live_keys());
+        }
         let bounds = (last.as_deref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
         (_, self.last) = index.tree.step(bounds, keys_max, |leaf, at| {
             self.look_at(leaf.history(at));

@@ -137,12 +137,6 @@ impl History {
         }
     }
 
-    /// A key whose oldest record on disk is a tombstone.
-    pub(super) fn restored_tombstone(revision: Revision) -> Self {
-        Deleted::new(None, revision)
-            .map_or_else(|| Self::of(Generation::deleted(None, revision)), Self::Deleted)
-    }
-
     fn of(newest: Generation) -> Self {
         Self::Many(Box::new(Lives { older: Vec::new(), newest }))
     }
@@ -247,22 +241,15 @@ impl History {
         }
     }
 
-    /// Forgets what a compaction at `at` drops. Returns false if that is everything.
+    /// Forgets what a compaction at `at` drops. Returns false if that is everything but a tombstone at `at`, which no read
+    /// needs.
     pub(super) fn compact(&mut self, at: i64) -> bool {
-        let lives = match self {
-            Self::Deleted(deleted) if deleted.tombstone().main <= at => {
-                let tombstone = deleted.tombstone();
-                *self = Self::restored_tombstone(tombstone);
-                return tombstone.main == at;
-            }
-            Self::Single(_) | Self::Deleted(_) => return true,
-            Self::Many(lives) => lives,
-        };
-        lives.older.retain_mut(|life| life.compact(at));
-        if !lives.newest.compact(at) {
-            // Its tombstone is below `at`, and all of the older ones are below that.
+        if !self.is_alive() && self.newest().main <= at {
             return false;
         }
+        let Self::Many(lives) = self else { return true };
+        lives.older.retain_mut(|life| life.compact(at));
+        assert!(lives.newest.compact(at), "a life that lasts beyond the compaction keeps a revision");
         lives.older.shrink_to_fit();
         if lives.older.is_empty() && !lives.newest.is_ended && lives.newest.revisions.len() == 1 {
             *self = Self::restored(lives.newest.newest_state());

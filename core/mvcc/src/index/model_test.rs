@@ -244,12 +244,8 @@ fn check(seed: u64) {
         .filter_map(|(change, on_disk)| on_disk.then_some((change.revision, change)))
         .collect();
     for key in KEYS {
-        let is_known = kept.values().any(|change| change.key == key);
-        assert_eq!(
-            index.tree.get(key, |_| ()).is_some(),
-            is_known,
-            "seed {seed}: no key outlives its records"
-        );
+        let is_known = kept.values().any(|change| change.key == key && !change.is_tombstone);
+        assert_eq!(index.tree.get(key, |_| ()).is_some(), is_known, "seed {seed}: no key outlives its puts");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::history::History;
 use super::leaf::{Leaf, LeafBuilder, LeafReader, split_leaves};
+use super::orphans::Orphans;
 use super::restore_sort::order;
 use super::tree::Tree;
 use super::{Found, Index};
@@ -52,6 +53,7 @@ pub struct Restorer {
     gathered_key_bytes: usize,
     /// In the order of their keys.
     leaves: Vec<Leaf>,
+    orphans: Orphans,
     /// Keys in `leaves`.
     merged_keys: usize,
     newest: Option<Revision>,
@@ -197,7 +199,11 @@ impl Restorer {
     pub fn finish(mut self) -> Index {
         self.merge(Self::SHARD_RECORDS);
         let live_keys = self.leaves.iter().map(Leaf::live_len).sum();
-        Index { tree: Tree::build(self.leaves), live_keys: AtomicUsize::new(live_keys) }
+        Index {
+            tree: Tree::build(self.leaves),
+            live_keys: AtomicUsize::new(live_keys),
+            orphans: self.orphans.into(),
+        }
     }
 
     fn make_room(&mut self, records: usize, key_bytes: usize) {
@@ -238,16 +244,20 @@ impl Restorer {
             let (keys, records): (Vec<_>, Vec<_>) = parts.iter().flat_map(|part| part.shard(shard)).unzip();
             merge_shard(known, &keys, &records)
         });
-        self.leaves = merged.into_iter().flatten().collect();
+        for (mut leaves, orphans) in merged {
+            self.leaves.append(&mut leaves);
+            self.orphans.append(orphans);
+        }
         self.merged_keys = self.leaves.iter().map(Leaf::len).sum();
         (self.gathered_records, self.gathered_key_bytes) = (0, 0);
     }
 }
 
 /// Adds `records`, which have `keys` and are in revision order, to `leaves`.
-fn merge_shard(mut leaves: Vec<Leaf>, keys: &[&[u8]], records: &[&Gathered]) -> Vec<Leaf> {
+fn merge_shard(mut leaves: Vec<Leaf>, keys: &[&[u8]], records: &[&Gathered]) -> (Vec<Leaf>, Orphans) {
+    let mut orphans = Orphans::default();
     let mut sorted = order(keys).map(|at| (keys[at], records[at])).peekable();
-    let Some((first_key, _)) = sorted.peek() else { return leaves };
+    let Some((first_key, _)) = sorted.peek() else { return (leaves, orphans) };
     let mut known = LeafReader::new(split_leaves(&mut leaves, first_key));
     let mut merged = LeafBuilder::default();
     while let Some((key, first)) = sorted.next() {
@@ -259,7 +269,11 @@ fn merge_shard(mut leaves: Vec<Leaf>, keys: &[&[u8]], records: &[&Gathered]) -> 
                 first.add_to(&mut history);
                 history
             }
-            None => first.history(),
+            None if first.is_tombstone => {
+                orphans.push(first.revision);
+                continue;
+            }
+            None => History::restored(first.state()),
         };
         while let Some((_, record)) = sorted.next_if(|(other, _)| *other == key) {
             record.add_to(&mut history);
@@ -270,19 +284,10 @@ fn merge_shard(mut leaves: Vec<Leaf>, keys: &[&[u8]], records: &[&Gathered]) -> 
         merged.push(known.key(), history);
     }
     leaves.append(&mut merged.finish());
-    leaves
+    (leaves, orphans)
 }
 
 impl Gathered {
-    /// The history of a key whose oldest record is this one.
-    fn history(&self) -> History {
-        if self.is_tombstone {
-            History::restored_tombstone(self.revision)
-        } else {
-            History::restored(self.state())
-        }
-    }
-
     fn state(&self) -> Found {
         let created = Revision::new(self.create_revision, 0);
         Found { modified: self.revision, created, version: self.version, record_len: self.record_len }
@@ -338,7 +343,7 @@ mod tests {
         restorer.record(&record(7, b"k", 0, 0)).unwrap();
         restorer.record(&record(8, b"k", 0, 0)).unwrap();
         let index = restorer.finish();
-        assert_eq!((index.get(b"k", 9), index.len(), index.live_keys()), (None, 1, 0));
+        assert_eq!((index.get(b"k", 9), index.len(), index.live_keys()), (None, 0, 0));
         assert_eq!(index.compact(7).as_slice(), [Revision::new(7, 0)]);
         assert_eq!(index.put(b"k", Revision::new(9, 0), 9).version, 1);
     }

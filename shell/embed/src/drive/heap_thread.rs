@@ -3,7 +3,7 @@
 //! The allocator keeps freed pages for ten seconds, and for each thread. Under a load of large requests that is as much again
 //! as the memory budget.
 
-use admission::Clients;
+use shared::Member;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -20,8 +20,9 @@ pub(crate) fn own_process() {
     OWNS_PROCESS.store(true, Relaxed);
 }
 
-/// Starts the thread, which sleeps while little is reserved and ends with `clients`.
-pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
+/// Starts the thread, which sleeps while little is reserved and ends with the member.
+pub(crate) fn spawn(member: &Arc<Member>) -> std::io::Result<()> {
+    let (clients, member) = (&member.overload.clients, Arc::downgrade(member));
     let Some(slack_bytes) = clients.budget().bytes().map(|bytes| bytes / 16) else { return Ok(()) };
     let (sender, growth) = sync_channel(1);
     let signal = Arc::new(Signal(sender));
@@ -39,12 +40,15 @@ pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
         while growth.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
             let Some(budget) = budget.upgrade() else { return };
             let mut anonymous = purge_above(&mut floor, slack_bytes);
-            if OWNS_PROCESS.load(Relaxed) && anonymous.saturating_sub(budget.used_bytes()) > memory / 4 * 3 {
+            let reserved = OWNS_PROCESS.load(Relaxed).then(|| compaction_bytes(&member));
+            if reserved
+                .is_some_and(|more| (anonymous + more).saturating_sub(budget.used_bytes()) > memory / 4 * 3)
+            {
                 os::purge_heap();
                 anonymous = os::memory::anonymous_bytes();
             }
             let is_short = budget.fit_into(memory, anonymous);
-            let is_full = OWNS_PROCESS.load(Relaxed) && budget.check_stored(memory, anonymous);
+            let is_full = reserved.is_some_and(|more| budget.check_stored(memory, anonymous + more));
             let was_critical = std::mem::replace(&mut is_critical, anonymous > memory / 4 * 3);
             if is_critical
                 && !was_critical
@@ -66,6 +70,12 @@ pub(crate) fn spawn(clients: &Clients) -> std::io::Result<()> {
         }
     };
     unwind::spawn_thread("heap", follow).map(drop)
+}
+
+/// What a compaction or a hash will take. A full member must still be able to run them.
+fn compaction_bytes(member: &Weak<Member>) -> u64 {
+    let view = member.upgrade().and_then(|member| member.view());
+    view.map_or(0, |view| (view.state.store.index().len() * size_of::<types::Revision>()) as u64)
 }
 
 /// Counts proposals and entries from a peer. Memory grows by them although no client holds any.
