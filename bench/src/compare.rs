@@ -147,7 +147,16 @@ impl Compare {
         let shared = Scratch::create(&self.extent.dir, "shared")?;
         let run = |name: &str, program: &Program, is_baseline, half_load| {
             progress.running(&format!("{}, {name}", scenario.name));
-            let (figures, _) = self.run_one(scenario, &shared, program, is_baseline, half_load)?;
+            let run_one = || self.run_one(scenario, &shared, program, is_baseline, half_load);
+            let (figures, _) = match run_one() {
+                // A Go follower that gets a snapshot as it starts now and then never becomes ready.
+                Err(error) if program.path != self.ours => {
+                    progress
+                        .finished(&format!("{}, {name} failed and is repeated: {error:#}", scenario.name));
+                    run_one()?
+                }
+                outcome => outcome?,
+            };
             progress.finished(&format!("{}, {name}: {}", scenario.name, figures.summary()));
             anyhow::Ok(figures)
         };

@@ -88,14 +88,19 @@ impl Load {
 
     /// Makes so many calls, with the keys in their order.
     pub(crate) fn call_all(&self, calls: u64) -> anyhow::Result<()> {
+        self.call_all_within(calls, Duration::MAX)
+    }
+
+    fn call_all_within(&self, calls: u64, timeout: Duration) -> anyhow::Result<()> {
         let shared = Rc::new(Shared { left: Cell::new(calls), ..Shared::default() });
-        runtime()?.block_on(async {
+        let calling = async {
             let mut tasks = self.begin(&shared).await?;
             while let Some(ended) = tasks.join_next().await {
                 ended??;
             }
             anyhow::Ok(())
-        })?;
+        };
+        runtime()?.block_on(async { tokio::time::timeout(timeout, calling).await })??;
         shared.take().map(drop)
     }
 
@@ -175,7 +180,7 @@ impl Running {
 
 /// Makes one linearizable read; for waiting until a server serves.
 pub(crate) fn read_once(target: &Target) -> anyhow::Result<()> {
-    Load::new(Kind::Get, target, 1, 1).call_all(1)
+    Load::new(Kind::Get, target, 1, 1).call_all_within(1, Duration::from_secs(30))
 }
 
 fn short_key(number: u64) -> Bytes {

@@ -267,6 +267,7 @@ const WATCHERS: usize = 1000;
 const CONNECTIONS: usize = 10;
 const READERS: usize = 10;
 const STEADY_PER_SECOND: f64 = 500.0;
-const QUIET: Duration = Duration::from_millis(50);
+/// Far above the 100 ms for which oxetcd may pause between two batches of events.
+const QUIET: Duration = Duration::from_millis(500);
 /// Longer than any server needs.
 const PATIENCE: Duration = Duration::from_secs(120);
