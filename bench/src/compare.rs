@@ -280,8 +280,10 @@ fn provenance(server: &Path, extent: &Extent) -> anyhow::Result<Results> {
     // The server may come from another checkout. If it is this one's, git also knows of uncommitted changes.
     let version = told(&server.to_string_lossy(), &["--version"]);
     let commit = match version.lines().find_map(|line| line.strip_prefix("Git SHA: ")) {
-        Some(built) if !told("git", &["rev-parse", "HEAD"]).starts_with(built) => built.to_owned(),
-        _ => told("git", &["describe", "--always", "--dirty"]),
+        Some(built) if !told("git", &["rev-parse", "HEAD"]).starts_with(built) => {
+            built.chars().take(7).collect()
+        }
+        _ => told("git", &["describe", "--always", "--abbrev=7", "--dirty"]),
     };
     Ok(Results { commit, machine, seconds: Some(extent.seconds), ..Results::default() })
 }

@@ -90,6 +90,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         calls(run, &ALONE, MANY, Kind::Put)
     })),
     scenario("put-one", "One client puts.", |run| calls(run, &ALONE, ONE, Kind::Put)),
+    drawn(scenario("clients", "1 to 1000 clients put, ten on a connection.", numbers_of_clients)),
     scenario("put-pinned", "As `put`; server and load generator on one CPU each.", |run| {
         calls(run, &PINNED, MANY, Kind::Put)
     }),
@@ -239,7 +240,6 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         tools: &[ETCDCTL],
         ..scenario(overload::NAME, "One client overloads three members that hold 1 GB.", overload::run)
     },
-    drawn(scenario("clients", "1 to 1000 clients put, ten on a connection.", numbers_of_clients)),
     drawn(scenario(
         "sizes",
         "Restarts on 10,000 to a million keys as in `keys`; ten million with `--all`.",
