@@ -218,8 +218,8 @@ fn compare(name: &str, script: &str, pairs: &[(&str, &'static str)]) {
     let Some(programs) = Programs::find(&names) else { return };
     let place = Place::new(name);
     let scratch = Scratch::new(&format!("{name}-data"));
-    let run = |server: &str, tools: &'static str| {
-        let directory = scratch.path().join(format!("on-{server}-with{tools}"));
+    let run_once = |server: &str, tools: &'static str, attempt: u32| {
+        let directory = scratch.path().join(format!("on-{server}-with{tools}-{attempt}"));
         std::fs::create_dir_all(&directory).expect("a directory can be made");
         let mut session = Session {
             programs: &programs,
@@ -230,6 +230,17 @@ fn compare(name: &str, script: &str, pairs: &[(&str, &'static str)]) {
             members: Vec::new(),
         };
         session.run(server, script)
+    };
+    // Either server's timer may lower the cluster version between `downgrade enable` and `downgrade cancel`.
+    let is_overtaken = |printed: &String| {
+        printed.contains("cancel success, cluster version 3.6")
+            || printed.contains("invalid downgrade target")
+    };
+    let run = |server: &str, tools: &'static str| {
+        let mut attempts = (0..5).map(|attempt| run_once(server, tools, attempt));
+        attempts
+            .find(|printed| !printed.iter().any(is_overtaken))
+            .expect("the downgrade is cancelled in time")
     };
     let expected = run("etcd-3.7", "-3.7");
     let mut differences = String::new();
