@@ -1,12 +1,8 @@
 //! Leases of a sole member: what is granted and what is refused, and when they end.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, config};
 use apply::Refusal;
 use bolt::{Batch, Db};
-use common::{Machine, config};
 use lease::Renewal;
 use node::{BootConfig, Failure, Policy};
 use prost::Message;

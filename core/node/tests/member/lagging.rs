@@ -1,10 +1,6 @@
 //! A leader beside a learner that has to catch up.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
-use common::{Machine, config};
+use crate::common::{Machine, config};
 use membership::{Change, Member};
 use node::{BootConfig, Input, Note};
 use proto::raftpb::{Message, MessageType};

@@ -1,11 +1,7 @@
 //! A member on a disk in memory: boot, write, lose power, boot again.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, config};
 use bolt::{Batch, Db};
-use common::{Machine, config};
 use node::{BootConfig, BootError, Failure, Input, Output, Retention};
 use std::path::Path;
 use std::sync::Arc;
@@ -67,7 +63,7 @@ fn after_a_failed_sync_of_the_log_a_member_does_nothing_but_halt() {
     let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
     machine.put("k", "v");
     let id = machine.member.request_ids().next_id();
-    machine.member.handle(Input::Propose { id, data: common::compaction(id, 2) });
+    machine.member.handle(Input::Propose { id, data: crate::common::compaction(id, 2) });
     let effect = loop {
         match machine.member.poll_output(0) {
             Some(Output::PerformLog(effect)) => break effect,
@@ -208,7 +204,7 @@ fn the_index_part_of_a_compaction_gives_way_to_inputs() {
         revision = machine.put(&format!("k{number}"), "v");
     }
     let id = machine.member.request_ids().next_id();
-    machine.member.handle(Input::Propose { id, data: common::compaction(id, revision) });
+    machine.member.handle(Input::Propose { id, data: crate::common::compaction(id, revision) });
     let mut continues = 0;
     loop {
         let mut asked = false;
@@ -241,7 +237,7 @@ fn proposals_are_refused_while_too_much_waits_for_a_slow_database() {
     machine.is_writer_stalled = true;
     let propose = |machine: &mut Machine| {
         let id = machine.member.request_ids().next_id();
-        machine.member.handle(Input::Propose { id, data: common::put_entry(id, "k", "v") });
+        machine.member.handle(Input::Propose { id, data: crate::common::put_entry(id, "k", "v") });
         machine.run();
         machine.take_reply(id).map(|reply| reply.result.map(|answer| answer.revision))
     };

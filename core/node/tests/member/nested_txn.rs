@@ -1,11 +1,7 @@
 //! Transactions nested as deep as they may be: committed, applied, and read from the log again.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, config};
 use apply::TXN_LEVELS_MAX;
-use common::{Machine, config};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestOp, TxnRequest};
 use stdx::prng::Prng;

@@ -1,12 +1,8 @@
 //! Records of members that older releases of etcd have left wrong in the database.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, config};
 use backend::{Bucket, META_CONF_STATE};
 use bolt::{Batch, Db, Options};
-use common::{Machine, config};
 use membership::{Change, Member};
 use node::{BootConfig, Booted, Input, Output, Policy, boot};
 use std::path::Path;

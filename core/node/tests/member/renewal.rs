@@ -1,10 +1,6 @@
 //! A member that begins anew in the same process.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
-use common::{Machine, config};
+use crate::common::{Machine, config};
 use node::renew;
 use std::sync::Arc;
 use types::Version;

@@ -1,11 +1,7 @@
 //! Changes of the membership that a member without others answers.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, config};
 use apply::Refusal;
-use common::{Machine, config};
 use membership::{Change, Member, StrictRefusal};
 use node::{BootConfig, Failure, Input, Policy};
 use stdx::prng::Prng;

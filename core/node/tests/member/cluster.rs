@@ -1,9 +1,6 @@
 //! A member of three, whose messages the test carries.
-#![allow(clippy::unwrap_used)]
 
-mod common;
-
-use common::config;
+use crate::common::config;
 use membership::{Change, Member};
 use node::{BootConfig, Booted, Input, Output, Timing, boot};
 use prost::Message as _;
@@ -171,7 +168,7 @@ fn a_member_far_behind_is_sent_entries_from_the_disk_while_new_ones_never_end() 
     let first = one.member.status().last;
     let propose = |one: &mut One, value_bytes: usize| {
         let id = one.member.request_ids().next_id();
-        let data = common::put_entry(id, "k", &"v".repeat(value_bytes));
+        let data = crate::common::put_entry(id, "k", &"v".repeat(value_bytes));
         one.member.handle(Input::Propose { id, data });
     };
     let acknowledge = |one: &mut One, from: MemberId, index: LogIndex| {
@@ -212,7 +209,7 @@ fn others_learn_what_is_committed_before_it_is_applied_here() {
     let mut one = One::boot();
     one.win_election();
     let id = one.member.request_ids().next_id();
-    one.member.handle(Input::Propose { id, data: common::put_entry(id, "k", "v") });
+    one.member.handle(Input::Propose { id, data: crate::common::put_entry(id, "k", "v") });
     one.run();
     let index = one.member.status().last;
     let answer =
@@ -503,11 +500,11 @@ fn a_member_goes_on_alone_with_the_data_of_a_lost_cluster() {
     let one = One::boot();
     let disk = one.disk.kill();
     let config = BootConfig { forces_new_cluster: true, ..config() };
-    let mut alone = common::Machine::boot(disk, config).unwrap();
+    let mut alone = crate::common::Machine::boot(disk, config).unwrap();
     assert_eq!(alone.view.as_ref().unwrap().state.cluster.members().len(), 1);
     alone.put("k", "v");
     let disk = alone.stop();
-    let again = common::Machine::boot(disk, common::config()).unwrap();
+    let again = crate::common::Machine::boot(disk, crate::common::config()).unwrap();
     assert_eq!(again.get("k"), Some("v".into()));
 }
 

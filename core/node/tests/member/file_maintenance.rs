@@ -1,11 +1,7 @@
 //! The backend file brought up to date, and made anew, on request.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, compaction, config};
 use backend::{Bucket, META_CONSISTENT_INDEX, Task};
-use common::{Machine, compaction, config};
 use node::{Failure, Input, Output};
 use vfs::Disk;
 use vfs::mem::MemDisk;

@@ -1,9 +1,6 @@
 //! A member's page checksums: at boot, in hashes and apply, and across defragmentation, snapshots and restores.
-#![allow(clippy::unwrap_used)]
 
-mod common;
-
-use common::{Machine, config};
+use crate::common::{Machine, config};
 use node::{BootConfig, BootError, verify_database, verify_received};
 use std::path::Path;
 use std::sync::Arc;

@@ -1,11 +1,7 @@
 //! The hashes that compactions leave for comparison between members.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, config};
 use backend::CompactionHash;
-use common::{Machine, config};
 use mvcc::HashRead;
 use node::BootConfig;
 use proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest};

@@ -1,10 +1,6 @@
 //! Deletions of very many keys: others have their turn meanwhile, and see all of it or nothing.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
-use common::{Machine, config};
+use crate::common::{Machine, config};
 use mvcc::KeyRange;
 use node::{Input, Output};
 use prost::Message;

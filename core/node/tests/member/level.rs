@@ -1,11 +1,7 @@
 //! The level of a directory, and entries that this release must not apply (contract C10).
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, config};
 use bytes::Bytes;
-use common::{Machine, config};
 use membership::V2Request;
 use node::{BootConfig, BootError};
 use prost::Message;
@@ -107,8 +103,9 @@ fn append(disk: &MemDisk, kind: EntryType, data: Vec<u8>) {
 
 #[track_caller]
 fn check_refused(config: &BootConfig, kind: EntryType, data: Vec<u8>, reason: &str) {
-    let disk =
-        Machine::boot(MemDisk::new(), BootConfig { hold: config.hold, ..common::config() }).unwrap().stop();
+    let disk = Machine::boot(MemDisk::new(), BootConfig { hold: config.hold, ..crate::common::config() })
+        .unwrap()
+        .stop();
     append(&disk, kind, data);
     let before = disk.digest();
     let error = Machine::boot(disk.clone(), config.clone()).err().expect("it is refused");

@@ -1,10 +1,6 @@
 //! What a member does by itself, in virtual time.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
-use common::{Machine, config};
+use crate::common::{Machine, config};
 use node::{BootConfig, HistoryKept, Note, Policy};
 use proto::etcdserverpb::InternalRaftRequest;
 use proto::membershippb::{ClusterVersionSetRequest, DowngradeInfoSetRequest};

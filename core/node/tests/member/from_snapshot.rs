@@ -1,11 +1,7 @@
 //! Data directories made from snapshots: whole or not at all.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, config};
 use aws_lc_rs::digest::{SHA256, digest};
-use common::{Machine, config};
 use node::{BootConfig, RestoreConfig, RestoreError, Restored, restore_snapshot};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

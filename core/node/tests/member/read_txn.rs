@@ -1,12 +1,8 @@
 //! Transactions that only read: in steps of any length the answer is the one that the log would give.
 
-#![allow(clippy::unwrap_used)]
-
-mod common;
-
+use crate::common::{Machine, config};
 use apply::ReadTxn;
 use bytes::Bytes;
-use common::{Machine, config};
 use node::{Failure, Input};
 use prost::Message;
 use proto::etcdserverpb::compare::TargetUnion;

@@ -1,0 +1,22 @@
+//! Members on a disk in memory, driven through their inputs and outputs.
+
+#![allow(clippy::unwrap_used)]
+
+mod checksums;
+mod cluster;
+#[path = "../common/mod.rs"]
+mod common;
+mod compaction_hashes;
+mod deletions;
+mod file_maintenance;
+mod from_snapshot;
+mod internal_proposals;
+mod lagging;
+mod leases;
+mod level;
+mod members;
+mod membership_repair;
+mod nested_txn;
+mod read_txn;
+mod renewal;
+mod sole_member;
