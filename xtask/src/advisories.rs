@@ -3,7 +3,7 @@
 use crate::{conda, process};
 use std::process::Command;
 
-const LOCK_FILES: [&str; 3] = ["Cargo.lock", "tests/interop/rust-client/Cargo.lock", "fuzz/Cargo.lock"];
+const LOCK_FILES: [&str; 2] = ["Cargo.lock", "tests/interop/rust-client/Cargo.lock"];
 
 /// Runs `cargo audit` with `arguments` on each lock file.
 ///

@@ -7,8 +7,7 @@
 //! Everything lands in `target/fuzz`: `seeds/` is written by the targets themselves, `corpus/` keeps what a run has
 //! found interesting for the next one, `findings/` inputs that failed, `log/` the words of libFuzzer.
 
-use crate::prebuild::Prebuild;
-use crate::prerequisites::{CLIPPY, CXX, RUSTFMT};
+use crate::prerequisites::CXX;
 use crate::process;
 use anyhow::{Context, bail};
 use std::num::NonZero;
@@ -46,10 +45,10 @@ const TARGETS: &[Target] = &[
     Target { name: "v2", input_max: 2048 },
 ];
 
+/// The feature that the targets need.
+pub const FEATURE: &str = "--features=fuzz/libfuzzer";
 /// How long each target runs as a step of CI, in seconds.
 const CI_SECONDS: u64 = 10;
-/// What its draws follow from there: whether a commit passes is not left to chance. Longer runs draw anew.
-const CI_SEED: u32 = 1;
 /// From when on an input counts as a hang, in seconds.
 const INPUT_SECONDS_MAX: u64 = 10;
 /// The most memory of a target, its corpus included, in MiB.
@@ -66,48 +65,39 @@ const COVERAGE: &[&str] = &[
     "-Cllvm-args=-sanitizer-coverage-pc-table",
 ];
 
-/// The step of CI: form and lints of the targets, which are in a workspace of their own, then a short run of each.
+/// How inputs are chosen.
+#[derive(Clone, Copy)]
+pub enum Mode {
+    /// By the coverage that they reach, for so many seconds per target. It needs a build of its own.
+    Guided { seconds: u64 },
+    /// As mutations of the seeds with a fixed random seed, on the test build.
+    Blind,
+}
+
+/// The step of CI: a short run of each target.
 ///
 /// # Errors
 /// As [`run`].
 pub fn ci() -> anyhow::Result<()> {
-    if !can_build()? {
-        return Ok(());
-    }
-    if RUSTFMT.allows("the format check of the fuzz targets")? {
-        process::run(&mut process::cargo(&["fmt", "--manifest-path", MANIFEST, "--check"]))?;
-    }
-    if CLIPPY.allows("linting the fuzz targets")? {
-        process::run(&mut clippy(&host()?))?;
-    }
-    run(None, &Length { seconds: CI_SECONDS, seed: Some(CI_SEED) })
+    run(None, Mode::Blind)
 }
 
-/// Compiles what [`ci`] needs on otherwise idle CPU time. Cargo's lock lets the two take turns.
-pub fn prebuild() -> Option<[Option<Prebuild>; 2]> {
-    let host = host().ok()?;
-    Some([Prebuild::start(&clippy(&host)), Prebuild::start(cargo("build", &host).arg("--bins"))])
-}
-
-fn clippy(host: &str) -> Command {
-    let mut command = cargo("clippy", host);
-    command.args(["--no-deps", "--all-targets", "--", "-Dwarnings"]);
-    command
-}
-
-/// How long a target runs.
-pub struct Length {
-    /// In seconds.
-    pub seconds: u64,
-    /// What its draws follow from; none: something else each time.
-    pub seed: Option<u32>,
+/// Compiles what [`ci`] needs.
+///
+/// # Errors
+/// When the build fails.
+pub fn build_for_ci() -> anyhow::Result<()> {
+    if CXX.is_fit() {
+        build(&Vec::from_iter(TARGETS), Mode::Blind)?;
+    }
+    Ok(())
 }
 
 /// Runs all targets, or the one that `only` names, as many at once as there are processors.
 ///
 /// # Errors
 /// When a target cannot be built, and after the first finding. It is printed with the command that replays it.
-pub fn run(only: Option<&str>, length: &Length) -> anyhow::Result<()> {
+pub fn run(only: Option<&str>, mode: Mode) -> anyhow::Result<()> {
     let targets: Vec<&Target> =
         TARGETS.iter().filter(|target| only.is_none_or(|name| name == target.name)).collect();
     if targets.is_empty() {
@@ -118,7 +108,7 @@ pub fn run(only: Option<&str>, length: &Length) -> anyhow::Result<()> {
         return Ok(());
     }
     let start = Instant::now();
-    let programs = build(&targets)?;
+    let programs = build(&targets, mode)?;
     eprintln!("fuzz: built in {} s", start.elapsed().as_secs());
     let at_once = std::thread::available_parallelism().map_or(1, NonZero::get);
     for together in targets.chunks(at_once) {
@@ -126,7 +116,7 @@ pub fn run(only: Option<&str>, length: &Length) -> anyhow::Result<()> {
             let mut running = Vec::new();
             for target in together {
                 let program = programs.join(target.name);
-                running.push(scope.spawn(move || fuzz(target, &program, length)));
+                running.push(scope.spawn(move || fuzz(target, &program, mode)));
             }
             running.into_iter().map(|thread| thread.join().expect("a run reports its errors")).collect()
         });
@@ -142,13 +132,11 @@ pub fn run(only: Option<&str>, length: &Length) -> anyhow::Result<()> {
 pub fn replay(name: &str, file: &Path) -> anyhow::Result<()> {
     let target = TARGETS.iter().find(|target| target.name == name);
     let target = target.with_context(|| format!("no fuzz target {name:?}"))?;
-    let program = build(&[target])?.join(target.name);
+    let program = build(&[target], Mode::Guided { seconds: 0 })?.join(target.name);
     let mut command = Command::new(program);
     command.arg(file).arg(format!("-timeout={INPUT_SECONDS_MAX}")).env("RUST_BACKTRACE", "1");
     process::run(&mut command)
 }
-
-const MANIFEST: &str = "fuzz/Cargo.toml";
 
 /// True if the compiler of libFuzzer's sources is there.
 fn can_build() -> anyhow::Result<bool> {
@@ -166,27 +154,21 @@ fn host() -> anyhow::Result<String> {
     Ok(host.context("`rustc -vV` names no host")?.to_owned())
 }
 
-/// A cargo command on the targets, with coverage.
-fn cargo(command: &str, host: &str) -> Command {
-    let mut cargo = process::cargo(&[command, "--locked", "--manifest-path", MANIFEST, "--profile", "fuzz"]);
-    cargo.args(["--target", host, "--target-dir"]).arg(directory());
-    cargo.env("CARGO_ENCODED_RUSTFLAGS", COVERAGE.join("\x1f"));
-    cargo
-}
-
 /// Builds `targets` and returns the directory that they are in.
-fn build(targets: &[&Target]) -> anyhow::Result<PathBuf> {
+fn build(targets: &[&Target], mode: Mode) -> anyhow::Result<PathBuf> {
+    let mut arguments = vec![FEATURE];
+    arguments.extend(targets.iter().flat_map(|target| ["--bin", target.name]));
+    if let Mode::Blind = mode {
+        return process::build(&arguments);
+    }
     let host = host()?;
-    let mut build = cargo("build", &host);
-    targets.iter().for_each(|target| {
-        build.args(["--bin", target.name]);
-    });
-    process::run(&mut build)
-        .context("if fuzz/Cargo.lock is out of date: cargo metadata --manifest-path fuzz/Cargo.toml")?;
+    let mut cargo = process::cargo(&["build", "--locked", "--package=fuzz", "--profile=fuzz"]);
+    cargo.args(arguments).args(["--target", &host, "--target-dir"]).arg(directory());
+    process::run(cargo.env("CARGO_ENCODED_RUSTFLAGS", COVERAGE.join("\x1f")))?;
     Ok(directory().join(host).join("fuzz"))
 }
 
-fn fuzz(target: &Target, program: &Path, length: &Length) -> anyhow::Result<()> {
+fn fuzz(target: &Target, program: &Path, mode: Mode) -> anyhow::Result<()> {
     let start = Instant::now();
     let of_target = |kind: &str| directory().join(kind).join(target.name);
     let (seeds, corpus, findings) = (of_target("seeds"), of_target("corpus"), of_target("findings"));
@@ -200,15 +182,25 @@ fn fuzz(target: &Target, program: &Path, length: &Length) -> anyhow::Result<()> 
     write_seeds(target, program, &seeds)?;
 
     let mut command = Command::new(program);
-    command.args([&corpus, &seeds]).arg(format!("-artifact_prefix={}/", findings.display()));
+    let seconds = match mode {
+        Mode::Guided { seconds } => {
+            command.arg(&corpus);
+            seconds
+        }
+        Mode::Blind => {
+            // Without counters no input looks new, and libFuzzer would drop the seeds.
+            command.args(["-seed=1", "-keep_seed=1"]);
+            CI_SECONDS
+        }
+    };
+    command.arg(&seeds).arg(format!("-artifact_prefix={}/", findings.display()));
     command.args([
-        format!("-max_total_time={}", length.seconds),
+        format!("-max_total_time={seconds}"),
         format!("-max_len={}", target.input_max),
         format!("-timeout={INPUT_SECONDS_MAX}"),
         format!("-rss_limit_mb={MEMORY_MIB_MAX}"),
         "-print_final_stats=1".to_owned(),
     ]);
-    command.args(length.seed.map(|seed| format!("-seed={seed}")));
     command.env("RUST_BACKTRACE", "1").stdout(Stdio::null()).stderr(std::fs::File::create(&log)?);
     let status = command.status().with_context(|| format!("cannot start {}", program.display()))?;
     let said = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();

@@ -1,8 +1,12 @@
 //! Runs `tests/interop`: our programs beside real etcd and real clients.
 
+use crate::artifacts::Artifacts;
 use crate::prerequisites::CURL;
 use crate::{process, tally, tools};
+use anyhow::Context;
+use std::path::PathBuf;
 use std::process::Command;
+use std::sync::OnceLock;
 
 /// Builds everything that the tests start, then runs those whose name contains `filter`.
 ///
@@ -19,8 +23,55 @@ pub fn test(filter: Option<&str>) -> anyhow::Result<()> {
     let mut test = prepare()?;
     // Without a name, those of `oxetcd/tests/e2e` are left to `cargo test`.
     test.args(filter.map(|_| "--test=e2e")).arg("--").args(filter);
+    run_or_skip(&mut test)
+}
+
+/// The test program and the directory of the programs that it starts.
+pub struct Programs {
+    test: PathBuf,
+    bin: PathBuf,
+}
+
+/// Builds everything that [`ci`] needs, once.
+///
+/// # Errors
+/// When a build fails.
+pub fn programs() -> anyhow::Result<&'static Programs> {
+    static BUILT: OnceLock<Programs> = OnceLock::new();
+    if let Some(programs) = BUILT.get() {
+        return Ok(programs);
+    }
+    tools::run()?;
+    tools::build_with_fail_points()?;
+    let bin = if let Some(bin) = given_programs()? { bin } else { set_aside(&build_programs()?)? };
+    let artifacts = Artifacts::build(tests().arg("--no-run"))?;
+    let test = artifacts.tests("interop").next().context("cargo built no interop tests")?.clone();
+    Ok(BUILT.get_or_init(|| Programs { test, bin }))
+}
+
+/// Runs all tests without cargo, whose lock is then free for other builds.
+///
+/// # Errors
+/// When a build or a test fails.
+pub fn ci() -> anyhow::Result<()> {
+    let programs = programs()?;
+    let mut test = process::tool(&programs.test);
+    run_or_skip(test.current_dir(process::root().join("tests/interop")).env("OXETCD_BIN", &programs.bin))
+}
+
+/// Links the programs into a directory in which later builds do not replace them.
+fn set_aside(built: &std::path::Path) -> anyhow::Result<PathBuf> {
+    let bin = built.with_file_name("ci-programs");
+    let _missing = std::fs::remove_dir_all(&bin);
+    std::fs::create_dir_all(&bin)?;
+    let programs = ["etcd", "etcdctl", "etcdutl", "examples"].map(|name| built.join(name));
+    process::run(Command::new("cp").arg("-Rl").args(programs).arg(&bin))?;
+    Ok(bin)
+}
+
+fn run_or_skip(test: &mut Command) -> anyhow::Result<()> {
     if CURL.is_available()? {
-        return tally::run_tests(&mut test);
+        return tally::run_tests(test);
     }
     let names = process::output(test.arg("--list"))?;
     tally::skip(names.lines().filter(|line| line.ends_with(": test")).count(), "the interop tests need curl")
@@ -95,12 +146,16 @@ fn tests() -> Command {
 fn prepare() -> anyhow::Result<Command> {
     tools::run()?;
     let mut test = tests();
-    if let Some(bin) = std::env::var_os("OXETCD_BIN") {
-        // The tests run in other directories.
-        test.env("OXETCD_BIN", std::path::absolute(bin)?);
-    } else {
-        // The examples of the client library are tried as well.
-        test.env("OXETCD_BIN", process::build(&[&process::PROGRAMS[..], &["--examples"]].concat())?);
-    }
+    test.env("OXETCD_BIN", given_programs()?.map_or_else(build_programs, Ok)?);
     Ok(test)
+}
+
+/// `OXETCD_BIN` as an absolute path, because the tests run in other directories.
+fn given_programs() -> anyhow::Result<Option<PathBuf>> {
+    Ok(std::env::var_os("OXETCD_BIN").map(std::path::absolute).transpose()?)
+}
+
+/// The examples of the client library are tested as well.
+fn build_programs() -> anyhow::Result<PathBuf> {
+    process::build(&[&process::PROGRAMS[..], &["--examples"]].concat())
 }

@@ -1,9 +1,10 @@
 //! Project tasks, run as `cargo xtask <task>`.
 //!
-//! Layer: above everything; no crate depends on it. Each task is a module; `ci` runs them in the order in which a
-//! mistake is cheapest to find. Nothing here is part of the product.
+//! Layer: above everything; no crate depends on it. Each task is a module; `ci` runs the checks among them.
+//! Nothing here is part of the product.
 
 mod advisories;
+mod artifacts;
 mod bit_flips;
 mod ci;
 mod codegen;
@@ -18,7 +19,6 @@ mod kubernetes;
 mod mixes;
 mod oracle;
 mod patroni;
-mod prebuild;
 mod prerequisites;
 mod process;
 mod robustness;
@@ -193,9 +193,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Patroni => patroni::run(),
         Task::Kubernetes { from } => kubernetes::run(from),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),
-        Task::Fuzz { target, seconds, .. } => {
-            fuzz::run(target.as_deref(), &fuzz::Length { seconds, seed: None })
-        }
+        Task::Fuzz { target, seconds, .. } => fuzz::run(target.as_deref(), fuzz::Mode::Guided { seconds }),
         Task::Sim { arguments } => sim::run(&arguments),
         Task::Oracle { arguments } => oracle::run(&arguments),
         Task::Compare { arguments } => compare::run(&arguments),

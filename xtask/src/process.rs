@@ -53,9 +53,16 @@ pub const PROGRAMS: [&str; 3] = ["--bin=etcd", "--bin=etcdctl", "--bin=etcdutl"]
 /// # Errors
 /// When the build fails.
 pub fn build(targets: &[&str]) -> anyhow::Result<PathBuf> {
-    // The programs of `oxetcd` have the same names.
-    run(cargo(&["build", "--workspace", "--exclude=oxetcd", "--profile", PROFILE]).args(targets))?;
+    run(&mut build_command(targets))?;
     Ok(target().join(PROFILE))
+}
+
+/// The command of [`build`].
+pub fn build_command(targets: &[&str]) -> Command {
+    // The programs of `oxetcd` have the same names.
+    let mut command = cargo(&["build", "--workspace", "--exclude=oxetcd", "--profile", PROFILE]);
+    command.args(targets);
+    command
 }
 
 /// The directory that cargo builds into.

@@ -1,31 +1,52 @@
 //! Counts the tests and checks that passed, failed and were skipped, for the last lines of a run.
 
 use crate::process;
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+/// The most lines of a test program's failure report that are repeated before the summary.
+const REPORT_LINES_MAX: usize = 100;
+
+/// The results of one thread.
 #[derive(Debug, Default)]
-struct Tally {
+pub struct Tally {
     passed: usize,
     failed: Vec<String>,
     /// By reason.
     skipped: BTreeMap<String, usize>,
     missing_tools: BTreeSet<&'static str>,
+    /// Why they failed. The output of the steps that ran beside them has scrolled it away.
+    reports: Vec<String>,
 }
 
-static TALLY: Mutex<Tally> = Mutex::new(Tally {
-    passed: 0,
-    failed: Vec::new(),
-    skipped: BTreeMap::new(),
-    missing_tools: BTreeSet::new(),
-});
+thread_local! {
+    static TALLY: RefCell<Tally> = RefCell::default();
+}
 
-fn tally() -> MutexGuard<'static, Tally> {
-    TALLY.lock().unwrap_or_else(PoisonError::into_inner)
+fn with<T>(change: impl FnOnce(&mut Tally) -> T) -> T {
+    TALLY.with_borrow_mut(change)
+}
+
+/// Removes this thread's results, for [`add`].
+pub fn take() -> Tally {
+    TALLY.take()
+}
+
+/// Adds the results of another thread to this one's.
+pub fn add(other: Tally) {
+    with(|tally| {
+        tally.passed += other.passed;
+        tally.failed.extend(other.failed);
+        for (reason, count) in other.skipped {
+            *tally.skipped.entry(reason).or_default() += count;
+        }
+        tally.missing_tools.extend(other.missing_tools);
+        tally.reports.extend(other.reports);
+    });
 }
 
 impl Tally {
@@ -61,6 +82,7 @@ impl Tally {
 
 impl Display for Tally {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.reports.iter().try_for_each(|line| writeln!(out, "{line}"))?;
         self.skipped.iter().try_for_each(|(reason, count)| writeln!(out, "skipped {count}: {reason}"))?;
         self.failed.iter().try_for_each(|name| writeln!(out, "failed: {name}"))?;
         if !self.missing_tools.is_empty() {
@@ -91,55 +113,61 @@ impl Display for Tally {
 pub fn skip(count: usize, reason: &str) -> anyhow::Result<()> {
     ensure!(!process::is_ci(), "cannot run: {reason}");
     eprintln!("SKIPPED: {reason}");
-    *tally().skipped.entry(reason.to_owned()).or_default() += count;
+    with(|tally| *tally.skipped.entry(reason.to_owned()).or_default() += count);
     Ok(())
 }
 
 /// Lists a tool in the summary.
 pub fn note_missing(tool: &'static str) {
-    tally().missing_tools.insert(tool);
+    with(|tally| tally.missing_tools.insert(tool));
 }
 
 /// Runs `work`, and prints its error. It counts as one check, unless it has counted tests, failures or skips of its own.
 pub fn check(name: &str, work: impl FnOnce() -> anyhow::Result<()>) -> bool {
-    let before = {
-        let tally = tally();
-        (tally.total(), tally.failed.len())
-    };
+    let (total, failed) = with(|tally| (tally.total(), tally.failed.len()));
     let result = work();
-    let mut tally = tally();
-    match &result {
-        Ok(()) => tally.passed += usize::from(tally.total() == before.0),
+    with(|tally| match &result {
+        Ok(()) => tally.passed += usize::from(tally.total() == total),
         Err(error) => {
             eprintln!("xtask: {name}: {error:#}");
-            if tally.failed.len() == before.1 {
+            tally.reports.push(format!("{name}: {error:#}"));
+            if tally.failed.len() == failed {
                 tally.failed.push(name.to_owned());
             }
         }
-    }
+    });
     result.is_ok()
 }
 
-/// Runs `cargo test` and counts its tests.
+/// Runs `cargo test` or a test program, and counts its tests.
 ///
 /// # Errors
 /// As [`process::run`].
 pub fn run_tests(command: &mut Command) -> anyhow::Result<()> {
-    let skips = process::target().join(format!("skips.{}", std::process::id()));
+    let skips = process::target().join(format!("skips.{}", rustix::thread::gettid().as_raw_nonzero()));
     std::fs::write(&skips, "").with_context(|| format!("cannot write {}", skips.display()))?;
-    let before = tally().total();
-    let mut cargo =
-        command.env("OXETCD_SKIPS", &skips).stdout(Stdio::piped()).spawn().context("cannot start cargo")?;
-    for line in BufReader::new(cargo.stdout.take().context("its output is piped")?).split(b'\n') {
+    let before = with(|tally| tally.total());
+    command.env("OXETCD_SKIPS", &skips).stdout(Stdio::piped());
+    let mut tests = command.spawn().context("cannot start the tests")?;
+    let mut report = Vec::new();
+    for line in BufReader::new(tests.stdout.take().context("its output is piped")?).split(b'\n') {
         let line = line?;
         std::io::stdout().write_all(&[&line[..], b"\n"].concat())?;
-        tally().read_result(&String::from_utf8_lossy(&line));
+        let line = String::from_utf8_lossy(&line);
+        with(|tally| tally.read_result(&line));
+        if line == "failures:" || (1..REPORT_LINES_MAX).contains(&report.len()) {
+            report.push(line.into_owned());
+        }
     }
-    let status = cargo.wait()?;
-    tally().read_skips(&std::fs::read_to_string(&skips)?);
+    let status = tests.wait()?;
+    let skipped = std::fs::read_to_string(&skips)?;
+    with(|tally| tally.read_skips(&skipped));
     std::fs::remove_file(skips)?;
-    ensure!(status.success(), "`cargo test` failed: {status}");
-    ensure!(tally().total() > before, "no test has such a name");
+    if !status.success() {
+        with(|tally| tally.reports.extend(report));
+        bail!("the tests failed: {status}");
+    }
+    ensure!(with(|tally| tally.total()) > before, "no test has such a name");
     Ok(())
 }
 
@@ -148,7 +176,7 @@ pub fn run_tests(command: &mut Command) -> anyhow::Result<()> {
 /// # Errors
 /// If it cannot be printed.
 pub fn finish() -> anyhow::Result<()> {
-    let tally = tally();
+    let tally = take();
     writeln!(std::io::stdout(), "\n{tally}")?;
     if !tally.failed.is_empty() {
         std::process::exit(1);
@@ -159,6 +187,16 @@ pub fn finish() -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_failure_of_another_thread_counts() {
+        assert!(check("here", || Ok(())));
+        let other = std::thread::spawn(|| (check("there", || anyhow::bail!("broken")), take()));
+        let (is_ok, results) = other.join().unwrap();
+        assert!(!is_ok);
+        add(results);
+        assert_eq!(take().to_string(), "there: broken\nfailed: there\n1 passed, 1 failed, 0 skipped");
+    }
 
     #[test]
     fn a_test_that_skips_itself_does_not_count_as_passed() {

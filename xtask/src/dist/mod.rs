@@ -6,7 +6,7 @@ mod image;
 mod licences;
 mod man;
 
-use crate::prebuild::Prebuild;
+use crate::artifacts::Artifacts;
 use crate::prerequisites::{INSTALL_TESTS, PACKAGING};
 use crate::{process, tally};
 use anyhow::{Context, ensure};
@@ -68,8 +68,8 @@ pub struct Options {
     /// Then installs and runs each artifact in namespaces of its own. Needs root, skopeo and umoci.
     #[arg(long)]
     test: bool,
-    /// Compiles as `./build` does, to test the packaging. The binaries are larger, and their size is not checked.
-    #[arg(long)]
+    /// Links the test build statically instead of compiling a release, to test the packaging. Its size is not checked.
+    #[arg(long, conflicts_with_all = ["arch", "cargo"])]
     quick: bool,
     /// Further arguments for `cargo build`.
     #[arg(last = true)]
@@ -147,14 +147,6 @@ pub fn ci() -> anyhow::Result<()> {
     run(&Options { test: has_tools && is_root, quick: true, ..Options::default() })
 }
 
-/// Compiles what [`ci`] needs on otherwise idle CPU time.
-pub fn prebuild() -> Option<Prebuild> {
-    let mut command = process::cargo(&["build", "--profile=quick", "--locked"]);
-    command.args(PROGRAMS.map(|name| format!("--package={name}")));
-    set_environment(&mut command, Arch::HOST);
-    Prebuild::start(&command)
-}
-
 /// Builds this machine's static, stripped binaries and returns their directory.
 ///
 /// # Errors
@@ -181,10 +173,14 @@ pub fn host_directory() -> PathBuf {
 fn build(arch: Arch, options: &Options) -> anyhow::Result<PathBuf> {
     let stage = files::empty(arch.stage())?;
     let (bin, symbols) = (stage.join("bin"), files::empty(stage.join("symbols"))?);
-    let mut command = Command::new(process::root().join("build"));
-    command.args((!options.quick).then_some("--release")).args(&options.cargo).env("BINDIR", &bin);
-    set_environment(&mut command, arch);
-    process::run(&mut command)?;
+    if options.quick {
+        link_test_build(&bin)?;
+    } else {
+        let mut command = Command::new(process::root().join("build"));
+        command.arg("--release").args(&options.cargo).env("BINDIR", &bin);
+        set_environment(&mut command, arch);
+        process::run(&mut command)?;
+    }
     for program in PROGRAMS {
         let (binary, debug) = (bin.join(program), symbols.join(format!("{program}.debug")));
         let objcopy = || Command::new(arch.tool("objcopy"));
@@ -197,6 +193,22 @@ fn build(arch: Arch, options: &Options) -> anyhow::Result<PathBuf> {
         "etcd has {bytes} bytes, above the limit of {ETCD_BYTES_MAX}"
     );
     Ok(bin)
+}
+
+/// Links the programs statically from the libraries of the tests. Given the same flag, cargo would compile every crate again.
+fn link_test_build(bin: &Path) -> anyhow::Result<()> {
+    let artifacts = Artifacts::build(&mut process::build_command(&process::PROGRAMS))?;
+    let dependencies = process::target().join(process::PROFILE).join("deps");
+    std::fs::create_dir_all(bin)?;
+    for (program, library) in PROGRAMS.into_iter().zip(["etcd", "ctl", "utl"]) {
+        let mut rustc = Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+        rustc.args(["--edition=2024", "-Copt-level=1", RUSTFLAGS]);
+        rustc.arg(format!("-Ldependency={}", dependencies.display()));
+        rustc.arg(format!("--extern={library}={}", artifacts.library(library)?.display()));
+        rustc.arg(process::root().join("shell").join(program).join("src/main.rs"));
+        process::run(rustc.arg("-o").arg(bin.join(program)))?;
+    }
+    Ok(())
 }
 
 fn set_environment(command: &mut Command, arch: Arch) {
