@@ -6,6 +6,7 @@
 #![no_main]
 
 #[path = "../../core/node/tests/common/mod.rs"]
+#[allow(clippy::unwrap_used, reason = "test code")]
 mod common;
 
 use backend::Bucket;

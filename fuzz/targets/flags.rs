@@ -35,6 +35,9 @@ fn value(bytes: &[u8]) -> Outcome {
     let unquoted = gostd::unquote_prefix(&text).map_or_else(|| bytes.to_vec(), |(plain, _)| plain);
     assert_eq!(gostd::unquote_prefix(&gostd::quote(&unquoted)), Some((unquoted, "")));
     assert!(gostd::path_unescape(bytes).is_none_or(|plain| plain.len() <= bytes.len()));
+    if let Ok(password) = stdx::password_file::decode(bytes) {
+        assert_eq!(stdx::password_file::decode(format!("\u{feff}{password}\r\n").as_bytes()), Ok(password));
+    }
     if let Ok(duration) = GoDuration::parse(&text) {
         assert_eq!(GoDuration::parse(&duration.to_string()), Ok(duration));
     }

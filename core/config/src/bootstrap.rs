@@ -75,7 +75,18 @@ impl Config {
         self.members_of(&self.initial_cluster(), addresses)
     }
 
-    /// The same with the text `cluster`, which was found elsewhere, in place of `--initial-cluster`.
+    /// Whether `--auto-rejoin` is to add this member to the cluster of `--initial-cluster`, which has neither its name nor its
+    /// peer URLs.
+    pub fn joins_unlisted(&self) -> bool {
+        let is_other = |(name, urls): (&String, &Vec<Url>)| {
+            *name != self.name && !urls.iter().any(|url| self.initial_advertise_peer_urls.contains(url))
+        };
+        self.settings.bool("auto-rejoin")
+            && parse_members(&self.initial_cluster())
+                .is_ok_and(|all| !all.is_empty() && all.iter().all(is_other))
+    }
+
+    /// As [`Config::initial_members`], with the text `cluster`, which was found elsewhere, in place of `--initial-cluster`.
     ///
     /// # Errors
     /// As [`Config::initial_members`].

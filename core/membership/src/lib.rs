@@ -7,6 +7,7 @@
 //!
 //! Source: `docs/internals/formats/backend.md 1` and `10`, `docs/internals/formats/raft-entries.md 2 to 4`, `docs/internals/formats/snap.md 4`.
 
+pub mod bootstrap;
 mod change;
 mod cluster;
 mod conf_state;
@@ -14,6 +15,7 @@ mod ids;
 mod initial_cluster;
 mod member;
 mod peer_release;
+pub mod prune;
 pub mod replace;
 mod strict;
 mod url;

@@ -163,7 +163,7 @@ fn is_unstarted_learner(member: &Member) -> bool {
     member.is_learner && member.name.is_empty() && member.client_ur_ls.is_empty()
 }
 
-fn shares_url(some: &[String], others: &[String]) -> bool {
+pub(crate) fn shares_url(some: &[String], others: &[String]) -> bool {
     some.iter().any(|url| others.contains(url))
 }
 

@@ -50,7 +50,7 @@ pub use recovery::boot;
 pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
 pub use recovery::checksums::checksums_path;
 pub use recovery::lost_wal;
-pub use recovery::rejoin::{RejoinStep, Rejoining};
+pub use recovery::rejoin::{Founding, RejoinStep, Rejoining};
 pub use recovery::repair::{Repair, RepairEvent, RepairStep};
 pub use recovery::v2_keys::V2Keys;
 pub use recovery::verify_database::{VerifiedDatabase, verify_database, verify_received};

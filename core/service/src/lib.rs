@@ -37,6 +37,7 @@ pub mod propose;
 pub mod queue;
 pub mod range_stream;
 pub mod read;
+pub mod root_user;
 pub mod streamed;
 pub mod usage;
 pub mod v2;

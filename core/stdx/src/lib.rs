@@ -5,4 +5,5 @@
 pub mod fnv;
 pub mod hex;
 pub mod json;
+pub mod password_file;
 pub mod prng;

@@ -1,9 +1,11 @@
 //! `member list`, and what all commands about members print.
 
 mod change;
+mod prune;
 mod replace;
 
 pub(crate) use change::{ADD, PROMOTE, REMOVE, UPDATE};
+pub(crate) use prune::PRUNE;
 pub(crate) use replace::REPLACE;
 
 use crate::get::is_serializable;

@@ -9,7 +9,7 @@ use crate::security::Security;
 use crate::tree::PROGRAM;
 use crate::watch;
 use cli::{Failure, Flags, Invocation, code, warn};
-use client::{Client, Config, Credentials};
+use client::{Client, Config, Credentials, PasswordFile};
 use std::ffi::OsString;
 use std::future::Future;
 use std::os::unix::ffi::OsStrExt;
@@ -26,6 +26,7 @@ pub(crate) struct Session {
 }
 
 const VARIABLE_PREFIX: &str = "ETCDCTL_";
+const PASSWORD_FILE: &str = "password-file";
 const SEND_BYTES_MAX: i64 = 2 << 20;
 const RECEIVE_BYTES_MAX: i64 = (1 << 31) - 1;
 
@@ -40,6 +41,8 @@ impl Session {
                 .root
                 .shared_flags
                 .iter()
+                // The lines are those of Go's etcdctl.
+                .filter(|flag| flag.name != PASSWORD_FILE || !flags.text(PASSWORD_FILE).is_empty())
                 .for_each(|flag| warn(format!("{}={}", variable_of(flag.name), flags.shown(flag.name))));
         }
         let tls = discovery::require_domain(Security::new(&flags, "")?, &flags)?;
@@ -60,7 +63,12 @@ impl Session {
             tls: tls.client,
             has_tls_by_default: tls.is_default,
             credentials: match flags.text("auth-jwt-token") {
-                token if token.is_empty() => credentials(&flags, "", "Password: ")?,
+                token if token.is_empty() && flags.text(PASSWORD_FILE).is_empty() => {
+                    credentials(&flags, "", "Password: ")?
+                }
+                token if token.is_empty() => {
+                    utl::credentials(&flags, "", || Ok(password_file(&flags)?.password().to_owned()))?
+                }
                 token => Some(Credentials::token(&token).map_err(Failure::error)?),
             },
             dial_timeout: flags.duration("dial-timeout"),
@@ -106,8 +114,26 @@ impl Session {
             return Ok(());
         }
         block_on(client(self.config.clone())?.log_in())?
-            .map_err(|error| Failure { code: code::BAD_CONNECTION, message: error.to_string() })
+            .map_err(|error| Failure { code: code::BAD_CONNECTION, message: self.explain(&error) })
     }
+
+    /// The text of `error`, with the likely cause if the password of `--password-file` was rejected.
+    pub(crate) fn explain(&self, error: &client::Error) -> String {
+        let has_other = !self.flags.text("password").is_empty() || self.flags.text("user").contains(':');
+        let file = password_file(&self.flags).ok().filter(|_| !has_other);
+        file.and_then(|file| file.explain(error)).unwrap_or_else(|| error.to_string())
+    }
+}
+
+fn password_file(flags: &Flags) -> Result<PasswordFile, Failure> {
+    let path = flags.text(PASSWORD_FILE);
+    let file = PasswordFile::read(PASSWORD_FILE, &gostd::arg::to_path(&path)).map_err(Failure::arguments)?;
+    if file.password().is_empty() {
+        return Err(Failure::arguments(format!(
+            "--{PASSWORD_FILE} {path} is empty; write the password into it"
+        )));
+    }
+    Ok(file)
 }
 
 fn client(config: Config) -> Result<Client, Failure> {

@@ -100,6 +100,7 @@ const GLOBAL_FLAGS: &[Flag] = &[
     Flag::int("max-recv-bytes", "maximum response size in bytes (0: 2147483647)"),
     Flag::int("max-request-bytes", "maximum request size in bytes (0: 2097152)"),
     Flag::text("password", "password for --user, which is then the user name only"),
+    Flag::text("password-file", "file with the password for --user"),
     Flag::text("user", "authenticate as username[:password] (prompts for a missing password)"),
     Flag::text("write-out", "output format (fields, json, protobuf, simple, table)")
         .default("simple")
@@ -140,7 +141,15 @@ const MEMBER: Command = Command {
     name: "member",
     about: "Manages cluster membership; see `etcdctl member --help`",
     group: CLUSTER,
-    commands: &[member::ADD, member::LIST, member::PROMOTE, member::REMOVE, member::REPLACE, member::UPDATE],
+    commands: &[
+        member::ADD,
+        member::LIST,
+        member::PROMOTE,
+        member::PRUNE,
+        member::REMOVE,
+        member::REPLACE,
+        member::UPDATE,
+    ],
     ..Command::EMPTY
 };
 

@@ -1,5 +1,6 @@
 //! The `etcd` program: flags, log, start, signals, stop. `main` calls [`run`] and does nothing else.
 
+use crate::bootstrap::rejoin::is_of_removed_member;
 use crate::configure::data_dir;
 use crate::configure::from_config::options;
 use crate::fail_points;
@@ -137,7 +138,16 @@ fn serve(
             return 1;
         }
     };
-    finish(config, log, &running.wait_ended())
+    let ended = running.wait_ended();
+    if ended == Ended::Removed && config.settings.bool("auto-rejoin-removed") {
+        crate::bootstrap::removal::record(&config.data_path());
+        // One that never served was removed before this start, and may rejoin at once.
+        if running.has_served() {
+            idle_until_signalled(&running);
+            return finish(config, log, &Ended::Stopped);
+        }
+    }
+    finish(config, log, &ended)
 }
 
 /// Logs how the member has ended, and returns the exit code.
@@ -200,13 +210,16 @@ fn begin(
         tracing::debug!("heap profiling is unavailable");
     }
     options.site.compiler = build.compiler;
+    options.extensions.settings.waits_for_peers = true;
     let running = match start(options) {
         Ok(running) => Arc::new(running),
         Err(error) if v2_proxy::is_fallback(config, &error) => {
             tracing::warn!("discovery cluster is full, falling back to proxy");
             return Err(v2_proxy::run(config));
         }
-        Err(error) if is_of_removed_member(&error) && !config.settings.bool("force-new-cluster") => {
+        Err(StartError::Boot(error))
+            if is_of_removed_member(&error) && !config.settings.bool("force-new-cluster") =>
+        {
             tracing::warn!(%error, "cannot start a removed member");
             notify_ready();
             return Ok(None);
@@ -252,9 +265,13 @@ fn begin(
     Ok(Some(running))
 }
 
-/// [`node::BootError`] is exhaustive, and has no variant for this.
-fn is_of_removed_member(error: &StartError) -> bool {
-    matches!(error, StartError::Boot(node::BootError::Refused { reason, .. }) if reason.contains("permanently removed"))
+/// `--auto-rejoin-removed`: an exit would make the supervisor restart the member, which would join again at once.
+fn idle_until_signalled(running: &Running) {
+    tracing::warn!(
+        "this member was removed from the cluster; it idles until it is stopped, and rejoins at its next start"
+    );
+    running.shut_down(Duration::ZERO);
+    STOP_SIGNAL.wait();
 }
 
 /// A removed member notifies too, as in Go: systemd counts an exit before that as a failure, whatever the exit code.

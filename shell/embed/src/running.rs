@@ -11,7 +11,7 @@ use crate::drive::raft_loop::{Driver, Notice};
 use crate::embedded::Extensions;
 use crate::tasks::backup::{Backup, OpenedBackup};
 use crate::tasks::corruption::{self, CorruptionChecks};
-use crate::tasks::defragment;
+use crate::tasks::{defragment, root_user};
 use etcdhttp::Site;
 use grpc::{
     Draining, Listener, Mailbox, NetPool, Protocols, Security, Server, Services, SocketOptions, mailbox,
@@ -344,6 +344,7 @@ impl Running {
         let Some(pending) = self.pending.lock().take() else { return Ok(()) };
         let (site, extensions, times_calls) = (pending.site, pending.extensions, pending.times_calls);
         let (traces, rejoin) = (pending.traces, extensions.settings.rejoin.clone());
+        let root_password = extensions.settings.root_password.clone();
         let services = move |_: usize| {
             let local = local();
             let mut services = Services::new();
@@ -363,7 +364,10 @@ impl Running {
             services
         };
         if pending.checks.at_start && self.info.is_restart {
-            self.check_corruption()?;
+            self.perform("the corruption check", async |local| corruption::check_at_start(&local).await)?;
+        }
+        if let Some(file) = root_password {
+            self.perform("enabling auth", async move |local| root_user::ensure(&local, &file).await)?;
         }
         if let Some(opened) = pending.backup {
             let (backup, serve) =
@@ -395,6 +399,11 @@ impl Running {
         self.scope.failure().map_or(Ok(()), |panic| Err(StartError::Failed(panic)))
     }
 
+    /// Whether [`Running::serve_clients`] was called.
+    pub(crate) fn has_served(&self) -> bool {
+        self.pending.lock().is_none()
+    }
+
     /// Waits until each has run the commands sent so far, or has ended.
     fn wait_for_net_threads(&self) {
         let (pending, all_dropped) = channel::<()>();
@@ -409,16 +418,18 @@ impl Running {
         self.socket_files.lock().drain(..).for_each(|file| file.remove());
     }
 
-    /// Compares the data with that of other members.
-    fn check_corruption(&self) -> Result<(), StartError> {
+    /// Runs `task` on a network thread, and waits for it.
+    fn perform(
+        &self,
+        name: &str,
+        task: impl AsyncFnOnce(Rc<Local>) -> Result<(), String> + Send + 'static,
+    ) -> Result<(), StartError> {
         let (done, outcome) = channel();
         self.net.run_on(0, move || {
-            let local = local();
             // The receiver may have gone away.
-            unwind::spawn_local(async move { drop(done.send(corruption::check_at_start(&local).await)) });
+            unwind::spawn_local(async move { drop(done.send(task(local()).await)) });
         });
-        let outcome = outcome.recv().unwrap_or_else(|_| Err("the corruption check has failed".into()));
-        outcome.map_err(StartError::Failed)
+        outcome.recv().unwrap_or_else(|_| Err(format!("{name} has failed"))).map_err(StartError::Failed)
     }
 
     /// Shuts down gracefully: clients first, whose RPCs in flight get up to `grace`, then WAL and backend. Returns once the

@@ -4,4 +4,5 @@ pub(crate) mod backup;
 pub(crate) mod corruption;
 pub(crate) mod defragment;
 pub(crate) mod history;
+pub(crate) mod root_user;
 pub(crate) mod v2_tasks;

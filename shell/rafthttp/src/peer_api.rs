@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, Response};
 use membership::Member;
+use membership::bootstrap::{Status, Waiting};
 use mvcc::HashAnswer;
 use node::PeerHash;
 use serde::Deserialize;
@@ -23,6 +24,9 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// In a response to `/version`: the cluster version that the member holds. It counts as its release.
 pub const HOLD: http::HeaderName = http::HeaderName::from_static("x-oxetcd-hold-cluster-version");
+
+/// In every response of a member that waits without a usable WAL: the name of a [`Waiting`].
+pub const WAITING: http::HeaderName = http::HeaderName::from_static("x-oxetcd-waiting");
 
 /// What a member says at `/version`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -69,6 +73,24 @@ impl Client {
         let id = id.ok_or_else(|| Error::Answer("no cluster ID".into()))?;
         let members = Member::list_from_json(response.body());
         Ok((ClusterId(id), members.map_err(|error| Error::Answer(error.to_string()))?))
+    }
+
+    /// Whether the member at `url` runs, or waits without a usable WAL.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn status(&self, url: &str) -> Result<Status, Error> {
+        let response = self.get(url, "/members").await?;
+        if let Some(waiting) =
+            response.headers().get(WAITING).and_then(|name| Waiting::parse(name.as_bytes()))
+        {
+            return Ok(Status::Waiting(waiting));
+        }
+        if !response.headers().contains_key(CLUSTER_ID) {
+            return Err(Error::Status(response.status().as_u16()));
+        }
+        let members = Member::list_from_json(response.body());
+        members.map(Status::Running).map_err(|error| Error::Answer(error.to_string()))
     }
 
     /// Whether the member at `url` says that its cluster is on the way to an older release.

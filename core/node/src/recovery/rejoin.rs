@@ -5,12 +5,12 @@
 use crate::recovery::boot::{BootConfig, BootError};
 use crate::recovery::fence_review::FenceReview;
 use crate::recovery::lost_wal::{self, Fence};
-use membership::Member;
+use membership::bootstrap::{self, Peer, Waiting};
 use membership::replace::awaits_first_start;
 use vfs::Disk;
 
 /// What the member is to do next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RejoinStep {
     /// Open the data directory: the member needs no new ID, or the runtime may lift its fence.
@@ -19,6 +19,24 @@ pub enum RejoinStep {
     Replace,
     /// Exit: the directory holds a restored snapshot, which its operator wants to keep.
     KeepRestored,
+    /// Pause and ask again: these peers may have the cluster's data, or are yet to restore it.
+    WaitFor(Vec<String>),
+    /// Restore the backup as a cluster of one, which the others then join.
+    Restore,
+}
+
+/// What a member with an empty directory may do if it finds no cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Founding {
+    /// Nothing: `--initial-cluster-state` is `existing`.
+    Never,
+    /// Bootstrap, once all peers have shown that they know of no earlier cluster.
+    Confirmed,
+    /// Bootstrap, unless a peer that responds knows better. For a caller that starts the peers only afterwards.
+    Unconfirmed,
+    /// Restore a backup on the same terms as [`Founding::Confirmed`], if its name is the first in `--initial-cluster`.
+    Restore,
 }
 
 /// The attempts of one member to return to its cluster.
@@ -26,23 +44,32 @@ pub enum RejoinStep {
 pub struct Rejoining {
     /// The directory has no WAL, and nothing has shown yet that the cluster exists.
     is_new: bool,
-    may_bootstrap: bool,
+    founding: Founding,
     had_fence: bool,
     has_tried: bool,
 }
 
 impl Rejoining {
-    /// For a directory without a WAL; `may_bootstrap` unless `--initial-cluster-state` is `existing`.
-    pub fn of_empty(may_bootstrap: bool) -> Self {
-        Self { is_new: true, may_bootstrap, had_fence: false, has_tried: false }
+    /// For a directory without a WAL.
+    pub fn of_empty(founding: Founding) -> Self {
+        Self { is_new: true, founding, had_fence: false, has_tried: false }
     }
 
     /// For a directory that boot has rejected for its WAL.
     pub fn of_lost_wal() -> Self {
-        Self { is_new: false, ..Self::of_empty(false) }
+        Self { is_new: false, ..Self::of_empty(Founding::Never) }
     }
 
-    /// Decides from the directory's `fence`, the member's `peer_urls`, and the member `lists` of the peers that respond.
+    /// What the member tells its peers meanwhile.
+    pub fn waiting(&self) -> Waiting {
+        match self.founding {
+            Founding::Never => Waiting::ToRejoin,
+            Founding::Confirmed | Founding::Unconfirmed => Waiting::ToBootstrap,
+            Founding::Restore => Waiting::ToRestore,
+        }
+    }
+
+    /// Decides from the directory's `fence`, the member's `peer_urls`, and the other members of `--initial-cluster`.
     ///
     /// # Errors
     /// The WAL only looks lost; see [`lost_wal::check_replaceable`].
@@ -52,21 +79,45 @@ impl Rejoining {
         config: &BootConfig,
         fence: Option<&Fence>,
         peer_urls: &[String],
-        lists: &[Vec<Member>],
+        peers: &[Peer],
     ) -> Result<RejoinStep, BootError> {
         let is_lifted = std::mem::replace(&mut self.had_fence, fence.is_some()) && fence.is_none();
         // Without a quorum the peers may have been rolled back too.
         let needs_review = self.has_tried && FenceReview::begin(disk, config).is_some();
-        let is_awaited = self.is_new
-            && fence.is_none()
-            && awaits_first_start(peer_urls, lists).unwrap_or(self.may_bootstrap);
-        if is_lifted || needs_review || is_awaited {
+        if is_lifted || needs_review {
             return Ok(RejoinStep::Open);
         }
+        if self.is_new
+            && fence.is_none()
+            && let Some(step) = self.first_start(&config.name, peer_urls, peers)
+        {
+            return Ok(step);
+        }
         // The cluster exists, even if its members stop responding.
-        (self.may_bootstrap, self.has_tried) = (false, true);
+        (self.founding, self.has_tried) = (Founding::Never, true);
         lost_wal::check_replaceable(disk, &config.data_dir, config.wal_dir.as_deref())?;
         let is_restored = fence.is_some_and(|fence| lost_wal::is_restored(disk, &config.data_dir, fence));
         Ok(if is_restored { RejoinStep::KeepRestored } else { RejoinStep::Replace })
+    }
+
+    /// `None` if the member must be added to a cluster that exists.
+    fn first_start(&self, name: &str, peer_urls: &[String], peers: &[Peer]) -> Option<RejoinStep> {
+        let (blockers, step) =
+            match (awaits_first_start(peer_urls, &bootstrap::member_lists(peers)), self.founding) {
+                (Some(false), _) | (None, Founding::Never) => return None,
+                (_, Founding::Never | Founding::Unconfirmed) => return Some(RejoinStep::Open),
+                (_, Founding::Confirmed) => {
+                    (bootstrap::bootstrap_blockers(peer_urls, peers), RejoinStep::Open)
+                }
+                (_, Founding::Restore) => {
+                    let first = peers.iter().filter(|peer| *peer.name < *name).min_by_key(|peer| &peer.name);
+                    (
+                        first.map_or_else(|| bootstrap::restore_blockers(peers), |first| vec![first]),
+                        RejoinStep::Restore,
+                    )
+                }
+            };
+        let names: Vec<_> = blockers.into_iter().map(|peer| peer.name.clone()).collect();
+        Some(if names.is_empty() { step } else { RejoinStep::WaitFor(names) })
     }
 }

@@ -29,7 +29,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
         boot,
         advertise_peer_urls: advertise_peer_urls.collect(),
         discovery: discovery(config)?,
-        joins_existing: config.initial_cluster_state == ClusterState::Existing,
+        joins_existing: config.initial_cluster_state == ClusterState::Existing || config.joins_unlisted(),
         client_addresses: addresses(&config.listen_client_urls)?,
         client_http_addresses: addresses(&config.listen_client_http_urls)?,
         monitoring_addresses: addresses(&config.listen_metrics_urls)?,
@@ -273,6 +273,11 @@ fn boot_config(config: &Config) -> Result<BootConfig, String> {
         let cluster = crate::bootstrap::srv_discovery::find(config)?;
         let addresses = dial::blocking::await_hosts(&config.founder(&cluster).hosts_to_resolve());
         let members = config.members_of(&cluster, &addresses).map_err(|error| error.to_string())?;
+        members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
+    } else if config.joins_unlisted() {
+        let mut members =
+            config::parse_members(&config.initial_cluster()).map_err(|error| error.to_string())?;
+        members.insert(config.name.clone(), config.initial_advertise_peer_urls.clone());
         members.iter().map(|(name, urls)| (name.clone(), texts(urls))).collect()
     } else {
         let addresses = dial::blocking::await_hosts(&config.hosts_to_resolve());

@@ -1,6 +1,7 @@
 //! The flags that Go etcd 3.7 does not have, as one value.
 
 use crate::bootstrap::rejoin::Rejoin;
+use crate::bootstrap::restore::Restore;
 use crate::configure::overload::ClientLimits;
 use crate::tasks::backup::BackupFlags;
 use config::Config;
@@ -12,6 +13,12 @@ pub(crate) struct Settings {
     pub features: Features,
     /// `--auto-rejoin`.
     pub rejoin: Option<Rejoin>,
+    /// Whether the member may wait for its peers before it starts. A program that embeds several starts them one by one.
+    pub waits_for_peers: bool,
+    /// `--initial-restore-url` and its companions.
+    pub restore: Option<Restore>,
+    /// `--root-password-file`.
+    pub root_password: Option<client::PasswordFile>,
     /// `--backup-url` and its companions.
     pub backup: Option<BackupFlags>,
     /// `--discovery`.
@@ -37,7 +44,7 @@ pub(crate) enum V2Api {
 impl Settings {
     pub fn of(config: &Config) -> Result<Self, String> {
         let (flags, client_limits) = (&config.settings, ClientLimits::of(config)?);
-        let rejoin = Rejoin::of(config);
+        let rejoin = Rejoin::of(config)?;
         let interval_ns = shared::stats::nanoseconds(flags.duration("scrub-interval").as_duration());
         let mut features = Features::default();
         features.fast_failover = flags.bool("fast-failover");
@@ -52,6 +59,9 @@ impl Settings {
         Ok(Self {
             features,
             rejoin,
+            waits_for_peers: false,
+            restore: Restore::of(config)?,
+            root_password: crate::tasks::root_user::password(config)?,
             backup: BackupFlags::of(config)?,
             url_discovery: v2discovery::Discovery::of(config),
             client_limits,

@@ -110,7 +110,7 @@ fn ask_password() -> Result<String, Failure> {
     }
     let mut line = String::new();
     match std::io::BufRead::read_line(&mut stdin().lock().take(PASSWORD_BYTES_MAX), &mut line) {
-        Ok(_) if !line.trim().is_empty() => Ok(line.trim().to_owned()),
+        Ok(_) if !line.trim().is_empty() => Ok(line.trim_start_matches('\u{feff}').trim().to_owned()),
         _ => Err(Failure::arguments("the password is missing: give --user NAME:PASSWORD, or --password")),
     }
 }

@@ -1,0 +1,103 @@
+//! Shrinking a cluster to a list of members, without losing its quorum or waiting for an election.
+//!
+//! As in [`crate::replace`], the member list is the only state.
+
+use crate::InitialCluster;
+use crate::replace::{Observation, shares_url};
+use proto::etcdserverpb::Member;
+use types::MemberId;
+
+/// What the driver does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step {
+    /// MoveLeader to this member.
+    MoveLeader(MemberId),
+    /// MemberRemove.
+    Remove(MemberId),
+    /// Nothing: only members to keep are left.
+    Done,
+}
+
+/// The members to keep could not serve.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{healthy} of the voters to keep are healthy, but their quorum is {needed}; check the list, or bring them back"
+)]
+#[non_exhaustive]
+pub struct NoQuorum {
+    healthy: usize,
+    needed: usize,
+}
+
+/// Decides the next step. A member stays if `keep` has its name or one of its peer URLs.
+///
+/// # Errors
+/// [`NoQuorum`].
+pub fn next(
+    keep: &InitialCluster,
+    seen: Observation<'_>,
+    leader: Option<MemberId>,
+) -> Result<Step, NoQuorum> {
+    let is_kept = |member: &&Member| {
+        keep.iter().any(|(name, urls)| name == member.name || shares_url(urls, &member.peer_ur_ls))
+    };
+    let is_healthy = |member: &Member| seen.healthy.contains(&MemberId(member.id));
+    let (kept, surplus): (Vec<_>, Vec<_>) = seen.members.iter().partition(is_kept);
+    // Learners first, which could be promoted meanwhile; then those that add to the quorum without helping to reach it.
+    let Some(next) = surplus.iter().min_by_key(|member| (!member.is_learner, is_healthy(member))) else {
+        return Ok(Step::Done);
+    };
+    let voters: Vec<_> = kept.into_iter().filter(|member| !member.is_learner).collect();
+    let healthy: Vec<_> = voters.iter().filter(|member| is_healthy(member)).collect();
+    let needed = voters.len() / 2 + 1;
+    if healthy.len() < needed {
+        return Err(NoQuorum { healthy: healthy.len(), needed });
+    }
+    let must_move = surplus.iter().any(|member| Some(MemberId(member.id)) == leader);
+    Ok(if must_move { Step::MoveLeader(MemberId(healthy[0].id)) } else { Step::Remove(MemberId(next.id)) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Every cluster of up to seven, with every set of healthy members, every healthy leader and every number to keep.
+    #[test]
+    fn a_quorum_stays_healthy_at_every_step_and_the_leader_is_never_removed() {
+        let mut finished = 0;
+        for (count, kept) in (1..=7).flat_map(|count| (1..=count).map(move |kept| (count, kept))) {
+            for health in 0..1_u32 << count {
+                let healthy: Vec<_> = (0..count).filter(|id| health >> id & 1 == 1).map(MemberId).collect();
+                if healthy.len() as u64 > count / 2 {
+                    finished +=
+                        healthy.iter().filter(|leader| prune(count, kept, &healthy, **leader)).count();
+                }
+            }
+        }
+        assert!(finished > 1000, "{finished}");
+    }
+
+    fn prune(count: u64, kept: u64, healthy: &[MemberId], mut leader: MemberId) -> bool {
+        let member = |id| Member { id, peer_ur_ls: vec![format!("http://m{id}:1")], ..Member::default() };
+        let mut members: Vec<_> = (0..count).map(member).collect();
+        let keep = Vec::from_iter((0..kept).map(|id| format!("m{id}=http://m{id}:1"))).join(",");
+        let keep = InitialCluster::parse(&keep).unwrap();
+        loop {
+            match next(&keep, Observation { members: &members, healthy }, Some(leader)) {
+                Ok(Step::MoveLeader(to)) => leader = to,
+                Ok(Step::Remove(id)) => members.retain(|member| member.id != id.0),
+                Ok(Step::Done) => break,
+                Err(_) => {
+                    assert_eq!(members.len() as u64, count, "it gives up before any removal");
+                    return false;
+                }
+            }
+            let working = members.iter().filter(|member| healthy.contains(&MemberId(member.id)));
+            assert!(working.clone().count() > members.len() / 2);
+            assert!(working.clone().any(|member| member.id == leader.0));
+        }
+        assert!(members.iter().map(|member| member.id).eq(0..kept));
+        true
+    }
+}

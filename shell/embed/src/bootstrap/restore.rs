@@ -1,0 +1,105 @@
+//! `--initial-restore-url`: a new cluster begins as one member with the state of a continuous backup.
+//!
+//! `etcdutl` restores into a directory of its own, whose result is then renamed into place. A crash leaves all of it or nothing.
+
+use crate::{Options, StartError};
+use config::Config;
+use gostd::arg::to_path;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const STAGING_PREFIX: &str = "restoring-";
+/// Flags of `etcdutl backup restore`, which the server has with `initial-restore-` before them.
+const OPTIONS: [&str; 5] = ["to-time", "to-revision", "timeline", "identity", "bump-revision"];
+
+/// The URL and the options for `etcdutl backup restore`.
+#[derive(Clone)]
+pub(crate) struct Restore(Vec<OsString>);
+
+impl Restore {
+    pub fn of(config: &Config) -> Result<Option<Self>, String> {
+        let text = |name: &str| config.settings.text(&format!("initial-restore-{name}"));
+        let given: Vec<_> = OPTIONS.into_iter().filter(|name| !text(name).is_empty()).collect();
+        if text("url").is_empty() {
+            return given.first().map_or(Ok(None), |name| {
+                Err(format!("--initial-restore-{name} needs --initial-restore-url"))
+            });
+        }
+        let mut arguments: Vec<_> = given.iter().map(|name| format!("--{name}={}", text(name))).collect();
+        arguments.extend(given.contains(&"bump-revision").then(|| "--mark-compacted".to_owned()));
+        arguments.extend(["--".to_owned(), text("url").to_owned()]);
+        Ok(Some(Self(arguments.iter().map(|argument| to_path(argument).into_os_string()).collect())))
+    }
+
+    /// Fills the empty data directory.
+    pub fn run(&self, options: &Options) -> Result<(), StartError> {
+        let failed = |why: String| StartError::Failed(format!("cannot restore --initial-restore-url: {why}"));
+        let (data_dir, member) = (&options.boot.data_dir, options.boot.data_dir.join("member"));
+        if options.boot.wal_dir.is_some() {
+            return Err(failed("with --wal-dir, run etcdutl backup restore before the start".into()));
+        }
+        if fs::read_dir(&member).is_ok_and(|mut entries| entries.next().is_some()) {
+            return Err(failed(format!("{} has files but no WAL; move it away", member.display())));
+        }
+        tracing::info!("restoring a backup as a new cluster");
+        remove_staging(data_dir);
+        // The `etcdutl` of a server that was killed may still be writing to its own.
+        let staging = data_dir.join(format!("{STAGING_PREFIX}{}", os::clock::wall_ms()));
+        let outcome = self.restore_into(&staging, options).and_then(|()| {
+            fs::rename(staging.join("member"), &member)?;
+            File::open(data_dir)?.sync_all()
+        });
+        remove_staging(data_dir);
+        outcome.map_err(|error| failed(error.to_string()))
+    }
+
+    fn restore_into(&self, staging: &Path, options: &Options) -> io::Result<()> {
+        let (name, urls) = (&options.boot.name, &options.advertise_peer_urls);
+        let program = std::env::current_exe()?.with_file_name("etcdutl");
+        let mut command = Command::new(&program);
+        command.args(["backup", "restore", "--data-dir"]).arg(staging).args([
+            format!("--name={name}"),
+            format!("--initial-advertise-peer-urls={}", urls.join(",")),
+            format!(
+                "--initial-cluster={}",
+                Vec::from_iter(urls.iter().map(|url| format!("{name}={url}"))).join(",")
+            ),
+            format!("--initial-cluster-token={}", options.boot.token),
+        ]);
+        command.args(&self.0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child = command.spawn().map_err(|error| {
+            io::Error::other(format!(
+                "cannot start {}: {}; install it next to etcd",
+                program.display(),
+                os::words(&error)
+            ))
+        })?;
+        let mut failure: Option<String> = None;
+        for line in BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n') {
+            let line = String::from_utf8_lossy(&line?).into_owned();
+            tracing::info!(line, "etcdutl backup restore");
+            match (&mut failure, line.strip_prefix("Error: ")) {
+                (Some(failure), _) => *failure += &format!(" {}", line.trim()),
+                (None, first) => failure = first.map(str::to_owned),
+            }
+        }
+        let status = child.wait()?;
+        if status.success() {
+            return Ok(());
+        }
+        Err(io::Error::other(failure.unwrap_or_else(|| format!("etcdutl ended with {status}"))))
+    }
+}
+
+fn remove_staging(data_dir: &Path) {
+    for entry in fs::read_dir(data_dir).into_iter().flatten().flatten() {
+        if entry.file_name().as_encoded_bytes().starts_with(STAGING_PREFIX.as_bytes())
+            && let Err(error) = fs::remove_dir_all(entry.path())
+        {
+            tracing::warn!(path = %entry.path().display(), %error, "failed to remove an unfinished restore");
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! `--auto-rejoin-survivor`: the member that the operator has chosen continues alone, once the quorum's data is known to be gone.
+
+use crate::bootstrap::waiting;
+use crate::{Options, StartError};
+use membership::bootstrap::{Status, is_quorum_lost};
+use os::RealDisk;
+use std::time::{Duration, Instant};
+
+/// The DNS records of pods appear late.
+const POLL_FOR: Duration = Duration::from_secs(30);
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Whether to force a new cluster. `others` are the other members of `--initial-cluster`.
+pub(super) fn must_continue_alone(
+    options: &Options,
+    others: &[(String, Vec<String>)],
+) -> Result<bool, StartError> {
+    let start = Instant::now();
+    loop {
+        let (peers, failures) = waiting::poll(options, others, POLL_TIMEOUT)?;
+        // First without the member's own list, which takes a walk of the database.
+        if is_quorum_lost(&[], &peers) && is_quorum_lost(&voters(options)?, &peers) {
+            let lost = peers.iter().filter(|peer| matches!(peer.status, Status::Waiting(_)));
+            tracing::warn!(
+                "members-without-data" = Vec::from_iter(lost.map(|peer| &*peer.name)).join(","),
+                "forcing a new cluster for --auto-rejoin-survivor; writes that only those members had are lost"
+            );
+            return Ok(true);
+        }
+        if failures.is_empty() || start.elapsed() >= POLL_FOR {
+            tracing::warn!(
+                unreachable = failures.join("; "),
+                "ignoring --auto-rejoin-survivor: the members that may have data are a quorum"
+            );
+            return Ok(false);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// The peer URLs of the voters in the data directory.
+fn voters(options: &Options) -> Result<Vec<Vec<String>>, StartError> {
+    let boot = &options.boot;
+    let (facts, topology, _) =
+        node::survey_with_topology(&RealDisk::new(), &boot.data_dir, boot.wal_dir.as_deref())?;
+    let members = facts.members.iter().zip(topology.members);
+    Ok(members.filter(|(facts, _)| !facts.is_learner).map(|(_, (_, urls))| urls).collect())
+}
