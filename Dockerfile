@@ -2,6 +2,7 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
+RUN apt-get update && apt-get install -y --no-install-recommends rpm
 RUN SOURCE_DATE_EPOCH=0 cargo xtask dist && mv target/dist-stage/*/rootfs /rootfs
 
 FROM scratch

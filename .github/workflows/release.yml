@@ -22,7 +22,7 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: The tag is the version in Cargo.toml
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: apt-get update && apt-get install -y --no-install-recommends dnsmasq-base iproute2 jq skopeo socat systemd umoci
+      - run: apt-get update && apt-get install -y --no-install-recommends dnsmasq-base iproute2 jq rpm skopeo socat systemd umoci
       - run: cargo xtask dist --test
       - run: tests/install/cargo.sh .
       - run: tests/install/library.sh .
@@ -35,11 +35,19 @@ jobs:
     runs-on: ubuntu-24.04
     permissions:
       contents: write
+      packages: write
+      # For keyless signatures.
+      id-token: write
+    env:
+      GH_TOKEN: ${{ github.token }}
     steps:
+      - uses: actions/checkout@v5
       - uses: actions/download-artifact@v5
         with:
+          path: artifacts
           merge-multiple: true
-      - run: sha256sum oxetcd* >SHA256SUMS
-      - run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --generate-notes oxetcd* SHA256SUMS
-        env:
-          GH_TOKEN: ${{ github.token }}
+      - uses: sigstore/cosign-installer@v4.0.0
+      - uses: azure/setup-helm@v4
+      - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+      - run: packaging/publish.sh artifacts "ghcr.io/${GITHUB_REPOSITORY,,}"
+      - run: gh release create "$GITHUB_REF_NAME" --draft --generate-notes artifacts/*

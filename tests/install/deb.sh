@@ -1,37 +1,14 @@
 #!/bin/bash
 # deb.sh FILE: installs the package into an overlay of this Debian system: fresh, then over Debian's etcd-server, and back.
-# systemd does not run there; the unit's command is started with the unit's user and environment.
 prepare() { apt-get download -qq -o APT::Sandbox::User=root etcd-server etcd-client; }
 . "$(dirname "$0")/common.sh"
+. "$(dirname "$0")/system.sh"
 cp "$1" oxetcd.deb
 
-new_system() {
-    root=$1/root
-    mkdir "$1"
-    mount -t tmpfs none "$1"
-    mkdir "$1"/{upper,work,root}
-    mount -t overlay none -o "lowerdir=/,upperdir=$1/upper,workdir=$1/work" "$root"
-    mount --rbind /dev "$root/dev"
-    mount -t proc none "$root/proc"
-    mount -t tmpfs none "$root/run"
-    printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d"
-    chmod +x "$root/usr/sbin/policy-rc.d"
-    cp ./*.deb "$root/run"
-}
-inside() { chroot "$root" "$@"; }
 run_dpkg() { inside sh -c "cd /run && dpkg --no-triggers --force-confold --path-include='*' $*" >dpkg.log 2>&1 || { cat dpkg.log; false; }; }
-unit() { sed -n "s/%H/host/; s/^$1=//p" "$root/lib/systemd/system/etcd.service" | tr '\n' ' '; }
-start_unit() {
-    rm -f "$root/run/notify"
-    socat -u "UNIX-RECVFROM:$root/run/notify,mode=666" - >notified &
-    until [ -e "$root/run/notify" ]; do sleep 0.05; done
-    start chroot --userspec="$(unit User | xargs)" "$root" sh -ac \
-        "NOTIFY_SOCKET=/run/notify $(unit Environment); . /etc/default/etcd; exec $(unit ExecStart)"
-    timeout 30 sh -c 'until grep -q READY=1 notified; do sleep 0.05; done'
-}
 is_enabled() { [ -L "$root/etc/systemd/system/multi-user.target.wants/etcd.service" ]; }
 
-new_system fresh
+new_system fresh deb
 run_dpkg -i oxetcd.deb
 is_enabled
 inside systemd-analyze verify --man=no /lib/systemd/system/etcd.service
@@ -42,12 +19,19 @@ zgrep -q 'SNAPSHOT RESTORE' "$root/usr/share/man/man1/etcdutl.1.gz"
 for program in etcd etcdctl etcdutl; do
     inside bash -c ". /usr/share/bash-completion/completions/$program && complete -p $program" >/dev/null
 done
+record_systemd
 run_dpkg -i oxetcd.deb
+was_called 'try-restart etcd.service'
+grep -q 'etcd.service is not running' dpkg.log
+run_dpkg --remove oxetcd
+was_called 'stop etcd.service'
+run_dpkg -i oxetcd.deb
+was_called 'start etcd.service'
 run_dpkg --purge oxetcd
 [ ! -e "$root/usr/bin/etcd" ]
 [ "$(inside stat -c %U /var/lib/etcd/default/member/snap/db)" = etcd ]
 
-new_system takeover
+new_system takeover deb
 run_dpkg -i 'etcd-*.deb'
 printf 'ETCD_LISTEN_CLIENT_URLS=http://localhost:4001\nETCD_ADVERTISE_CLIENT_URLS=http://localhost:4001\n' >>"$root/etc/default/etcd"
 export ETCDCTL_ENDPOINTS=localhost:4001

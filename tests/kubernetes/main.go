@@ -1,5 +1,5 @@
 // Command kubernetes migrates the etcd cluster of a real kube-apiserver to oxetcd and back under load.
-// `cargo xtask kubernetes` runs it; docs/kubernetes.md lists what it checks.
+// `cargo xtask kubernetes` runs it; docs/kubeadm.md lists what it checks.
 package main
 
 import (
@@ -16,7 +16,7 @@ var (
 	release       = flag.String("release", "", "minor version of --go-etcd, such as 3.6")
 	kubeadm       = flag.String("kubeadm", "", "kubeadm")
 	kubeAPIServer = flag.String("kube-apiserver", "", "kube-apiserver")
-	manual        = flag.String("manual", "", "docs/kubernetes.md, whose kubeadm patch is applied")
+	manual        = flag.String("manual", "", "docs/kubeadm.md, whose kubeadm patch is applied")
 	benchmarked   = flag.String("benchmark", "", "server to benchmark instead, for cargo xtask compare")
 )
 

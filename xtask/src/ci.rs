@@ -5,7 +5,7 @@
 use crate::artifacts::Artifacts;
 use crate::prerequisites::{CLIPPY, CXX, RUSTFMT, Tool};
 use crate::{
-    codegen, compare, dist, fuzz, go_lint, interop, oracle, process, script_lint, tally, tidy, tools,
+    chart, codegen, compare, dist, fuzz, go_lint, interop, oracle, process, script_lint, tally, tidy, tools,
 };
 use anyhow::{bail, ensure};
 use std::process::Command;
@@ -23,6 +23,7 @@ const FIRST: &[Step] = &[
     Step { name: "fmt", run: || cargo_with(&RUSTFMT, "the format check", &["fmt", "--all", "--check"]) },
     Step { name: "tidy", run: tidy::run },
     Step { name: "scripts", run: script_lint::run },
+    Step { name: "chart", run: chart::ci },
     Step { name: "go", run: go_lint::run },
     Step { name: "programs", run: || interop::programs().map(drop) },
     Step { name: "codegen", run: codegen::check },

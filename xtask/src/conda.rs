@@ -10,15 +10,20 @@ use std::process::Command;
 /// # Errors
 /// When it is in neither place and cannot be installed.
 pub fn program(program: &str, package: &str) -> anyhow::Result<PathBuf> {
-    if process::is_installed(program) {
-        return Ok(program.into());
-    }
+    if process::is_installed(program) { Ok(program.into()) } else { pinned(program, package) }
+}
+
+/// The path of `program` in `package`, whatever `PATH` has.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn pinned(program: &str, package: &str) -> anyhow::Result<PathBuf> {
     let prefix = process::target().join("tools").join(package.replace('=', "-"));
     let path = prefix.join("bin").join(program);
     if !path.exists() {
         ensure!(
             process::is_installed("micromamba"),
-            "install `{program}`, or micromamba to fetch it from conda-forge"
+            "install micromamba, which fetches `{program}` from conda-forge"
         );
         eprintln!("installing {package} from conda-forge");
         let mut create = Command::new("micromamba");

@@ -40,7 +40,7 @@ pub fn run(release: Option<String>) -> anyhow::Result<()> {
         ("--go-etcd", go_etcd),
         ("--kubeadm", kubeadm),
         ("--kube-apiserver", conda::program("kube-apiserver", PACKAGE)?),
-        ("--manual", process::root().join("docs/kubernetes.md")),
+        ("--manual", process::root().join("docs/kubeadm.md")),
     ] {
         command.arg(flag).arg(path);
     }

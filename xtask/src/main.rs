@@ -6,10 +6,12 @@
 mod advisories;
 mod artifacts;
 mod bit_flips;
+mod chart;
 mod ci;
 mod codegen;
 mod compare;
 mod conda;
+mod debian;
 mod dist;
 mod fuzz;
 mod go_lint;
@@ -156,7 +158,9 @@ enum Task {
     },
     /// Fetches etcd's own robustness suite and runs its regression scenarios and exploratory rounds on our etcd.
     Robustness(robustness::Options),
-    /// Runs every check and test, in order; stops at the first failure.
+    /// Tests the Helm chart and the image on a one-node Kubernetes in its own namespaces. Needs root.
+    Chart(chart::Options),
+    /// Runs every check and test that CI runs.
     Ci {
         /// Runs only this step.
         #[arg(long)]
@@ -190,6 +194,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Releases => interop::releases(),
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Mixes(options) => mixes::run(&options),
+        Task::Chart(options) => chart::run(&options),
         Task::Patroni => patroni::run(),
         Task::Kubernetes { from } => kubernetes::run(from),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),

@@ -33,6 +33,10 @@ pub const MICROMAMBA: Tool = Tool {
     name: "micromamba, which you install by hand (mamba.readthedocs.io)",
     probe: "micromamba --version",
 };
+pub const APT: Tool = Tool {
+    name: "apt with package lists, which fetches Prometheus",
+    probe: "apt-cache show prometheus | grep -q ^Filename:",
+};
 pub const CURL: Tool = Tool { name: "curl with HTTP/2", probe: "curl --version | grep HTTP2" };
 pub const CXX: Tool = Tool { name: "a C++ compiler", probe: "${CXX:-c++} --version" };
 pub const RUSTFMT: Tool = Tool { name: "rustfmt", probe: "cargo fmt --version" };
@@ -40,8 +44,8 @@ pub const CLIPPY: Tool = Tool { name: "Clippy", probe: "cargo clippy --version" 
 pub const SHELLCHECK: Tool =
     Tool { name: "ShellCheck and git", probe: "shellcheck --version && git rev-parse HEAD" };
 pub const PACKAGING: Tool = Tool {
-    name: "dpkg-deb, gcc and git",
-    probe: "dpkg-deb --version && gcc --version && git rev-parse HEAD",
+    name: "dpkg-deb, rpmbuild, gcc and git",
+    probe: "dpkg-deb --version && rpmbuild --version && gcc --version && git rev-parse HEAD",
 };
 pub const INSTALL_TESTS: Tool = Tool {
     name: "skopeo, umoci, jq, socat, dnsmasq and systemd",

@@ -32,6 +32,14 @@ pub fn run() -> anyhow::Result<()> {
                 .args(scripts.lines()),
         )?;
     }
+    let mut cc = Command::new("cc");
+    process::run(cc.current_dir(process::root()).args([
+        "-fsyntax-only",
+        "-Wall",
+        "-Wextra",
+        "-Werror",
+        "tests/chart/pause.c",
+    ]))?;
     if process::is_installed("actionlint") || MICROMAMBA.allows("the check of workflows")? {
         process::run(
             Command::new(conda::program("actionlint", "actionlint=1.7.12")?).current_dir(process::root()),

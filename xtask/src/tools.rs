@@ -2,8 +2,8 @@
 //!
 //! Everything lands in `target/interop`. A program is made again only when the file that pins its version changed.
 
-use crate::prerequisites::{GO, MAVEN, MICROMAMBA, NPM, PROTOC, PYTHON};
-use crate::{conda, process};
+use crate::prerequisites::{APT, GO, MAVEN, MICROMAMBA, NPM, PROTOC, PYTHON};
+use crate::{conda, debian, process};
 use anyhow::{Context, ensure};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -67,6 +67,7 @@ const BENCHMARK_PROGRAMS: &[GoProgram] = &[
 const ON_DEMAND_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "bitflips", module: "interop/go/v3.7", package: "./cmd/bitflips" },
     GoProgram { name: "mixes", module: "interop/go/v3.7", package: "./cmd/mixes" },
+    GoProgram { name: "chart", module: "interop/go/v3.7", package: "./cmd/chart" },
 ];
 
 /// Older patch releases that deployers install, built on demand.
@@ -105,21 +106,12 @@ fn unpack_debian_release() -> anyhow::Result<String> {
     if is_release(&program) {
         return Ok(name);
     }
-    eprintln!("interop: fetching Debian's etcd-server");
     let advice =
         format!("use Debian 12, or copy the server of etcd {DEBIAN_RELEASE} to {}", program.display());
-    let unpacked = directory().join("debian");
-    let _missing = std::fs::remove_dir_all(&unpacked);
-    std::fs::create_dir_all(&unpacked)?;
-    std::fs::create_dir_all(directory().join("bin"))?;
-    process::run(Command::new("apt-get").current_dir(&unpacked).args(["download", "etcd-server"]))
-        .with_context(|| format!("cannot fetch etcd-server; run `apt-get update`, {advice}"))?;
-    let package = std::fs::read_dir(&unpacked)?.next().context("apt-get downloaded no package")??.path();
-    process::run(Command::new("dpkg-deb").arg("--extract").arg(package).arg(&unpacked))?;
-    let server = unpacked.join("usr/bin/etcd");
+    let server = debian::unpack("etcd-server").context(advice.clone())?.join("usr/bin/etcd");
     ensure!(is_release(&server), "this system's etcd-server is another release; {advice}");
-    std::fs::rename(server, &program)?;
-    std::fs::remove_dir_all(&unpacked)?;
+    std::fs::create_dir_all(directory().join("bin"))?;
+    std::fs::copy(server, &program)?;
     Ok(name)
 }
 
@@ -224,6 +216,10 @@ pub fn run() -> anyhow::Result<()> {
         // Later versions need Node 21.
         let azurite = npm_packages("azurite")?.join("node_modules/.bin/azurite-blob");
         write_script("azurite", &format!("exec node '{}' \"$@\"", azurite.display()))?;
+    }
+    if APT.is_available()? {
+        let prometheus = debian::unpack("prometheus")?.join("usr/bin/prometheus");
+        write_script("prometheus", &format!("exec '{}' \"$@\"", prometheus.display()))?;
     }
     if process::is_installed("weed") || MICROMAMBA.is_available()? {
         // 4.18 holds back writes for its first 15 s.

@@ -34,13 +34,18 @@ pub(super) fn build(release: &Release, out: &Path) -> anyhow::Result<PathBuf> {
         blob(&layout, "application/vnd.oci.image.config.v1+json", config.to_string().into())?;
     let manifest = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer] });
     let (_, mut manifest) = blob(&layout, MANIFEST, manifest.to_string().into())?;
-    let name = format!("localhost/oxetcd:v{VERSION}");
     manifest["platform"] = json!({ "architecture": release.arch.name(), "os": "linux" });
-    manifest["annotations"] = json!({ "org.opencontainers.image.ref.name": format!("v{VERSION}"), "io.containerd.image.name": name });
+    let tags = [format!("v{VERSION}"), super::etcd_tag()?];
+    let names = tags.each_ref().map(|tag| format!("localhost/oxetcd:{tag}"));
+    let manifests = [0, 1].map(|index| {
+        let mut named = manifest.clone();
+        named["annotations"] = json!({ "org.opencontainers.image.ref.name": tags[index], "io.containerd.image.name": names[index] });
+        named
+    });
     for (file, content) in [
         ("oci-layout", json!({ "imageLayoutVersion": "1.0.0" })),
-        ("index.json", json!({ "schemaVersion": 2, "manifests": [manifest] })),
-        ("manifest.json", json!([{ "Config": config_path, "RepoTags": [name], "Layers": [layer_path] }])),
+        ("index.json", json!({ "schemaVersion": 2, "manifests": manifests })),
+        ("manifest.json", json!([{ "Config": config_path, "RepoTags": names, "Layers": [layer_path] }])),
     ] {
         files::write(&layout.join(file), content.to_string())?;
     }
@@ -66,9 +71,10 @@ fn root(release: &Release) -> anyhow::Result<PathBuf> {
         Path::new("/usr/share/doc/ca-certificates/copyright"),
         &docs.join("ca-certificates/copyright"),
     )?;
-    for (directory, mode) in [("var/etcd", 0o755), ("var/lib/etcd", 0o755), ("tmp", 0o1777)] {
+    // Any user ID may be asked for. A member makes its data directory private.
+    for directory in ["var/etcd", "var/lib/etcd", "tmp"] {
         files::mkdir(&root.join(directory))?;
-        files::chmod(&root.join(directory), mode)?;
+        files::chmod(&root.join(directory), 0o1777)?;
     }
     Ok(root)
 }

@@ -20,17 +20,17 @@ struct Metadata {
 }
 
 #[derive(Deserialize)]
-struct Package {
-    name: String,
-    version: String,
-    license: Option<String>,
+pub(super) struct Package {
+    pub name: String,
+    pub version: String,
+    pub license: Option<String>,
     /// `None` for the workspace's own.
     source: Option<String>,
     manifest_path: PathBuf,
 }
 
-/// A list of the crates, then each distinct text with the crates that ship it.
-pub(super) fn collect(arch: Arch) -> anyhow::Result<String> {
+/// The crates of others that are in the binaries.
+pub(super) fn linked(arch: Arch) -> anyhow::Result<Vec<Package>> {
     let triple = arch.triple();
     let mut tree = process::cargo(&["tree", "--locked", "--edges=normal,no-proc-macro", "--prefix=none"]);
     let linked = process::output(
@@ -39,12 +39,18 @@ pub(super) fn collect(arch: Arch) -> anyhow::Result<String> {
     let mut metadata =
         process::cargo(&["metadata", "--locked", "--format-version=1", "--filter-platform", &triple]);
     let metadata: Metadata = serde_json::from_str(&process::output(&mut metadata)?)?;
-    let (mut report, mut texts) = (HEAD.to_owned(), BTreeMap::<Vec<u8>, Vec<String>>::new());
-    for package in metadata.packages.iter().filter(|package| package.source.is_some()) {
+    let is_linked = |package: &Package| {
         let name = format!("{} v{}", package.name, package.version);
-        if !linked.lines().any(|line| line == name) {
-            continue;
-        }
+        package.source.is_some() && linked.lines().any(|line| line == name)
+    };
+    Ok(metadata.packages.into_iter().filter(is_linked).collect())
+}
+
+/// A list of the crates, then each distinct text with the crates that ship it.
+pub(super) fn collect(arch: Arch) -> anyhow::Result<String> {
+    let (mut report, mut texts) = (HEAD.to_owned(), BTreeMap::<Vec<u8>, Vec<String>>::new());
+    for package in linked(arch)? {
+        let name = format!("{} v{}", package.name, package.version);
         let found = licence_files(&package.manifest_path.with_file_name(""), 3)?;
         ensure!(package.license.is_some() || !found.is_empty(), "{name} states no licence");
         report += &format!("{name}: {}\n", package.license.as_deref().unwrap_or("see below"));

@@ -1,10 +1,13 @@
-//! `cargo xtask dist`: static binaries as a tarball, an OCI image and a Debian package, in `target/dist`.
+//! `cargo xtask dist`: static binaries as a tarball, an OCI image, a Debian package and an RPM, in `target/dist`.
 
 mod deb;
 mod files;
 mod image;
 mod licences;
 mod man;
+mod rpm;
+mod sbom;
+mod system;
 
 use crate::artifacts::Artifacts;
 use crate::prerequisites::{INSTALL_TESTS, PACKAGING};
@@ -106,7 +109,7 @@ impl Release {
 /// When a tool is missing, or a build or test fails.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let arch = options.arch.unwrap_or(Arch::HOST);
-    for tool in [&arch.tool("gcc"), &arch.tool("objcopy"), &arch.runner(), "dpkg-deb"] {
+    for tool in [&arch.tool("gcc"), &arch.tool("objcopy"), &arch.runner(), "dpkg-deb", "rpmbuild"] {
         ensure!(process::is_installed(tool), "`{tool}` is not installed; see docs/install.md");
     }
     let release = Release { arch, bin: build(arch, options)?, docs: collect_docs(arch)?, epoch: epoch()? };
@@ -117,7 +120,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         ("tarball", tarball(&release, &out)?),
         ("image", image::build(&release, &out)?),
         ("deb", deb::build(&release, &out)?),
+        ("rpm", rpm::build(&release, &out)?),
     ];
+    sbom::write(&release, &out)?;
     files::copy(&release.docs.join(licences::FILE), &out.join(licences::FILE))?;
     files::write_checksums(&out)?;
     for (kind, artifact) in &artifacts {
@@ -145,6 +150,30 @@ pub fn ci() -> anyhow::Result<()> {
         tally::skip(1, "testing the packages needs root")?;
     }
     run(&Options { test: has_tools && is_root, quick: true, ..Options::default() })
+}
+
+/// Builds the image archive alone, from the test build.
+///
+/// # Errors
+/// As [`run`].
+pub fn test_image() -> anyhow::Result<PathBuf> {
+    let (arch, options) = (Arch::HOST, Options { quick: true, ..Options::default() });
+    let release = Release { arch, bin: build(arch, &options)?, docs: collect_docs(arch)?, epoch: epoch()? };
+    image::build(&release, &arch.stage())
+}
+
+/// The image tag that begins with the etcd version, which is how kubeadm reads a tag.
+///
+/// # Errors
+/// If the source does not state that version.
+pub fn etcd_tag() -> anyhow::Result<String> {
+    let source = std::fs::read_to_string(process::root().join("core/types/src/lib.rs"))?;
+    let numbers =
+        source.split_once("ETCD_VERSION: Version = Version::new(").and_then(|(_, rest)| rest.split_once(')'));
+    Ok(format!(
+        "{}-oxetcd.{VERSION}",
+        numbers.context("core/types has no ETCD_VERSION")?.0.replace(", ", ".")
+    ))
 }
 
 /// Builds this machine's static, stripped binaries and returns their directory.

@@ -1,0 +1,86 @@
+# Prometheus alert rules for oxetcd. They select jobs with "etcd" in their name, as etcd's own rules do.
+groups:
+  - name: oxetcd
+    rules:
+      - alert: EtcdCorruptionDetected
+        expr: oxetcd_corruption_detected_total{job=~".*etcd.*"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} found corrupt data on its disk since it started'
+          description: 'Its disk or memory is suspect. See docs/corruption.md; a restart clears this alert.'
+      - alert: EtcdRepairIsStuck
+        expr: oxetcd_corruption_repair_in_progress{job=~".*etcd.*"} == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has been repairing its database for 15 minutes'
+          description: 'It needs a healthy peer and room for a second database. See docs/corruption.md.'
+      - alert: EtcdHistoriesDiffer
+        expr: oxetcd_history_mismatches_total{job=~".*etcd.*"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} found a peer with different data since it started'
+          description: 'See docs/history.md; a restart clears this alert.'
+      - alert: EtcdMemberIsSuspended
+        expr: oxetcd_history_suspended{job=~".*etcd.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} serves no keys, because no quorum agrees with its history'
+          description: 'Start the other members, or choose the history to keep. See docs/history.md.'
+      - alert: EtcdMemberWaitsForPeers
+        expr: oxetcd_member_waiting{job=~".*etcd.*"} == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has no data and cannot join or restore its cluster'
+          description: 'Its /readyz says why. See "Quorum loss" in docs/kubernetes.md.'
+      - alert: EtcdMemberIsDown
+        expr: up{job=~".*etcd.*"} == 0 or etcd_server_has_leader{job=~".*etcd.*"} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} is down or has no leader'
+          description: 'A member that is fenced or cannot repair itself exits; its server log says why.'
+      - alert: EtcdBackupIsBehind
+        expr: oxetcd_backup_lag_seconds{job=~".*etcd.*"} > 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has a backup that lags or fails'
+          description: 'oxetcd_backup_problem and the server log have the cause. See docs/continuous-backup.md.'
+      - alert: EtcdBackupIsAmbiguous
+        expr: oxetcd_backup_other_histories{job=~".*etcd.*"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} shares its backup URL with another history'
+          description: 'A restore will need --timeline. See docs/continuous-backup.md.'
+      - alert: EtcdRejectsRequests
+        expr: rate(oxetcd_requests_rejected_total{job=~".*etcd.*"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has been rejecting requests for 10 minutes'
+          description: '`etcdctl top` shows the clients. See docs/overload.md.'
+      - alert: EtcdQuotaIsNearlyFull
+        expr: oxetcd_maintenance_quota_warning{job=~".*etcd.*"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} uses over 80% of its quota'
+          description: 'Compact more, delete keys or raise the quota. See docs/maintenance.md.'
+      - alert: EtcdQuotaIsFull
+        expr: etcd_mvcc_db_total_size_in_bytes{job=~".*etcd.*"} / (etcd_server_quota_backend_bytes{job=~".*etcd.*"} > 0) > 0.95
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} uses over 95% of its quota'
+          description: 'Writes are rejected at 100%. See docs/maintenance.md.'
+      - alert: EtcdDefragmentationLacksSpace
+        expr: increase(oxetcd_maintenance_defrags_postponed_total{job=~".*etcd.*"}[10m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has too little disk space to defragment'
+          description: 'Enlarge its volume. See docs/maintenance.md.'

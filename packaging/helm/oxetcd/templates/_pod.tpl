@@ -1,0 +1,69 @@
+{{/* What the members and the scale-down Job share. */}}
+
+{{- define "oxetcd.pod" -}}
+automountServiceAccountToken: false
+{{- /* The variables of a Service named etcd would begin with ETCD_. */}}
+enableServiceLinks: false
+securityContext: {{ toJson .Values.podSecurityContext }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" }}
+{{- with get $.Values $key }}
+{{ $key }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "oxetcd.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext: {{ toJson .Values.securityContext }}
+terminationMessagePolicy: FallbackToLogsOnError
+{{- end -}}
+
+{{/* The Secrets that are mounted below /etc/etcd, by directory, as JSON. */}}
+{{- define "oxetcd.secrets" -}}
+{{- $tls := .Values.tls -}}
+{{- $secrets := dict "auth" .Values.auth.existingSecret "jwt" .Values.auth.jwt.existingSecret "restore" .Values.restore.identitySecret -}}
+{{- if $tls.client.enabled -}}
+{{- $_ := set $secrets "client" ($tls.client.existingSecret | default (print (include "oxetcd.name" .) "-client-tls")) -}}
+{{- end -}}
+{{- if and $tls.peer.enabled (not $tls.peer.auto) -}}
+{{- $_ := set $secrets "peer" ($tls.peer.existingSecret | default (print (include "oxetcd.name" .) "-peer-tls")) -}}
+{{- end -}}
+{{- range $directory, $name := $secrets }}{{ if not $name }}{{ $_ := unset $secrets $directory }}{{ end }}{{ end -}}
+{{- toJson $secrets -}}
+{{- end -}}
+
+{{- define "oxetcd.secretVolumes" -}}
+{{- range $directory, $name := . }}
+- name: {{ $directory }}
+  secret: {secretName: {{ quote $name }}, defaultMode: 288}
+{{- end }}
+{{- end -}}
+
+{{- define "oxetcd.secretMounts" -}}
+{{- range $directory, $_ := . }}
+- {name: {{ $directory }}, mountPath: /etc/etcd/{{ $directory }}, readOnly: true}
+{{- end }}
+{{- end -}}
+
+{{/* With these, etcdctl needs only --user root. */}}
+{{- define "oxetcd.etcdctlEnv" -}}
+{{- with .Values.tls.client }}
+{{- if .enabled }}
+- {name: ETCDCTL_CACERT, value: "/etc/etcd/client/{{ .files.ca }}"}
+{{- end }}
+{{- if .requireClientCertificate }}
+- {name: ETCDCTL_CERT, value: "/etc/etcd/client/{{ .files.cert }}"}
+- {name: ETCDCTL_KEY, value: "/etc/etcd/client/{{ .files.key }}"}
+{{- end }}
+{{- end }}
+{{- if .Values.auth.existingSecret }}
+- {name: ETCDCTL_PASSWORD_FILE, value: "/etc/etcd/auth/{{ .Values.auth.passwordKey }}"}
+{{- end }}
+{{- end -}}

@@ -1,0 +1,35 @@
+{{- $metrics := .Values.metrics -}}
+{{- $name := include "oxetcd.name" . -}}
+{{- if $metrics.serviceMonitor.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  {{- include "oxetcd.metadata" (list . "" $metrics.serviceMonitor.labels) | nindent 2 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "oxetcd.selector" . | nindent 6 }}
+  {{- /* Only the headless Service has this port. It includes members that are not ready. */}}
+  endpoints:
+    - {port: metrics, interval: {{ $metrics.serviceMonitor.interval }}}
+{{- end }}
+{{- if $metrics.prometheusRule.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  {{- include "oxetcd.metadata" (list . "" $metrics.prometheusRule.labels) | nindent 2 }}
+spec:
+  {{- $members := printf "job=\"%s-headless\", namespace=\"%s\"" $name .Release.Namespace }}
+  {{- .Files.Get "files/alerts.yaml" | replace "job=~\".*etcd.*\"" $members | fromYaml | toYaml | nindent 2 }}
+{{- end }}
+{{- if $metrics.dashboard.enabled }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "oxetcd.metadata" (list . "-dashboard" $metrics.dashboard.labels) | nindent 2 }}
+data:
+  oxetcd.json: {{ .Files.Get "files/dashboard.json" | quote }}
+{{- end }}

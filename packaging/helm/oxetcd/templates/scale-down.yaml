@@ -1,0 +1,60 @@
+{{- /*
+Removes members before their pods are deleted, which could otherwise cost the quorum. It runs again afterwards, for a pod
+that was still joining.
+It must succeed if the release is known to shrink. In a rollback or under `helm template` that is unknown, so there it must
+not block the repair of a cluster that is down.
+*/ -}}
+{{- if .Values.scaleDownHook.enabled -}}
+{{- $name := include "oxetcd.name" . -}}
+{{- $secrets := pick (include "oxetcd.secrets" . | fromJson) "auth" "client" -}}
+{{- $current := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) | int -}}
+{{- $hooks := dict "rollback" false -}}
+{{- if or (not $current) (gt $current (int .Values.replicas)) }}{{ $_ := set $hooks "upgrade" (gt $current 0) }}{{ end -}}
+{{- $endpoints := list -}}
+{{- /* Also pods that are to go, however many there are: they may be the only ones that serve. */ -}}
+{{- range until (int (max $current (add .Values.replicas 4))) -}}
+{{- $endpoints = append $endpoints (printf "%s://%s-%d.%s:2379" (include "oxetcd.clientScheme" $) $name . (include "oxetcd.domain" $)) -}}
+{{- end -}}
+{{- range $hook, $mustSucceed := $hooks }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "oxetcd.metadata" (list $ (print "-" $hook)) | nindent 2 }}
+  annotations:
+    helm.sh/hook: pre-{{ $hook }},post-{{ $hook }}
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  backoffLimit: 0
+  activeDeadlineSeconds: 240
+  template:
+    metadata:
+      labels:
+        {{- include "oxetcd.release" $ | nindent 8 }}
+        app.kubernetes.io/component: scale-down
+        {{- with $.Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      {{- include "oxetcd.pod" $ | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: etcdctl
+          {{- include "oxetcd.container" $ | nindent 10 }}
+          command: [etcdctl, member, prune]
+          args:
+            - --keep={{ include "oxetcd.members" $ }}
+            - --endpoints={{ join "," $endpoints }}
+            {{- if $.Values.auth.existingSecret }}
+            - --user=root
+            {{- end }}
+            {{- if not $mustSucceed }}
+            - --if-available
+            - --wait-timeout=20s
+            {{- end }}
+          env: {{ include "oxetcd.etcdctlEnv" $ | nindent 12 }}
+          resources:
+            requests: {cpu: 10m, memory: 32Mi}
+            limits: {cpu: 500m, memory: 128Mi}
+          volumeMounts: {{ include "oxetcd.secretMounts" $secrets | nindent 12 }}
+      volumes: {{ include "oxetcd.secretVolumes" $secrets | nindent 8 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,119 @@
+{{- include "oxetcd.checks" . -}}
+{{- $name := include "oxetcd.name" . -}}
+{{- $secrets := include "oxetcd.secrets" . | fromJson -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "oxetcd.metadata" (list . "") | nindent 2 }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ $name }}-headless
+  {{- /* No member is ready before a quorum runs. */}}
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels:
+      {{- include "oxetcd.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "oxetcd.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      {{- include "oxetcd.pod" . | nindent 6 }}
+      serviceAccountName: {{ $name }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
+      {{- end }}
+      {{- if .Values.affinity }}
+      affinity: {{ toJson .Values.affinity }}
+      {{- else }}
+      {{- $members := dict "matchLabels" (include "oxetcd.selector" . | fromYaml) | toJson }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "hard" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {topologyKey: kubernetes.io/hostname, labelSelector: {{ $members }}}
+          {{- end }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {{ $members }}}
+            - weight: 50
+              podAffinityTerm: {topologyKey: topology.kubernetes.io/zone, labelSelector: {{ $members }}}
+      {{- end }}
+      containers:
+        - name: etcd
+          {{- include "oxetcd.container" . | nindent 10 }}
+          command: [etcd]
+          args:
+            {{- range concat (include "oxetcd.flags" . | splitList "\n") .Values.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          envFrom:
+            - configMapRef: {name: {{ $name }}-members}
+            {{- with .Values.backup.credentialsSecret }}
+            - secretRef: {name: {{ quote . }}}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if .Values.tls.client.enabled }}
+            - {name: ETCDCTL_ENDPOINTS, value: "https://$(POD_NAME).{{ include "oxetcd.domain" . }}:2379"}
+            {{- end }}
+            {{- with include "oxetcd.etcdctlEnv" . | trim }}{{ nindent 12 . }}{{ end }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - {name: client, containerPort: 2379}
+            - {name: peer, containerPort: 2380}
+            - {name: metrics, containerPort: 2381}
+          {{- /* Up to 30 minutes to read a large database. */}}
+          startupProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 3
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/etcd}
+            - {name: tmp, mountPath: /tmp}
+            {{- if .Values.backup.existingClaim }}
+            - {name: backup, mountPath: /backup}
+            {{- end }}
+            {{- with include "oxetcd.secretMounts" $secrets | trim }}{{ nindent 12 . }}{{ end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        {{- with .Values.backup.existingClaim }}
+        - {name: backup, persistentVolumeClaim: {claimName: {{ quote . }}}}
+        {{- end }}
+        {{- with include "oxetcd.secretVolumes" $secrets | trim }}{{ nindent 8 . }}{{ end }}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+  volumeClaimTemplates:
+    {{- /* They are immutable, and an adopted release may have fields that this chart has no value for. */}}
+    {{- range dig "spec" "volumeClaimTemplates" list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+    - {{ pick . "metadata" "spec" | toJson }}
+    {{- else }}
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: {{ quote .Values.persistence.size }}
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+    {{- end }}

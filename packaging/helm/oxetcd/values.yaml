@@ -1,0 +1,157 @@
+# docs/kubernetes.md explains these; values.schema.json checks them.
+
+# Members. Change it with `helm upgrade`, which also adds and removes them. An odd number tolerates the most failures.
+replicas: 3
+
+image:
+  repository: localhost/oxetcd
+  # By default the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# The name of the StatefulSet. By default the release's, with "-etcd" appended unless it contains "etcd".
+fullnameOverride: ""
+# Replaces "etcd" in that name and in the labels.
+nameOverride: ""
+clusterDomain: cluster.local
+
+# Kubernetes rejects changes of these after the installation.
+persistence:
+  size: 8Gi
+  storageClass: ""
+
+# How much history is kept. "0" leaves compaction to a client, such as kube-apiserver.
+autoCompaction:
+  mode: periodic
+  retention: 1h
+quotaBackendBytes: 2147483648
+# The minor version of Go etcd to which a rollback must stay possible, in quotes: "3.6". "none" ends that.
+holdClusterVersion: ""
+# Further flags of etcd. They override the chart's.
+extraArgs: []
+
+auth:
+  # A Secret with root's password. Setting it enables auth.
+  existingSecret: ""
+  passwordKey: etcd-root-password
+  jwt:
+    # A Secret with a private key, for JWTs instead of simple tokens.
+    existingSecret: ""
+    key: jwt-token.pem
+    signMethod: RS256
+    ttl: 10m
+
+# Each certificate comes from its existingSecret, or else from cert-manager.
+tls:
+  client:
+    enabled: false
+    existingSecret: ""
+    files: {cert: tls.crt, key: tls.key, ca: ca.crt}
+    requireClientCertificate: false
+  # It cannot be turned on or off after the installation.
+  peer:
+    enabled: false
+    existingSecret: ""
+    files: {cert: tls.crt, key: tls.key, ca: ca.crt}
+    # The CN that peers must have, if their CA also signs other certificates. With cert-manager the chart sets it.
+    allowedCN: ""
+    # Self-signed certificates, which encrypt but do not authenticate.
+    auto: false
+  certManager:
+    # For example {name: my-ca, kind: Issuer}. The issuer must provide ca.crt.
+    issuerRef: {}
+    # Further names in the client certificate.
+    dnsNames: []
+
+backup:
+  # s3://, gs:// or az:// URL, or file:///backup with existingClaim.
+  url: ""
+  # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID. A restore uses it too.
+  credentialsSecret: ""
+  # A ReadWriteMany claim, mounted at /backup.
+  existingClaim: ""
+  retention: 168h
+  maxLag: 5s
+  # age public keys.
+  recipients: []
+
+# Used only if no member has data.
+restore:
+  url: ""
+  # By default the newest state.
+  toTime: ""
+  toRevision: 0
+  timeline: ""
+  # A Secret with an age private key under "identity".
+  identitySecret: ""
+  # Makes watchers list again. 0 keeps the revision.
+  bumpRevision: 1000000000
+
+recovery:
+  # The pod that continues alone after a quorum has lost its volumes.
+  survivor: ""
+
+# The Job that removes members before a scale-down.
+scaleDownHook:
+  enabled: true
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+networkPolicy:
+  enabled: false
+  # NetworkPolicyPeers. By default the pods of this namespace are clients, and every pod may read the metrics.
+  clientsFrom: [{podSelector: {}}]
+  metricsFrom: [{namespaceSelector: {}}]
+
+metrics:
+  serviceMonitor:
+    enabled: false
+    interval: 30s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+  # A ConfigMap for Grafana's sidecar.
+  dashboard:
+    enabled: false
+    labels: {grafana_dashboard: "1"}
+
+# "soft" prefers separate nodes, "hard" requires them. `affinity` replaces both.
+antiAffinity: soft
+affinity: {}
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+podDisruptionBudget:
+  enabled: true
+
+# The memory budget follows a memory limit.
+resources:
+  requests: {cpu: 100m, memory: 256Mi}
+
+# On OpenShift, set the three IDs to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1001
+  runAsGroup: 1001
+  fsGroup: 1001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+serviceAccount:
+  # For a workload identity of the backup.
+  annotations: {}
+podLabels: {}
+podAnnotations: {}
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

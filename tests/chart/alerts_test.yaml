@@ -1,0 +1,103 @@
+# For `promtool test rules`. In each case the member "bad" has the problem, and "good" comes close to it.
+rule_files: [../../packaging/helm/oxetcd/files/alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - name: corruption
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_corruption_detected_total{job="etcd", instance="bad"}', values: '0 0 1x30'}
+      - {series: 'oxetcd_corruption_detected_total{job="etcd", instance="good"}', values: '0x32'}
+      - {series: 'oxetcd_corruption_repair_in_progress{job="etcd", instance="bad"}', values: '0 0 1x30'}
+    promql_expr_test:
+      - eval_time: 1m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 10m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdCorruptionDetected", instance="bad"}', value: 1}
+      - eval_time: 20m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdCorruptionDetected", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdRepairIsStuck", instance="bad"}', value: 1}
+  - name: divergence, also if it is found before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_history_mismatches_total{job="etcd", instance="bad"}', values: '1x10'}
+      - {series: 'oxetcd_history_suspended{job="etcd", instance="bad"}', values: '1x10'}
+      - {series: 'oxetcd_history_mismatches_total{job="etcd", instance="good"}', values: '0x10'}
+      - {series: 'oxetcd_history_suspended{job="etcd", instance="good"}', values: '0x4 1 0x5'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdHistoriesDiffer", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdMemberIsSuspended", instance="bad"}', value: 1}
+  - name: members
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_member_waiting{job="etcd", instance="bad", to="rejoin"}', values: '1x20'}
+      - {series: 'etcd_server_has_leader{job="etcd", instance="bad"}', values: '0x20'}
+      - {series: 'up{job="etcd", instance="down"}', values: '0x20'}
+      - {series: 'up{job="etcd", instance="good"}', values: '1 0 0 1x17'}
+      - {series: 'up{job="other", instance="other"}', values: '0x20'}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 12m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdMemberWaitsForPeers", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdMemberIsDown", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdMemberIsDown", instance="down"}', value: 1}
+  - name: backup
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_backup_lag_seconds{job="etcd", instance="bad"}', values: '0+60x20'}
+      - {series: 'oxetcd_backup_other_histories{job="etcd", instance="bad"}', values: '1x20'}
+      - {series: 'oxetcd_backup_lag_seconds{job="etcd", instance="good"}', values: '4 70 130 3x17'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 16m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdBackupIsBehind", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdBackupIsAmbiguous", instance="bad"}', value: 1}
+  - name: rejections
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_requests_rejected_total{job="etcd", instance="bad", reason="memory"}', values: '0+5x20'}
+      - {series: 'oxetcd_requests_rejected_total{job="etcd", instance="good", reason="memory"}', values: '0 0 500x18'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 15m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdRejectsRequests", instance="bad"}', value: 1}
+  - name: quota
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_maintenance_quota_warning{job="etcd", instance="bad"}', values: '1x30'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="bad"}', values: '85x15 99x14'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="bad"}', values: '100x30'}
+      - {series: 'oxetcd_maintenance_defrags_postponed_total{job="etcd", instance="bad"}', values: '0+1x30'}
+      - {series: 'oxetcd_maintenance_quota_warning{job="etcd", instance="good"}', values: '1x5 0x24'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="good"}', values: '99x30'}
+      - {series: 'etcd_server_quota_backend_bytes{job="etcd", instance="good"}', values: '-1x30'}
+    promql_expr_test:
+      - eval_time: 12m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdQuotaIsNearlyFull", instance="bad"}', value: 1}
+      - eval_time: 20m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdQuotaIsNearlyFull", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdQuotaIsFull", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdDefragmentationLacksSpace", instance="bad"}', value: 1}

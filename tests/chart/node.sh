@@ -1,0 +1,175 @@
+#!/bin/bash
+# node.sh DIRECTORY COMMAND...: runs COMMAND on a one-node Kubernetes, in namespaces and cgroups that end with it.
+#
+# DIRECTORY has bin/ with the programs, cni/ with the network plugins, and oxetcd.tar; logs and data are added to it.
+# The control plane stores its state in kubeadm's static pod, with Go etcd. There is no kube-proxy and no route to the outside.
+set -euo pipefail
+here=$(dirname "$(realpath "$0")")
+work=$(realpath "$1")
+shift
+export PATH="$work/bin:$PATH"
+address=10.88.0.1
+
+# The cgroup of this process in each v1 hierarchy, as "CONTROLLERS DIRECTORY".
+hierarchies() {
+    while IFS=: read -r _ controllers path; do
+        [ -z "$controllers" ] || echo "$controllers /sys/fs/cgroup/${controllers#name=}${path%/}"
+    done </proc/self/cgroup
+}
+
+if [ -z "${NODE_CGROUPS:-}" ]; then
+    [ "$(id -u)" = 0 ] || { echo "a kubelet needs root" >&2 && exit 1; }
+    NODE_CGROUPS=$(hierarchies | sed "s|\$|/oxetcd-node-$$|")
+    [ -n "$NODE_CGROUPS" ] || { echo "this needs cgroup v1; boot with systemd.unified_cgroup_hierarchy=0" >&2 && exit 1; }
+    export NODE_CGROUPS
+    # shellcheck disable=SC2317 # called by the trap
+    remove_cgroups() {
+        [ -z "${node:-}" ] || kill -KILL "$node" 2>/dev/null || true
+        while read -r _ group; do
+            for _ in $(seq 100); do
+                [ -d "$group" ] || break
+                find "$group" -depth -type d -exec rmdir {} + 2>/dev/null || sleep 0.1
+            done
+        done <<<"$NODE_CGROUPS"
+    }
+    trap remove_cgroups EXIT
+    (
+        while read -r controllers group; do
+            mkdir "$group"
+            if [ "$controllers" = cpuset ]; then
+                for file in cpuset.cpus cpuset.mems; do cat "$group/../$file" >"$group/$file"; done
+            fi
+            echo "$BASHPID" >"$group/cgroup.procs"
+        done <<<"$NODE_CGROUPS"
+        exec unshare --net --mount --pid --cgroup --uts --ipc --fork --kill-child --mount-proc "$0" "$work" "$@"
+    ) <&0 &
+    node=$!
+    wait "$node"
+    exit
+fi
+
+cd "$work"
+trap 'echo "node.sh:$LINENO failed; the logs are in $work/log" >&2' ERR
+rm -rf state log
+mkdir -p state/{lib,etc,etc.work,volumes} log
+
+isolate() {
+    mount -t sysfs none /sys
+    mount -t tmpfs none /sys/fs/cgroup
+    while read -r controllers _; do
+        mkdir "/sys/fs/cgroup/${controllers#name=}"
+        mount -t cgroup -o "${controllers/#name=/none,name=}" none "/sys/fs/cgroup/${controllers#name=}"
+    done <<<"$NODE_CGROUPS"
+    mount -t tmpfs none /run
+    mount --bind state/lib /var/lib
+    mount --bind log /var/log
+    mount -t overlay none -o "lowerdir=/etc,upperdir=$work/state/etc,workdir=$work/state/etc.work" /etc
+    # The kubelet writes these, and they belong to the whole machine.
+    for name in vm/{overcommit_memory,panic_on_oom} kernel/{panic,panic_on_oops,keys/root_maxkeys,keys/root_maxbytes}; do
+        [ -e "/proc/sys/$name" ] || continue
+        cat "/proc/sys/$name" >"/run/${name//\//.}"
+        mount --bind "/run/${name//\//.}" "/proc/sys/$name"
+    done
+    mount --make-rshared /
+    hostname node
+    ip link set lo up
+    ip link add pods type bridge
+    ip link set pods address 02:00:00:00:00:01 up
+    ip address add "$address/16" dev pods
+    rm -f /etc/resolv.conf /etc/hosts
+    echo "nameserver $address" >/etc/resolv.conf
+    printf '127.0.0.1 localhost\n%s node\n' "$address" >/etc/hosts
+    unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
+}
+
+daemon() { "$@" >"log/$1.log" 2>&1 </dev/null & }
+
+await() {
+    for _ in $(seq 360); do
+        if "$@" >log/await.log 2>&1; then return; fi
+        sleep 0.5
+    done
+    cat log/await.log >&2
+    false
+}
+
+# import_program NAME:TAG FILE PROGRAM: makes an image of one static program.
+import_program() {
+    local image=state/image digest
+    rm -rf $image
+    mkdir -p $image/root/usr/local/bin
+    cp -L "$2" "$image/root/usr/local/bin/$3"
+    tar -cf $image/layer.tar -C $image/root usr
+    digest=$(sha256sum $image/layer.tar | cut -c-64)
+    cat >$image/config.json <<END
+{"architecture": "$(dpkg --print-architecture)", "os": "linux", "rootfs": {"type": "layers", "diff_ids": ["sha256:$digest"]},
+ "config": {"Env": ["PATH=/usr/local/bin"], "Cmd": ["$3"]}}
+END
+    echo "[{\"Config\": \"config.json\", \"RepoTags\": [\"$1\"], \"Layers\": [\"layer.tar\"]}]" >$image/manifest.json
+    tar -c -C $image config.json layer.tar manifest.json | ctr -n k8s.io images import - >/dev/null
+}
+
+start_containerd() {
+    mkdir -p /etc/containerd /etc/cni/net.d
+    sed "s|@WORK@|$work|" "$here/containerd.toml" >/etc/containerd/config.toml
+    cp "$here/network.conflist" /etc/cni/net.d/
+    daemon containerd
+    await ctr version
+    cc -static -Os -o state/pause "$here/pause.c"
+    import_program localhost/pause:1 state/pause pause
+    import_program localhost/etcd:3.6.5-0 bin/go-etcd etcd
+    ctr -n k8s.io images import oxetcd.tar >/dev/null
+}
+
+start_control_plane() {
+    sed "s|@WORK@|$work|; s|@VERSION@|$(kubeadm version -o short)|" "$here/kubeadm.yaml" >/etc/kubeadm.yaml
+    for phase in "certs all" "kubeconfig all" "etcd local" "control-plane all"; do
+        # shellcheck disable=SC2086 # two words
+        kubeadm init phase $phase --config /etc/kubeadm.yaml >>log/kubeadm.log 2>&1
+    done
+    mv /etc/kubernetes/manifests/kube-*.yaml state/
+    sed "s|@WORK@|$work|; s|@FILES@|$(ulimit -Hn)|" "$here/kubelet.yaml" >/etc/kubelet.yaml
+    daemon kubelet --config=/etc/kubelet.yaml --kubeconfig=/etc/kubernetes/kubelet.conf --node-ip=$address
+    await bash -c "exec 3<>/dev/tcp/127.0.0.1/2379"
+    for program in kube-apiserver kube-controller-manager kube-scheduler; do
+        mapfile -t flags < <(sed -n 's/^ *- --/--/p' "state/$program.yaml")
+        daemon $program "${flags[@]}"
+        await kubectl get --raw /readyz
+    done
+    # The API server's certificate has this group, and needs its rights for `kubectl exec` and `logs`.
+    kubectl create clusterrolebinding admins --clusterrole=cluster-admin --group=kubeadm:cluster-admins >/dev/null
+    cat >/etc/Corefile <<END
+. {
+    bind $address
+    kubernetes cluster.local in-addr.arpa {
+        kubeconfig $KUBECONFIG
+    }
+}
+END
+    daemon coredns -conf /etc/Corefile
+}
+
+add_volumes() {
+    echo '{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/no-provisioner,
+      metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}}'
+    for number in $(seq 60); do
+        mkdir "state/volumes/$number"
+        echo "---
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: v$number}, spec: {storageClassName: local, capacity: {storage: 8Gi},
+ accessModes: [ReadWriteOnce, ReadWriteMany], local: {path: $work/state/volumes/$number}, nodeAffinity: {required:
+ {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]}}}}"
+    done
+}
+
+export KUBECONFIG=/etc/kubernetes/super-admin.conf KUBECACHEDIR=/run/kubectl HELM_CACHE_HOME=/run/helm HELM_CONFIG_HOME=/run/helm
+echo "node: starting Kubernetes" >&2
+isolate
+start_containerd
+start_control_plane
+{ echo ---; add_volumes; } | kubectl create -f - >/dev/null
+await kubectl wait --for=condition=Ready node/node --timeout=1s
+await kubectl get serviceaccount default
+trap - ERR
+# Not `exec`: this shell is PID 1, and reaps the orphans of the containers.
+"$@"
+exit

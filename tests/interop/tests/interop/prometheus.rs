@@ -1,0 +1,68 @@
+//! The queries of the Grafana dashboard and of the alert rules, on a real Prometheus that scrapes three members.
+
+use crate::clusters::ask;
+use interop::{Cluster, Place, Programs, Server, ours};
+use serde_json::{Value, json};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const DASHBOARD: &str = include_str!("../../../../packaging/helm/oxetcd/files/dashboard.json");
+const ALERTS: &str = include_str!("../../../../packaging/helm/oxetcd/files/alerts.yaml");
+
+#[test]
+fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", "prometheus"]) else { return };
+    let (etcd, place, waiting) = (ours("etcd"), Place::new("prometheus"), Place::new("prometheus-waiting"));
+    let backup = format!("--backup-url=file://{}", place.path().join("archive").display());
+    let mut cluster = Cluster::with_places("prometheus", 3, &["--auto-maintenance"]);
+    cluster.begin(&[(&etcd, &[backup.as_str()][..]); 3]);
+    let flags = [
+        "--auto-rejoin",
+        &format!("--initial-cluster=m1=http://{},m2=http://{}", waiting.peer(), place.peer()),
+        &format!("--listen-metrics-urls=http://{}", waiting.endpoint()),
+    ];
+    let _without_data = Server::spawn(waiting.command(&etcd, &flags), waiting.path());
+
+    let targets = Vec::from_iter((0..3).map(|index| cluster.endpoint(index)).chain([waiting.endpoint()]));
+    let job = json!({"job_name": "etcd", "scrape_interval": "1s", "static_configs": [{"targets": targets}]});
+    std::fs::write(place.path().join("prometheus.yml"), json!({"scrape_configs": [job]}).to_string())
+        .unwrap();
+    let mut command = Command::new(programs.path("prometheus"));
+    command.current_dir(place.path()).args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
+    command.arg(format!("--web.listen-address={}", place.endpoint()));
+    let mut prometheus = Server::spawn(command, place.path());
+    prometheus.wait_for("Server is ready to receive web requests");
+
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    let list = |value: &Value| value.as_array().unwrap().clone();
+    let targets = list(&dashboard["panels"]).into_iter().flat_map(|panel| list(&panel["targets"]));
+    let mut pending: Vec<String> =
+        targets.map(|target| target["expr"].as_str().unwrap().to_owned()).collect();
+    let variables = list(&dashboard["templating"]["list"]);
+    let of_labels = variables.iter().filter_map(|it| it["query"].as_str()?.strip_prefix("label_values("));
+    pending.extend(of_labels.map(|query| query.rsplit_once(',').unwrap().0.to_owned()));
+    let selectors = ALERTS.split([' ', '(']).filter_map(|word| word.split_once("{job=~"));
+    pending.extend(selectors.map(|(metric, _)| format!("{metric}{{job=~\".*etcd.*\"}}")));
+    assert!(pending.len() > 35, "{pending:?}");
+
+    let deadline = Instant::now() + Duration::from_secs(90);
+    while !pending.is_empty() {
+        assert!(Instant::now() < deadline, "no data for {pending:#?}");
+        ask(&programs, &cluster.endpoint(0), &["put", "k", "v"]);
+        pending.retain(|query| {
+            let query =
+                query.replace("$job", "etcd").replace("$namespace", ".*").replace("$__rate_interval", "1m");
+            let mut curl = Command::new("curl");
+            curl.args([
+                "-s",
+                "--data-urlencode",
+                &format!("query={query}"),
+                &format!("{}/api/v1/query", place.endpoint()),
+            ]);
+            let response: Value =
+                serde_json::from_str(&programs.run_command(&mut curl).expect_success()).unwrap();
+            assert_eq!(response["status"], "success", "{query}: {response}");
+            list(&response["data"]["result"]).iter().all(|series| series["value"][1] == "NaN")
+        });
+    }
+}

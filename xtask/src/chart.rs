@@ -1,0 +1,134 @@
+//! Checks the Helm chart: statically in CI, and under a kubelet with `tests/chart/node.sh`.
+
+use crate::prerequisites::{APT, MICROMAMBA};
+use crate::{conda, debian, dist, kubernetes, process, tools};
+use anyhow::{Context, ensure};
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::Command;
+
+const CHART: &str = "packaging/helm/oxetcd";
+
+/// Values that the chart must reject, each with a part of its error.
+const REJECTED: [(&str, &str); 8] = [
+    ("replicas=0", "replicas"),
+    ("replicaCount=5", "replicaCount"),
+    ("tls.client.enabled=true", "needs tls.client.existingSecret"),
+    ("tls.peer.existingSecret=peer", "set tls.peer.enabled=true"),
+    ("backup.url=file:///var/backup", "is not on a volume"),
+    ("backup.url=bucket/prefix", "url"),
+    ("restore.toRevision=7", "set restore.url"),
+    ("recovery.survivor=etcd-3", "must be the name of a pod"),
+];
+
+/// What `cargo xtask chart` runs.
+#[derive(clap::Args)]
+pub struct Options {
+    /// lifecycle, secure, adoption or kubeadm; by default all.
+    scenarios: Vec<String>,
+    /// Tests this image archive of `cargo xtask dist` instead of one with the test build.
+    #[arg(long)]
+    image: Option<PathBuf>,
+    /// Opens a shell on the node instead, with kubectl and helm.
+    #[arg(long, conflicts_with = "scenarios")]
+    shell: bool,
+}
+
+/// Runs the scenarios on a Kubernetes node of their own.
+///
+/// # Errors
+/// When a program cannot be built or fetched, or a check fails.
+pub fn run(options: &Options) -> anyhow::Result<()> {
+    let image =
+        options.image.as_ref().map_or_else(dist::test_image, |image| Ok(std::path::absolute(image)?))?;
+    let (directory, mut programs) = (process::target().join("chart"), Vec::new());
+    for name in ["kubeadm", "kubelet", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
+        programs.push((name, conda::pinned(name, kubernetes::PACKAGE)?));
+    }
+    let containerd = debian::unpack("containerd")?.join("usr/bin");
+    programs
+        .extend(["containerd", "containerd-shim-runc-v2", "ctr"].map(|name| (name, containerd.join(name))));
+    programs.extend([
+        ("kubectl", conda::pinned("kubectl", "kubernetes-client=1.34.3")?),
+        ("coredns", conda::pinned("coredns", "coredns=1.8.4")?),
+        ("helm", helm()?),
+        ("runc", debian::unpack("runc")?.join("usr/sbin/runc")),
+        ("go-etcd", tools::go_reference("etcd-3.6.5")?),
+    ]);
+    let _missing = std::fs::remove_dir_all(&directory);
+    std::fs::create_dir_all(directory.join("bin"))?;
+    programs.iter().try_for_each(|(name, path)| symlink(path, directory.join("bin").join(name)))?;
+    symlink(debian::unpack("containernetworking-plugins")?.join("usr/lib/cni"), directory.join("cni"))?;
+    std::fs::copy(&image, directory.join("oxetcd.tar"))
+        .with_context(|| format!("cannot read {}", image.display()))?;
+    let mut node = Command::new(process::root().join("tests/chart/node.sh"));
+    node.arg(&directory);
+    if options.shell {
+        node.args(["env", "--chdir"]).arg(process::root()).arg("bash");
+    } else {
+        node.arg(tools::go_program("chart")?).arg("--root").arg(process::root());
+        node.arg(format!("--image=localhost/oxetcd:{}", dist::etcd_tag()?)).args(&options.scenarios);
+    }
+    process::run(&mut node).with_context(|| format!("the logs are in {}", directory.join("log").display()))
+}
+
+/// The step of CI: lints and renders the chart, and tests its alert rules.
+///
+/// # Errors
+/// The first finding.
+pub fn ci() -> anyhow::Result<()> {
+    let text = std::fs::read_to_string(process::root().join(CHART).join("Chart.yaml"))?;
+    for line in
+        [format!("version: {}", env!("CARGO_PKG_VERSION")), format!("appVersion: {}", dist::etcd_tag()?)]
+    {
+        ensure!(text.lines().any(|it| it == line), "{CHART}/Chart.yaml must have `{line}`");
+    }
+    if MICROMAMBA.allows("the check of the Helm chart")? {
+        render()?;
+    }
+    if APT.allows("the test of the alert rules")? {
+        let mut promtool = Command::new(debian::unpack("prometheus")?.join("usr/bin/promtool"));
+        process::run(promtool.current_dir(process::root()).args([
+            "test",
+            "rules",
+            "tests/chart/alerts_test.yaml",
+        ]))?;
+    }
+    Ok(())
+}
+
+fn render() -> anyhow::Result<()> {
+    let program = helm()?;
+    let helm = |arguments: &[&str]| {
+        let mut command = Command::new(&program);
+        command.current_dir(process::root()).args(arguments);
+        command
+    };
+    for values in [&[][..], &["--values=tests/chart/all-options.yaml"]] {
+        process::output(helm(&["lint", "--strict", CHART]).args(values))?;
+    }
+    let all =
+        process::output(&mut helm(&["template", "etcd", CHART, "--values=tests/chart/all-options.yaml"]))?;
+    let kinds = ["Certificate", "NetworkPolicy", "PodDisruptionBudget", "PrometheusRule", "ServiceMonitor"];
+    for kind in kinds {
+        ensure!(all.contains(&format!("\nkind: {kind}\n")), "the chart renders no {kind}");
+    }
+    ensure!(!all.contains("e+0"), "the chart renders a large number as a float");
+    let manual = std::fs::read_to_string(process::root().join("docs/configuration.md"))?;
+    for flag in all.lines().filter_map(|line| line.trim().strip_prefix("- \"--")?.split(['=', '"']).next()) {
+        ensure!(manual.contains(&format!("`--{flag}`")), "the chart sets --{flag}, which etcd does not have");
+    }
+    for (values, error) in REJECTED {
+        let output = helm(&["template", "etcd", CHART, "--set", values]).output()?;
+        let said = String::from_utf8_lossy(&output.stderr);
+        ensure!(
+            !output.status.success() && said.contains(error),
+            "--set {values} must fail with {error:?}: {said}"
+        );
+    }
+    Ok(())
+}
+
+fn helm() -> anyhow::Result<PathBuf> {
+    conda::pinned("helm", "kubernetes-helm=4.2.0")
+}
