@@ -1,6 +1,7 @@
 //! The `etcd` program: flags, log, start, signals, stop. `main` calls [`run`] and does nothing else.
 
 use crate::bootstrap::rejoin::is_of_removed_member;
+use crate::bootstrap::removal;
 use crate::configure::data_dir;
 use crate::configure::from_config::options;
 use crate::fail_points;
@@ -140,10 +141,10 @@ fn serve(
     };
     let ended = running.wait_ended();
     if ended == Ended::Removed && config.settings.bool("auto-rejoin-removed") {
-        crate::bootstrap::removal::record(&config.data_path());
+        removal::record(&config.data_path());
         // One that never served was removed before this start, and may rejoin at once.
         if running.has_served() {
-            idle_until_signalled(&running);
+            idle_until_signalled(config, &running);
             return finish(config, log, &Ended::Stopped);
         }
     }
@@ -266,12 +267,18 @@ fn begin(
 }
 
 /// `--auto-rejoin-removed`: an exit would make the supervisor restart the member, which would join again at once.
-fn idle_until_signalled(running: &Running) {
+fn idle_until_signalled(config: &Config, running: &Running) {
     tracing::warn!(
         "this member was removed from the cluster; it idles until it is stopped, and rejoins at its next start"
     );
-    running.shut_down(Duration::ZERO);
-    STOP_SIGNAL.wait();
+    running.disconnect();
+    let wait = || _ = STOP_SIGNAL.wait();
+    let served =
+        options(config).and_then(|options| removal::idle(options, wait).map_err(|error| error.to_string()));
+    if let Err(error) = served {
+        tracing::warn!(error, "cannot respond to probes");
+        wait();
+    }
 }
 
 /// A removed member notifies too, as in Go: systemd counts an exit before that as a failure, whatever the exit code.

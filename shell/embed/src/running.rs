@@ -99,6 +99,8 @@ pub struct Running {
     peers: NetPool,
     pending: Mutex<Option<Pending>>,
     backup: Mutex<Option<Backup>>,
+    /// Whether clients are sent away as soon as the member is removed. In etcd their writes hang until it exits, a second later.
+    sheds_clients: bool,
     /// Sends what is left when it is dropped.
     spans: Mutex<Option<spans::Exporter>>,
 }
@@ -212,6 +214,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         member,
         info,
         notices: Mutex::new(received),
+        sheds_clients: options.extensions.settings.rejoin.is_some(),
         ended: Mutex::new(None),
         scope: Scope::current(),
         net,
@@ -322,11 +325,11 @@ impl Running {
     /// # Errors
     /// [`StartError::Failed`], [`StartError::Stopped`] if it ends before; [`Running::wait_ended`] sees that too.
     pub fn wait_ready(&self) -> Result<(), StartError> {
-        let notice = self.notices.lock().recv();
+        let notice = self.notices.lock().iter().find(|notice| !matches!(notice, Notice::Leaving));
         let ended = match notice {
-            Ok(Notice::Ready) => return Ok(()),
-            Ok(Notice::Ended(ended)) => ended,
-            Ok(Notice::Fence(_)) | Err(_) => Ended::Failed("the WAL thread exited unexpectedly".into()),
+            Some(Notice::Ready) => return Ok(()),
+            Some(Notice::Ended(ended)) => ended,
+            _ => Ended::Failed("the WAL thread exited unexpectedly".into()),
         };
         *self.ended.lock() = Some(ended.clone());
         match ended {
@@ -437,12 +440,24 @@ impl Running {
     pub fn shut_down(&self, grace: Duration) {
         // As in etcd; after a crash the next start replaces them.
         self.remove_socket_files();
+        self.close_clients(grace);
+        self.member.proposer.push(ToNode::Stop);
+    }
+
+    fn close_clients(&self, grace: Duration) {
         let clients = std::mem::take(&mut *self.clients.lock());
         // All are told before any is waited for.
         let ending: Vec<Draining> = clients.iter().map(|server| server.shutdown(grace)).collect();
         self.member.v2.watchers().close();
         ending.into_iter().for_each(Draining::wait);
-        self.member.proposer.push(ToNode::Stop);
+    }
+
+    /// Frees the ports of a member that has ended, and stops its dialing of peers.
+    pub(crate) fn disconnect(&self) {
+        self.remove_socket_files();
+        drop(self.pending.lock().take());
+        self.net.stop();
+        self.peers.stop();
     }
 
     /// Waits for the end of the member, asked for or not. After a panic its ports and file locks are free when this
@@ -455,7 +470,8 @@ impl Running {
             }
             match self.notices.lock().recv() {
                 Ok(Notice::Ended(ended)) => break ended,
-                Ok(Notice::Ready | Notice::Fence(_)) => {}
+                Ok(Notice::Leaving) if self.sheds_clients => self.close_clients(REMOVAL_GRACE),
+                Ok(Notice::Ready | Notice::Fence(_) | Notice::Leaving) => {}
                 Err(_) => break Ended::Failed("the WAL thread exited unexpectedly".into()),
             }
         };
@@ -466,10 +482,7 @@ impl Running {
         self.backup.lock().take().into_iter().for_each(Backup::finish);
         drop(self.spans.lock().take());
         if let Some(panic) = self.scope.failure() {
-            self.remove_socket_files();
-            drop(self.pending.lock().take());
-            self.net.stop();
-            self.peers.stop();
+            self.disconnect();
             ended = Ended::Failed(panic);
         }
         known.insert(ended).clone()
@@ -591,6 +604,8 @@ static CALL_BOUNDS_NS: [u64; 11] = [
     10_000_000_000,
 ];
 
+/// Lets the responses to the writes before a removal leave.
+const REMOVAL_GRACE: Duration = Duration::from_millis(100);
 /// Longer than any connection lives.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// What a message may be longer than the largest proposal, as in etcd.

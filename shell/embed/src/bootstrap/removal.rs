@@ -3,6 +3,9 @@
 //! A member often learns of its removal from a peer, before it has applied that entry. A peer's member list would not do as
 //! evidence: the peer may lag, or belong to another cluster.
 
+use crate::bootstrap::waiting::WaitingServer;
+use crate::{Options, StartError};
+use membership::bootstrap::Waiting;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -28,5 +31,14 @@ pub(super) fn forget(data_dir: &Path) -> io::Result<()> {
         fs::remove_file(path(data_dir))?;
         File::open(data_dir.join("member"))?.sync_all()?;
     }
+    Ok(())
+}
+
+/// Responds to probes while `wait` runs. The peer port stays closed, because the member still has its data.
+pub(crate) fn idle(mut options: Options, wait: impl FnOnce()) -> Result<(), StartError> {
+    options.peer_addresses.clear();
+    let mut server = WaitingServer::start(&options, Waiting::ToRejoin)?;
+    server.set_reason("this member was removed from the cluster; restart it to join again");
+    wait();
     Ok(())
 }

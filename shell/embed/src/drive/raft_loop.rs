@@ -39,6 +39,8 @@ pub(crate) enum Notice {
     Ready,
     /// The fence that the directory had at the start is lifted, or it stays.
     Fence(Result<(), BootError>),
+    /// It has applied its own removal, and ends soon.
+    Leaving,
     /// It has ended.
     Ended(Ended),
 }
@@ -181,6 +183,9 @@ impl RaftLoop {
                     feed.record(node_of(runtime), os::clock::monotonic_ns(), os::clock::wall_ns());
                 }
                 *began = now;
+                if view.state.cluster.is_removed(member.id) {
+                    drop(self.driver.notices.send(Notice::Leaving));
+                }
                 self.publish(view);
             }
             Output::Replies(replies) => self.deliver(replies),

@@ -101,6 +101,7 @@ fn a_cluster_shrinks_and_grows_again_on_the_old_directories() {
     cluster.server(up).wait_for("it idles until it is stopped");
     ask(&programs, &cluster.endpoint(kept), &["put", "k", "alone"]);
     assert!(cluster.server(up).status().is_none());
+    assert!(std::net::TcpStream::connect(cluster.endpoint(up)).is_err(), "a removed member takes clients");
     cluster.stop(up);
 
     // The one that was down learns of its removal first.
