@@ -39,6 +39,8 @@ if [ -z "${NODE_CGROUPS:-}" ]; then
             if [ "$controllers" = cpuset ]; then
                 for file in cpuset.cpus cpuset.mems; do cat "$group/../$file" >"$group/$file"; done
             fi
+            # Other work on the machine must not look like a write stall.
+            [ ! -e "$group/cpu.shares" ] || echo 65536 >"$group/cpu.shares"
             echo "$BASHPID" >"$group/cgroup.procs"
         done <<<"$NODE_CGROUPS"
         exec unshare --net --mount --pid --cgroup --uts --ipc --fork --kill-child --mount-proc "$0" "$work" "$@"

@@ -11,6 +11,10 @@ metadata: {name: etcd-jwt-token, labels: {app.kubernetes.io/name: etcd}}
 data: {jwt-token.pem: {{ genPrivateKey "rsa" | b64enc }}}
 ---
 apiVersion: v1
+kind: ServiceAccount
+metadata: {name: etcd}
+---
+apiVersion: v1
 kind: Service
 metadata: {name: etcd-headless}
 spec:
@@ -30,6 +34,7 @@ spec:
   template:
     metadata: {labels: {{ $labels }}}
     spec:
+      serviceAccountName: etcd
       securityContext: {fsGroup: 1001, runAsUser: 1001, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
         - name: etcd
