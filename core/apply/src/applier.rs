@@ -156,6 +156,8 @@ pub struct Applier {
     published_cluster: Option<Arc<Cluster>>,
     published_alarms: Option<Arc<BTreeSet<Alarm>>>,
     pub(crate) cluster_changed: bool,
+    /// See [`Applier::ignore_unknown_members`].
+    pub(crate) ignores_unknown_members: bool,
     /// Whether somebody may wait for the answer to the present entry.
     pub(crate) is_asked: bool,
     pub(crate) deferral: Deferral,
@@ -199,6 +201,7 @@ impl Applier {
             published_cluster: None,
             published_alarms: None,
             cluster_changed: false,
+            ignores_unknown_members: false,
             is_asked: false,
             deferral: Deferral::default(),
             v2: crate::v2::State::new(v2store::Store::new(), applied.0, 0),

@@ -82,6 +82,12 @@ impl Applier {
         Ok(Reply { id, result })
     }
 
+    /// For a replay outside the cluster. It does not know the members' `--max-learners`, so it may accept a learner that they
+    /// rejected, and then reject the one that they added at the same URLs. No key, lease or user depends on the members.
+    pub fn ignore_unknown_members(&mut self) {
+        self.ignores_unknown_members = true;
+    }
+
     fn set_attributes(
         &mut self,
         index: LogIndex,
@@ -89,8 +95,10 @@ impl Applier {
         name: String,
         client_urls: Vec<String>,
     ) -> Result<()> {
-        let write =
-            self.cluster.set_attributes(id, name, client_urls).map_err(|error| unknown(index, error))?;
+        let write = match self.cluster.set_attributes(id, name, client_urls) {
+            Err(membership::Error::UnknownMember(_)) if self.ignores_unknown_members => return Ok(()),
+            outcome => outcome.map_err(|error| unknown(index, error))?,
+        };
         write.into_iter().for_each(|write| self.write(write));
         self.v2.published(id, &self.cluster);
         Ok(())

@@ -84,7 +84,8 @@ impl Replay {
             max_learners: usize::MAX,
             log_end: (LogIndex(u64::MAX), Term(u64::MAX)),
         };
-        let applier = Applier::new(options, scan.into_state(auth, cluster, Term(0), &db));
+        let mut applier = Applier::new(options, scan.into_state(auth, cluster, Term(0), &db));
+        applier.ignore_unknown_members();
         let mut stage = ApplyStage::new(applier, settings(), index, Lessor::new(false));
         interrupted.into_iter().for_each(|revision| stage.start_compaction(revision, None));
         Ok(Self { stage, writer: Writer::new(disk.clone(), db), disk })

@@ -151,6 +151,41 @@ fn a_new_cluster_starts_from_a_backup_once() {
     assert_eq!(value(&programs, &cluster.endpoint(0)), "later");
 }
 
+/// Members that join at once are rejected in turns, by a flag that the archive does not record.
+#[test]
+fn a_backup_restores_past_a_learner_that_was_rejected_at_first() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (etcd, scratch) = (ours("etcd"), Scratch::new("rejected-learner"));
+    let url = format!("file://{}", scratch.path().join("archive").display());
+    let mut cluster = Cluster::with_places("rejected-learner", 1, &[]);
+    cluster.begin(&[(&etcd, &["--backup-url", &url][..])]);
+    cluster.server(0).wait_for("archived a base snapshot");
+    let (endpoint, second) = (cluster.endpoint(0), cluster.add_place("rejected-learner"));
+    let add = |urls: &str| {
+        programs.run(
+            "etcdctl-3.7",
+            &["--endpoints", &endpoint, "member", "add", "m2", "--learner", "--peer-urls", urls],
+        )
+    };
+    let first = add("http://127.0.0.1:1").expect_success();
+    // An ID follows from the URLs and the second.
+    assert!(
+        add(&format!("{},http://127.0.0.1:2", cluster.peer_url(second))).stderr.contains("too many learner")
+    );
+    ask(&programs, &endpoint, &["member", "remove", first.split_whitespace().nth(1).unwrap()]);
+    add(&cluster.peer_url(second)).expect_success();
+    cluster.run(second, &etcd, &[]);
+    ask(&programs, &endpoint, &["put", "k", "v"]);
+    cluster.stop(0);
+
+    let utl = |words: &[&str]| {
+        programs.run_command(Command::new(ours("etcdutl")).current_dir(scratch.path()).args(words))
+    };
+    utl(&["backup", "verify", &url]).expect_success();
+    let restored = utl(&["backup", "restore", &url, "--data-dir=restored"]);
+    assert!(restored.code() == 0 && restored.stderr.contains("Restored revision 2 "), "{restored:?}");
+}
+
 #[test]
 fn password_files_work_as_editors_save_them() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
