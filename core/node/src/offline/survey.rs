@@ -94,9 +94,11 @@ pub fn survey_with_topology(
         alarms: scan.alarms.iter().map(|alarm| (alarm.name().to_owned(), name_of(alarm.member))).collect(),
     };
     // The checks of a start that keeps the way back open.
-    let demands = Demands { hold: facts.held(), max_learners: usize::MAX };
-    let gap = resolved
-        .and_then(|resolved| check(&demands, &paths, &root, &scan, &cluster, &log).map(|()| resolved.gap));
+    let check = |max_learners| {
+        check(&Demands { hold: facts.held(), max_learners }, &paths, &root, &scan, &cluster, &log)
+    };
+    // The directory does not record `--max-learners`, by which the WAL's additions of learners are accepted.
+    let gap = resolved.and_then(|resolved| check(1).or_else(|_| check(usize::MAX)).map(|()| resolved.gap));
     let findings = vec![
         match gap {
             Ok(None) => Finding::new(Grade::Fine, "oxetcd can read the database and the WAL"),

@@ -394,7 +394,7 @@ async fn restart(
         None => Recovery { disk: &*disk, paths, log: &log, records: &cluster, consistent, now }.for_boot()?,
     };
     let seized = if config.forces_new_cluster {
-        let seized = force_new_cluster(&mut log, &cluster, scan.consistent().0);
+        let seized = force_new_cluster(&mut log, &cluster, scan.consistent().0, config.max_learners);
         let why =
             "the member has not yet replicated its own addition; use --force-new-cluster on another member";
         Some(seized.ok_or_else(|| paths.refused(why.to_owned()))?)

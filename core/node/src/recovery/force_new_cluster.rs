@@ -27,6 +27,7 @@ pub(crate) fn force_new_cluster(
     log: &mut LogContent,
     cluster: &Cluster,
     consistent: u64,
+    max_learners: usize,
 ) -> Option<(HardState, Vec<Entry>)> {
     let own = log.own();
     let last = log.last_index();
@@ -35,8 +36,8 @@ pub(crate) fn force_new_cluster(
         if let Ok(Payload::ConfChange(change)) = apply::decode_payload(entry)
             && let Ok(change) = Change::from_conf_change(&change)
         {
-            // One that was rejected is rejected here too; learners may come in any number.
-            let _ = cluster.apply(change, usize::MAX);
+            // What apply will reject must be rejected here: it could keep out a later member at the same URLs.
+            let _ = cluster.apply(change, max_learners);
         }
     }
     let others: Vec<MemberId> = cluster.members().map(|member| member.id).filter(|id| *id != own).collect();

@@ -91,3 +91,19 @@ fn changes_that_come_together_are_all_answered() {
     }
     assert!((10..60).all(|id| is_member(&machine, id)));
 }
+
+#[test]
+fn a_forced_cluster_drops_a_learner_that_was_added_after_a_rejection() {
+    let config = || BootConfig { max_learners: 1, ..config() };
+    let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
+    machine.after_commit_interval();
+    // The changes stay in the WAL alone.
+    machine.is_writer_stalled = true;
+    machine.change(Change::Add(member(1, true))).unwrap();
+    machine.change(Change::Add(member(2, true))).unwrap_err();
+    machine.change(Change::Remove(MemberId(1))).unwrap();
+    machine.change(Change::Add(Member { id: MemberId(3), ..member(2, true) })).unwrap();
+    let disk = machine.disk.crash(Damage::LoseAll, &mut Prng::new(1));
+    let machine = Machine::boot(disk, BootConfig { forces_new_cluster: true, ..config() }).unwrap();
+    assert!((1..=3).all(|id| !is_member(&machine, id)));
+}
