@@ -1,5 +1,6 @@
 # Every option that adds an object or a flag. CI renders the chart with it.
 replicas: 5
+fullnameOverride: etcd
 holdClusterVersion: "3.6"
 image: {pullSecrets: [registry]}
 persistence: {size: 20Gi, storageClass: fast}

@@ -99,9 +99,9 @@ await() {
 import_program() {
     local image=state/image digest
     rm -rf $image
-    mkdir -p $image/root/usr/local/bin
-    cp -L "$2" "$image/root/usr/local/bin/$3"
-    tar -cf $image/layer.tar -C $image/root usr
+    mkdir -p $image/files/usr/local/bin
+    cp -L "$2" "$image/files/usr/local/bin/$3"
+    tar -cf $image/layer.tar -C $image/files usr
     digest=$(sha256sum $image/layer.tar | cut -c-64)
     cat >$image/config.json <<END
 {"architecture": "$(dpkg --print-architecture)", "os": "linux", "rootfs": {"type": "layers", "diff_ids": ["sha256:$digest"]},
