@@ -8,6 +8,7 @@
 //! Layer: above everything; nothing depends on it. No target touches a real disk or a socket.
 
 mod disk;
+mod feedback;
 mod input;
 mod target;
 

@@ -38,6 +38,10 @@ pub fn run(target: fn(&[u8]) -> Outcome, input: &[u8]) -> Outcome {
     ALLOCATOR.set_limit(ALLOCATOR.allocated() + allowance).expect("the limit is above what is allocated");
     let outcome = target(input);
     ALLOCATOR.set_limit(usize::MAX).expect("there is no higher limit");
+    // Set by `cargo xtask fuzz`, whose build has coverage.
+    if outcome == Outcome::Accepted && option_env!("FUZZ_COVERAGE").is_none() {
+        crate::feedback::keep(input);
+    }
     outcome
 }
 

@@ -70,7 +70,7 @@ const COVERAGE: &[&str] = &[
 pub enum Mode {
     /// By the coverage that they reach, for so many seconds per target. It needs a build of its own.
     Guided { seconds: u64 },
-    /// As mutations of the seeds with a fixed random seed, on the test build.
+    /// As mutations of accepted inputs, with a fixed random seed, on the test build.
     Blind,
 }
 
@@ -164,7 +164,7 @@ fn build(targets: &[&Target], mode: Mode) -> anyhow::Result<PathBuf> {
     let host = host()?;
     let mut cargo = process::cargo(&["build", "--locked", "--package=fuzz", "--profile=fuzz"]);
     cargo.args(arguments).args(["--target", &host, "--target-dir"]).arg(directory());
-    process::run(cargo.env("CARGO_ENCODED_RUSTFLAGS", COVERAGE.join("\x1f")))?;
+    process::run(cargo.env("FUZZ_COVERAGE", "1").env("CARGO_ENCODED_RUSTFLAGS", COVERAGE.join("\x1f")))?;
     Ok(directory().join(host).join("fuzz"))
 }
 
@@ -188,8 +188,7 @@ fn fuzz(target: &Target, program: &Path, mode: Mode) -> anyhow::Result<()> {
             seconds
         }
         Mode::Blind => {
-            // Without counters no input looks new, and libFuzzer would drop the seeds.
-            command.args(["-seed=1", "-keep_seed=1"]);
+            command.arg("-seed=1");
             CI_SECONDS
         }
     };
@@ -206,6 +205,13 @@ fn fuzz(target: &Target, program: &Path, mode: Mode) -> anyhow::Result<()> {
     let said = String::from_utf8_lossy(&std::fs::read(&log)?).into_owned();
     if !status.success() {
         return Err(finding(target, &said, &log));
+    }
+    if said.contains("no interesting inputs") {
+        bail!(
+            "fuzz target {}: libFuzzer got no feedback and dropped the seeds; see {}",
+            target.name,
+            log.display()
+        );
     }
     let inputs = said.lines().find_map(|line| line.strip_prefix("stat::number_of_executed_units:"));
     let inputs = inputs.context("libFuzzer ended without its figures")?.trim();
