@@ -17,7 +17,7 @@ new_system() {
     cp ./*."$2" "$root/run"
 }
 inside() { chroot "$root" "$@"; }
-unit() { sed -n "s/%H/host/; s/^$1=//p" "$root/lib/systemd/system/etcd.service" | tr '\n' ' '; }
+unit() { sed -n "s/%H/host/; s/%p/etcd/; s/^$1=//p" "$root/lib/systemd/system/etcd.service" | tr '\n' ' '; }
 start_unit() {
     rm -f "$root/run/notify"
     socat -u "UNIX-RECVFROM:$root/run/notify,mode=666" - >notified &
