@@ -10,8 +10,10 @@ use std::process::Command;
 const CHART: &str = "packaging/helm/oxetcd";
 
 /// Values that the chart must reject, each with a part of its error.
-const REJECTED: [(&str, &str); 8] = [
+const REJECTED: [(&str, &str); 10] = [
     ("replicas=0", "replicas"),
+    ("auth.turningOff=true", "set auth.turningOff=false too"),
+    ("auth.existingSecret=root,extraArgs={--root-password-file=}", "would override auth.existingSecret"),
     ("replicaCount=5", "replicaCount"),
     ("tls.client.enabled=true", "needs tls.client.existingSecret"),
     ("tls.peer.existingSecret=peer", "set tls.peer.enabled=true"),

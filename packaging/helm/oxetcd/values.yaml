@@ -36,6 +36,8 @@ auth:
   # A Secret with root's password. Setting it enables auth.
   existingSecret: ""
   passwordKey: etcd-root-password
+  # The first step of turning auth off: members no longer enable it when they start.
+  turningOff: false
   jwt:
     # A Secret with a private key, for JWTs instead of simple tokens.
     existingSecret: ""

@@ -23,6 +23,12 @@
   {{- if and (not .url) (or .toTime .toRevision .timeline) }}{{ fail "the settings in restore have no effect; set restore.url" }}{{ end -}}
   {{- if and .toTime .toRevision }}{{ fail "set restore.toTime or restore.toRevision, not both" }}{{ end -}}
 {{- end -}}
+{{- if and .Values.auth.turningOff (not .Values.auth.existingSecret) -}}
+  {{- fail "auth.turningOff would keep a later auth.existingSecret from enabling auth; set auth.turningOff=false too" -}}
+{{- end -}}
+{{- if and .Values.auth.existingSecret (contains "--root-password-file" (toJson .Values.extraArgs)) -}}
+  {{- fail "extraArgs would override auth.existingSecret; to turn auth off, set auth.turningOff=true" -}}
+{{- end -}}
 {{- with .Values.recovery.survivor -}}
   {{- if not (contains (print "," . "=") (print "," (include "oxetcd.members" $))) -}}
     {{- fail (printf "recovery.survivor must be the name of a pod, such as %s-0" $name) -}}
@@ -55,7 +61,7 @@
   {{- if or (ne $claim.resources.requests.storage $.Values.persistence.size) (ne $class $.Values.persistence.storageClass) -}}
     {{- fail (printf "Kubernetes cannot change a StatefulSet's claim template; set persistence.size=%s and persistence.storageClass=%q, and resize the claims themselves" $claim.resources.requests.storage $class) -}}
   {{- end -}}
-  {{- if and (contains "--root-password-file" $running) (not $.Values.auth.existingSecret) (not (contains "--root-password-file=\"" $running)) -}}
+  {{- if and (contains "--root-password-file" $running) (not $.Values.auth.existingSecret) -}}
     {{- fail "auth would stay enabled, and members could not rejoin; keep auth.existingSecret, or see \"Auth\" in docs/kubernetes.md" -}}
   {{- end -}}
   {{- if contains "BITNAMI_DEBUG" $running }}{{ include "oxetcd.adoptionChecks" (list $ . $running) }}{{ end -}}

@@ -21,7 +21,9 @@
 
 {{- with .Values.auth }}
 {{- if .existingSecret }}
+{{- if not .turningOff }}
 --root-password-file=/etc/etcd/auth/{{ .passwordKey }}
+{{- end }}
 --auto-rejoin-user=root
 --auto-rejoin-password-file=/etc/etcd/auth/{{ .passwordKey }}
 {{- end }}

@@ -8,6 +8,10 @@ not block the repair of a cluster that is down.
 {{- $name := include "oxetcd.name" . -}}
 {{- $secrets := pick (include "oxetcd.secrets" . | fromJson) "auth" "client" -}}
 {{- $current := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) | int -}}
+{{- /* `kubectl scale` removes pods and leaves their members. */ -}}
+{{- with dig "data" "ETCD_INITIAL_CLUSTER" "" (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")) -}}
+{{- $current = max $current (len (splitList "," .)) | int -}}
+{{- end -}}
 {{- $hooks := dict "rollback" false -}}
 {{- if or (not $current) (gt $current (int .Values.replicas)) }}{{ $_ := set $hooks "upgrade" (gt $current 0) }}{{ end -}}
 {{- $endpoints := list -}}
@@ -27,6 +31,7 @@ metadata:
 spec:
   backoffLimit: 0
   activeDeadlineSeconds: 240
+  ttlSecondsAfterFinished: 3600
   template:
     metadata:
       labels:

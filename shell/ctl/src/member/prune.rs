@@ -44,7 +44,10 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
             Ok(true) => return Ok(()),
             Ok(false) => continue,
             Err(Setback::Rpc(error)) if error.is_access_denied() => {
-                return Err(Failure::error(session.explain(&error)));
+                return Err(Failure::error(format!(
+                    "{}; auth is enabled, and this command needs root's current credentials",
+                    session.explain(&error)
+                )));
             }
             Err(Setback::Rpc(error)) => error.to_string(),
             Err(Setback::NoQuorum(error)) => error.to_string(),

@@ -198,7 +198,7 @@ impl Rejoin {
                 return Err(StartError::Flags(format!("cannot rejoin: {error}")));
             }
             if server.set_reason(&format!("waiting to rejoin: {error}")) {
-                tracing::warn!(error, "waiting to rejoin, which needs a quorum of the other members");
+                tracing::warn!(error, "waiting to rejoin");
             }
             std::thread::sleep(RETRY_INTERVAL);
         }

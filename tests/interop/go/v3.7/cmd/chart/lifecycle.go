@@ -38,6 +38,12 @@ func lifecycle(r *release) {
 	r.scale("5 to 3, with the leader among the removed", 5, 3)
 	r.scale("3 to 5 on the old volumes", 3, 5)
 	r.step("rollback to 3", 3, func() { run("helm", "--namespace", r.namespace, "rollback", "etcd") })
+	r.scale("3 to 5 again", 3, 5)
+	r.step("to 3 with kubectl, then with Helm", 3, func() {
+		r.moveLeader(0)
+		r.kubectl("scale", "statefulset", "etcd", "--replicas=3")
+		r.upgrade("replicas=3")
+	})
 	r.step("two deleted volumes", 3, r.loseQuorum)
 	r.upgrade("recovery.survivor=")
 	r.restore()

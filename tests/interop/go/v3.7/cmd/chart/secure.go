@@ -44,6 +44,25 @@ func secure(r *release) {
 	r.step("a deleted volume", 3, func() { r.wipe(1) })
 	r.scale("3 to 1", 3, 1)
 	r.scale("1 to 3", 1, 3)
+
+	isAuthOn := func() bool {
+		_, err := try("", "kubectl", "--namespace", r.namespace, "exec", "etcd-0", "--", "etcdctl", "put", "k", "v")
+		return err != nil
+	}
+	r.step("turning auth off", 3, func() { r.upgrade("auth.turningOff=true") })
+	r.load.stop()
+	r.load = nil
+	r.kubectl("exec", "etcd-0", "--", "etcdctl", "--user", "root", "auth", "disable")
+	r.upgrade("auth.existingSecret=", "auth.turningOff=false")
+	r.awaitReady(3)
+	if isAuthOn() {
+		fail("auth is still on")
+	}
+	r.upgrade("auth.existingSecret=root")
+	r.awaitReady(3)
+	if !isAuthOn() {
+		fail("auth is still off")
+	}
 }
 
 func expectRejection(err error, texts ...string) {
