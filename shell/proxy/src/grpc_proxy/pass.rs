@@ -30,7 +30,7 @@ const UNARY: &[(&str, &[&str])] = &[
         ],
     ),
     ("etcdserverpb.Cluster", &["MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote"]),
-    ("etcdserverpb.Lease", &["LeaseGrant", "LeaseRevoke", "LeaseLeases"]),
+    ("etcdserverpb.Lease", &["LeaseGrant", "LeaseLeases"]),
     (
         "etcdserverpb.Maintenance",
         &["Alarm", "Status", "Defragment", "Hash", "HashKV", "MoveLeader", "Downgrade"],
