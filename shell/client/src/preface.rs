@@ -12,8 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 /// Why a call was not made: the connection had ended before.
 pub(crate) const ENDED: &str = "the connection was closed";
-pub(crate) const CLOSED: &str =
-    "the server closed the connection; check whether it requires TLS or a client certificate";
+pub(crate) const CLOSED: &str = "the server closed the connection; check whether it requires TLS or a client certificate, is a peer port, or is a proxy whose members are down";
 /// A client begins with these two. Source: RFC 9113, section 3.4.
 const MAGIC: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const EMPTY_SETTINGS: &[u8] = &[0, 0, 0, SETTINGS, 0, 0, 0, 0, 0];

@@ -73,7 +73,10 @@ pub(crate) fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
     let flags = &invocation.flags;
     let revisions_added = flags.uint("bump-revision");
     if (revisions_added > 0) != flags.bool("mark-compacted") {
-        return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
+        // The first words are Go's, with its name for the flag.
+        return Err(Failure::arguments(
+            "--mark-compacted required if --revision-bump > 0; pass both --bump-revision and --mark-compacted, or neither",
+        ));
     }
     let (name, cluster) = (flags.text("name"), flags.text("initial-cluster"));
     let advertised = Url::parse_list(&flags.text("initial-advertise-peer-urls")).map_err(Failure::error)?;
@@ -107,5 +110,15 @@ fn make(config: RestoreConfig) -> Result<Restored, Failure> {
     let mut progress = Progress::new("restoring the snapshot");
     let report = move |Copied { bytes, of_bytes }| progress.show(bytes, of_bytes);
     let job = Job::new(move |cx| async move { restore_snapshot(&cx, shared, config, report).await });
-    drive(&*disk, job).map_err(Failure::error)
+    drive(&*disk, job).map_err(|error| {
+        let remedy = match error {
+            node::RestoreError::DataDirInUse(_) => "; name a new directory with --data-dir",
+            node::RestoreError::NoDigest => {
+                "; the file is truncated, unless it is a copy of member/snap/db, which needs that flag"
+            }
+            node::RestoreError::WrongDigest { .. } => "; the file is corrupt, so use another backup",
+            _ => "",
+        };
+        Failure::error(format!("{error}{remedy}"))
+    })
 }
