@@ -54,6 +54,8 @@ pub(crate) struct Load {
     pub(crate) value_size: usize,
     /// Whether each [`Kind::Put`] has new random bytes, which no compression shrinks.
     pub(crate) has_unique_values: bool,
+    /// The bits of those bytes that are kept: with two, values compress 4 to 1.
+    pub(crate) value_mask: u8,
     /// Different keys.
     pub(crate) key_space: u64,
     /// The key of a number.
@@ -73,6 +75,7 @@ impl Load {
             per_second: None,
             value_size: 256,
             has_unique_values: false,
+            value_mask: u8::MAX,
             key_space: 10_000,
             make_key: short_key,
             token: None,
@@ -377,7 +380,8 @@ impl Connection {
             if load.has_unique_values {
                 let mut prng = Prng::new(put_us ^ key.rotate_left(40));
                 for chunk in self.message[at + 8..].chunks_mut(8) {
-                    chunk.copy_from_slice(&prng.next_u64().to_le_bytes()[..chunk.len()]);
+                    let bits = prng.next_u64() & u64::from_le_bytes([load.value_mask; 8]);
+                    chunk.copy_from_slice(&bits.to_le_bytes()[..chunk.len()]);
                 }
             }
         }

@@ -19,6 +19,7 @@ mod frames;
 mod index;
 mod keys;
 mod kubernetes;
+mod large;
 mod latencies;
 mod leases;
 mod load;

@@ -66,6 +66,11 @@ pub(crate) fn written_bytes(pid: Pid) -> anyhow::Result<f64> {
     field(&pid.read("io")?, "write_bytes:")
 }
 
+/// Bytes that a process had the kernel read from disks.
+pub(crate) fn read_bytes(pid: Pid) -> anyhow::Result<f64> {
+    field(&pid.read("io")?, "read_bytes:")
+}
+
 /// How often the threads that a process has now gave up a processor, or had to.
 pub(crate) fn context_switches(pid: Pid) -> anyhow::Result<f64> {
     let mut switches = 0.0;
@@ -248,6 +253,18 @@ impl Server {
     pub(crate) async fn metric(&self, name: &str) -> anyhow::Result<f64> {
         let metrics = String::from_utf8(self.target.get("/metrics").await?)?;
         field(&metrics, &format!("{name} "))
+    }
+
+    /// The sum of the series of a metric with labels.
+    pub(crate) async fn metric_sum(&self, name: &str) -> anyhow::Result<f64> {
+        let (metrics, start) = (String::from_utf8(self.target.get("/metrics").await?)?, format!("{name}{{"));
+        let series = metrics.lines().filter(|line| line.starts_with(&start));
+        series.map(|line| Ok(line.rsplit(' ').next().unwrap_or_default().parse::<f64>()?)).sum()
+    }
+
+    /// Its `member` directory, unless [`Setting::data_dir`] was given.
+    pub(crate) fn member_dir(&self) -> PathBuf {
+        self.dir.join("data/member")
     }
 
     /// Fails if the process has ended, with the end of its log.

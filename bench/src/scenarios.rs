@@ -12,8 +12,8 @@ use crate::run::Run;
 use crate::target::runtime;
 use crate::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
 use crate::{
-    backup, cluster, distance, fan_out, keys, kubernetes, leases, overload, ranges, restart, slow_disk,
-    spread, upkeep, users, watch,
+    backup, cluster, distance, fan_out, keys, kubernetes, large, leases, overload, ranges, restart,
+    slow_disk, spread, upkeep, users, watch,
 };
 
 /// One way to measure a server.
@@ -235,6 +235,21 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "Restart on two million values of 2 KB, file cached.",
         restart::large_values,
     ))),
+    long(scenario(
+        "restart-cold",
+        "Restart after SIGKILL on 125,000 values of 16 KB, nothing cached.",
+        large::cold_restart,
+    )),
+    long(scenario(
+        "absent",
+        "A follower misses 30,000 puts of 1 KB; 62,500 values of 16 KB are stored.",
+        large::absent,
+    )),
+    long(scenario(
+        "join",
+        "An empty member gets a snapshot: 62,500 puts of 16 KB that compress 4 to 1, about half of them compacted.",
+        large::join,
+    )),
     Scenario {
         has_criteria: true,
         tools: &[ETCDCTL],

@@ -26,6 +26,9 @@ pub fn audit(disk: &MemDisk) -> Result<(), String> {
 
     let snapshots = wal::valid_snapshots(disk, &wal_dir).map_err(|error| error.to_string())?;
     let newest = snapshots.iter().max_by_key(|snapshot| snapshot.index).cloned().unwrap_or_default();
+    if wal::newest_snapshot(vfs::Workers::default(), disk, &wal_dir).ok().as_ref() != Some(&newest) {
+        return Err(format!("boot would not find the newest snapshot, at {}", newest.index));
+    }
     let log = wal::read_only(disk, &wal_dir, &newest).map_err(|error| error.to_string())?;
     if newest.index > consistent {
         return Err(format!("the snapshot at {} is ahead of the backend at {consistent}", newest.index));

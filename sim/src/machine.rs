@@ -4,8 +4,11 @@
 //! back. How long that takes is drawn from a seed, so that syncs of the log and of the backend end in any order, the
 //! writer's news come late, and requests arrive in between. Nothing here waits: time jumps to what is due next.
 
+mod index_file;
 mod planted;
 mod scrub;
+
+pub(crate) use index_file::index_policy;
 
 pub use planted::Planted;
 
@@ -175,6 +178,7 @@ pub struct Machine {
     disk: MemDisk,
     writer: Writer,
     scrubber: Option<Scrubber>,
+    index_writer: Option<bolt::IndexWriter>,
     runtime: Runtime,
     pub(crate) observed: Observed,
     writer_syncs: bool,
@@ -204,7 +208,9 @@ impl Machine {
     /// # Errors
     /// As [`node::boot()`].
     pub fn boot(disk: &MemDisk, config: BootConfig, driving: Driving) -> Result<(Self, BootInfo), BootError> {
-        let mut runtime = open(disk, config, Features::default())?;
+        let mut features = Features::default();
+        features.index_file = Some(index_policy());
+        let mut runtime = open(disk, config, features)?;
         if let Some((cause, _)) = runtime.obstacle() {
             return Err(cause.clone());
         }
@@ -228,6 +234,7 @@ impl Machine {
             disk: disk.clone(),
             writer,
             scrubber: None,
+            index_writer: None,
             runtime,
             observed: Observed::default(),
             writer_syncs: false,
@@ -245,6 +252,7 @@ impl Machine {
             end: None,
         };
         machine.start_scrub();
+        machine.start_index_writer();
         machine
     }
 
@@ -376,6 +384,10 @@ impl Machine {
         while let Some(event) = self.runtime.poll_event() {
             match event {
                 RuntimeEvent::Member(MemberEvent::History(event)) => self.observed.history.push(event),
+                RuntimeEvent::Member(MemberEvent::IndexFileUsed(used)) if used.skipped_bytes > 0 => {
+                    self.observed.counts.push("boots from the index file");
+                }
+                RuntimeEvent::Member(MemberEvent::LogKept { .. }) => self.observed.counts.push("logs kept"),
                 RuntimeEvent::Member(MemberEvent::AutoDefragStarted { .. }) => {
                     self.observed.counts.push("automatic defragmentations");
                 }
@@ -401,7 +413,10 @@ impl Machine {
                 self.drive_writer(result);
             }
             Due::WriterRested => self.rouse_writer(),
-            Due::News(event) => self.hear(event),
+            Due::News(event) => {
+                self.hear(event);
+                self.write_index();
+            }
             Due::FileReplaced => self.replace_file(),
             Due::WriterFailed(reason) => self.complete(Completion::WriterFailed(reason)),
             Due::Wake | Due::Continue => self.runtime.handle(Input::Wake),

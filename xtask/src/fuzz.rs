@@ -28,6 +28,8 @@ const TARGETS: &[Target] = &[
     Target { name: "snap", input_max: 4096 },
     Target { name: "bolt", input_max: 32 << 10 },
     Target { name: "checksums", input_max: 16 << 10 },
+    Target { name: "index_file", input_max: 2048 },
+    Target { name: "snapshot_stream", input_max: 4096 },
     Target { name: "proto", input_max: 1024 },
     Target { name: "membership", input_max: 4096 },
     Target { name: "grpc", input_max: 1024 },

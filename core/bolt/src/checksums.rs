@@ -66,6 +66,23 @@ impl Checksums {
         self.digest
     }
 
+    /// The live pages that `older` lacks or has with another checksum.
+    pub fn pages_changed_since(&self, older: &Self) -> u64 {
+        let changed = |(number, block): (usize, &Arc<Block>)| match older.blocks.get(number) {
+            Some(old) if Arc::ptr_eq(old, block) => 0,
+            Some(old) => {
+                block.iter().zip(old.iter()).filter(|(new, old)| **new != NOT_LIVE && new != old).count()
+            }
+            None => block.iter().filter(|sum| **sum != NOT_LIVE).count(),
+        };
+        self.blocks.iter().enumerate().map(changed).sum::<usize>() as u64
+    }
+
+    /// As [`Checksums::digest`], of some pages.
+    pub fn digest_of(&self, ids: std::ops::Range<u64>) -> u64 {
+        ids.map(|id| digest_term(PageId(id), self.get(PageId(id)))).fold(0, u64::wrapping_add)
+    }
+
     pub fn blocks(&self) -> &[Arc<Block>] {
         &self.blocks
     }

@@ -10,9 +10,10 @@ use crate::format::{
     FIRST_DATA_PAGE, FRESH_PAGES, Meta, PAGE_SIZES, PageId, TxId, fresh_file, is_interrupted_creation,
 };
 use crate::freelist::StoredFreelist;
+use crate::index_file::{self, IndexUse, LeafIndex};
 use crate::load::{Loader, Sequential, load_bucket};
 use crate::output::{Output, Run};
-use crate::page::Pages;
+use crate::page::{Kind, Pages};
 use crate::root::{BucketRoot, Root, State, newest_meta};
 use crate::seal::{MetaPages, meta_page};
 use crate::space::Space;
@@ -83,6 +84,7 @@ pub struct Db {
     metas: MetaPages,
     checksum_file: Option<ChecksumFile>,
     rebuild: Option<Rebuild>,
+    index_use: Option<IndexUse>,
     /// Earlier states that may still be read, in order. Looked through by the next commit.
     older: Vec<(TxId, Arc<State>)>,
     space: Space,
@@ -114,7 +116,8 @@ struct Plan {
 enum Checksummed<'a> {
     No,
     InMemory,
-    InFile(&'a Arc<dyn Disk>, &'a Path),
+    /// The checksum file, and the index file if it is to be used.
+    InFile(&'a Arc<dyn Disk>, &'a Path, Option<&'a Path>),
 }
 
 impl Db {
@@ -162,7 +165,28 @@ impl Db {
         loader: &mut impl Loader,
     ) -> Result<Self> {
         let (file, is_new) = open_or_create(cx, disk, path, options).await?;
-        Self::load(cx, file, is_new, Checksummed::InFile(disk, checksums), loader).await
+        Self::load(cx, file, is_new, Checksummed::InFile(disk, checksums, None), loader).await
+    }
+
+    /// As [`Db::open_checksummed`] for a file that exists, but does not read the leaves that the file `index` summarizes. Those
+    /// are verified when they are read later.
+    ///
+    /// Returns `None` if anything is amiss. `loader` must then be dropped, and [`Db::open_checksummed`] decides.
+    pub async fn open_indexed(
+        cx: &Cx,
+        disk: &Arc<dyn Disk>,
+        path: &Path,
+        (checksums, index): (&Path, &Path),
+        loader: &mut impl Loader,
+    ) -> Option<Self> {
+        let file = disk.open(path, OpenMode::ReadWrite).ok()?;
+        cx.lock(&file, LockKind::FlockExclusive).await.ok()?;
+        Self::load(cx, file, false, Checksummed::InFile(disk, checksums, Some(index)), loader).await.ok()
+    }
+
+    /// What the index file has saved, after [`Db::open_indexed`].
+    pub fn index_use(&self) -> Option<IndexUse> {
+        self.index_use
     }
 
     /// Makes a file without buckets in place of whatever has the name `path`, and locks it. Nothing is durable before the
@@ -216,19 +240,38 @@ impl Db {
         } else {
             PageSet::new(meta.high_water)
         };
+        let unindexed = || Error::Unsupported { path: file.path().to_owned(), what: "its index file".into() };
+        let (mut stored, mut index) = (None, None);
+        if let Checksummed::InFile(disk, checksums, index_path) = how {
+            stored = Stored::read(&**disk, checksums, meta.high_water);
+            if let Some(path) = index_path {
+                let table = stored.as_ref().filter(|_| metas.digest().is_some()).map(|stored| &stored.table);
+                let read = table.and_then(|table| LeafIndex::read(&**disk, path, table, meta.high_water));
+                index = Some(read.ok_or_else(unindexed)?);
+            }
+        }
         let walk = async {
             let state = State::load(file.clone(), meta, &metas, &used)?;
             for (name, bucket) in &state.buckets {
-                load_bucket(cx, &state.pages, (name, bucket.page(&state.pages)?), &used, loader).await?;
+                let (pages, root) = (&state.pages, bucket.page(&state.pages)?);
+                match index.as_ref().filter(|_| loader.is_parted(name) && root.kind() == Kind::Branch) {
+                    Some(index) => {
+                        index_file::load_bucket(cx, pages, (name, root), (&used, index), loader).await?
+                    }
+                    None => load_bucket(cx, pages, (name, root), &used, loader).await?,
+                }
             }
             let list = meta.freelist.map(|id| StoredFreelist::read(&state.pages, id, &used)).transpose()?;
             Ok((state, list.map(|list| (list.first, list.page_count))))
         };
         let (walked, found) = (walk.await, used.take_checksums());
+        // Finding the cause would read the whole file, as the caller does next.
+        if index.is_some() && metas.digest() != Some(found.digest()) {
+            return Err(unindexed());
+        }
         let ((mut state, stored_freelist), rebuild, checksum_file) = match how {
             Checksummed::No | Checksummed::InMemory => (walked?, None, None),
-            Checksummed::InFile(disk, path) => {
-                let stored = Stored::read(&**disk, path, meta.high_water);
+            Checksummed::InFile(disk, path, _) => {
                 let expected = Expected { file: &*file, meta, metas: &metas, stored };
                 let (walked, rebuild) = expected.check(walked, &found)?;
                 let written = if rebuild.is_none() { found.clone() } else { Checksums::default() };
@@ -242,6 +285,7 @@ impl Db {
             metas,
             checksum_file,
             rebuild,
+            index_use: index.map(|index| index.usage(meta.page_size)),
             older: Vec::new(),
             space: Space::new(&used, meta.high_water),
             stored_freelist,

@@ -6,6 +6,7 @@ use crate::format::{Meta, PageId, TxId};
 use crate::root::Root;
 use crate::seal::meta_page;
 use bytes::{Bytes, BytesMut};
+use std::ops::Range;
 
 /// The bytes of a file whose only state is that of a [`Root`]: both metas say so. Pins the root.
 ///
@@ -64,6 +65,25 @@ impl Image {
             piece.truncate(read);
             Ok(piece.freeze())
         })
+    }
+
+    /// The first run of bytes in `range` that a copy needs, of about `len_max` at most. Free pages may hold anything.
+    ///
+    /// `range` begins at a page, and so does the run.
+    pub fn next_needed(&self, range: Range<u64>, len_max: u64) -> Option<Range<u64>> {
+        let (page_size, table) = (u64::from(self.root.page_size()), &self.root.state().pages.checksums);
+        let is_needed = |id: &u64| *id < 2 || table.as_ref().is_none_or(|table| table.is_live(PageId(*id)));
+        let mut ids = range.start / page_size..range.end.min(self.size_bytes()) / page_size;
+        let first = ids.find(is_needed)?;
+        let more = ids.take((len_max / page_size).saturating_sub(1) as usize).take_while(is_needed).count();
+        Some(first * page_size..(first + 1 + more as u64) * page_size)
+    }
+
+    /// Equal for two images whose needed pages in `range` are equal. Reads nothing; 0 if that cannot be told.
+    pub fn digest(&self, range: Range<u64>) -> u64 {
+        let (page_size, table) = (u64::from(self.root.page_size()), &self.root.state().pages.checksums);
+        let table = table.as_ref().filter(|_| range.start >= self.metas.len() as u64);
+        table.map_or(0, |table| table.digest_of(range.start / page_size..range.end / page_size))
     }
 
     /// The metas from `offset` on.

@@ -17,6 +17,11 @@ pub trait Loader: Send {
     fn is_parted(&self, bucket: &[u8]) -> bool;
     /// Adds the next key-value to a part, on any thread.
     fn extract(part: &mut Self::Part, key: &[u8], value: &[u8]);
+    /// As [`Loader::extract`], from what a [`crate::Summarize`] made of the value; false if that is malformed.
+    fn extract_summary(part: &mut Self::Part, key: &[u8], summary: &[u8]) -> bool {
+        let _ = (part, key, summary);
+        false
+    }
     /// Takes the next part. The parts depend on the file alone, not on the number of workers.
     fn append(&mut self, part: Self::Part);
     /// Takes the next key-value of a bucket that is not read in parts.
@@ -165,6 +170,6 @@ impl<'a> Top<'a> {
 }
 
 /// Subtrees in a part: some megabytes, so that each worker benefits from readahead.
-const PART_SUBTREES: usize = 8;
+pub(crate) const PART_SUBTREES: usize = 8;
 /// Parts per worker between two yields. They are in memory together.
-const ROUND_PARTS: usize = 3;
+pub(crate) const ROUND_PARTS: usize = 3;

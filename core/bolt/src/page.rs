@@ -116,6 +116,14 @@ impl Pages {
         }
     }
 
+    /// Has the device fetch `count` pages from `first`, and none around them.
+    pub fn will_need(&self, first: PageId, count: u64) {
+        if first < self.high_water {
+            let page_size = u64::from(self.page_size);
+            self.view.will_need(first.0 * page_size, count * page_size);
+        }
+    }
+
     /// Reads the page of an inline bucket, which lies in the bucket's descriptor.
     pub fn inline_node<'a>(&'a self, bytes: &'a [u8]) -> Result<NodePage<'a>> {
         let id = PageId(0);

@@ -43,6 +43,21 @@ impl PageSet {
         self.insert(first, count)
     }
 
+    /// As [`PageSet::insert`], for pages that are believed to have the checksums in `table`.
+    #[must_use]
+    pub fn insert_unread(&self, first: PageId, count: u64, table: &Checksums) -> bool {
+        let entries = self.checksums.get(first.0 as usize..).unwrap_or_default();
+        for (id, entry) in (first.0..).zip(entries).take(count as usize) {
+            entry.store(table.get(PageId(id)), Ordering::Relaxed);
+        }
+        self.insert(first, count)
+    }
+
+    /// Takes the record checksums of `leaf`.
+    pub fn add_records(&self, leaf: PageId, sums: impl Iterator<Item = u32>) {
+        self.leaves.add(leaf, sums);
+    }
+
     /// The checksums of the pages read so far, at the end of a walk.
     pub fn take_checksums(&self) -> Checksums {
         let entries: Vec<_> = self.checksums.iter().map(|entry| entry.load(Ordering::Relaxed)).collect();
@@ -155,7 +170,7 @@ impl<'a> TreeWalk<'a> {
             self.prefetch();
             if leaf.id() != PageId(0) {
                 let sums = (0..leaf.count()).map_while(|index| leaf.record_checksum(index, salt));
-                seen.leaves.add(leaf.id(), sums);
+                seen.add_records(leaf.id(), sums);
             }
             for index in 0..leaf.count() {
                 let (key, value) = leaf.pair(index)?;

@@ -33,6 +33,18 @@ const LIMITS: &[Limit] = &[
         ..ANY
     },
     Limit {
+        flag: "catch-up-max-bytes",
+        min: 1 << 20,
+        remedy: "a whole number of bytes from 1048576 up, such as 1073741824 for 1 GiB, or 0 to keep only what etcd keeps",
+        ..ANY
+    },
+    Limit {
+        flag: "snapshot-bytes-per-second",
+        min: 64 << 10,
+        remedy: "a whole number of bytes from 65536 up, such as 134217728 for 128 MiB, or 0 for no limit",
+        ..ANY
+    },
+    Limit {
         flag: "backup-max-lag",
         min: 10 * MILLISECOND,
         max: 720 * HOUR,

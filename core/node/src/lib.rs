@@ -18,6 +18,7 @@ mod member;
 mod offline;
 mod recovery;
 mod runtime;
+mod snapshot_stream;
 
 pub use backoff::Backoff;
 pub use member::Member;
@@ -32,6 +33,7 @@ pub use member::io::{
     BackendEvent, Failure, Input, Note, OutgoingSnapshot, Output, Policy, Reply, Settings, Timing, View,
 };
 pub use member::log::Retention;
+pub use member::log_retention::{CatchUpLimits, Release};
 pub use member::scrub::{ScrubPace, ScrubProgress, Scrubber};
 pub use member::wal_repair::LiveWal;
 pub use offline::backup::{BackupConfig, backup};
@@ -55,3 +57,4 @@ pub use recovery::repair::{Repair, RepairEvent, RepairStep};
 pub use recovery::v2_keys::V2Keys;
 pub use recovery::verify_database::{VerifiedDatabase, verify_database, verify_received};
 pub use runtime::{Action, Completion, End, Recovery, RepairSource, Runtime, RuntimeEvent, Standing};
+pub use snapshot_stream::{HeldChunks, ReceiveError, SnapshotReceiver, SnapshotSender};

@@ -22,6 +22,7 @@ pub(crate) mod internal_proposals;
 pub(crate) mod io;
 pub(crate) mod leases;
 pub(crate) mod log;
+pub(crate) mod log_retention;
 pub(crate) mod outbox;
 pub(crate) mod persistence;
 pub(crate) mod proposals;
@@ -55,6 +56,7 @@ use crate::member::internal_proposals::InternalProposals;
 use crate::member::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings};
 use crate::member::leases::PrimaryLessor;
 use crate::member::log::{LogStage, LogTask};
+use crate::member::log_retention::LogRetention;
 use crate::member::persistence::Persistence;
 use crate::member::proposals::Proposals;
 use crate::member::publisher::Publisher;
@@ -98,6 +100,7 @@ pub struct Member {
     lookahead: Option<Lookahead>,
     primary_lessor: PrimaryLessor,
     transfers: Transfers,
+    retention: Option<LogRetention>,
     publisher: Publisher,
     failover: FastFailover,
     commit_pacer: CommitPacer,
@@ -134,6 +137,7 @@ impl Member {
             lookahead: None,
             primary_lessor: PrimaryLessor::default(),
             transfers: Transfers::default(),
+            retention: None,
             publisher: Publisher::default(),
             failover: FastFailover::default(),
             commit_pacer: CommitPacer::default(),
@@ -152,6 +156,9 @@ impl Member {
             let (disk, dir) = (self.persistence.disk(), self.persistence.files().snap_dir.clone());
             self.maintenance = Some(AutoMaintenance::new(disk, dir, &self.replica));
         }
+        self.retention = features.catch_up.map(|limits| {
+            LogRetention::new(limits, self.persistence.disk(), self.persistence.files(), &self.replica)
+        });
         if let Some(interval) = features.batch_interval {
             let tick_ns = self.replica.settings.timing.tick_ns;
             let interval_ns = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).min(tick_ns);
@@ -339,6 +346,15 @@ impl Member {
         Scrubber::new(self.persistence.files(), pace, now)
     }
 
+    /// The writer of the index file, for this boot. Send [`Input::Wake`] when it finds corruption.
+    pub fn index_writer(&self, policy: bolt::IndexPolicy) -> bolt::IndexWriter {
+        crate::recovery::index_file::writer(
+            self.persistence.disk(),
+            &self.persistence.files().snap_dir,
+            policy,
+        )
+    }
+
     /// Its WAL, until the next boot.
     pub fn wal(&self) -> crate::LiveWal {
         crate::LiveWal(self.persistence.files())
@@ -522,6 +538,7 @@ impl Member {
         replica.raft.applied(replica.applied());
         self.proposals.forwarded.fail_lost(replica);
         self.primary_lessor.follow_leadership(replica, now);
+        self.retention.iter_mut().for_each(|retention| retention.check_if_due(replica, now));
         replica.apply.tick(now);
         self.transfers.send_snapshots(replica, now);
         // One step between two inputs: they must not wait for a whole compaction, nor for a very large entry.
@@ -539,8 +556,11 @@ impl Member {
         if let Some(snapshot) = replica.apply.take_snapshot() {
             let mut hard_state = replica.raft.hard_state_of_log();
             hard_state.commit = hard_state.commit.max(snapshot.metadata.index);
-            let until = self.transfers.superfluous_until(replica, LogIndex(snapshot.metadata.index), now);
+            let index = LogIndex(snapshot.metadata.index);
+            let until = self.transfers.superfluous_until(replica, index, now);
             replica.apply.wal_budget.released(until, now);
+            let until =
+                self.retention.as_mut().map_or(until, |it| it.at_snapshot(replica, (index, until), now));
             self.history.save(replica);
             self.persistence.submit(LogTask::Snapshot { hard_state, snapshot: Box::new(snapshot), until });
         }

@@ -82,6 +82,9 @@ impl Runtime {
         config: BootConfig,
         features: Features,
     ) -> Result<Self, BootError> {
+        if features.index_file.is_none() {
+            crate::recovery::index_file::forget(&*disk, &recover::paths(&config));
+        }
         let cause = match boot(cx, disk.clone(), config.clone()).await {
             Ok(booted) => {
                 let mut runtime = Self::new(disk, config, features, booted.info.clone());

@@ -89,6 +89,10 @@ pub trait View: Send + Sync {
     fn prefetch(&self, bytes: &[u8]) {
         let _ = bytes;
     }
+    /// Says that `len` bytes at `offset` will be read soon, and their neighbours will not: a page fault would fetch those too.
+    fn will_need(&self, offset: u64, len: u64) {
+        let _ = (offset, len);
+    }
 }
 
 /// Bytes of a [`View`].

@@ -5,12 +5,16 @@ use crate::reader::{Next, Reader};
 use crate::record::Kind;
 use crate::segment::{self, Segment, SegmentName};
 use proto::raftpb::Entry;
+use std::collections::VecDeque;
 use std::path::Path;
 use types::LogIndex;
 use vfs::{Cx, Disk};
 
 /// Records between two yields.
 const STEP_RECORDS: usize = 500;
+const SEGMENTS_AT_FIRST: usize = 3;
+/// Several followers may catch up at once.
+const PLACES_MAX: usize = 16;
 
 /// Which entries to read.
 #[derive(Clone, Debug)]
@@ -46,8 +50,8 @@ pub(crate) struct Place {
 /// Reads the entries that `wanted` names from the log in `dir`, which nobody writes to meanwhile. There are fewer if
 /// the log has fewer, and none if its first part is gone.
 ///
-/// `place` is where the last read of this log has ended; one that goes on there need not look for its first entry, which may take
-/// a whole segment. It becomes the end of this one.
+/// `places` are where the last reads of this log have ended; one that goes on at or after one of them need not search a whole
+/// segment for its first entry. The end of this one is added.
 ///
 /// # Errors
 /// [`crate::Error::Corrupt`], [`crate::Error::Disk`], or [`crate::Error::NoSegment`] if the first entry is in none.
@@ -56,24 +60,44 @@ pub(crate) async fn read_back(
     disk: &dyn Disk,
     dir: &Path,
     wanted: &Wanted,
-    place: &mut Option<Place>,
+    places: &mut VecDeque<Place>,
 ) -> Result<Vec<Entry>> {
     let mut names = segment::select(disk, dir, wanted.from)?;
-    let last = place.take().filter(|last| last.next == wanted.from);
+    let last = places.iter().copied().filter(|last| last.next <= wanted.from).max_by_key(|last| last.next);
     let known = last.and_then(|last| Some((last, names.iter().position(|name| *name == last.segment)?)));
     if let Some((_, position)) = known {
         names.drain(..position);
     }
-    let mut segments = Vec::with_capacity(names.len());
-    for name in names {
-        segments.push(Segment::open_to_read(disk, dir, name)?);
+    // A long log has too many to open at once, and a read rarely passes the second.
+    let (mut segments, mut wanted_segments) = (Vec::new(), SEGMENTS_AT_FIRST);
+    loop {
+        for name in names.iter().take(wanted_segments).skip(segments.len()) {
+            segments.push(Segment::open_to_read(disk, dir, *name)?);
+        }
+        let (entries, place, is_complete) =
+            read_from(cx, &segments, known.map(|(last, _)| last), wanted).await?;
+        if is_complete || segments.len() == names.len() {
+            places.extend(place);
+            places.drain(..places.len().saturating_sub(PLACES_MAX));
+            return Ok(entries);
+        }
+        wanted_segments *= 2;
     }
-    let mut reader = Reader::new(&segments)?;
-    if let Some((last, _)) = known {
-        reader.go_to(last.offset, last.crc);
+}
+
+/// Also returns where the entries end, and whether that is before the end of `segments`.
+async fn read_from(
+    cx: &Cx,
+    segments: &[Segment],
+    start: Option<Place>,
+    wanted: &Wanted,
+) -> Result<(Vec<Entry>, Option<Place>, bool)> {
+    let mut reader = Reader::new(segments)?;
+    if let Some(start) = start {
+        reader.go_to(start.offset, start.crc);
     }
     let mut entries: Vec<Entry> = Vec::new();
-    let (mut bytes, mut records) = (0, 0);
+    let (mut bytes, mut records, mut place) = (0, 0, None);
     while let Next::Record(record) = reader.next()? {
         records += 1;
         if records % STEP_RECORDS == 0 {
@@ -89,14 +113,14 @@ pub(crate) async fn read_back(
         }
         bytes += entry.data.as_ref().map_or(0, |data| data.len() as u64);
         if next > wanted.until.0 || bytes > wanted.bytes_max && !entries.is_empty() {
-            break;
+            return Ok((entries, place, true));
         }
         entries.push(entry);
         let (segment, offset, crc) = reader.place();
-        *place = Some(Place { next: LogIndex(next).next(), segment, offset, crc });
+        place = Some(Place { next: LogIndex(next).next(), segment, offset, crc });
         if next == wanted.until.0 {
-            break;
+            return Ok((entries, place, true));
         }
     }
-    Ok(entries)
+    Ok((entries, place, false))
 }

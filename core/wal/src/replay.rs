@@ -153,6 +153,34 @@ pub fn valid_snapshots_on(workers: Workers, disk: &dyn Disk, dir: &Path) -> Resu
     Ok(snapshots)
 }
 
+/// The newest of [`valid_snapshots`], with its errors; all zero if there is none. Reads only as far back as it has to, since a
+/// log that is kept for a lagging member may be long.
+pub fn newest_snapshot(workers: Workers, disk: &dyn Disk, dir: &Path) -> Result<walpb::Snapshot> {
+    if let Some(snapshot) = search_backwards(disk, dir) {
+        return Ok(snapshot);
+    }
+    let snapshots = valid_snapshots_on(workers, disk, dir)?;
+    Ok(snapshots.into_iter().max_by_key(|snapshot| snapshot.index).unwrap_or_default())
+}
+
+/// `None` after any error, or without a snapshot.
+fn search_backwards(disk: &dyn Disk, dir: &Path) -> Option<walpb::Snapshot> {
+    let (mut opened, mut snapshots, mut commit) = (Vec::new(), Vec::new(), None);
+    for name in segment::newest_run(disk, dir).ok()?.into_iter().rev() {
+        opened.truncate(1);
+        opened.insert(0, Segment::open_to_read(disk, dir, name).ok()?);
+        let (earlier, last_commit) = snapshots_of_first(&opened).ok()?;
+        snapshots.splice(..0, earlier);
+        commit = commit.or(last_commit);
+        let valid = snapshots.iter().filter(|snapshot| Some(snapshot.index) <= commit);
+        // Earlier segments have no later snapshot, and opening at this one does not need them.
+        if let Some(newest) = valid.max_by_key(|it| it.index).filter(|it| it.index >= name.first_index.0) {
+            return Some(newest.clone());
+        }
+    }
+    None
+}
+
 /// The snapshots and the last commit index in the first of `segments`. Reads into the second, which checks the CRC chain.
 fn snapshots_of_first(segments: &[Segment]) -> Result<(Vec<walpb::Snapshot>, Option<u64>)> {
     let mut reader = Reader::new(segments)?;

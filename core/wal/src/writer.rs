@@ -32,6 +32,9 @@ impl Default for Options {
     }
 }
 
+/// See [`Wal::close_before`].
+const OPEN_SEGMENTS_MAX: usize = 8;
+
 /// A log open for writing, at its end.
 ///
 /// Invariants:
@@ -46,6 +49,8 @@ pub struct Wal {
     state: raftpb::HardState,
     last_index: LogIndex,
     segments: Vec<Segment>,
+    /// The segments before those, which are closed but not released.
+    closed: Vec<SegmentName>,
     offset: u64,
     cut_at: u64,
     batch: Batch,
@@ -53,7 +58,7 @@ pub struct Wal {
     synced: Synced,
     is_in_doubt: bool,
     /// Where the last read has ended.
-    read_to: Option<Place>,
+    read_to: std::collections::VecDeque<Place>,
 }
 
 impl Wal {
@@ -117,7 +122,8 @@ impl Wal {
             synced: Synced { segment: SegmentName::FIRST, offset, crc: batch.crc(), last_index },
             batch,
             is_in_doubt: false,
-            read_to: None,
+            read_to: Default::default(),
+            closed: Vec::new(),
         })
     }
 
@@ -190,7 +196,8 @@ impl Wal {
             batch: Batch::new(end.crc),
             synced,
             is_in_doubt: false,
-            read_to: None,
+            read_to: Default::default(),
+            closed: Vec::new(),
         };
         Ok((wal, replay))
     }
@@ -286,6 +293,16 @@ impl Wal {
     pub fn release_to(&mut self, index: LogIndex) {
         let first_needed = self.segments.iter().rposition(|segment| segment.name.first_index <= index);
         self.segments.drain(..first_needed.unwrap_or(0));
+        let first_closed = self.closed.iter().rposition(|name| name.first_index <= index).unwrap_or(0);
+        self.closed.drain(..if first_needed.is_some() { self.closed.len() } else { first_closed });
+    }
+
+    /// Closes old segments that opening at a snapshot of `index` does not need, but keeps them for [`Wal::read_back`]. A long
+    /// log would otherwise use up the file descriptors.
+    pub fn close_before(&mut self, index: LogIndex) {
+        let first_needed = self.segments.iter().rposition(|segment| segment.name.first_index <= index);
+        let count = first_needed.unwrap_or(0).min(self.segments.len().saturating_sub(OPEN_SEGMENTS_MAX));
+        self.closed.extend(self.segments.drain(..count).map(|segment| segment.name));
     }
 
     /// Removes released segments, oldest first, while there are more than `keep` in all; `keep` 0 removes none.
@@ -297,7 +314,8 @@ impl Wal {
         let names = segment::segments(&*self.disk, &self.dir)?;
         let surplus = if keep == 0 { 0 } else { names.len().saturating_sub(keep) };
         let mut removed = Vec::new();
-        for name in names.into_iter().take(surplus).take_while(|&name| name < self.segments[0].name) {
+        let first_kept = self.closed.first().copied().unwrap_or(self.segments[0].name);
+        for name in names.into_iter().take(surplus).take_while(|&name| name < first_kept) {
             match Segment::open_to_write(cx, &*self.disk, &self.dir, name).await {
                 Ok(_) => {}
                 Err(Error::InUse { .. }) => break,
@@ -356,6 +374,7 @@ impl Wal {
         let is_unneeded = self.segments.iter().any(is_start);
         if is_unneeded {
             self.segments.retain(|segment| segment.name > corrupt);
+            self.closed.retain(|name| *name > corrupt);
         }
         Ok(is_unneeded)
     }

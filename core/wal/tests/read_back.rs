@@ -102,3 +102,22 @@ fn a_log_begun_anew_at_a_snapshot_forgets_what_did_not_lead_there() {
     assert_eq!(behind(6, 5), (vec![], entries(11..=12, 7)));
     assert_eq!(behind(2, 5), (vec![], entries(11..=12, 7)));
 }
+
+#[test]
+fn closed_segments_stay_until_they_are_released() {
+    let disk = new_disk();
+    let mut log = Log::create(&disk, SMALL).unwrap();
+    for start in (1..2000).step_by(100) {
+        log.save(Some(state(1, 1, start)), &entries(start..=start + 99, 1)).unwrap();
+    }
+    log.wal().close_before(LogIndex(2000));
+    let oldest = vfs::Disk::open(&disk, &segment(&disk, 0), vfs::OpenMode::ReadWrite).unwrap();
+    oldest.try_lock(vfs::LockKind::OpenFileDescription).expect("it is closed");
+    drop(oldest);
+    assert_eq!(log.purge(1).unwrap().len(), 0);
+    for (until, purged) in [(450, 4), (1750, 13)] {
+        log.wal().release_to(LogIndex(until));
+        assert_eq!(log.purge(1).unwrap().len(), purged);
+        assert_eq!(read(&mut log, (until, 2000), u64::MAX, &[(1, 1)]).unwrap(), entries(until..=2000, 1));
+    }
+}

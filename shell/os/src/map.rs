@@ -186,6 +186,12 @@ impl View for MappedView {
             prefetch(line);
         }
     }
+
+    fn will_need(&self, offset: u64, len: u64) {
+        // Without the hint the pages are read all the same.
+        let _ =
+            rustix::fs::fadvise(self.file.fd(), offset, len.try_into().ok(), rustix::fs::Advice::WillNeed);
+    }
 }
 
 /// What memory hands to the processor at a time.

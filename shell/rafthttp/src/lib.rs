@@ -17,6 +17,7 @@ mod client;
 mod frames;
 mod headers;
 mod outbox;
+mod page_transfer;
 mod peer;
 mod peer_api;
 mod peer_releases;

@@ -23,19 +23,22 @@ use vfs::{Disk, Effect, File, OpenMode};
 
 use crate::client::{Error, STALL_TIMEOUT, request, upload};
 use crate::headers::Sender;
+use crate::page_transfer::{self, Turn};
 use crate::transport::Transport;
 
 /// What is read from the database at once.
 const PIECE_BYTES: usize = 256 << 10;
 /// How many of them, or of a body's frames, wait for the slower of two threads.
-const PIECES_AHEAD: usize = 8;
+pub(crate) const PIECES_AHEAD: usize = 8;
 /// What is written before the device begins with it.
 const WRITE_BACK_BYTES: u64 = 1 << 20;
 /// The largest message in front of a database. It holds the whole v2 store; memory grows only as it arrives.
 const MESSAGE_BYTES_MAX: u64 = crate::frames::MESSAGE_BYTES_MAX;
 /// The slowest fsync of a received database that the sender allows for, on top of [`STALL_TIMEOUT`].
 const FSYNC_BYTES_PER_SECOND: u64 = 4 << 20;
-/// The longest wait for the response, whatever the size.
+/// The slowest verification that it allows for. That reads the whole database.
+const VERIFY_BYTES_PER_SECOND: u64 = 16 << 20;
+/// The longest wait for an fsync, whatever the size.
 const RESPONSE_TIMEOUT_MAX: Duration = Duration::from_secs(300);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
@@ -61,8 +64,8 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
             let began = Instant::now();
             let sent = post(&transport, &url, *snapshot).await;
             transport.count(to, |peer| match &sent {
-                Ok(()) => {
-                    peer.sent_bytes.add(message_bytes + size);
+                Ok(Sent { bytes, .. }) => {
+                    peer.sent_bytes.add(message_bytes + bytes);
                     peer.snapshots_sent.observe(nanoseconds(began));
                 }
                 Err(_) => peer.snapshot_failures.add(1),
@@ -71,12 +74,14 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
                 peer.failed(&url);
             }
             match &sent {
-                Ok(()) => {
+                Ok(sent) => {
                     tracing::info!(
                         "snapshot-index" = index,
                         "remote-peer-id" = %to,
                         bytes = size,
                         size = log::size(size),
+                        "sent-bytes" = sent.resumed_bytes.map(|_| sent.bytes),
+                        "resumed-bytes" = sent.resumed_bytes,
                         "sent database snapshot"
                     )
                 }
@@ -98,12 +103,26 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
     transport.tell(Input::SnapshotSent { to, is_delivered });
 }
 
-async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> Result<(), Error> {
+/// What a transfer has cost.
+#[derive(Clone, Copy, Default)]
+struct Sent {
+    /// Of the database, on the wire.
+    bytes: u64,
+    /// What an oxetcd peer had from an earlier transfer.
+    resumed_bytes: Option<u64>,
+}
+
+async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> Result<Sent, Error> {
+    let held = page_transfer::negotiate(transport, MemberId(snapshot.message.to), url).await?;
+    let path = if held.is_some() { page_transfer::PATH } else { "/raft/snapshot" };
+    let (rate, outcome) = (transport.snapshot_rate.get(), Rc::new(std::cell::Cell::new(Sent::default())));
+    let sent = outcome.clone();
     let mut sender = transport.client().connect(url).await?;
     let mut headers = transport.identity().request_headers(None);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     let fsync = Duration::from_secs(snapshot.file.root.image().size_bytes() / FSYNC_BYTES_PER_SECOND);
-    let response_timeout = RESPONSE_TIMEOUT_MAX.min(STALL_TIMEOUT + fsync);
+    let verification = Duration::from_secs(snapshot.file.in_use_bytes / VERIFY_BYTES_PER_SECOND);
+    let response_timeout = RESPONSE_TIMEOUT_MAX.min(STALL_TIMEOUT + fsync).max(verification);
     let body = move |writer: BodyWriter| async move {
         let len = snapshot.message.encoded_len();
         let mut head = BytesMut::with_capacity(8 + len);
@@ -112,23 +131,30 @@ async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> R
         writer.write(head.freeze()).await;
         let (pieces, mut read) = mpsc::channel(PIECES_AHEAD);
         let reading = in_background(move || {
-            for piece in snapshot.file.root.image().pieces(PIECE_BYTES) {
-                if pieces.blocking_send(piece?).is_err() {
+            let (root, emit) = (snapshot.file.root, |piece| pieces.blocking_send(piece).is_ok());
+            if let Some(held) = held {
+                return page_transfer::compress(&root, held, rate, emit).map(Some);
+            }
+            for piece in root.image().pieces(PIECE_BYTES) {
+                if !emit(piece.map_err(io::Error::other)?) {
                     break;
                 }
             }
-            Ok::<_, bolt::Error>(())
+            Ok(None)
         });
+        let mut bytes = 0;
         while let Some(piece) = read.recv().await {
+            bytes += piece.len() as u64;
             writer.write(piece).await;
         }
-        reading.await.map_err(|error| Status::new(Code::Internal, error.to_string()))?;
+        let resumed_bytes = reading.await.map_err(|error| Status::new(Code::Internal, error.to_string()))?;
+        outcome.set(Sent { bytes, resumed_bytes });
         Ok(())
     };
-    let request = request(Method::POST, "/raft/snapshot", headers, body);
+    let request = request(Method::POST, path, headers, body);
     let response = upload(&mut sender, url, request, response_timeout, ANSWER_BYTES_MAX).await?;
     match response.status().as_u16() {
-        204 => Ok(()),
+        204 => Ok(sent.get()),
         status => Err(Error::Status(status)),
     }
 }
@@ -136,6 +162,13 @@ async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> R
 /// Answers who sends a snapshot: puts the database where the member looks for it, and hands over the message.
 pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender: Sender) -> HttpResponse {
     transport.meet(&sender);
+    let turn = match (request.uri().path() == page_transfer::PATH)
+        .then(|| Turn::for_sender(transport))
+        .transpose()
+    {
+        Ok(turn) => turn,
+        Err(response) => return *response,
+    };
     let mut body = Arrivals { body: request.into_body(), rest: Bytes::new(), has_failed: false };
     let message = match body.message().await {
         Ok(message) => message,
@@ -163,7 +196,7 @@ pub(crate) async fn take(transport: &Rc<Transport>, request: HttpRequest, sender
         "receiving database snapshot"
     );
     let began = Instant::now();
-    match save(transport, LogIndex(index), &mut body).await {
+    match save(transport, LogIndex(index), turn, &mut body).await {
         Ok((bytes, fsync_ns)) => {
             transport.receive_backoff.take();
             stats.into_iter().for_each(|stats| stats.fsyncs.observe(fsync_ns));
@@ -218,13 +251,26 @@ fn nanoseconds(since: Instant) -> u64 {
 }
 
 /// Writes the rest of `body` to the file of a snapshot at `index`, verified and durable; returns its length and the
-/// nanoseconds of the fsync.
-async fn save(transport: &Transport, index: LogIndex, body: &mut Arrivals) -> Result<(u64, u64), io::Error> {
+/// nanoseconds of the fsync. With a `turn` the body is a [`page_transfer`].
+async fn save(
+    transport: &Transport,
+    index: LogIndex,
+    turn: Option<Turn>,
+    body: &mut Arrivals,
+) -> Result<(u64, u64), io::Error> {
     let (disk, dir) = transport.snapshots();
     let name = transport.temporary_name();
     let (frames, arrived) = mpsc::channel(PIECES_AHEAD);
     let (complete, completed) = oneshot::channel();
-    let storing = in_background(move || store(disk, &dir, &name, index, arrived, completed));
+    let leftover = Turn::take(transport);
+    let storing = in_background(move || {
+        if let Some(turn) = turn {
+            return page_transfer::store(&turn, index, arrived, completed);
+        }
+        // A whole file needs its disk space.
+        leftover.into_iter().for_each(|turn| turn.discard());
+        store(disk, &dir, &name, index, arrived, completed)
+    });
     // Nobody takes the next one if the disk has failed.
     while let Some(frame) = body.frame().await?
         && frames.send(frame).await.is_ok()
@@ -258,7 +304,7 @@ fn store(
     Ok((written, nanoseconds(began)))
 }
 
-fn with_remedy(error: vfs::Error) -> io::Error {
+pub(crate) fn with_remedy(error: vfs::Error) -> io::Error {
     if error.kind == vfs::ErrorKind::NoSpace {
         return io::Error::other(format!(
             "{error}; free disk space for a second database, and the next transfer succeeds"
@@ -289,7 +335,7 @@ fn finish(disk: &dyn Disk, file: Arc<dyn File>, from: &Path, to: &Path, dir: &Pa
 }
 
 /// Does something slow on a thread of its own, which begins at once.
-fn in_background<T: Send + 'static, E: std::error::Error + Send + Sync + 'static>(
+pub(crate) fn in_background<T: Send + 'static, E: std::error::Error + Send + Sync + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> impl Future<Output = Result<T, io::Error>> {
     let (done, result) = oneshot::channel();

@@ -25,7 +25,7 @@ use crate::frames::Kind;
 use crate::headers::{Identity, Sender};
 use crate::peer::Peer;
 use crate::stats::{OnePeer, PeerStats, PeerTransfers};
-use crate::{pipeline, prober, snapshots, streams};
+use crate::{page_transfer, pipeline, prober, snapshots, streams};
 
 /// What members may have told us that ours has not looked at yet, in KiB.
 const INTAKE_KIB: usize = 64 << 10;
@@ -39,7 +39,7 @@ pub(crate) const STREAMS: &str = "/raft/stream/";
 
 /// Whether a request for `path` is one to a [`Transport`].
 pub fn serves(path: &str) -> bool {
-    path.starts_with(STREAMS) || matches!(path, "/raft" | "/raft/snapshot")
+    path.starts_with(STREAMS) || matches!(path, "/raft" | "/raft/snapshot" | page_transfer::PATH)
 }
 
 /// Where what other members say goes. The permit is held until the member has taken it.
@@ -102,6 +102,11 @@ pub struct Transport {
     temporaries: Cell<u64>,
     /// Of the responses to snapshots that could not be saved.
     pub(crate) receive_backoff: Cell<node::Backoff>,
+    /// See [`page_transfer::Turn`].
+    pub(crate) is_receiving: Arc<std::sync::atomic::AtomicBool>,
+    /// When a sender last used the unfinished file.
+    pub(crate) received_at: Cell<tokio::time::Instant>,
+    pub(crate) snapshot_rate: Cell<u64>,
 }
 
 impl fmt::Debug for Transport {
@@ -121,12 +126,25 @@ impl Transport {
             cluster: RefCell::default(),
             temporaries: Cell::new(0),
             receive_backoff: Cell::default(),
+            is_receiving: Arc::default(),
+            received_at: Cell::new(tokio::time::Instant::now()),
+            snapshot_rate: Cell::new(0),
             settings,
         });
         for (id, urls) in &transport.settings.acquaintances {
             transport.add(*id, urls.clone());
         }
         transport
+    }
+
+    /// Limits how fast a snapshot for an oxetcd peer is read; 0, the default, is no limit.
+    pub fn limit_snapshots(&self, bytes_per_second: u64) {
+        self.snapshot_rate.set(bytes_per_second);
+    }
+
+    /// Removes an aborted snapshot transfer that no sender resumes. Runs for as long as the transport lives.
+    pub fn expire_transfers(self: &Rc<Self>) -> impl Future<Output = ()> + use<> {
+        page_transfer::expire(Rc::downgrade(self))
     }
 
     /// Does what the member asks for.
@@ -145,7 +163,8 @@ impl Transport {
         self.limit_writes(connection);
         let path = request.uri().path();
         let is_stream = path.starts_with(STREAMS);
-        let method = if is_stream { Method::GET } else { Method::POST };
+        let asks_held = path == page_transfer::PATH && request.method() == Method::GET;
+        let method = if is_stream || asks_held { Method::GET } else { Method::POST };
         let mut response = if *request.method() != method {
             let mut response = text_error(405, "Method Not Allowed");
             let allowed = if is_stream { "GET" } else { "POST" };
@@ -165,6 +184,7 @@ impl Transport {
             match checked {
                 Err((status, text)) => text_error(status, text),
                 Ok(sender) if is_stream => streams::answer(self, &request, connection, &sender),
+                Ok(_) if asks_held => page_transfer::tell_held(self).await,
                 Ok(sender) if path == "/raft" => pipeline::take(self, request, sender).await,
                 Ok(sender) => snapshots::take(self, request, sender).await,
             }

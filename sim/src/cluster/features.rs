@@ -13,6 +13,9 @@ pub struct Drawn {
     batch_interval: Duration,
     raft_cache_bytes_max: Option<u64>,
     scrub: Option<ScrubPace>,
+    has_index_file: bool,
+    /// The cap on the log that is kept for lagging members.
+    pub catch_up_bytes_max: Option<u64>,
     /// All members archive to one store (`--backup-url`).
     pub archives: bool,
     /// One member takes no part in history reports, as if it were Go etcd.
@@ -30,6 +33,8 @@ impl Default for Drawn {
             batch_interval: Duration::from_millis(3),
             raft_cache_bytes_max: None,
             scrub: None,
+            has_index_file: false,
+            catch_up_bytes_max: None,
             archives: false,
             has_silent_member: false,
             loses_history_files: false,
@@ -55,6 +60,8 @@ impl Drawn {
             has_silent_member: rng.chance(1, 4),
             loses_history_files: rng.chance(1, 3),
             archives: rng.chance(1, 3),
+            has_index_file: rng.chance(2, 3),
+            catch_up_bytes_max: rng.chance(1, 2).then(|| 2048 << rng.below(6)),
         }
     }
 
@@ -76,6 +83,12 @@ impl Drawn {
         features.batch_interval = Some(self.batch_interval);
         features.raft_cache_bytes_max = self.raft_cache_bytes_max;
         features.scrub = self.scrub;
+        features.index_file = self.has_index_file.then(crate::machine::index_policy);
+        features.catch_up = self.catch_up_bytes_max.map(|bytes_max| {
+            let mut limits = node::CatchUpLimits::default();
+            (limits.bytes_max, limits.database_bytes_min, limits.free_bytes_min) = (bytes_max, 0, 0);
+            limits
+        });
         features
     }
 }

@@ -25,6 +25,8 @@ pub enum Parcel {
     Message(Message, Process),
     /// A snapshot with its database.
     Snapshot { message: Message, image: Vec<u8>, from: Process },
+    /// One between oxetcd members, of which only `arrives` bytes may get through.
+    Pages { message: Message, stream: Vec<u8>, arrives: usize, from: Process },
     /// Word of a member's own transport.
     Word(Process, Input),
     /// The HashKV requests of a member arrive.
@@ -40,7 +42,14 @@ impl Cluster {
         let Some((_, parcel)) = self.wire.pop_first() else { return Ok(()) };
         match parcel {
             Parcel::Message(message, from) => self.deliver_message(message, from),
-            Parcel::Snapshot { message, image, from } => self.deliver_snapshot(message, &image, from),
+            Parcel::Snapshot { message, image, from } => {
+                self.deliver_snapshot(message, from, |node, index| node.receive(index, &image))
+            }
+            Parcel::Pages { message, stream, arrives, from } => {
+                self.deliver_snapshot(message, from, |node, index| {
+                    node.receive_pages(index, &stream[..arrives], arrives == stream.len())
+                })
+            }
             Parcel::Hashes(of, request) if self.nodes[of.place].life == of.life => {
                 self.fetch_hashes(of.place, request)
             }
@@ -119,6 +128,11 @@ impl Cluster {
     /// A snapshot is on its way for longer than a message, and lost more often.
     pub(super) fn send_snapshot(&mut self, place: usize, outgoing: &OutgoingSnapshot) -> Result<(), Text> {
         self.summary.snapshots += 1;
+        let receiver = self.nodes.iter().position(|node| node.id.0 == outgoing.message.to && !node.is_silent);
+        if let Some(receiver) = receiver.filter(|_| !self.nodes[place].is_silent && self.bug.is_none()) {
+            self.send_pages(place, receiver, outgoing);
+            return Ok(());
+        }
         let image = outgoing.file.root.image();
         let mut bytes = vec![0; usize::try_from(image.size_bytes()).map_err(|error| error.to_string())?];
         let read = image.read_at(0, &mut bytes).map_err(|error| error.to_string())?;
@@ -138,13 +152,40 @@ impl Cluster {
         Ok(())
     }
 
-    fn deliver_snapshot(&mut self, message: Message, image: &[u8], from: Process) -> Result<(), Text> {
+    fn send_pages(&mut self, place: usize, receiver: usize, outgoing: &OutgoingSnapshot) {
+        let held = node::SnapshotReceiver::held(&self.nodes[receiver].disk, &super::sim_node::snap_dir());
+        let mut sender = node::SnapshotSender::new(&outgoing.file.root, 4 << 10, held);
+        // A corrupt page ends the stream.
+        let (mut stream, mut is_whole) = (Vec::new(), true);
+        for piece in &mut sender {
+            let Ok(piece) = piece else {
+                is_whole = false;
+                break;
+            };
+            stream.extend(piece);
+        }
+        if sender.skipped_bytes() > 0 {
+            self.count("transfers resumed");
+        }
+        let at = self.now + 5 * self.plan.delay.draw(&mut self.rng) + self.rng.below(SECOND_NS);
+        let is_cut = !is_whole || self.rng.chance(if self.plan.lost > 0 { 400 } else { 0 }, 1000);
+        let arrives = if is_cut { self.rng.below(stream.len() as u64) as usize } else { stream.len() };
+        let (message, from) = (outgoing.message.clone(), self.process(place));
+        self.mail(at, Parcel::Pages { message, stream, arrives, from });
+    }
+
+    fn deliver_snapshot(
+        &mut self,
+        message: Message,
+        from: Process,
+        receive: impl Fn(&super::SimNode, u64) -> bool,
+    ) -> Result<(), Text> {
         let to = MemberId(message.to);
         let index = message.snapshot.as_ref().map_or(0, |snapshot| snapshot.metadata.index);
         let place = self.place_of(self.nodes[from.place].id, to);
         let place = place.filter(|place| {
             let node = &self.nodes[*place];
-            node.paused_until <= self.now && node.receive(index, image)
+            node.paused_until <= self.now && receive(node, index)
         });
         let at = self.now + self.plan.delay.draw(&mut self.rng);
         let is_delivered = place.is_some();

@@ -222,7 +222,7 @@ impl SimNode {
 
     /// Puts the database of a snapshot where a member that receives one finds it; false if the disk fails.
     pub fn receive(&self, index: u64, image: &[u8]) -> bool {
-        let dir = Path::new(DATA_DIR).join("member/snap");
+        let dir = snap_dir();
         let unfinished = dir.join("tmp-received");
         let path = dir.join(snap::database_name(LogIndex(index)));
         let write = || -> vfs::Result<()> {
@@ -233,6 +233,26 @@ impl SimNode {
             Effect::SyncDir(dir.clone()).perform(&self.disk)
         };
         write().is_ok()
+    }
+
+    /// The same for the stream of an oxetcd peer, which may not be `whole`.
+    pub fn receive_pages(&self, index: u64, stream: &[u8], is_whole: bool) -> bool {
+        let receive = || -> Result<bool, node::ReceiveError> {
+            let mut receiver =
+                node::SnapshotReceiver::open(std::sync::Arc::new(self.disk.clone()), &snap_dir())?;
+            receiver.write(stream)?;
+            if is_whole {
+                receiver.verify(LogIndex(index))?;
+                vfs::drive(
+                    &self.disk,
+                    vfs::Job::new(async move |cx| receiver.finish(&cx, LogIndex(index)).await),
+                )?;
+            }
+            Ok(is_whole)
+        };
+        let received = receive();
+        assert!(!matches!(received, Err(node::ReceiveError::Malformed(_))), "{received:?}");
+        received.unwrap_or(false)
     }
 
     /// Ends the process without a word; `disk` is what it leaves.
@@ -249,6 +269,10 @@ impl SimNode {
         self.disk = disk;
         self.starts_at = starts_at;
     }
+}
+
+pub fn snap_dir() -> std::path::PathBuf {
+    Path::new(DATA_DIR).join("member/snap")
 }
 
 /// `--initial-cluster-token`.

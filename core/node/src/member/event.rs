@@ -27,6 +27,14 @@ pub enum Event {
     ChecksumsRebuilt { path: PathBuf, reason: bolt::Rebuild },
     /// Boot could not write the checksum file; each commit retries.
     ChecksumsNotSaved(vfs::Error),
+    /// Boot took leaves of the backend from the index file.
+    IndexFileUsed(bolt::IndexUse),
+    /// There is an index file that does not fit, so boot read the whole backend.
+    IndexFileUnused,
+    /// The Raft log after this index is kept for a member that lags.
+    LogKept { member: MemberId, after: LogIndex },
+    /// It no longer is.
+    LogReleased { member: MemberId, reason: crate::Release },
     /// The comparison with the peers' histories has found something.
     History(HistoryEvent),
     /// A change of the auth store.

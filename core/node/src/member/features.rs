@@ -22,6 +22,12 @@ pub struct Features {
     pub raft_cache_bytes_max: Option<u64>,
     /// The background scrub (`--scrub-interval`), which the driver runs.
     pub scrub: Option<ScrubPace>,
+    /// The scrub reads a large database faster than its pace says, so that a pass takes at most an hour.
+    pub scrub_follows_size: bool,
+    /// The index file (`--index-file`), whose writer the driver runs. Without it, the first boot reads the whole backend.
+    pub index_file: Option<bolt::IndexPolicy>,
+    /// How much of the Raft log is kept for members that lag (`--catch-up-max-bytes`).
+    pub catch_up: Option<crate::CatchUpLimits>,
     /// Lets the request path take work off apply: large responses of writes, and reads during a long entry.
     pub offload: Option<(Arc<apply::DeferredResponses>, Arc<EarlyReads>)>,
     /// The member replaces itself when it is fenced (`--auto-rejoin`).
@@ -39,6 +45,9 @@ impl Default for Features {
             batch_interval: None,
             raft_cache_bytes_max: None,
             scrub: None,
+            scrub_follows_size: false,
+            index_file: None,
+            catch_up: None,
             offload: None,
             auto_rejoin: false,
             has_corruption_checks: false,

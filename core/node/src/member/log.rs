@@ -277,6 +277,7 @@ async fn save_snapshot(
         set_aside = wal.set_aside(cx, corrupt, retention.wals == 0).await.is_ok().then_some(corrupt);
     }
     wal.release_to(until);
+    wal.close_before(LogIndex(snapshot.metadata.index));
     let _ = wal.purge(cx, retention.wals).await;
     let _ = snap::remove_databases_below(disk, path, LogIndex(snapshot.metadata.index));
     Ok(LogEvent::SnapshotSaved { metadata: snapshot.metadata.clone(), until, set_aside })

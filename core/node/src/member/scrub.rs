@@ -13,6 +13,9 @@ const WAL_RATE_DIVISOR: u64 = 4;
 /// Boot tolerates corrupt files that it does not need, so their first pass comes early.
 const FIRST_WAL_PASS_NS: u64 = 10 * SECOND_NS;
 
+/// See [`Scrubber::follow_size`].
+const PASS_SECONDS_MAX: u64 = 3600;
+
 /// How much the scrub reads.
 #[derive(Clone, Copy, Debug)]
 pub struct ScrubPace {
@@ -76,6 +79,8 @@ pub struct Scrubber {
     /// The pass in progress, and its bytes.
     wal: Option<(wal::Scrub, u64)>,
     wal_pacer: Pacer,
+    /// The rate for a small database, if the rate follows the size.
+    rate_min: Option<u64>,
 }
 
 impl Scrubber {
@@ -89,7 +94,13 @@ impl Scrubber {
             database_pacer: pacer(pace, pace.interval_ns),
             wal: None,
             wal_pacer: pacer(wal_pace, pace.interval_ns.min(FIRST_WAL_PASS_NS)),
+            rate_min: None,
         }
+    }
+
+    /// Raises the rate for the database as far as needed to end a pass within an hour.
+    pub fn follow_size(&mut self) {
+        self.rate_min = Some(self.database_pacer.pace.bytes_per_second).filter(|rate| *rate > 0);
     }
 
     /// When the next step is due.
@@ -106,6 +117,10 @@ impl Scrubber {
             self.database_pacer.due_at = now.saturating_add(self.database_pacer.pace.interval_ns);
             return None;
         };
+        if let Some(rate_min) = self.rate_min {
+            self.database_pacer.pace.bytes_per_second =
+                rate_min.max(root.size_bytes().div_ceil(PASS_SECONDS_MAX));
+        }
         let outcome = self.read_database(root);
         Some(self.database_pacer.record(outcome, now))
     }

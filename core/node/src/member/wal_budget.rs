@@ -83,9 +83,19 @@ impl WalBudget {
         self.floor
     }
 
+    /// The position of the newest snapshot.
+    pub fn snapshot_position(&self) -> u64 {
+        self.snapshot_position
+    }
+
+    /// Makes a snapshot due, for the entries that it releases.
+    pub fn release_at(&mut self, at: u64) {
+        self.retry_at = Some(at);
+    }
+
     /// The snapshot releases the entries up to `until`.
     pub fn released(&mut self, until: LogIndex, now: u64) {
-        self.retry_at = (until < self.floor).then_some(now + RETRY_NS);
+        self.retry_at = self.retry_at.or((until < self.floor).then_some(now + RETRY_NS));
     }
 }
 

@@ -15,9 +15,11 @@ use crate::recovery::checksums;
 use crate::recovery::force_new_cluster::{force_new_cluster, is_go_backup};
 use crate::recovery::foreign_wal;
 use crate::recovery::history;
+use crate::recovery::index_file;
 use crate::recovery::inspect::{Demands, check};
 use crate::recovery::lost_wal::{self, REMEDY};
 use crate::recovery::membership_repair;
+use crate::recovery::open_backend::{open_backend, open_indexed};
 use crate::recovery::paths::{Paths, make_dirs};
 use crate::recovery::restore::Scan;
 use crate::recovery::skew::{Resolved, Skew};
@@ -307,7 +309,10 @@ async fn open(
         let old = open_to_read(&*disk, &paths, &paths.db)?;
         let log = read_log_on(cx.workers(), &*disk, &paths)?;
         let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
-        let (mut db, mut scan) = open_backend(cx, &disk, config, &paths).await?;
+        if recovered.is_some() {
+            index_file::forget(&*disk, &paths);
+        }
+        let (mut db, mut scan, indexed) = open_indexed(cx, &disk, config, &paths).await?;
         // A received backend replaces one that has passed this check.
         if recovered.is_none() {
             let is_sealed = db.checksum_rebuild() != Some(bolt::Rebuild::ForeignCommit);
@@ -319,7 +324,7 @@ async fn open(
             create_buckets(cx, &mut db, &mut scan).await?;
         }
         let mut booted = restart(cx, disk, config, demands, &paths, (db, scan, log)).await?;
-        recovered.into_iter().for_each(|event| booted.member.record(event));
+        recovered.into_iter().chain(indexed).for_each(|event| booted.member.record(event));
         Ok(booted)
     } else {
         create(cx, disk, config, demands, &paths).await
@@ -414,6 +419,7 @@ async fn restart(
     let rebuilt = rebuilt.filter(|event| consistent.0 > 0 || matches!(event, Event::ChecksumsNotSaved(_)));
     let corrected_members = membership_repair::write(cx, &mut db, corrections).await?;
     snap::remove_temporaries(&*disk, &paths.snap)?;
+    crate::SnapshotReceiver::discard_if_in_the_way(&*disk, &paths.snap);
     snap::remove_above(&*disk, &paths.snap, LogIndex(log.snapshot.index))?;
     snap::remove_databases_below(&*disk, &paths.snap, LogIndex(scan.consistent().0 + 1))?;
     let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
@@ -441,30 +447,6 @@ async fn restart(
     )?;
     rebuilt.into_iter().for_each(|event| booted.member.record(event));
     Ok(booted)
-}
-
-async fn open_backend(
-    cx: &Cx,
-    disk: &Arc<dyn Disk>,
-    config: &BootConfig,
-    paths: &Paths,
-) -> Result<(bolt::Db, Scan), BootError> {
-    // Below its default the write buffer is a sixteenth of the memory budget, which is half of the memory.
-    let buffer_bytes =
-        Some(config.limits.bytes_hard).filter(|bytes| *bytes < backend::Limits::default().bytes_hard);
-    let mut scan = Scan::with_workers(cx.workers(), buffer_bytes.map(|bytes| 32 * bytes));
-    let (checksums, options) = (checksums::path(paths), bolt::Options::default());
-    let opened = bolt::Db::open_checksummed(cx, disk, &paths.db, &checksums, options, &mut scan).await;
-    let db = opened.map_err(|error| match error {
-        bolt::Error::Disk(error) if error.kind == vfs::ErrorKind::Locked => {
-            BootError::InUse(paths.data.clone())
-        }
-        error => BootError::Backend(error),
-    })?;
-    match scan.bad.take() {
-        Some(reason) => Err(paths.bad_backend(reason)),
-        None => Ok((db, scan)),
-    }
 }
 
 /// Puts the database of a snapshot from the leader in place, if the WAL restarts at one and the backend is older.
@@ -511,9 +493,7 @@ pub(crate) fn read_log(disk: &dyn Disk, paths: &Paths) -> Result<LogContent, Boo
 }
 
 fn read_log_on(workers: vfs::Workers, disk: &dyn Disk, paths: &Paths) -> Result<LogContent, BootError> {
-    let snapshots = wal::valid_snapshots_on(workers, disk, &paths.wal)?;
-    let snapshot = snapshots.into_iter().max_by_key(|snapshot| snapshot.index).unwrap_or_default();
-    read_log_at(disk, paths, snapshot)
+    read_log_at(disk, paths, wal::newest_snapshot(workers, disk, &paths.wal)?)
 }
 
 pub(crate) fn read_log_at(

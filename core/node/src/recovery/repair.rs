@@ -18,6 +18,7 @@ use crate::recovery::boot::{BootConfig, BootError, BootInfo, LogContent, read_lo
 use crate::recovery::lost_wal::{self, Fence};
 use crate::recovery::paths::{Paths, make_dirs};
 use crate::recovery::{checksums, foreign_wal};
+use crate::snapshot_stream::SnapshotReceiver;
 use event::Events;
 use pacing::Pacing;
 use prost::Message as _;
@@ -85,7 +86,10 @@ impl Repair {
         }
         let mut log = read_log(&*disk, &paths)?;
         let is_alone = config.forces_new_cluster || members_of(&log).into_iter().eq([log.own().0]);
-        let can_rebuild = rebuild::history(&*disk, &paths, &log.snapshot)?.is_some();
+        // A rebuild holds the WAL in memory, and one that was kept for a lagging member may have gigabytes.
+        let (wals, segments) = (config.retention.wals, wal::segments(&*disk, &paths.wal)?.len());
+        let is_oversized = !is_alone && wals > 0 && segments > wals.saturating_mul(2).max(10);
+        let can_rebuild = !is_oversized && rebuild::history(&*disk, &paths, &log.snapshot)?.is_some();
         let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
         let received = disk.exists(&received)?.then_some(received);
         if received.is_none() {
@@ -110,6 +114,7 @@ impl Repair {
         let (wal, _) = Wal::reopen(cx, &disk, &paths.wal, &log.snapshot, options).await?;
         paths.sync_dirs(cx, &make_dirs(&*disk, &paths.snap)?).await?;
         snap::remove_temporaries(&*disk, &paths.snap)?;
+        SnapshotReceiver::discard_if_in_the_way(&*disk, &paths.snap);
         if received.is_none() {
             // No WAL record refers to them, and the next transfer needs their room.
             snap::remove_databases_below(&*disk, &paths.snap, LogIndex(u64::MAX))?;
@@ -204,7 +209,9 @@ impl Repair {
             return Ok(None);
         }
         // A file system that does not tell counts as having room.
-        self.pacing.free_bytes = self.disk.free_bytes(&self.paths.snap).unwrap_or(u64::MAX);
+        let free = self.disk.free_bytes(&self.paths.snap).unwrap_or(u64::MAX);
+        self.pacing.free_bytes =
+            free.saturating_add(SnapshotReceiver::reserved_bytes(&*self.disk, &self.paths.snap));
         self.sources.lacks_room = self.pacing.lacks_room();
         self.events.extend(self.pacing.reminder(now, &self.paths.snap, self.sources.peers.len()));
         Ok(self.sources.tick())
@@ -226,6 +233,7 @@ impl Repair {
             Err(BootError::Disk(error) | BootError::Backend(bolt::Error::Disk(error)))
                 if error.kind == ErrorKind::NoSpace =>
             {
+                SnapshotReceiver::discard(&*self.disk, &self.paths.snap);
                 self.pacing.rebuild_failed(now);
                 self.events.extend([RepairEvent::RebuildFailed(error)]);
                 Ok(false)

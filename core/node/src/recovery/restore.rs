@@ -39,12 +39,31 @@ pub(crate) struct Part {
 }
 
 /// A record of the `key` bucket, and the lease that it attaches its key to.
-fn parse<'a>(key: &[u8], value: &'a [u8]) -> Option<(Record<'a>, Option<i64>)> {
+type Parsed<'a> = (Record<'a>, Option<i64>);
+
+fn parse<'a>(key: &[u8], value: &'a [u8]) -> Option<Parsed<'a>> {
+    from_head(key, (RecordHead::parse(value)?, value.len()))
+}
+
+fn from_head<'a>(key: &[u8], (head, len): (RecordHead<'a>, usize)) -> Option<Parsed<'a>> {
     let (revision, is_tombstone) = Revision::from_key(key)?;
-    let RecordHead { key, create_revision, version, lease } = RecordHead::parse(value)?;
-    let len = u32::try_from(value.len()).unwrap_or(0);
+    let RecordHead { key, create_revision, version, lease } = head;
+    let len = u32::try_from(len).unwrap_or(0);
     let record = Record { revision, is_tombstone, key, create_revision, version, len };
     Some((record, (!is_tombstone && lease != 0).then_some(lease)))
+}
+
+impl Part {
+    fn push(&mut self, key: &[u8], parsed: Option<Parsed<'_>>) {
+        match parsed {
+            Some((record, lease)) if self.records.push(&record).is_ok() => {
+                self.attachments.push(&record, lease);
+            }
+            _ => {
+                self.bad.get_or_insert_with(|| key.to_vec());
+            }
+        }
+    }
 }
 
 impl bolt::Loader for Scan {
@@ -55,14 +74,12 @@ impl bolt::Loader for Scan {
     }
 
     fn extract(part: &mut Part, key: &[u8], value: &[u8]) {
-        match parse(key, value) {
-            Some((record, lease)) if part.records.push(&record).is_ok() => {
-                part.attachments.push(&record, lease);
-            }
-            _ => {
-                part.bad.get_or_insert_with(|| key.to_vec());
-            }
-        }
+        part.push(key, parse(key, value));
+    }
+
+    fn extract_summary(part: &mut Part, key: &[u8], summary: &[u8]) -> bool {
+        part.push(key, super::index_file::parse_summary(summary).and_then(|head| from_head(key, head)));
+        part.bad.is_none()
     }
 
     fn append(&mut self, part: Part) {

@@ -4,10 +4,10 @@ use super::{End, Next, RepairSource, Repairing, Runtime, RuntimeEvent, State};
 use crate::member::carry_over::CarryOver;
 use crate::member::io::{Input, Output};
 use crate::recovery::boot::{BootConfig, BootError, renew};
-use crate::recovery::history;
 use crate::recovery::lost_wal::{self, Fence};
 use crate::recovery::paths::Paths;
 use crate::recovery::repair::{Repair, RepairEvent, RepairStep};
+use crate::recovery::{history, index_file};
 use std::time::Duration;
 use vfs::Cx;
 
@@ -30,6 +30,8 @@ impl Runtime {
             State::Closing(member, Next::Install) => self.boot_again(cx, member.into_carry_over()).await?,
             State::Closing(member, Next::Repair(cause)) => {
                 let carry_over = member.into_carry_over();
+                // A restart amid the repair has to find the corruption again.
+                index_file::forget(&*self.disk, &paths(&self.config));
                 // `--force-new-cluster` counts only at the start of the process.
                 let config = BootConfig { forces_new_cluster: false, ..self.config.clone() };
                 let repair = Repair::open(cx, self.disk.clone(), config, &cause).await?;
@@ -67,6 +69,7 @@ impl Runtime {
     ) -> Result<(), BootError> {
         // The new backend may come from any peer, and has to be compared.
         history::forget(&*self.disk, &paths(&self.config))?;
+        index_file::forget(&*self.disk, &paths(&self.config));
         let inputs = vec![Input::Connections(self.connections.clone())];
         self.state = State::Repairing(Box::new(Repairing {
             repair,

@@ -5,7 +5,7 @@ use crate::bootstrap::restore::Restore;
 use crate::configure::overload::ClientLimits;
 use crate::tasks::backup::BackupFlags;
 use config::Config;
-use node::{Features, ScrubPace};
+use node::{CatchUpLimits, Features, ScrubPace};
 
 #[derive(Clone, Default)]
 pub(crate) struct Settings {
@@ -25,6 +25,8 @@ pub(crate) struct Settings {
     pub url_discovery: Option<v2discovery::Discovery>,
     /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
     pub client_limits: ClientLimits,
+    /// `--snapshot-bytes-per-second`.
+    pub snapshot_bytes_per_second: u64,
     /// `--enable-dashboard`.
     pub enables_dashboard: bool,
     pub v2: V2Api,
@@ -54,6 +56,9 @@ impl Settings {
         features.raft_cache_bytes_max = client_limits.raft_cache_bytes_max();
         features.scrub = (interval_ns > 0)
             .then(|| ScrubPace { interval_ns, bytes_per_second: flags.uint("scrub-bytes-per-second") });
+        features.scrub_follows_size = !flags.is_given("scrub-bytes-per-second");
+        features.index_file = flags.bool("index-file").then(Default::default);
+        features.catch_up = catch_up_limits(config);
         features.auto_rejoin = rejoin.is_some();
         let prefix = gostd::arg::to_path(flags.text("experimental-enable-v2v3")).into_os_string();
         Ok(Self {
@@ -65,6 +70,7 @@ impl Settings {
             backup: BackupFlags::of(config)?,
             url_discovery: v2discovery::Discovery::of(config),
             client_limits,
+            snapshot_bytes_per_second: flags.uint("snapshot-bytes-per-second"),
             enables_dashboard: flags.bool("enable-dashboard"),
             v2: match flags.bool("enable-v2") {
                 false => V2Api::Off,
@@ -73,4 +79,12 @@ impl Settings {
             },
         })
     }
+}
+
+fn catch_up_limits(config: &Config) -> Option<CatchUpLimits> {
+    let mut limits = CatchUpLimits::default();
+    limits.bytes_max = config.settings.uint("catch-up-max-bytes");
+    // An operator who has lowered etcd's default wants a short log.
+    let is_wanted = config.snapshot_catchup_entries >= 5000 || config.settings.is_given("catch-up-max-bytes");
+    (is_wanted && limits.bytes_max > 0).then_some(limits)
 }

@@ -1,9 +1,10 @@
-//! What surrounds each boot of the runtime: the threads of its writer and its scrub.
+//! What surrounds each boot of the runtime: the threads of its writer, its scrub and its index file.
 
 use crate::configure::options::Options;
 use crate::drive::backend_thread::{self, BackendQueue};
 use crate::drive::raft_loop::Driver;
-use crate::drive::scrub_thread::ScrubThread;
+use crate::drive::timed_thread::TimedThread;
+use crate::drive::{index_thread, scrub_thread};
 use crate::report::backend_log::BackendLog;
 use backend::Writer;
 use node::{BootConfig, BootError, Joining, Runtime};
@@ -50,7 +51,7 @@ pub(crate) struct WorkerSettings {
 /// The threads of one boot. Dropping this stops them; do that before the runtime closes the member, so that the WAL stays
 /// locked while the backend is written.
 pub(crate) struct Workers {
-    _scrub: ScrubThread,
+    _background: [Option<TimedThread>; 2],
     writer: WriterThread,
 }
 
@@ -62,7 +63,17 @@ impl Workers {
         member.replace_memory(Memory::of(node));
         member.backup.iter().for_each(|feed| feed.booted(node));
         os::purge_heap();
-        let scrub = ScrubThread::spawn(runtime.features().scrub, node, member.clone(), disk.clone())?;
+        let features = runtime.features();
+        let scrub = features.scrub.map(|pace| {
+            let mut scrubber = node.scrubber(pace, os::clock::monotonic_ns());
+            if features.scrub_follows_size {
+                scrubber.follow_size();
+            }
+            scrub_thread::spawn(scrubber, member.clone(), disk.clone())
+        });
+        let index =
+            features.index_file.map(|policy| index_thread::spawn(node.index_writer(policy), member.clone()));
+        let background = [scrub.transpose()?, index.transpose()?];
         let queue = Arc::new(BackendQueue::default());
         let log = BackendLog::new(driver.config.data_dir.join("member/snap/db"), node.applier().file());
         let thread = backend_thread::spawn(
@@ -73,7 +84,7 @@ impl Workers {
             *compaction_pause,
             log,
         )?;
-        Ok(Self { _scrub: scrub, writer: WriterThread { queue, thread: Some(thread) } })
+        Ok(Self { _background: background, writer: WriterThread { queue, thread: Some(thread) } })
     }
 
     pub fn backend(&self) -> &BackendQueue {

@@ -75,11 +75,14 @@ impl Peers {
         };
         let member = member.clone();
         let hold = options.boot.hold.and_then(|version| version.to_string().try_into().ok());
+        let snapshot_rate = options.extensions.settings.snapshot_bytes_per_second;
         pool.run_on(0, move || {
             HOLD.set(hold);
             let queue = member.clone();
             let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
             let transport = Transport::new(settings, Box::new(deliver));
+            transport.limit_snapshots(snapshot_rate);
+            unwind::spawn_local(transport.expire_transfers());
             TRANSPORT.set(Some(transport.clone()));
             unwind::spawn_local(v3rpc::usage::sample_vitals(member.clone()));
             unwind::spawn_local(watch_releases(transport.clone(), member));

@@ -100,6 +100,30 @@ pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &Boot
         }
         Event::CompactionStarted { revision, .. } => info!(revision, "compact tree index"),
         Event::IndexCompactionStep => stats.index_compaction_pauses.observe(nanoseconds(took)),
+        event => write_restart_event(own, event),
+    }
+}
+
+/// What shortens this member's restart, or a peer's.
+fn write_restart_event(own: MemberId, event: Event) {
+    match event {
+        Event::IndexFileUsed(used) => info!(
+            "index-bytes" = used.index_bytes,
+            "skipped-bytes" = used.skipped_bytes,
+            "opened the backend from its index file"
+        ),
+        Event::IndexFileUnused => info!("the index file does not fit the backend; read the whole backend"),
+        Event::LogKept { member, after } => {
+            info!("remote-peer-id" = %member, "after-index" = after.0, "keeping the Raft log for a lagging member")
+        }
+        Event::LogReleased { member, reason } => {
+            let reason = match reason {
+                node::Release::TooFarBehind => "it is too far behind, and will get a snapshot",
+                node::Release::NoRoom => "the disk is short of space; it will get a snapshot",
+                _ => "it has caught up or was removed",
+            };
+            info!("remote-peer-id" = %member, reason, "released the Raft log that was kept for a member")
+        }
         event => write_cluster_event(own, event),
     }
 }

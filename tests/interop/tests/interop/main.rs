@@ -32,6 +32,7 @@ mod http_targets;
 mod json_gateway;
 mod kill;
 mod large_answers;
+mod large_databases;
 mod leader_losses;
 mod lifecycle;
 mod mirror;

@@ -7,8 +7,14 @@ use std::time::{Duration, Instant};
 
 const VALUE_BYTES: usize = 1_000_000;
 
+/// Random printable characters, which compress to no less than 0.8 of their length.
+pub(crate) fn noise(seed: u64, len: usize) -> String {
+    let mut rng = stdx::prng::Prng::new(seed);
+    (0..len).map(|_| char::from(b'!' + rng.below(94) as u8)).collect()
+}
+
 /// The sum of the series of the metric `etcd_network_NAME`.
-fn metric(programs: &Programs, endpoint: &str, name: &str) -> f64 {
+pub(crate) fn metric(programs: &Programs, endpoint: &str, name: &str) -> f64 {
     let mut command = Command::new("curl");
     command.args(["-sSf", "--noproxy", "*", &format!("http://{endpoint}/metrics")]);
     let (page, start) =
@@ -25,7 +31,7 @@ fn a_snapshot_counts_in_the_peer_bytes_as_in_go() {
         let mut cluster = Cluster::start("peer-bytes", &[&program], &flags);
         let (leader, learner) = (cluster.endpoint(0), cluster.add_place("peer-bytes"));
         let put = ["--endpoints", &leader, "put", "large"];
-        programs.run_with_input("etcdctl", &put, &"v".repeat(VALUE_BYTES)).expect_success();
+        programs.run_with_input("etcdctl", &put, &noise(1, VALUE_BYTES * 14 / 10)).expect_success();
         for _ in 0..15 {
             ctl(&programs, &leader, &["put", "small", "v"]).expect_success();
         }

@@ -1,0 +1,180 @@
+//! Keeps the Raft log for members that lag or are away, for as long as sending it costs less than a snapshot (contract C32).
+//!
+//! A leader knows how far each member is. A follower keeps the log for the peers that it is not connected to, because it may be
+//! the leader when they return.
+
+use crate::member::event::Event;
+use crate::member::replica::Replica;
+use crate::member::wal_repair::LogFiles;
+use raft::Role;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use types::{LogIndex, MemberId};
+use vfs::Disk;
+
+const SECOND_NS: u64 = 1_000_000_000;
+/// How often the reasons to keep entries are checked between snapshots.
+const CHECK_NS: u64 = 2 * SECOND_NS;
+/// How long a follower gives a peer that has returned to catch up.
+const CATCH_UP_NS: u64 = 60 * SECOND_NS;
+
+/// The most that one snapshot releases. WAL writes wait while segments are purged, each with an fsync.
+const RELEASE_BYTES_MAX: u64 = 256 << 20;
+
+/// Bounds on the Raft log that is kept for lagging members. Change the fields of the default.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct CatchUpLimits {
+    /// The cap. Below it, the limit is half of the database's bytes in use.
+    pub bytes_max: u64,
+    /// With fewer bytes in use a snapshot is cheap, and nothing is kept.
+    pub database_bytes_min: u64,
+    /// What stays free on the WAL's disk, besides the room for a defragmentation.
+    pub free_bytes_min: u64,
+}
+
+impl Default for CatchUpLimits {
+    fn default() -> Self {
+        Self { bytes_max: 8 << 30, database_bytes_min: 32 << 20, free_bytes_min: 512 << 20 }
+    }
+}
+
+/// Why the Raft log is no longer kept for a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Release {
+    /// It has caught up, or was removed.
+    Unneeded,
+    /// It lacks more than the limit, or entries that only a snapshot can replace.
+    TooFarBehind,
+    /// The disk is short of space.
+    NoRoom,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Peer {
+    /// It has the entries up to here, as far as this member knows.
+    has: LogIndex,
+    /// The log is kept for it.
+    is_held: bool,
+}
+
+/// Invariant: `marks` ascend, and the first is at or before `start`.
+pub(crate) struct LogRetention {
+    limits: CatchUpLimits,
+    disk: Arc<dyn Disk>,
+    files: Arc<LogFiles>,
+    peers: BTreeMap<MemberId, Peer>,
+    /// The local snapshots, each with the bytes applied before it.
+    marks: VecDeque<(LogIndex, u64)>,
+    /// The last entry that was released.
+    start: LogIndex,
+    /// The last entry that would have been released otherwise.
+    usual_start: LogIndex,
+    check_at: u64,
+}
+
+impl LogRetention {
+    pub fn new(limits: CatchUpLimits, disk: Arc<dyn Disk>, files: Arc<LogFiles>, replica: &Replica) -> Self {
+        let start = replica.apply.last_snapshot();
+        // A member that is added later has no entries.
+        let peer = Peer { has: start, is_held: false };
+        let peers = replica.raft.progress().iter().map(|it| (MemberId(it.id), peer)).collect();
+        let marks = [(start, 0)].into();
+        Self { limits, disk, files, peers, marks, start, usual_start: start, check_at: 0 }
+    }
+
+    /// The snapshot at `index` would release the entries up to `usual`. Returns how far it does.
+    pub fn at_snapshot(
+        &mut self,
+        replica: &mut Replica,
+        (index, usual): (LogIndex, LogIndex),
+        now: u64,
+    ) -> LogIndex {
+        if self.marks.back().is_some_and(|(last, _)| *last < index) {
+            self.marks.push_back((index, replica.apply.wal_budget.snapshot_position()));
+        }
+        self.usual_start = self.usual_start.max(usual);
+        let mut until = self.review(replica, now).min(usual);
+        let step =
+            self.marks.iter().skip(1).find(|(_, position)| *position >= self.marks[0].1 + RELEASE_BYTES_MAX);
+        if let Some((step, _)) = step.filter(|(step, _)| *step < until) {
+            until = *step;
+            replica.apply.wal_budget.release_at(now + SECOND_NS);
+        }
+        self.start = self.start.max(until);
+        while self.marks.get(1).is_some_and(|(next, _)| *next <= self.start) {
+            self.marks.pop_front();
+        }
+        until
+    }
+
+    /// Asks for a snapshot, which releases the entries, once a member no longer needs them. There may be no more writes.
+    pub fn check_if_due(&mut self, replica: &mut Replica, now: u64) {
+        if now < self.check_at {
+            return;
+        }
+        self.check_at = now + CHECK_NS;
+        let held = |peers: &BTreeMap<MemberId, Peer>| peers.values().filter(|peer| peer.is_held).count();
+        let before = held(&self.peers);
+        if before > 0 {
+            self.review(replica, now);
+            if held(&self.peers) < before {
+                replica.apply.wal_budget.release_at(now);
+            }
+        }
+    }
+
+    /// Returns the last entry that no member needs.
+    fn review(&mut self, replica: &mut Replica, now: u64) -> LogIndex {
+        let (own, is_leader) = (replica.settings.own, replica.raft.status().role == Role::Leader);
+        let mut former = std::mem::take(&mut self.peers);
+        let others: Vec<_> = replica.raft.progress().iter().map(|it| (MemberId(it.id), it.matched)).collect();
+        for (member, matched) in others.into_iter().filter(|(member, _)| *member != own) {
+            let mut peer = former.remove(&member).unwrap_or(Peer { has: LogIndex(0), is_held: false });
+            let since = replica.connections.iter().find(|(id, _)| *id == member).map(|(_, since)| *since);
+            if is_leader && matched > 0 {
+                peer.has = LogIndex(matched);
+            } else if !is_leader && since.is_some_and(|since| !peer.is_held || now >= since + CATCH_UP_NS) {
+                peer.has = self.usual_start;
+            }
+            let release = self.reason_to_release(replica, peer.has);
+            match (std::mem::replace(&mut peer.is_held, release.is_none()), release) {
+                (false, None) => replica.events.push(Event::LogKept { member, after: peer.has }),
+                (true, Some(reason)) => replica.events.push(Event::LogReleased { member, reason }),
+                _ => {}
+            }
+            self.peers.insert(member, peer);
+        }
+        for (member, _) in former.into_iter().filter(|(_, peer)| peer.is_held) {
+            replica.events.push(Event::LogReleased { member, reason: Release::Unneeded });
+        }
+        self.peers.values().filter(|peer| peer.is_held).map(|peer| peer.has).fold(self.usual_start, Ord::min)
+    }
+
+    /// Why the entries after `has` are not kept beyond the usual.
+    fn reason_to_release(&self, replica: &Replica, has: LogIndex) -> Option<Release> {
+        if has >= self.usual_start {
+            return Some(Release::Unneeded);
+        }
+        let applier = replica.apply.applier();
+        let in_use = applier.file().in_use_bytes;
+        let limit =
+            if in_use < self.limits.database_bytes_min { 0 } else { self.limits.bytes_max.min(in_use / 2) };
+        let position = self.marks.iter().rev().find(|(index, _)| *index <= has).map_or(0, |(_, at)| *at);
+        let is_gone = has < self.start.max(applier.last_unmarked().unwrap_or_default());
+        if is_gone || replica.apply.wal_budget.snapshot_position() - position >= limit {
+            Some(Release::TooFarBehind)
+        } else {
+            (!self.has_room(in_use)).then_some(Release::NoRoom)
+        }
+    }
+
+    fn has_room(&self, in_use: u64) -> bool {
+        let (wal_dir, snap_dir) = (&self.files.wal_dir, &self.files.snap_dir);
+        let [for_wal, for_database] = [wal_dir, snap_dir].map(|dir| self.disk.free_bytes(dir).unwrap_or(0));
+        // Equal free space means one file system, also with `--wal-dir`.
+        let is_shared = for_wal.abs_diff(for_database) <= self.limits.free_bytes_min / 8;
+        for_wal >= self.limits.free_bytes_min + if is_shared { in_use + in_use / 4 } else { 0 }
+    }
+}

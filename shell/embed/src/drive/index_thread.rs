@@ -1,0 +1,40 @@
+//! The thread that keeps the index file up to date.
+
+use crate::drive::timed_thread::TimedThread;
+use bolt::{IndexStep, IndexWriter};
+use node::Completion;
+use shared::Member;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
+/// After a pass more writes are likely, and a crash should find few that are not summarized.
+const ACTIVE_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_PAUSE: Duration = Duration::from_secs(60);
+
+pub(crate) fn spawn(mut writer: IndexWriter, member: Arc<Member>) -> io::Result<TimedThread> {
+    TimedThread::spawn("index", move |pause| {
+        let (mut next, mut worked_at) = (IDLE_PAUSE, None);
+        while pause(next) {
+            let Some(root) = member.view().map(|view| view.state.store.data().file().root.clone()) else {
+                next = IDLE_PAUSE;
+                continue;
+            };
+            let began = Instant::now();
+            next = match writer.step(&root) {
+                // At most half of a CPU and of the disk's time.
+                Ok(IndexStep::Busy) => worked_at.insert(began).elapsed(),
+                Ok(_) if worked_at.is_some_and(|at: Instant| at.elapsed() < IDLE_PAUSE) => ACTIVE_PAUSE,
+                Ok(_) => IDLE_PAUSE,
+                Err(_) if root.corruption().is_some() => {
+                    return member.proposer.complete(Completion::CorruptionFound);
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to update the index file; a restart will read more of the backend");
+                    ERROR_PAUSE
+                }
+            };
+        }
+    })
+}

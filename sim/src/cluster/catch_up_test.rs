@@ -1,0 +1,125 @@
+//! The Raft log that is kept for a member that is away (contract C32), and the transfers that replace it.
+
+use super::features::Drawn;
+use super::{Cluster, Plan, SECOND_NS, rot};
+use crate::machine::{Delay, Pace};
+use stdx::prng::Prng;
+use types::LogIndex;
+
+/// Three members under load, whose database has grown for a while, and the places of the leader and the followers.
+fn grown(catch_up_bytes_max: Option<u64>) -> (Cluster, [usize; 3]) {
+    let (mut rng, mut features) = (Prng::new(1), Drawn::default());
+    features.catch_up_bytes_max = catch_up_bytes_max;
+    let plan = Plan {
+        members: 3,
+        clients: 3,
+        features,
+        has_false_alarms: false,
+        snapshots: (10, 5),
+        ..Plan::draw(&mut rng)
+    };
+    let mut cluster = Cluster::with_plan(1, rng, plan, None);
+    cluster.heal();
+    cluster.plan.delay = Delay { min_ns: 250_000, max_ns: 250_000 };
+    cluster.pace = Pace { stall_one_in: u64::MAX, ..Pace::steady() };
+    run(&mut cluster, 40);
+    let leader = cluster.leader().unwrap();
+    cluster.summary.snapshots = 0;
+    (cluster, [leader, (leader + 1) % 3, (leader + 2) % 3])
+}
+
+fn run(cluster: &mut Cluster, seconds: u64) {
+    cluster.run_until(cluster.now + seconds * SECOND_NS).map_err(|text| text.0).unwrap();
+}
+
+/// Returns its last entry.
+fn take_away(cluster: &mut Cluster, place: usize, seconds: u64) -> LogIndex {
+    let last = cluster.nodes[place].machine.as_ref().unwrap().last_index();
+    cluster.crash(place);
+    cluster.nodes[place].starts_at = None;
+    run(cluster, seconds);
+    last
+}
+
+/// Returns the snapshots that it needed.
+fn bring_back(cluster: &mut Cluster, place: usize) -> u64 {
+    cluster.clients.have_stopped = true;
+    cluster.nodes[place].starts_at = Some(cluster.now);
+    run(cluster, 10);
+    assert!(cluster.is_converged());
+    cluster.summary.snapshots
+}
+
+fn has(cluster: &Cluster, place: usize, index: LogIndex) -> bool {
+    cluster.nodes[place].machine.as_ref().unwrap().member().raft().term_of(index).is_some()
+}
+
+#[test]
+fn a_member_that_was_away_needs_no_snapshot_and_then_the_log_is_released() {
+    let (mut cluster, [leader, away, other]) = grown(Some(u64::MAX));
+    let last = take_away(&mut cluster, away, 2);
+    assert!(has(&cluster, leader, last) && has(&cluster, other, last));
+    assert_eq!(bring_back(&mut cluster, away), 0);
+    assert!(!has(&cluster, leader, last), "without further writes");
+    run(&mut cluster, 60);
+    assert!(!has(&cluster, other, last));
+}
+
+#[test]
+fn a_new_leader_has_kept_the_log_too() {
+    let (mut cluster, [leader, away, other]) = grown(Some(u64::MAX));
+    take_away(&mut cluster, away, 2);
+    cluster
+        .tell(leader, node::Input::TransferLeader(cluster.nodes[other].id))
+        .map_err(|text| text.0)
+        .unwrap();
+    run(&mut cluster, 1);
+    assert_eq!(cluster.leader(), Some(other));
+    assert_eq!(bring_back(&mut cluster, away), 0);
+}
+
+#[test]
+fn the_log_is_not_kept_when_disabled_or_beyond_the_cap() {
+    for cap in [None, Some(2000)] {
+        let (mut cluster, [leader, away, _]) = grown(cap);
+        let last = take_away(&mut cluster, away, 2);
+        assert!(!has(&cluster, leader, last), "{cap:?}");
+        assert!(bring_back(&mut cluster, away) > 0);
+    }
+}
+
+#[test]
+fn the_log_is_released_when_it_outgrows_half_of_the_database() {
+    let (mut cluster, [leader, away, _]) = grown(Some(u64::MAX));
+    let last = take_away(&mut cluster, away, 120);
+    assert!(!has(&cluster, leader, last));
+}
+
+#[test]
+fn the_log_is_released_when_the_disk_has_no_room_for_a_defragmentation() {
+    let (mut cluster, [leader, away, _]) = grown(Some(u64::MAX));
+    let last = take_away(&mut cluster, away, 2);
+    cluster.clients.have_stopped = true;
+    run(&mut cluster, 3);
+    assert!(has(&cluster, leader, last));
+    let node = &cluster.nodes[leader];
+    let in_use = node.machine.as_ref().unwrap().member().applier().file().in_use_bytes;
+    node.disk.set_capacity(Some(1 << 40));
+    let used = (1 << 40) - vfs::Disk::free_bytes(&node.disk, std::path::Path::new("/")).unwrap();
+    node.disk.set_capacity(Some(used + in_use));
+    run(&mut cluster, 3);
+    assert!(!has(&cluster, leader, last));
+}
+
+#[test]
+fn random_runs_reach_the_index_file_the_kept_log_and_resumed_transfers() {
+    let (wanted, mut counts) =
+        (["boots from the index file", "logs kept", "transfers resumed"], rot::Counts::new());
+    let is_complete = (1..=60).any(|seed| {
+        let mut cluster = Cluster::new(seed, None);
+        cluster.run().map_err(|text| text.0).unwrap();
+        counts.extend(cluster.counts);
+        wanted.iter().all(|what| counts.contains_key(what))
+    });
+    assert!(is_complete, "{counts:?}");
+}
