@@ -154,6 +154,8 @@ impl Cluster {
 
     fn send_pages(&mut self, place: usize, receiver: usize, outgoing: &OutgoingSnapshot) {
         let held = node::SnapshotReceiver::held(&self.nodes[receiver].disk, &super::sim_node::snap_dir());
+        // A first attempt is often cut, also on a healed network.
+        let lost = if held == node::HeldChunks::default() { 500 } else { 3 * self.plan.lost };
         let mut sender = node::SnapshotSender::new(&outgoing.file.root, 4 << 10, held);
         // A corrupt page ends the stream.
         let (mut stream, mut is_whole) = (Vec::new(), true);
@@ -168,7 +170,7 @@ impl Cluster {
             self.count("transfers resumed");
         }
         let at = self.now + 5 * self.plan.delay.draw(&mut self.rng) + self.rng.below(SECOND_NS);
-        let is_cut = !is_whole || self.rng.chance(if self.plan.lost > 0 { 400 } else { 0 }, 1000);
+        let is_cut = !is_whole || self.rng.chance(lost, 1000);
         let arrives = if is_cut { self.rng.below(stream.len() as u64) as usize } else { stream.len() };
         let (message, from) = (outgoing.message.clone(), self.process(place));
         self.mail(at, Parcel::Pages { message, stream, arrives, from });
