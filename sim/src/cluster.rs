@@ -453,7 +453,8 @@ impl Cluster {
             let seen = machine.poll();
             self.observe(place)?;
             let Some(seen) = seen else { break };
-            self.take(place, seen)?;
+            let taken = self.take(place, seen);
+            taken.or_else(|failure| self.excuse_detected_rot(place, failure))?;
         }
         if self.rolled_back.is_none() {
             self.checker.look(&mut self.nodes[place])?;

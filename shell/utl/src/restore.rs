@@ -3,7 +3,7 @@
 use crate::cli::{Command, Failure, Flag, Invocation, Progress};
 use crate::log;
 use config::{Founder, Url};
-use node::{Copied, RestoreConfig, Restored, restore_snapshot};
+use node::{Copied, RestoreConfig, RestoreError, Restored, restore_snapshot};
 use os::RealDisk;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -73,10 +73,9 @@ pub(crate) fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
     let flags = &invocation.flags;
     let revisions_added = flags.uint("bump-revision");
     if (revisions_added > 0) != flags.bool("mark-compacted") {
-        // The first words are Go's, with its name for the flag.
-        return Err(Failure::arguments(
-            "--mark-compacted required if --revision-bump > 0; pass both --bump-revision and --mark-compacted, or neither",
-        ));
+        // The error is Go's, which misnames the flag.
+        log::info("pass both --bump-revision and --mark-compacted, or neither", &[]);
+        return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
     let (name, cluster) = (flags.text("name"), flags.text("initial-cluster"));
     let advertised = Url::parse_list(&flags.text("initial-advertise-peer-urls")).map_err(Failure::error)?;
@@ -110,15 +109,18 @@ fn make(config: RestoreConfig) -> Result<Restored, Failure> {
     let mut progress = Progress::new("restoring the snapshot");
     let report = move |Copied { bytes, of_bytes }| progress.show(bytes, of_bytes);
     let job = Job::new(move |cx| async move { restore_snapshot(&cx, shared, config, report).await });
-    drive(&*disk, job).map_err(|error| {
-        let remedy = match error {
-            node::RestoreError::DataDirInUse(_) => "; name a new directory with --data-dir",
-            node::RestoreError::NoDigest => {
-                "; the file is truncated, unless it is a copy of member/snap/db, which needs that flag"
-            }
-            node::RestoreError::WrongDigest { .. } => "; the file is corrupt, so use another backup",
-            _ => "",
-        };
-        Failure::error(format!("{error}{remedy}"))
-    })
+    drive(&*disk, job).inspect_err(log_remedy).map_err(Failure::error)
+}
+
+/// The errors themselves are Go's, which scripts may match.
+fn log_remedy(error: &RestoreError) {
+    let remedy = match error {
+        RestoreError::DataDirInUse(_) => "name a new directory with --data-dir",
+        RestoreError::NoDigest => {
+            "the file is truncated; only a copy of member/snap/db needs --skip-hash-check"
+        }
+        RestoreError::WrongDigest { .. } => "the file is corrupt; use another backup",
+        _ => return,
+    };
+    log::info(remedy, &[]);
 }

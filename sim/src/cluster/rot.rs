@@ -116,6 +116,28 @@ impl Cluster {
         self.tell(place, Input::Wake)
     }
 
+    /// A boot from the index file leaves corrupt leaves to the reads. One that fails on them, on a damaged disk, has kept the
+    /// promise; as in the server, it wakes the member.
+    pub(super) fn excuse_detected_rot(&mut self, place: usize, failure: Text) -> Result<(), Text> {
+        let node = &mut self.nodes[place];
+        let Some(machine) = node.machine.as_mut().filter(|_| node.is_damaged) else { return Err(failure) };
+        if !machine.member().corruption().is_some_and(|error| failure.0.contains(&error.to_string())) {
+            return Err(failure);
+        }
+        machine.tell(Input::Wake);
+        self.count("corruptions found by a read");
+        Ok(())
+    }
+
+    /// Reads every live page, as the scrub would in the end.
+    fn is_sound(&mut self, place: usize) -> Result<bool, Text> {
+        if self.backend_of(place)?.image().pieces(PAGE_BYTES).all(|piece| piece.is_ok()) {
+            return Ok(true);
+        }
+        self.count("corruptions found after a boot");
+        self.tell(place, Input::Wake).map(|()| false)
+    }
+
     /// Damages the backend of a stopped member, whose content was `earlier` some commits ago.
     fn damage(&mut self, place: usize, earlier: &[u8]) -> Result<(), Text> {
         let disk = self.nodes[place].disk.clone();
@@ -147,7 +169,7 @@ impl Cluster {
                 }
             } else if node.machine.as_ref().is_some_and(|machine| machine.member().corruption().is_none()) {
                 self.clients.have_stopped = true;
-                if self.is_converged() {
+                if self.is_converged() && self.is_sound(place)? {
                     return Ok(());
                 }
             }

@@ -40,6 +40,13 @@ const SEEDS: u64 = 60;
 /// A stored seed shows its bug at once, until members do something else in it; then one of the next does.
 const SEEDS_WITH_BUG: u64 = 60;
 
+#[test]
+fn rot_that_a_boot_from_the_index_file_skips_is_found_later() {
+    let counts = super::rot::run(1).unwrap();
+    let later = ["corruptions found by a read", "corruptions found after a boot"];
+    assert!(later.iter().any(|what| counts.contains_key(what)), "{counts:?}");
+}
+
 /// The member under repair knows of commits that the leader can make only with its acknowledgement.
 #[test]
 fn one_of_two_members_is_repaired_by_a_leader_that_knows_fewer_commits() {
