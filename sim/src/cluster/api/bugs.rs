@@ -5,8 +5,8 @@ use super::host::SimHost;
 use api::error;
 use node::View;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use service::Error;
 use service::peer::{PeerError, Route};
+use service::{Clock as _, Error, Host as _};
 use std::sync::Arc;
 use types::MemberId;
 
@@ -79,10 +79,14 @@ impl World {
         if is_dropped { Err(PeerError::NotSent) } else { Ok(()) }
     }
 
-    /// Drops `memory`, unless it is to leak.
-    pub(super) fn release<T>(&self, memory: T) {
+    /// So little that no request notices, and only the check of the budget can find it.
+    pub(super) fn leak(&self, host: &SimHost) {
         if self.bug == Some(Bug::MemoryLeaks) {
-            std::mem::forget(memory);
+            let origin = admission::Origin { user: Some("flood0"), ..admission::Origin::default() };
+            std::mem::forget(admission::Charge::new(
+                host.overload().clients.open(origin, host.now()),
+                256 << 10,
+            ));
         }
     }
 
