@@ -8,6 +8,7 @@ use fuzz::{Input, Outcome, disk_with, drive_job};
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use vfs::mem::MemDisk;
+use vfs::{Disk, OpenMode};
 
 fuzz::target!(run, seeds);
 
@@ -57,9 +58,14 @@ static SAMPLE: LazyLock<[Vec<u8>; 3]> = LazyLock::new(|| {
     });
     let db = db.expect("the disk works");
     update_index(&disk, &db);
-    let mut files = PATHS.map(|path| disk.content(Path::new(path)).expect("just written"));
-    files[0].truncate(db.root().size_bytes() as usize);
-    files
+    // The database grows ahead of its pages, by more than an input may allocate.
+    PATHS.map(|path| {
+        let file = disk.open(Path::new(path), OpenMode::Read).expect("just written");
+        let mut bytes = vec![0; 1 << 16];
+        let len = file.read_at(0, &mut bytes).expect("the disk works");
+        bytes.truncate(len);
+        bytes
+    })
 });
 
 fn run(bytes: &[u8]) -> Outcome {
