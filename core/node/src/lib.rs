@@ -33,7 +33,7 @@ pub use member::io::{
     BackendEvent, Failure, Input, Note, OutgoingSnapshot, Output, Policy, Reply, Settings, Timing, View,
 };
 pub use member::log::Retention;
-pub use member::log_retention::{CatchUpLimits, Release};
+pub use member::log_retention::{CatchUpLimits, ReleaseReason};
 pub use member::scrub::{ScrubPace, ScrubProgress, Scrubber};
 pub use member::wal_repair::LiveWal;
 pub use offline::backup::{BackupConfig, backup};

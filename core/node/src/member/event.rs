@@ -34,7 +34,7 @@ pub enum Event {
     /// The Raft log after this index is kept for a member that lags.
     LogKept { member: MemberId, after: LogIndex },
     /// It no longer is.
-    LogReleased { member: MemberId, reason: crate::Release },
+    LogReleased { member: MemberId, reason: crate::ReleaseReason },
     /// The comparison with the peers' histories has found something.
     History(HistoryEvent),
     /// A change of the auth store.

@@ -42,7 +42,7 @@ impl Default for CatchUpLimits {
 /// Why the Raft log is no longer kept for a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Release {
+pub enum ReleaseReason {
     /// It has caught up, or was removed.
     Unneeded,
     /// It lacks more than the limit, or entries that only a snapshot can replace.
@@ -147,15 +147,15 @@ impl LogRetention {
             self.peers.insert(member, peer);
         }
         for (member, _) in former.into_iter().filter(|(_, peer)| peer.is_held) {
-            replica.events.push(Event::LogReleased { member, reason: Release::Unneeded });
+            replica.events.push(Event::LogReleased { member, reason: ReleaseReason::Unneeded });
         }
         self.peers.values().filter(|peer| peer.is_held).map(|peer| peer.has).fold(self.usual_start, Ord::min)
     }
 
     /// Why the entries after `has` are not kept beyond the usual.
-    fn reason_to_release(&self, replica: &Replica, has: LogIndex) -> Option<Release> {
+    fn reason_to_release(&self, replica: &Replica, has: LogIndex) -> Option<ReleaseReason> {
         if has >= self.usual_start {
-            return Some(Release::Unneeded);
+            return Some(ReleaseReason::Unneeded);
         }
         let applier = replica.apply.applier();
         let in_use = applier.file().in_use_bytes;
@@ -164,9 +164,9 @@ impl LogRetention {
         let position = self.marks.iter().rev().find(|(index, _)| *index <= has).map_or(0, |(_, at)| *at);
         let is_gone = has < self.start.max(applier.last_unmarked().unwrap_or_default());
         if is_gone || replica.apply.wal_budget.snapshot_position() - position >= limit {
-            Some(Release::TooFarBehind)
+            Some(ReleaseReason::TooFarBehind)
         } else {
-            (!self.has_room(in_use)).then_some(Release::NoRoom)
+            (!self.has_room(in_use)).then_some(ReleaseReason::NoRoom)
         }
     }
 

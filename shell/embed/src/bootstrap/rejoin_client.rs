@@ -158,8 +158,8 @@ impl Rejoin {
                 format!("{error}: etcd adds a member only while all others are up; start or remove the one that is down")
             }
             Setback::Rpc(error) if ["deadline exceeded", "no leader"].iter().any(|it| error.to_string().contains(it)) => format!(
-                "the other members have no quorum ({error}); start those that are down, or if their data is lost, name \
-                 a survivor with --auto-rejoin-survivor (recovery.survivor in the Helm chart)"
+                "{error}: the other members have no quorum, or their client URLs are unreachable; start those that are \
+                 down, or if their data is lost, name a survivor with --auto-rejoin-survivor (recovery.survivor in the Helm chart)"
             ),
             _ => setback.to_string(),
         }

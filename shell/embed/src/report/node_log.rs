@@ -118,8 +118,8 @@ fn write_restart_event(own: MemberId, event: Event) {
         }
         Event::LogReleased { member, reason } => {
             let reason = match reason {
-                node::Release::TooFarBehind => "it is too far behind, and will get a snapshot",
-                node::Release::NoRoom => "the disk is short of space; it will get a snapshot",
+                node::ReleaseReason::TooFarBehind => "it is too far behind, and will get a snapshot",
+                node::ReleaseReason::NoRoom => "the disk is short of space; it will get a snapshot",
                 _ => "it has caught up or was removed",
             };
             info!("remote-peer-id" = %member, reason, "released the Raft log that was kept for a member")
