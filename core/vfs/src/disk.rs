@@ -50,6 +50,10 @@ pub trait File: Send + Sync {
     }
     /// Writes all of `data` at `offset`, extending the file if needed. Durable only after a sync.
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()>;
+    /// As [`File::write_at`], where only zeros follow `offset` and nothing else writes the file.
+    fn append_at(&self, offset: u64, data: &[u8]) -> Result<()> {
+        self.write_at(offset, data)
+    }
     /// Length in bytes.
     fn len(&self) -> Result<u64>;
     /// Cuts or extends (with zeros, sparse) to `len` bytes.
@@ -92,6 +96,11 @@ pub trait View: Send + Sync {
     /// Says that `len` bytes at `offset` will be read soon, and their neighbours will not: a page fault would fetch those too.
     fn will_need(&self, offset: u64, len: u64) {
         let _ = (offset, len);
+    }
+    /// Whether reading `len` bytes at `offset` would not wait for the device. It may take a system call.
+    fn is_cached(&self, offset: u64, len: u64) -> bool {
+        let _ = (offset, len);
+        true
     }
 }
 

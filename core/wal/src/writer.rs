@@ -414,7 +414,7 @@ impl Wal {
         if self.batch.bytes().is_empty() {
             return Ok(());
         }
-        self.tail().file.write_at(self.offset, self.batch.bytes())?;
+        self.tail().file.append_at(self.offset, self.batch.bytes())?;
         self.offset += self.batch.bytes().len() as u64;
         self.batch.clear();
         Ok(())

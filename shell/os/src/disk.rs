@@ -4,8 +4,10 @@ use crate::deferred_close::{free_aside, is_unlinked};
 use crate::errno::error;
 use crate::lock;
 use crate::map::MappedView;
+use crate::page_tail::PageTail;
 use crate::path_check::PathCheck;
 use crate::write_back::{Unsynced, begin_write_back, write_back};
+use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, Mode, OFlags};
 use rustix::io::{Errno, retry_on_intr};
 use std::fs;
@@ -84,6 +86,7 @@ impl RealDisk {
         Ok(RealFile {
             open: Arc::new(open),
             unsynced: Unsynced::default(),
+            tail: Mutex::default(),
             syncs: self.syncs,
             path_check: self.checks_paths.then(OnceLock::new),
         })
@@ -242,12 +245,32 @@ const WRITE_BYTES: usize = 128 << 10;
 pub(crate) struct RealFile {
     open: Arc<OpenFile>,
     unsynced: Unsynced,
+    /// Forgotten by every other change of the file.
+    tail: Mutex<PageTail>,
     syncs: bool,
     /// Begins when the file is locked.
     path_check: Option<OnceLock<PathCheck>>,
 }
 
 impl RealFile {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<()> {
+        let mut done = 0;
+        while done < data.len() {
+            let at = offset.saturating_add(done as u64);
+            let piece = &data[done..data.len().min(done + WRITE_BYTES)];
+            match retry_on_intr(|| rustix::io::pwrite(self.open.fd(), piece, at)) {
+                Ok(0) => {
+                    let detail = "write returned 0 bytes";
+                    return Err(Error::new("write", self.open.path(), ErrorKind::Other, detail));
+                }
+                Ok(count) => done += count,
+                Err(cause) => return Err(self.open.error("write", cause)),
+            }
+        }
+        self.unsynced.add(offset..offset.saturating_add(data.len() as u64));
+        Ok(())
+    }
+
     #[cfg(test)]
     pub(crate) fn shared(&self) -> Arc<OpenFile> {
         self.open.clone()
@@ -275,21 +298,14 @@ impl File for RealFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()> {
-        let mut done = 0;
-        while done < data.len() {
-            let at = offset.saturating_add(done as u64);
-            let piece = &data[done..data.len().min(done + WRITE_BYTES)];
-            match retry_on_intr(|| rustix::io::pwrite(self.open.fd(), piece, at)) {
-                Ok(0) => {
-                    let detail = "write returned 0 bytes";
-                    return Err(Error::new("write", self.open.path(), ErrorKind::Other, detail));
-                }
-                Ok(count) => done += count,
-                Err(cause) => return Err(self.open.error("write", cause)),
-            }
-        }
-        self.unsynced.add(offset..offset.saturating_add(data.len() as u64));
-        Ok(())
+        *self.tail.lock() = PageTail::default();
+        self.write(offset, data)
+    }
+
+    fn append_at(&self, offset: u64, data: &[u8]) -> Result<()> {
+        let len =
+            Some(self.open.known_len()).filter(|known| *known > offset).map_or_else(|| self.len(), Ok)?;
+        self.tail.lock().append((offset, data), len, |offset, bytes| self.write(offset, bytes))
     }
 
     fn len(&self) -> Result<u64> {
@@ -297,6 +313,7 @@ impl File for RealFile {
     }
 
     fn set_len(&self, len: u64) -> Result<()> {
+        *self.tail.lock() = PageTail::default();
         // Before the cut and after it: someone may ask for the length between the two.
         self.open.known_len.fetch_min(len, Ordering::AcqRel);
         let result = retry_on_intr(|| rustix::fs::ftruncate(self.open.fd(), len));

@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use std::ops::Range;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 
 /// What the device is given at a time. Whoever syncs another file waits for no more than that.
 const PIECE_BYTES: u64 = 64 << 10;
@@ -12,6 +12,9 @@ const PIECE_BYTES: u64 = 64 << 10;
 const UNPACED_BYTES_MAX: u64 = 256 << 10;
 /// Pieces are larger rather than more than this: a slow device takes its time for each.
 const PIECES_MAX: u64 = 64;
+
+/// The step of a [`SteadyWriteBack`].
+const STEADY_BYTES: u64 = 1 << 20;
 
 /// Bytes of a file that were written since it was synced.
 #[derive(Default)]
@@ -62,6 +65,32 @@ fn pieces(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
         room -= range.end - range.start;
     }
     pieces
+}
+
+/// Writes a long download back as it arrives. All of it at its end would stall the fsyncs of a member on the same disk.
+#[derive(Debug, Default)]
+pub struct SteadyWriteBack {
+    /// The device has what lies before the first, and was given what lies before the second.
+    written: u64,
+    begun: u64,
+}
+
+impl SteadyWriteBack {
+    /// Call it when `file` has grown to `len` bytes.
+    ///
+    /// # Errors
+    /// Those of an fsync, which would not report them again.
+    pub fn advance(&mut self, file: &std::fs::File, len: u64) -> std::io::Result<()> {
+        if len - self.begun < STEADY_BYTES {
+            return Ok(());
+        }
+        let (earlier, new) = (self.written..self.begun, self.begun..len / STEADY_BYTES * STEADY_BYTES);
+        if !earlier.is_empty() {
+            sync_range(file.as_fd(), &earlier, libc::SYNC_FILE_RANGE_WAIT_BEFORE)?;
+        }
+        (self.written, self.begun) = (new.start, new.end);
+        Ok(sync_range(file.as_fd(), &new, libc::SYNC_FILE_RANGE_WRITE)?)
+    }
 }
 
 /// Has the device begin to write `ranges`. A failure is a failed sync, as for [`write_back`].

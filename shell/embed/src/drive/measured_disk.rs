@@ -135,6 +135,22 @@ struct MeasuredFile {
     snapshot_saves: Arc<Histogram>,
 }
 
+impl MeasuredFile {
+    fn measure_write(&self, data: &[u8], write: impl FnOnce() -> Result<()>) -> Result<()> {
+        if self.part == Part::Log {
+            reach("raftBeforeSave");
+        }
+        let began = Instant::now();
+        let _operation = self.in_flight.begin(began);
+        let written = write();
+        if self.part == Part::Log {
+            self.stats.writes.observe(nanoseconds(began.elapsed()));
+            self.stats.written_bytes.add(data.len() as u64);
+        }
+        written
+    }
+}
+
 impl File for MeasuredFile {
     fn path(&self) -> &Path {
         self.file.path()
@@ -153,17 +169,11 @@ impl File for MeasuredFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> Result<()> {
-        if self.part == Part::Log {
-            reach("raftBeforeSave");
-        }
-        let began = Instant::now();
-        let _operation = self.in_flight.begin(began);
-        let written = self.file.write_at(offset, data);
-        if self.part == Part::Log {
-            self.stats.writes.observe(nanoseconds(began.elapsed()));
-            self.stats.written_bytes.add(data.len() as u64);
-        }
-        written
+        self.measure_write(data, || self.file.write_at(offset, data))
+    }
+
+    fn append_at(&self, offset: u64, data: &[u8]) -> Result<()> {
+        self.measure_write(data, || self.file.append_at(offset, data))
     }
 
     fn len(&self) -> Result<u64> {
