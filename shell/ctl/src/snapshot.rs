@@ -78,12 +78,13 @@ async fn save_to(client: &Client, endpoint: &str, path: &Path) -> Result<String,
     let mut snapshot = client.snapshot().await.map_err(refused)?;
     info("opened snapshot stream; downloading", &[]);
     info("fetching snapshot", &[("endpoint", endpoint)]);
-    let mut version = String::new();
+    let (mut version, mut write_back) = (String::new(), os::SteadyWriteBack::default());
     let mut progress = Progress::new("downloading the snapshot");
     while let Some(received) = snapshot.next().await.map_err(refused)? {
         let done = snapshot.received_bytes();
         progress.show(done, done.saturating_add(received.remaining_bytes));
-        (&part.file).write_all(&received.blob).map_err(|error| {
+        let written = (&part.file).write_all(&received.blob);
+        written.and_then(|()| write_back.advance(&part.file, done)).map_err(|error| {
             interrupted(format!("could not write snapshot: {}", words_at("write", &part.path, &error)))
         })?;
         if !received.version.is_empty() {
