@@ -94,6 +94,25 @@ impl ResponseBody {
             .try_for_each(|part| if let Part::Range(range) = part { range.copy_unread(view) } else { Ok(()) })
     }
 
+    /// As [`RangeAnswer::fetch_for_next_piece`].
+    pub fn fetch_for_next_piece(&self, view: &View) -> Option<mvcc::Fetch> {
+        // A piece joins short parts.
+        let mut joined = 0;
+        for part in &self.parts {
+            joined += match part {
+                Part::Bytes(bytes) => bytes.len(),
+                Part::Range(range) => match range.fetch_for_next_piece(view) {
+                    Some(fetch) => return Some(fetch),
+                    None => range.encoded_len(),
+                },
+            };
+            if joined >= PIECE_BYTES / 2 {
+                break;
+            }
+        }
+        None
+    }
+
     /// Takes the next piece, of about [`PIECE_BYTES`]; `None` after the last. `view` is needed while there are
     /// [`ResponseBody::unread_bytes`].
     ///

@@ -11,6 +11,7 @@
 mod buffer;
 mod data;
 mod defragment;
+mod fetch;
 mod hash;
 mod schema;
 mod segment;
@@ -20,6 +21,7 @@ mod writer;
 pub use buffer::{Buffer, Consistent, Frozen, Limits};
 pub use data::{Data, FileState, Visit};
 pub use defragment::{Defragmentation, defragment};
+pub use fetch::Fetch;
 pub use hash::CompactionHash;
 pub use schema::{
     AUTH_ENABLED, AUTH_REVISION, CLUSTER_DOWNGRADE, CLUSTER_VERSION, META_STORAGE_VERSION, META_TERM,

@@ -41,6 +41,7 @@ mod load;
 mod lookup;
 mod output;
 mod page;
+mod page_cache;
 mod root;
 mod scrub;
 mod seal;

@@ -7,6 +7,7 @@ use crate::format::{
     ELEMENT_BUCKET, ELEMENT_LEN, FIRST_DATA_PAGE, FLAG_BRANCH, FLAG_LEAF, MAX_COUNT, MAX_KEY_LEN,
     PAGE_HEADER_LEN, PageHeader, PageId, u32_at, u64_at,
 };
+use crate::page_cache::Distrust;
 use crate::scrub::MetaChecksums;
 use std::cmp::Ordering;
 use std::ops::{Deref, Range};
@@ -45,6 +46,7 @@ pub(crate) struct Pages {
     /// `None` for a file that was opened without checksums, and during the walk that computes them.
     pub checksums: Option<Checksums>,
     pub meta_checksums: Arc<MetaChecksums>,
+    pub distrust: Arc<Distrust>,
     /// Whether the state was sealed when the file was opened.
     pub is_sealed: bool,
 }
@@ -75,6 +77,7 @@ impl Pages {
             corruption: self.corruption.clone(),
             checksums,
             meta_checksums: self.meta_checksums.clone(),
+            distrust: self.distrust.clone(),
             is_sealed: self.is_sealed,
         })
     }

@@ -201,6 +201,7 @@ impl State {
             corruption: Arc::default(),
             checksums: None,
             meta_checksums: Arc::new(MetaChecksums::of(metas)),
+            distrust: Arc::default(),
             is_sealed: metas.digest().is_some(),
         };
         let mut buckets = BTreeMap::new();

@@ -5,7 +5,7 @@ use crate::index::{Found, SplitKey};
 use crate::key_pair::{PackedKeys, Short};
 use crate::view::View;
 use crate::{Error, Result};
-use backend::Data;
+use backend::{Data, Fetch};
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use std::collections::VecDeque;
@@ -53,6 +53,12 @@ impl RangeAnswer {
             self.unread.read_piece(view, &mut self.pairs)?;
         }
         Ok(self.next_copied())
+    }
+
+    /// What keeps the next [`PIECE_BYTES`] of [`RangeAnswer::next_piece`] from waiting for the disk, if they would (contract C33).
+    pub fn fetch_for_next_piece(&self, view: &View) -> Option<Fetch> {
+        let places = (self.pairs.len() < PIECE_BYTES).then(|| self.unread.places.iter())?;
+        view.data.fetch_for(&next_batch(places.clone(), usize::MAX, PIECE_BYTES).0, || ahead(places))
     }
 
     /// As [`RangeAnswer::next_piece`], of an answer that needs no records.
@@ -240,6 +246,11 @@ pub(crate) fn next_batch<'a>(
         }
     }
     (revisions, len)
+}
+
+/// The first of `places` that are fetched from the disk at once: enough to keep it busy, and little to wait behind.
+pub(crate) fn ahead<'a>(places: impl Iterator<Item = &'a Place>) -> Vec<Revision> {
+    next_batch(places, 1024, crate::STEP_BYTES_MAX).0
 }
 
 impl Unread {

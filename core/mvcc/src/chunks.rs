@@ -1,10 +1,11 @@
 //! A range read in chunks, each of which leaves before the next is made.
 
 use crate::Result;
-use crate::answer::{Pairs, Place, RangeAnswer, next_batch};
+use crate::answer::{Pairs, Place, RangeAnswer};
+use crate::budget::Budget;
 use crate::index::{Found, KeyRange, Scan, SplitKey};
 use crate::key_pair::KeyPair;
-use crate::range::{Budget, STEP_BYTES_MAX};
+use crate::range::STEP_BYTES_MAX;
 use crate::view::View;
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
@@ -102,8 +103,11 @@ impl RangeChunks {
                 return Ok(Some(RangeChunk::Pairs(self.take_pairs())));
             } else {
                 let before = self.pairs.len();
-                let bytes = budget.bytes().min(limits.bytes - before);
-                let (revisions, _) = next_batch(self.places.iter(), budget.keys(), bytes);
+                let Some(revisions) =
+                    budget.next_batch(&view.data, self.places.iter(), limits.bytes - before)
+                else {
+                    break;
+                };
                 view.data.with_each(&revisions, |value| self.pairs.push_stored(value))?;
                 self.places.drain(..revisions.len());
                 budget.spend(revisions.len(), self.pairs.len() - before);

@@ -56,6 +56,18 @@ impl HashRead {
         Ok(Self { view, revision, compact_revision, phase })
     }
 
+    /// Reads the rest from `newest` if that has the same records, so that no old pages stay pinned. Returns whether it does.
+    pub fn move_to(&mut self, newest: &View) -> bool {
+        // After a repair or a snapshot install, the store is another.
+        let is_same = newest.is_of_same_store(&self.view)
+            && newest.revision() >= self.revision
+            && newest.compact_revision() == self.compact_revision;
+        if is_same {
+            self.view = newest.clone();
+        }
+        is_same
+    }
+
     /// Does a bounded part of the work: about `records` records, and few more than [`STEP_BYTES_MAX`] bytes. Returns the
     /// hash at the end.
     ///

@@ -9,6 +9,7 @@
 //! it uses was complete.
 
 mod answer;
+mod budget;
 mod chunks;
 mod file_hash_read;
 mod hash;
@@ -22,6 +23,8 @@ mod txn;
 mod view;
 
 pub use answer::{PIECE_BYTES, RangeAnswer};
+pub use backend::Fetch;
+pub use budget::Budget;
 pub use chunks::{ChunkLimits, RangeChunk, RangeChunks};
 pub use file_hash_read::FileHashRead;
 pub use hash::{BadRevisionKey, DbHash, HASH_OF_NO_RECORDS, HashKv, Skips};
@@ -30,7 +33,7 @@ pub use index::{
     Compaction as IndexCompaction, Found, HashKeep, Index, KeepSet, KeyRange, NotFound, OutOfOrder,
 };
 pub use index::{Record, Records, Restorer, Scan, SplitKey};
-pub use range::{Budget, RangeRead, STEP_BYTES_MAX};
+pub use range::{RangeRead, STEP_BYTES_MAX};
 pub use record::RecordHead;
 pub use txn::{Counts, Deleted, PausedTxn, Put, PutDone, Store, WriteTxn};
 pub use view::{CompactRevision, CompactionHold, View, ViewBudget};

@@ -1,6 +1,7 @@
 //! Reading a range in bounded steps, straight into the bytes of the answer.
 
-use crate::answer::{Pairs, Place, RangeAnswer, Unread, next_batch};
+use crate::answer::{Pairs, Place, RangeAnswer, Unread};
+use crate::budget::Budget;
 use crate::index::{Found, KeyRange, Scan, SplitKey};
 use crate::key_pair::{KeyPair, PackedKeys};
 use crate::sort::{Direction, RANKED_BYTES, Rank, Sort};
@@ -22,48 +23,6 @@ enum Plan {
     CutThenSort,
     /// Everything is read, filtered and sorted, then cut.
     Whole,
-}
-
-/// What one step of a read may still do (contract C9).
-#[derive(Debug)]
-pub struct Budget {
-    keys: usize,
-    bytes: usize,
-}
-
-impl Budget {
-    /// Room for `keys` keys (at least one) and for [`STEP_BYTES_MAX`] bytes of values, beside the one that crosses the
-    /// line.
-    pub fn new(keys: usize) -> Self {
-        Self { keys: keys.max(1), bytes: STEP_BYTES_MAX }
-    }
-
-    /// The same with room for `bytes` bytes (at least one).
-    #[must_use]
-    pub fn with_bytes(self, bytes: usize) -> Self {
-        Self { bytes: bytes.max(1), ..self }
-    }
-
-    /// Whether the step is at its end.
-    pub fn is_spent(&self) -> bool {
-        self.keys == 0 || self.bytes == 0
-    }
-
-    /// Keys that the step may still look at.
-    pub fn keys(&self) -> usize {
-        self.keys
-    }
-
-    /// Bytes of values that it may still handle.
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Notes that `keys` keys and `bytes` bytes of values were handled.
-    pub fn spend(&mut self, keys: usize, bytes: usize) {
-        self.keys = self.keys.saturating_sub(keys);
-        self.bytes = self.bytes.saturating_sub(bytes);
-    }
 }
 
 /// A range read under way. Each [`RangeRead::step`] handles a bounded number of keys and bytes (contract C9).
@@ -463,8 +422,11 @@ impl RangeRead {
             return Ok(Phase::Lengths { next: 0 });
         }
         let before = pairs.len();
-        let bytes = budget.bytes().min(self.copied_max - before);
-        let (revisions, _) = next_batch(places[next..wanted].iter(), budget.keys(), bytes);
+        let Some(revisions) =
+            budget.next_batch(&view.data, places[next..wanted].iter(), self.copied_max - before)
+        else {
+            return Ok(Phase::Values { next });
+        };
         view.data.with_each(&revisions, |value| pairs.push_stored(value))?;
         budget.spend(revisions.len(), pairs.len() - before);
         Ok(Phase::Values { next: next + revisions.len() })

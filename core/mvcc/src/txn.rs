@@ -1,8 +1,9 @@
 //! Writing: one transaction of apply, at one revision.
 
 use crate::answer::RangeAnswer;
+use crate::budget::Budget;
 use crate::index::{Found, Index, KeyRange, Scan};
-use crate::range::{Budget, RangeRead, decode};
+use crate::range::{RangeRead, decode};
 use crate::view::{CompactRevision, View};
 use crate::{Error, Result};
 use backend::{Buffer, Data};

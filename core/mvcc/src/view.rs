@@ -108,6 +108,11 @@ impl View {
         self.compacted.get()
     }
 
+    /// Whether both come from one boot of the store.
+    pub(crate) fn is_of_same_store(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.compacted, &other.compacted)
+    }
+
     /// The view's records are whole from this revision on, whatever is compacted later: what was below it may be deleted.
     pub fn history_from(&self) -> i64 {
         self.history_from

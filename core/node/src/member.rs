@@ -159,12 +159,12 @@ impl Member {
         self.retention = features.catch_up.map(|limits| {
             LogRetention::new(limits, self.persistence.disk(), self.persistence.files(), &self.replica)
         });
-        if let Some(interval) = features.batch_interval {
-            let tick_ns = self.replica.settings.timing.tick_ns;
-            let interval_ns = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).min(tick_ns);
-            self.write_batch.batcher.interval_ns = interval_ns;
-            self.reads.batcher.interval_ns = interval_ns;
+        let given_ns = features.batch_interval.map(|it| u64::try_from(it.as_nanos()).unwrap_or(u64::MAX));
+        for batcher in [&mut self.write_batch.batcher, &mut self.reads.batcher] {
+            batcher.interval_ns =
+                given_ns.unwrap_or(batcher.interval_ns).min(self.replica.settings.timing.tick_ns);
         }
+        self.write_batch.is_fixed |= given_ns.is_some();
         if let Some(bytes_max) = features.raft_cache_bytes_max {
             self.replica.apply.wal_budget.limit_replay(bytes_max.saturating_mul(4));
             self.replica.raft.limit_cache(bytes_max);
@@ -484,6 +484,7 @@ impl Member {
         self.reads.request_index(replica, now);
         self.catch_up.ask(replica, now);
         self.history.recheck().into_iter().for_each(|recheck| recheck.ask(replica, now));
+        self.write_batch.time_round(&replica.raft.status(), now);
         self.slow_disk.transfer_if_slow(replica, self.persistence.waited_ns(now), now);
         self.commit_pacer.flush(&mut replica.raft, now, self.write_batch.batcher.interval_ns);
     }

@@ -173,6 +173,14 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         self.turn(account)
     }
 
+    /// Runs `work`, which may wait for the disk, without blocking this thread's other requests (contract C33).
+    fn offload<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> {
+        async { work() }
+    }
+
     /// Runs `task` on this thread, beyond the end of the request.
     fn spawn(&self, task: impl Future<Output = ()> + 'static);
 

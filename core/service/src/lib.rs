@@ -38,6 +38,7 @@ pub mod queue;
 pub mod range_stream;
 pub mod read;
 pub mod root_user;
+mod scan;
 pub mod streamed;
 pub mod usage;
 pub mod v2;

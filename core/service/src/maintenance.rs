@@ -1,6 +1,7 @@
 //! Maintenance: Status, Hash, HashKV, Alarm, Defragment, Snapshot, MoveLeader.
 
-use crate::read::{self, Restarts, in_turns};
+use crate::read::{self, Restarts};
+use crate::scan;
 use crate::{Caller, Event, Host, Result, Submission};
 use admission::Account;
 use api::{Command, error};
@@ -16,9 +17,6 @@ use proto::etcdserverpb::{
 };
 use std::sync::Arc;
 use types::MemberId;
-
-/// Records that a hash handles before it gives way to other requests of its thread.
-const STEP_RECORDS: usize = 1000;
 
 /// This member's Raft state, backend size and alarms.
 pub async fn status(caller: &Caller<impl Host>, _: StatusRequest) -> Result<StatusResponse> {
@@ -74,9 +72,9 @@ pub async fn hash(caller: &Caller<impl Host>, _: HashRequest) -> Result<HashResp
     read::flush(caller.host()).await?;
     let mut restarts = Restarts::default();
     loop {
-        let view = caller.view()?;
-        let mut read = FileHashRead::new(view.state.store.data().file().root.clone());
-        match in_turns(caller.host(), Some(&caller.account), &view, || read.step(STEP_RECORDS)).await {
+        let view = caller.view()?.state.store.clone();
+        let read = FileHashRead::new(view.data().file().root.clone());
+        match scan::run(caller.host(), Some(&caller.account), view, read).await {
             Ok(hash) => {
                 caller.record(Event::FileHashed(caller.since(began)));
                 let revision = caller.view()?.state.store.revision();
@@ -124,7 +122,7 @@ async fn hash_for(host: &impl Host, account: Option<&Account>, revision: i64) ->
             return Ok(HashAnswer { hash, compact_revision, hash_revision: revision });
         }
         let began = host.now();
-        match run_hash(host, account, &view, revision).await {
+        match run_hash(host, account, view, revision).await {
             Ok(answer) => {
                 host.record(Event::HistoryHashed(host.since(began)));
                 return Ok(answer);
@@ -137,11 +135,12 @@ async fn hash_for(host: &impl Host, account: Option<&Account>, revision: i64) ->
 async fn run_hash(
     host: &impl Host,
     account: Option<&Account>,
-    view: &View,
+    view: Arc<View>,
     revision: i64,
 ) -> mvcc::Result<HashAnswer> {
-    let mut read = HashRead::new(view.state.store.clone(), revision)?;
-    in_turns(host, account, view, || read.step(STEP_RECORDS)).await
+    let store = view.state.store.clone();
+    drop(view);
+    scan::run(host, account, store.clone(), HashRead::new(store, revision)?).await
 }
 
 /// Defragments the backend, without a timeout.

@@ -1,6 +1,6 @@
 //! Runs a client's read in its turns, and reserves memory as the read grows (contract C29).
 
-use crate::read::{Restarts, STEP_KEYS, between_steps};
+use crate::read::{Restarts, STEP_KEYS, between_steps, fetch_if_stopped};
 use crate::{Caller, Host, Result};
 use admission::{Account, Reservation};
 use apply::{PendingResponse, ReadTxn, Refusal, ResponseBody};
@@ -131,7 +131,7 @@ async fn run_steps<R: Stepped>(
     mut cover: impl FnMut(u64) -> bool,
 ) -> std::result::Result<R::Output, Stop> {
     let (account, mut began) = (&*caller.account, None);
-    let mut budget = Budget::new(STEP_KEYS).with_bytes(FREE_BYTES);
+    let mut budget = Budget::new(STEP_KEYS).with_bytes(FREE_BYTES).without_waiting(false);
     let is_heavy = if read.is_list() { &account.has_heavy_lists } else { &account.has_heavy_gets };
     if is_heavy.get() {
         // Boxed like the next, so that a point read has no room for it.
@@ -149,6 +149,7 @@ async fn run_steps<R: Stepped>(
         if !cover(held) {
             return Err(Stop::Short(held));
         }
+        let has_fetched = Box::pin(fetch_if_stopped(caller.host(), &mut budget)).await;
         match view {
             Some(view) => Box::pin(between_steps(caller.host(), Some(account), view, &mut began))
                 .await
@@ -157,7 +158,7 @@ async fn run_steps<R: Stepped>(
         }
         // A herd begins while there is room.
         read.copy_at_most(caller.copied_max(copied_max));
-        budget = Budget::new(STEP_KEYS);
+        budget = Budget::new(STEP_KEYS).without_waiting(has_fetched);
     }
 }
 

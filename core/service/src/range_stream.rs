@@ -79,13 +79,16 @@ async fn next_chunk(
     read: &mut RangeChunks,
     limits: ChunkLimits,
 ) -> Result<mvcc::Result<RangeChunk>> {
+    let mut has_fetched = false;
     loop {
         let view = caller.view()?;
         caller.permit(&view, Access::Range(request)).await?;
-        match read.advance(&view.state.store, limits, &mut Budget::new(STEP_KEYS)).transpose() {
+        let mut budget = Budget::new(STEP_KEYS).without_waiting(has_fetched);
+        match read.advance(&view.state.store, limits, &mut budget).transpose() {
             None => {
                 caller.account.count_keys(STEP_KEYS);
                 drop(view);
+                has_fetched = crate::read::fetch_if_stopped(caller.host(), &mut budget).await;
                 caller.turn(&caller.account).await;
             }
             Some(chunk) => return Ok(chunk),

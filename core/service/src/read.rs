@@ -113,16 +113,6 @@ pub async fn catch_up(host: &impl Host) -> Result<()> {
 pub async fn in_steps<T, E: From<mvcc::Error>>(
     host: &impl Host,
     view: &View,
-    step: impl FnMut() -> std::result::Result<Option<T>, E>,
-) -> std::result::Result<T, E> {
-    in_turns(host, None, view, step).await
-}
-
-/// The same in the turns of a client.
-pub(crate) async fn in_turns<T, E: From<mvcc::Error>>(
-    host: &impl Host,
-    account: Option<&Account>,
-    view: &View,
     mut step: impl FnMut() -> std::result::Result<Option<T>, E>,
 ) -> std::result::Result<T, E> {
     // Most reads end with their first step and need no clock.
@@ -131,7 +121,7 @@ pub(crate) async fn in_turns<T, E: From<mvcc::Error>>(
         if let Some(answer) = step()? {
             return Ok(answer);
         }
-        between_steps(host, account, &view.state.store, &mut began).await?;
+        between_steps(host, None, &view.state.store, &mut began).await?;
     }
 }
 
@@ -149,6 +139,13 @@ pub(crate) async fn between_steps(
     }
     let Some(newest) = host.published() else { return Ok(()) };
     host.settings().view.check(host.now().saturating_sub(began), view, &newest.state.store)
+}
+
+/// Fetches the records that the step of `budget` has stopped for; returns whether there were any.
+pub(crate) async fn fetch_if_stopped(host: &impl Host, budget: &mut mvcc::Budget) -> bool {
+    let Some(fetch) = budget.take_fetch() else { return false };
+    host.offload(|| fetch.run()).await;
+    true
 }
 
 /// How often a read was restarted.

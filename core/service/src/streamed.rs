@@ -25,6 +25,14 @@ impl<H: Host> Pieces<H> {
         Self(source)
     }
 
+    /// What to await so that [`Pieces::next_piece`] does not wait for the disk; `None` if it would not (contract C33).
+    pub fn prepare(&self) -> Option<impl Future<Output = ()> + use<H>> {
+        let source = self.0.borrow();
+        let Records::In(view) = &source.records else { return None };
+        let (fetch, host) = (source.body.fetch_for_next_piece(view)?, source.host.clone());
+        Some(async move { host.offload(|| fetch.run()).await })
+    }
+
     /// The next piece, which may be empty; `None` after the last.
     ///
     /// # Errors

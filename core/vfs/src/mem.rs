@@ -93,6 +93,7 @@ struct Inner {
     images: Option<Vec<(u64, Tree)>>,
     changed: bool,
     capture: Capture,
+    has_cold_pages: bool,
 }
 
 /// A sync that is asked to tell what it would cover instead of doing it: [`MemDisk::begin`].
@@ -192,8 +193,14 @@ impl MemDisk {
             images: None,
             changed: false,
             capture: Capture::Idle,
+            has_cold_pages: false,
         };
         Self { inner: Arc::new(Mutex::new(inner)) }
+    }
+
+    /// From now on every other page seems to be missing from the page cache, even right after it was read.
+    pub fn evict_pages(&self) {
+        self.inner.lock().has_cold_pages = true;
     }
 
     /// Limits the space to `bytes`, counted in pages of cached content and of reservations; `None`: no limit.

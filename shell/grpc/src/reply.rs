@@ -1,6 +1,7 @@
 //! Answers of unary calls: whole, or made while the client takes them.
 
 use std::fmt;
+use std::pin::Pin;
 use std::rc::Rc;
 
 use admission::{Account, Reservation};
@@ -56,9 +57,12 @@ pub struct LongMessage {
     /// Bytes that are still to be made.
     left: usize,
     next: Box<dyn FnMut() -> Result<Bytes, Status>>,
+    prepare: Box<dyn FnMut() -> Option<Preparation>>,
     is_repeatable: bool,
     is_reserved: bool,
 }
+
+type Preparation = Pin<Box<dyn Future<Output = ()>>>;
 
 impl LongMessage {
     /// A message of `length` bytes, which `next` makes in order and in pieces of some 64 KiB. It is called on the net
@@ -76,9 +80,19 @@ impl LongMessage {
             prefix: prefix(length)?,
             left: length,
             next: Box::new(next),
+            prepare: Box::new(|| None),
             is_repeatable: true,
             is_reserved: false,
         })
+    }
+
+    /// Before each piece, awaits what `prepare` returns: work that would make that piece slow.
+    #[must_use]
+    pub fn prepared_by<F: Future<Output = ()> + 'static>(
+        self,
+        mut prepare: impl FnMut() -> Option<F> + 'static,
+    ) -> Self {
+        Self { prepare: Box::new(move || prepare().map(|work| Box::pin(work) as Preparation)), ..self }
     }
 
     /// The response of an RPC that has changed something. If it is cut short, the reset does not invite a retry.
@@ -104,9 +118,12 @@ impl LongMessage {
     }
 
     /// The next piece, `None` at the end.
-    fn next_piece(&mut self) -> Result<Option<Bytes>, Status> {
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, Status> {
         if self.left == 0 {
             return Ok(None);
+        }
+        if let Some(preparation) = (self.prepare)() {
+            preparation.await;
         }
         let piece = (self.next)()?;
         match self.left.checked_sub(piece.len()) {
@@ -129,7 +146,7 @@ impl LongMessage {
         let mut prefix = Some(Bytes::copy_from_slice(&self.prefix));
         loop {
             replies.turn().await;
-            let Some(piece) = self.next_piece()? else { return Ok(()) };
+            let Some(piece) = self.next_piece().await? else { return Ok(()) };
             if piece.is_empty() {
                 continue;
             }
@@ -152,7 +169,7 @@ impl LongMessage {
     pub(crate) async fn collect(mut self, account: &Account) -> Result<Frame, Status> {
         let length = self.left;
         let mut message = BytesMut::with_capacity(length);
-        while let Some(piece) = self.next_piece()? {
+        while let Some(piece) = self.next_piece().await? {
             message.put_slice(&piece);
             crate::turn(account).await;
         }

@@ -16,6 +16,7 @@ use rustix::io::Errno;
 use rustix::mm::{MapFlags, MlockFlags, ProtFlags, mlock_with, mmap, munmap};
 use rustix::process::{Resource, getrlimit};
 use std::ffi::c_void;
+use std::ops::Range;
 use std::ptr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -76,6 +77,19 @@ impl Mapping {
         self.locked_bytes.store(len, Ordering::Relaxed);
         // SAFETY: the range is inside the mapping.
         unsafe { mlock_with(self.address, len as usize, MlockFlags::ONFAULT) }
+    }
+
+    /// Whether the page cache has all of `range`; also true if the kernel does not tell.
+    fn is_cached(&self, range: Range<usize>) -> bool {
+        const PAGES: usize = 256;
+        assert!(range.end <= self.len, "the range ends in the mapping");
+        let page = rustix::param::page_size();
+        (range.start / page * page..range.end).step_by(PAGES * page).all(|start| {
+            let (len, mut states) = ((range.end - start).min(PAGES * page), [1_u8; PAGES]);
+            // SAFETY: the range is inside the mapping, and `states` has a byte for each of its pages.
+            let result = unsafe { libc::mincore(self.address.byte_add(start), len, states.as_mut_ptr()) };
+            result != 0 || states.iter().all(|state| state & 1 == 1)
+        })
     }
 
     /// The bytes `offset..offset + len`, which the caller knows to be part of the file.
@@ -192,6 +206,11 @@ impl View for MappedView {
         let _ =
             rustix::fs::fadvise(self.file.fd(), offset, len.try_into().ok(), rustix::fs::Advice::WillNeed);
     }
+
+    fn is_cached(&self, offset: u64, len: u64) -> bool {
+        let end = offset.saturating_add(len);
+        self.mapping_to(end).is_none_or(|mapping| mapping.is_cached(offset as usize..end as usize))
+    }
 }
 
 /// What memory hands to the processor at a time.
@@ -228,6 +247,21 @@ mod tests {
         let locked = own.lines().find(|line| line.starts_with("Locked:")).unwrap();
         assert!(locked.contains(" 4 kB"), "{locked}");
         std::fs::remove_file(path).unwrap();
+    }
+
+    #[test]
+    fn pages_are_cached_once_they_were_read() {
+        let path = std::env::temp_dir().join(format!("oxetcd-cached-test-{}", std::process::id()));
+        let file = RealDisk::new().open_file(&path, OpenMode::Create { mode: 0o600 }).unwrap();
+        std::fs::remove_file(path).unwrap();
+        // Nothing has read or written the hole.
+        file.set_len(4 << 20).unwrap();
+        file.write_at(0, &vec![1; 2 << 20]).unwrap();
+        let view = file.view().unwrap();
+        assert!(view.is_cached(100, (2 << 20) - 100));
+        assert!(!view.is_cached(100, (4 << 20) - 100));
+        assert!(view.page(0, 4 << 20).unwrap().iter().step_by(4096).all(|byte| *byte <= 1));
+        assert!(view.is_cached(100, (4 << 20) - 100));
     }
 
     #[test]

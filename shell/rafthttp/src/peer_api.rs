@@ -20,6 +20,7 @@ use crate::headers::CLUSTER_ID;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member reads its whole history for its hash.
 const HASH_TIMEOUT: Duration = Duration::from_secs(30);
+const SLOW_DISK_BYTES_PER_SECOND: u64 = 20 << 20;
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// In a response to `/version`: the cluster version that the member holds. It counts as its release.
@@ -117,6 +118,19 @@ impl Client {
         cluster: ClusterId,
         revision: i64,
     ) -> Result<PeerHash, Error> {
+        self.hash_of_size(member, urls, cluster, revision, 0).await
+    }
+
+    /// As [`Client::hash`], with its errors, but also waits for as long as a slow disk takes to read `size_bytes`.
+    pub async fn hash_of_size(
+        &self,
+        member: MemberId,
+        urls: &[String],
+        cluster: ClusterId,
+        revision: i64,
+        size_bytes: u64,
+    ) -> Result<PeerHash, Error> {
+        let allowed = HASH_TIMEOUT + Duration::from_secs(size_bytes / SLOW_DISK_BYTES_PER_SECOND);
         let mut last = Error::Timeout;
         for url in urls {
             let body = format!("{{\"revision\":{revision}}}");
@@ -125,7 +139,7 @@ impl Client {
             request.headers_mut().insert(CLUSTER_ID, id);
             request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
             let asked = self.ask(url, request, ANSWER_BYTES_MAX);
-            match timeout(HASH_TIMEOUT, asked).await.unwrap_or(Err(Error::Timeout)) {
+            match timeout(allowed, asked).await.unwrap_or(Err(Error::Timeout)) {
                 Ok(response) if response.status() == 200 => {
                     let answer: HashJson = serde_json::from_slice(response.body())
                         .map_err(|error| Error::Answer(error.to_string()))?;

@@ -40,7 +40,7 @@ pub(crate) struct Harness {
     pub caller: Caller,
     /// Deletes of compactions are put off.
     pub holds_compactions: bool,
-    disk: MemDisk,
+    pub disk: MemDisk,
     node: node::Member,
     writer: backend::Writer,
     waiting: BTreeMap<RequestId, Ticket>,

@@ -126,6 +126,16 @@ impl Host for Local {
         grpc::quick_turn(account)
     }
 
+    async fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        // The thread keeps the permit if the request is cancelled.
+        let permit = self.disk_waits.clone().acquire_owned().await;
+        match unwind::spawn_blocking(move || (work(), permit)).await {
+            Ok((result, _)) => result,
+            // A panic or the end of the runtime, and either stops the member.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         // Without a runtime the process is exiting.
         if tokio::runtime::Handle::try_current().is_ok() {

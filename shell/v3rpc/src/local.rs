@@ -21,7 +21,11 @@ use shared::stats::{ThreadStats, WatchStats};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 use types::LeaseId;
+
+/// Reads of one net thread that wait for the disk at once, each on a thread of its own.
+const DISK_WAITS_MAX: usize = 8;
 
 /// What the member tells a net thread.
 #[derive(Debug)]
@@ -43,6 +47,7 @@ pub struct Local {
     pub(crate) meter: crate::usage::SharedMeter,
     client: Rc<Client>,
     pub(crate) forward_limit: ForwardLimit,
+    pub(crate) disk_waits: Arc<Semaphore>,
     pub(crate) jwt_cache: RefCell<JwtCache>,
     pub(crate) settings: Settings,
 }
@@ -64,6 +69,7 @@ impl Local {
             watch_stats,
             client,
             forward_limit: ForwardLimit::new(os::process::fd_limit()),
+            disk_waits: Arc::new(Semaphore::new(DISK_WAITS_MAX)),
             jwt_cache: RefCell::default(),
         }
     }

@@ -16,11 +16,13 @@ pub(crate) fn respond(local: &Rc<Local>, revision: i64, streamed: Streamed) -> R
     let mut first = BytesMut::with_capacity(header.encoded_len(revision));
     header.encode(revision, &mut first);
     let length = first.len() + streamed.body.encoded_len();
-    let (mut first, pieces) = (Some(first.freeze()), Pieces::new(local, streamed));
+    let (mut first, pieces) = (Some(first.freeze()), Rc::new(Pieces::new(local, streamed)));
+    let prepared = pieces.clone();
     let message = LongMessage::new(length, move || match first.take() {
         Some(first) => Ok(first),
         None => Ok(pieces.next_piece().map_err(read_status)?.expect("no piece is taken beyond the length")),
     })?
+    .prepared_by(move || prepared.prepare())
     .reserved();
     Ok(if is_write { message.of_write() } else { message })
 }

@@ -2,12 +2,16 @@
 
 use crate::harness::Harness;
 use crate::kv;
+use futures_util::FutureExt;
 use mvcc::Error;
 use mvcc::ViewBudget;
-use proto::etcdserverpb::{CompactionRequest, PutRequest};
+use proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest};
+use service::maintenance::hash_at;
 use service::read::{Restarts, in_steps};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::advance;
+use tokio::time::{advance, sleep};
 
 #[tokio::test(start_paused = true)]
 async fn a_read_gives_up_a_view_that_it_has_kept_too_long() {
@@ -60,4 +64,66 @@ async fn a_view_may_hold_up_so_many_bytes_of_the_file() {
     };
     assert!(matches!(check(1_900_000), Err(Error::Outlived)));
     assert!(check(4_000_000).is_ok());
+}
+
+/// A member whose file holds 100 values of 10 KB.
+async fn filled() -> Harness {
+    let mut harness = Harness::new(0);
+    let caller = harness.caller.clone();
+    for key in 0..100_u8 {
+        let put =
+            PutRequest { key: vec![1, key].into(), value: vec![key; 10_000].into(), ..PutRequest::default() };
+        harness.run(kv::put(put, caller.clone())).await.unwrap();
+    }
+    harness.run(caller.flush()).await.unwrap();
+    harness
+}
+
+#[tokio::test]
+async fn a_read_of_uncached_pages_waits_on_another_thread() {
+    let (harness, all) = (
+        filled().await,
+        RangeRequest { key: vec![1].into(), range_end: vec![2].into(), ..Default::default() },
+    );
+    let (caller, threads) = (&harness.caller, &harness.caller.disk_waits);
+    let read = async || {
+        let answer = service::kv::range(caller, &all, usize::MAX).await.unwrap().answer;
+        let mut body = Vec::new();
+        answer.encode_body(&mut body);
+        body
+    };
+    let busy = threads.acquire_many(threads.available_permits() as u32).await.unwrap();
+    let cached = read().await;
+    harness.disk.evict_pages();
+    let mut cold = pin!(read());
+    for _ in 0..100 {
+        assert!(cold.as_mut().now_or_never().is_none(), "it has read on this thread");
+        tokio::task::yield_now().await;
+    }
+    drop(busy);
+    assert!(cached.len() > 1_000_000 && cold.await == cached);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_hash_ends_and_keeps_no_old_pages() {
+    let mut harness = filled().await;
+    let caller = harness.caller.clone();
+    let expected = hash_at(caller.host(), 0).await.unwrap();
+    let first = Arc::downgrade(caller.view().unwrap().state.store.data());
+    let (mut slow, mut waits) = (pin!(hash_at(caller.host(), 0)), 0);
+    let mut was_released = false;
+    let answer = loop {
+        if let Some(answer) = slow.as_mut().now_or_never() {
+            break answer;
+        }
+        // Longer than a view may be kept.
+        sleep(Duration::from_secs(40)).await;
+        was_released |= first.upgrade().is_none();
+        let put = PutRequest { key: "later".into(), ..PutRequest::default() };
+        harness.run(kv::put(put, caller.clone())).await.unwrap();
+        harness.run(caller.flush()).await.unwrap();
+        waits += 1;
+    };
+    assert_eq!(answer.unwrap(), expected);
+    assert!(waits > 3 && was_released, "{waits} steps");
 }

@@ -3,6 +3,7 @@
 use super::features::Drawn;
 use super::{Cluster, Plan, SECOND_NS, rot};
 use crate::machine::{Delay, Pace};
+use node::Standing;
 use stdx::prng::Prng;
 use types::LogIndex;
 
@@ -86,6 +87,23 @@ fn the_log_is_not_kept_when_disabled_or_beyond_the_cap() {
         assert!(!has(&cluster, leader, last), "{cap:?}");
         assert!(bring_back(&mut cluster, away) > 0);
     }
+}
+
+#[test]
+fn after_a_snapshot_a_member_serves_while_a_long_hash_links_its_history() {
+    let (mut cluster, [_, away, _]) = grown(None);
+    take_away(&mut cluster, away, 2);
+    cluster.plan.features.hash_ns = 120 * SECOND_NS;
+    let state = |cluster: &Cluster| {
+        (cluster.nodes[away].standing, cluster.counts.get("digests adopted").copied().unwrap_or(0))
+    };
+    let (_, links) = state(&cluster);
+    assert!(bring_back(&mut cluster, away) > 0);
+    assert_eq!(state(&cluster), (Standing::Starting, links));
+    run(&mut cluster, 30);
+    assert_eq!(state(&cluster), (Standing::Serving, links));
+    run(&mut cluster, 90);
+    assert_eq!(state(&cluster), (Standing::Serving, links + 1));
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub struct Drawn {
     pub has_silent_member: bool,
     /// Members often start without their history file, as after a spell under Go etcd.
     pub loses_history_files: bool,
+    /// How long HashKV takes.
+    pub hash_ns: u64,
 }
 
 impl Default for Drawn {
@@ -38,6 +40,7 @@ impl Default for Drawn {
             archives: false,
             has_silent_member: false,
             loses_history_files: false,
+            hash_ns: 0,
         }
     }
 }
@@ -57,6 +60,7 @@ impl Drawn {
             scrub: rng
                 .chance(1, 2)
                 .then_some(ScrubPace { interval_ns: 2_000_000_000, bytes_per_second: 4 << 20 }),
+            hash_ns: 0,
             has_silent_member: rng.chance(1, 4),
             loses_history_files: rng.chance(1, 3),
             archives: rng.chance(1, 3),
@@ -80,7 +84,8 @@ impl Drawn {
         features.fast_failover = self.fast_failover;
         features.slow_disk_transfer = self.slow_disk_transfer;
         features.auto_maintenance = self.auto_maintenance;
-        features.batch_interval = Some(self.batch_interval);
+        // The default is left unset, so that the wait follows the rounds.
+        features.batch_interval = Some(self.batch_interval).filter(|it| *it != Duration::from_millis(3));
         features.raft_cache_bytes_max = self.raft_cache_bytes_max;
         features.scrub = self.scrub;
         features.index_file = self.has_index_file.then(crate::machine::index_policy);

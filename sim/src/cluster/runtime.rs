@@ -40,7 +40,7 @@ impl Cluster {
             }
         }
         for request in observed.hash_requests {
-            let at = self.now + 2 * self.plan.delay.draw(&mut self.rng);
+            let at = self.now + 2 * self.plan.delay.draw(&mut self.rng) + self.plan.features.hash_ns;
             self.mail(at, Parcel::Hashes(self.process(place), request));
         }
         Ok(())

@@ -321,6 +321,6 @@ pub(super) const FLAGS: &[Flag] = &[
         "batch-interval",
         Kind::Duration,
         "3ms",
-        "How long concurrent requests may wait to share a Raft round, which saves CPU; 0 gives the lowest latency.",
+        "How long concurrent requests may wait to share a Raft round, which saves CPU; 0 gives the lowest latency. Unless it is set, writes wait less, or not at all while the disks keep up.",
     ),
 ];

@@ -6,6 +6,10 @@
 
 /// The default of `--batch-interval`.
 pub(crate) const INTERVAL_NS: u64 = 3_000_000;
+/// See [`Spacing::ByRound`].
+const ROUNDS_PER_SPACE: u64 = 2;
+/// See [`Spacing::ByRate`]: a millisecond at 4,000 requests per second.
+const SPACE_NS_PER_RATE: u64 = 250;
 /// Intervals in one measurement.
 const WINDOW_INTERVALS: u64 = 20;
 /// Requests that need not wait for more.
@@ -15,11 +19,27 @@ const TRIAL_GAP_MIN: u32 = 2;
 const TRIAL_GAP_SPACED: u32 = 16;
 const TRIAL_GAP_MAX: u32 = 128;
 
+/// How far apart rounds are, up to the interval. The median request waits for half of that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Spacing {
+    /// The whole interval.
+    Fixed,
+    /// Twice as long as a round takes, once a request arrives during each: requests then wait for the disks anyway.
+    ByRound,
+    /// In proportion to the request rate. The round of a sole voter is one fsync, which costs little at a low rate.
+    ByRate,
+}
+
 /// Invariant: no request waits longer than the interval, and a sequential client never waits.
 #[derive(Debug)]
 pub(crate) struct Batcher {
-    /// The least time between rounds while spacing; 0 turns it off.
+    /// The longest space between rounds; 0 turns it off.
     pub interval_ns: u64,
+    pub spacing: Spacing,
+    /// The space that the last window has called for.
+    space_ns: u64,
+    /// The smoothed duration of a round, once one was timed.
+    round_ns: Option<u64>,
     /// Fewer requests in a window make batches too small to be worth a delay.
     requests_min: u64,
     is_spacing: bool,
@@ -73,6 +93,9 @@ impl Batcher {
     pub fn new(per_interval: u64) -> Self {
         Self {
             interval_ns: INTERVAL_NS,
+            spacing: Spacing::Fixed,
+            space_ns: 0,
+            round_ns: None,
             requests_min: per_interval * WINDOW_INTERVALS,
             is_spacing: false,
             round_at: 0,
@@ -91,7 +114,28 @@ impl Batcher {
     }
 
     pub fn next_round_at(&self) -> u64 {
-        self.round_at + self.interval_ns
+        self.round_at + self.space_ns
+    }
+
+    /// The space for so many requests per second; 0 if they should not wait.
+    fn space_at(&self, rate: u64) -> u64 {
+        let round_ns = self.round_ns.unwrap_or(0);
+        let space_ns = match self.spacing {
+            Spacing::Fixed => self.interval_ns,
+            Spacing::ByRound if rate.saturating_mul(round_ns) >= 1_000_000_000 => ROUNDS_PER_SPACE * round_ns,
+            Spacing::ByRate if rate.saturating_mul(SPACE_NS_PER_RATE) > round_ns => {
+                rate.saturating_mul(SPACE_NS_PER_RATE)
+            }
+            Spacing::ByRound | Spacing::ByRate => 0,
+        };
+        space_ns.min(self.interval_ns)
+    }
+
+    pub fn round_took(&mut self, round_ns: u64) {
+        // One stall must not count for long.
+        let sample =
+            self.round_ns.map_or(round_ns, |known| round_ns.min(2 * known + 1000)).min(self.interval_ns);
+        self.round_ns = Some((self.round_ns.unwrap_or(sample) * 7 + sample) / 8);
     }
 
     /// Whether the `waiting` requests begin their round now.
@@ -112,8 +156,10 @@ impl Batcher {
         }
         let window = std::mem::replace(&mut self.window, Window { began_at: now, ..Window::default() });
         let rate = window.requests.saturating_mul(1_000_000_000) / elapsed;
+        self.space_ns = self.space_at(rate);
         if window.requests / (elapsed / length) < self.requests_min
             || window.concurrent < window.requests / 16
+            || self.space_ns == 0
         {
             // Spacing itself may have made the load light.
             if !std::mem::take(&mut self.is_spacing) {
@@ -161,6 +207,28 @@ mod tests {
         let (requests, rounds) = run(&mut Batcher::new(1), 0, 0, 4);
         assert!(rounds < requests / 3, "{rounds} rounds for {requests} requests");
         assert_eq!(run(&mut Batcher { interval_ns: 0, ..Batcher::new(1) }, 0, 0, 4), (50_000, 50_000));
+    }
+
+    #[test]
+    fn the_wait_follows_the_round_or_the_rate_unless_it_is_fixed() {
+        let space_ms = |spacing, round_ns, rate| {
+            let mut batcher = Batcher { spacing, ..Batcher::new(1) };
+            [round_ns; 100].into_iter().for_each(|ns| batcher.round_took(ns));
+            batcher.space_at(rate) as f64 / 1e6
+        };
+        assert_eq!([500, 2000, 9000].map(|rate| space_ms(Spacing::ByRound, 500_000, rate)), [0.0, 1.0, 1.0]);
+        assert_eq!([500, 4000, 90_000].map(|rate| space_ms(Spacing::ByRate, 500_000, rate)), [0.0, 1.0, 3.0]);
+        assert_eq!(space_ms(Spacing::ByRound, 9_000_000, 500), 3.0);
+        assert_eq!(space_ms(Spacing::Fixed, 1000, 500), 3.0);
+    }
+
+    #[test]
+    fn a_stall_hardly_changes_the_wait() {
+        let mut batcher = Batcher { spacing: Spacing::ByRound, ..Batcher::new(1) };
+        [5 * STEP_NS, 1_000_000_000].into_iter().for_each(|ns| batcher.round_took(ns));
+        let (requests, rounds) = run(&mut batcher, 0, 0, 2);
+        // 20 s at a round every 1.2 ms, and the trials without spacing.
+        assert!((16_000..requests / 4).contains(&rounds), "{rounds} rounds for {requests} requests");
     }
 
     #[test]

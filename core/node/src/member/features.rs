@@ -15,7 +15,8 @@ pub struct Features {
     pub slow_disk_transfer: bool,
     /// Defragment, warn of the quota and disarm the own NOSPACE alarm (`--auto-maintenance`).
     pub auto_maintenance: bool,
-    /// How long concurrent requests may wait to share a Raft round, up to one tick (`--batch-interval`).
+    /// How long concurrent requests may wait to share a Raft round, up to one tick (`--batch-interval`). Without it, the wait of
+    /// writes follows the load.
     pub batch_interval: Option<Duration>,
     /// Bytes of applied entries that stay in memory (contract C16). Four times as many cause a snapshot, and eight times as
     /// many may be uncommitted.

@@ -213,11 +213,14 @@ impl History {
     fn decide(&mut self, replica: &mut Replica) {
         let (electorate, now) = (self.electorate(replica), self.now);
         let verdict = electorate.verdict();
+        let is_overdue = self.round.as_ref().is_some_and(|round| round.is_overdue(now));
         if let Some(LogIndex(index)) =
             self.caught_up.filter(|_| !self.is_verified && verdict == Verdict::Clear)
         {
             let is_checked = |peer: &Peer| {
-                let is_exempt = peer.hashes.is_hopeless() && !peer.shares_lineage(&replica.apply.digest);
+                let is_late = is_overdue && peer.connected_since.is_some() && peer.hashes.has_no_finding();
+                let is_exempt =
+                    (peer.hashes.is_hopeless() || is_late) && !peer.shares_lineage(&replica.apply.digest);
                 peer.agrees_at(index) || is_exempt && peer.difference().is_none()
             };
             // The leader has compared itself with a quorum, which this member may not reach.
@@ -243,7 +246,10 @@ impl History {
                 // A member that was right a moment ago first hears the other voters.
                 let grace_ns = replica.settings.timing.election_ns();
                 let has_waited = self.disputed_since.is_some_and(|since| now >= since + grace_ns);
-                if has_waited && self.round.is_none() && !std::mem::replace(&mut self.is_suspended, true) {
+                if has_waited
+                    && (self.round.is_none() || is_overdue)
+                    && !std::mem::replace(&mut self.is_suspended, true)
+                {
                     replica.events.push(Event::History(HistoryEvent::Suspended));
                 }
             }

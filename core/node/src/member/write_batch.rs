@@ -1,21 +1,28 @@
 //! Proposals that wait at a leader for its next round.
 
-use crate::member::batching::Batcher;
+use crate::member::batching::{Batcher, Spacing};
 use crate::member::io::Input;
 use crate::member::replica::Replica;
 use proto::raftpb::MessageType;
-use raft::Role;
+use raft::{Role, Status};
+use types::LogIndex;
 
 /// Invariant: Raft has seen none of `held`, so each is handled on release as if it had just arrived.
 #[derive(Debug)]
 pub(crate) struct WriteBatch {
     pub batcher: Batcher,
+    /// The operator has set the interval.
+    pub is_fixed: bool,
     held: Vec<Input>,
+    /// The end of the Raft log at the last pass.
+    last: LogIndex,
+    /// The last entry of the round that is being timed, and when that began.
+    timed: Option<(LogIndex, u64)>,
 }
 
 impl WriteBatch {
     pub fn new() -> Self {
-        Self { batcher: Batcher::new(1), held: Vec::new() }
+        Self { batcher: Batcher::new(1), is_fixed: false, held: Vec::new(), last: LogIndex(0), timed: None }
     }
 
     /// Keeps `input` if it is a proposal that should wait; otherwise returns it.
@@ -24,12 +31,16 @@ impl WriteBatch {
             Input::Message(message) => message.r#type() == MessageType::MsgProp,
             input => matches!(input, Input::Propose { .. }),
         };
-        if !is_proposal || replica.raft.is_sole_voter() {
+        if !is_proposal || self.is_fixed && replica.raft.is_sole_voter() {
             return Some(input);
         }
         let status = replica.raft.status();
         if status.role != Role::Leader || replica.is_stopping() {
             return Some(input);
+        }
+        if !self.is_fixed {
+            self.batcher.spacing =
+                if replica.raft.is_sole_voter() { Spacing::ByRate } else { Spacing::ByRound };
         }
         self.batcher.count_request(!self.held.is_empty() || status.last > status.commit);
         if !self.batcher.is_spacing() {
@@ -41,6 +52,20 @@ impl WriteBatch {
 
     pub fn take_due(&mut self, now: u64) -> Vec<Input> {
         if self.batcher.begins_round(self.held.len(), now) { self.take_all() } else { Vec::new() }
+    }
+
+    /// Times one round after the other, from its proposals to their commit.
+    pub fn time_round(&mut self, status: &Status, now: u64) {
+        if status.role != Role::Leader {
+            self.timed = None;
+            return;
+        }
+        if let Some((_, began_at)) = self.timed.take_if(|(last, _)| *last <= status.commit) {
+            self.batcher.round_took(now.saturating_sub(began_at));
+        }
+        if std::mem::replace(&mut self.last, status.last) < status.last {
+            self.timed.get_or_insert((status.last, now));
+        }
     }
 
     pub fn take_all(&mut self) -> Vec<Input> {

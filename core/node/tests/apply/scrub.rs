@@ -144,3 +144,20 @@ fn a_follower_gets_a_snapshot_if_its_entries_are_corrupt() {
     assert_eq!(machine.snapshots_for, [id]);
     assert_eq!(verdict(&machine.disk), Verdict::Verified);
 }
+
+#[test]
+fn a_rate_that_follows_the_size_ends_a_pass_within_an_hour() {
+    let pass_seconds = |follows_size| {
+        let machine = filled();
+        let root = &machine.member.applier().file().root;
+        let mut scrubber = machine.member.scrubber(ScrubPace { interval_ns: 1, bytes_per_second: 1 }, 0);
+        if follows_size {
+            scrubber.follow_size();
+        }
+        let mut seconds = 1..;
+        seconds.find(|at| {
+            scrubber.step_database(Some(root), at * SECOND).is_some_and(|it| it.has_completed_pass)
+        })
+    };
+    assert!(pass_seconds(true) <= Some(3600) && pass_seconds(false) > Some(7200));
+}

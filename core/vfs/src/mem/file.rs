@@ -144,4 +144,8 @@ impl View for MemView {
         let end = offset.checked_add(len as u64)?;
         (end <= content.len()).then(|| Page::Copied(content.copy(offset, end)))
     }
+
+    fn is_cached(&self, offset: u64, _len: u64) -> bool {
+        !self.0.disk.inner.lock().has_cold_pages || (offset / super::PAGE_SIZE_BYTES).is_multiple_of(2)
+    }
 }

@@ -52,7 +52,8 @@ impl Settings {
         features.fast_failover = flags.bool("fast-failover");
         features.slow_disk_transfer = flags.bool("slow-disk-transfer");
         features.auto_maintenance = flags.bool("auto-maintenance");
-        features.batch_interval = Some(flags.duration("batch-interval").as_duration());
+        features.batch_interval =
+            flags.is_given("batch-interval").then(|| flags.duration("batch-interval").as_duration());
         features.raft_cache_bytes_max = client_limits.raft_cache_bytes_max();
         features.scrub = (interval_ns > 0)
             .then(|| ScrubPace { interval_ns, bytes_per_second: flags.uint("scrub-bytes-per-second") });

@@ -20,8 +20,8 @@ pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<
                     let peers: Vec<_> = request.peers.iter().map(ToString::to_string).collect();
                     tracing::warn!(
                         "remote-peer-ids" = peers.join(","),
-                        "comparing history with peers is slow, which delays a starting member by up to 30 s; the \
-                         database is large, or a proxy holds requests for /members/hashkv"
+                        "comparing history with peers is slow, which delays a starting member by up to 35 s and then goes \
+                         on while it serves; the database is large, or a proxy holds requests for /members/hashkv"
                     );
                     fetching.await
                 }
@@ -49,11 +49,15 @@ async fn ask(local: &Local, peer: &membership::Member, request: &HashRequest) ->
     for url in peer.peer_urls.iter().filter(|_| request.is_thorough) {
         is_caught_up = is_caught_up || local.client().downgrade_is_enabled(url).await.is_ok();
     }
-    let hash = match local.peer_hash(peer, request.revision).await {
-        Err(_) if is_caught_up && request.revision != 0 => local.peer_hash(peer, 0).await,
+    let size = local.published().map_or(0, |view| view.state.store.data().file().in_use_bytes);
+    let hash_at = async |revision| {
+        local.client().hash_of_size(peer.id, &peer.peer_urls, local.member().cluster, revision, size).await
+    };
+    let hash = match hash_at(request.revision).await {
+        Err(_) if is_caught_up && request.revision != 0 => hash_at(0).await,
         hash => hash,
     };
     let hash = hash
-        .inspect_err(|error| tracing::debug!("remote-peer-id" = %peer.id, error, "failed to fetch a hash"));
+        .inspect_err(|error| tracing::debug!("remote-peer-id" = %peer.id, %error, "failed to fetch a hash"));
     Some((hash.ok()?, is_caught_up))
 }

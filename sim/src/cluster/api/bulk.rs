@@ -102,6 +102,10 @@ async fn read_slowly<M: Message + Default>(world: &World, pieces: Pieces<SimHost
     let mut body = BytesMut::new();
     loop {
         world.think(400).await;
+        if let Some(fetch) = pieces.prepare() {
+            world.reach("cold piece");
+            fetch.await;
+        }
         match pieces.next_piece() {
             Ok(Some(piece)) => body.extend_from_slice(&piece),
             Ok(None) => return M::decode(body).map_err(Error::internal),

@@ -28,6 +28,9 @@ impl Cluster {
         let (Some(world), Some(machine)) = (&self.world, &node.machine) else { return Ok(()) };
         world.executor.pass_to(self.now);
         let new_host = || {
+            if place % 2 == 1 {
+                node.disk.evict_pages();
+            }
             let overload = node.overload.take().expect("the process began with one");
             Rc::new(SimHost::new(world, node.id, self.cluster_id(), machine.member(), overload))
         };

@@ -255,6 +255,12 @@ impl Host for SimHost {
         self.sleep(Duration::from_micros(100))
     }
 
+    async fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        self.world.reach("offloaded read");
+        self.sleep(Duration::from_micros(self.world.below(2000))).await;
+        work()
+    }
+
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         self.world.executor.spawn(task);
     }

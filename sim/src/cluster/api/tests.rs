@@ -2,7 +2,9 @@ use super::{Bug, Summary, run};
 use api::error;
 
 const SEEDS: u64 = 30;
-const SITUATIONS: [&str; 18] = [
+const SITUATIONS: [&str; 20] = [
+    "offloaded read",
+    "cold piece",
     "full memory",
     "full budget",
     "wait for memory",

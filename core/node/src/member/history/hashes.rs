@@ -19,6 +19,9 @@ const FAILURES_MAX: u32 = 4;
 /// The same after one failed round of this length.
 const SLOW_NS: u64 = 5_000_000_000;
 
+/// How long a member waits for a round before it serves, or before it acts on a dispute. The round goes on.
+const AWAITED_NS: u64 = 35_000_000_000;
+
 /// Failed rounds, about a minute's worth, after which a member that serves already warns. The peer may only be catching up.
 const FAILURES_LOGGED: u32 = 10;
 /// How long a mismatch must stay the same if the store has no keys.
@@ -133,7 +136,12 @@ impl Schedule {
 
     /// Whether the peer gives no comparable hash, as behind a proxy that passes only Raft.
     pub fn is_hopeless(&self) -> bool {
-        self.failures >= FAILURES_MAX && !self.is_suspect && self.ahead.is_none()
+        self.failures >= FAILURES_MAX && self.has_no_finding()
+    }
+
+    /// Whether no hash or revision so far suggests a difference.
+    pub fn has_no_finding(&self) -> bool {
+        !self.is_suspect && self.ahead.is_none()
     }
 
     fn fail(&mut self, now: u64, took: u64, tick_ns: u64) {
@@ -181,6 +189,11 @@ impl Round {
             peers: chosen.iter().map(|(id, peer)| (*id, peer.boot(), peer.link)).collect(),
             began_at: now,
         }
+    }
+
+    /// Whether the member no longer waits for it: hashing a large database takes minutes.
+    pub fn is_overdue(&self, now: u64) -> bool {
+        now >= self.began_at + AWAITED_NS
     }
 
     pub fn is_ended_by(&self, results: &HashResults) -> bool {
