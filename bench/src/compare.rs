@@ -1,5 +1,6 @@
 //! Two programs in turn, scenario by scenario.
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -34,7 +35,7 @@ pub(crate) struct Compare {
     extent: Extent,
     #[command(flatten)]
     tools: Tools,
-    /// The full matrix, which takes hours: every scenario, long loads, unsteady pairs repeated, a run with GOGC=400
+    /// The full matrix, which takes hours: every scenario that needs no root, long loads, unsteady pairs repeated, a run with GOGC=400
     #[arg(long, alias = "plots")]
     all: bool,
     /// Pairs of runs; 7 with --all
@@ -104,7 +105,7 @@ impl Compare {
             ensure!(is_known, "unknown scenario {name:?}; choose from {}", names());
         }
         let is_chosen = |scenario: &&Scenario| match &self.only[..] {
-            [] => self.all || page::is_published(scenario),
+            [] => self.all && !scenario.needs_root || page::is_published(scenario),
             only => only.iter().any(|name| name == scenario.name),
         };
         Ok(SCENARIOS.iter().filter(is_chosen).collect())
@@ -145,10 +146,11 @@ impl Compare {
     /// Runs pairs, the first of a pair alternating, until enough of them count.
     fn measure(&self, scenario: &Scenario, progress: Progress) -> anyhow::Result<Results> {
         let shared = Scratch::create(&self.extent.dir, "shared")?;
+        let missed = RefCell::new(Vec::new());
         let run = |name: &str, program: &Program, is_baseline, half_load| {
             progress.running(&format!("{}, {name}", scenario.name));
             let run_one = || self.run_one(scenario, &shared, program, is_baseline, half_load);
-            let (figures, _) = match run_one() {
+            let (figures, misses) = match run_one() {
                 // A Go follower that gets a snapshot as it starts now and then never becomes ready.
                 Err(error) if program.path != self.ours => {
                     progress
@@ -158,6 +160,7 @@ impl Compare {
                 outcome => outcome?,
             };
             progress.finished(&format!("{}, {name}: {}", scenario.name, figures.summary()));
+            missed.borrow_mut().extend(misses);
             anyhow::Ok(figures)
         };
         let program =
@@ -203,6 +206,7 @@ impl Compare {
                 (run("ours", &ours, false)?, theirs)
             };
             results.pairs.push(Pair { ours, theirs, syncs_ms });
+            results.misses.extend(missed.take());
             write(&self.results, scenario.name, &results)?;
             if results.fair() == wanted {
                 break;

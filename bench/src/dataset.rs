@@ -1,11 +1,14 @@
 //! Large data directories that all runs of a scenario share, so that both servers open the same files.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use crate::keys::{LARGE, QUOTA, long_key};
+use crate::large::wait_for_index_file;
 use crate::load::{Kind, Load};
-use crate::process::{Server, Setting};
+use crate::process::{NO_FSYNC, Server, Setting};
 use crate::run::Run;
+use crate::tools;
 
 pub(crate) struct Dataset {
     /// Of 64 bytes.
@@ -16,17 +19,28 @@ pub(crate) struct Dataset {
 }
 
 impl Dataset {
+    /// As [`Dataset::directory`], but Go etcd has its own copy: its writes would outdate oxetcd's index file.
+    pub(crate) fn own_directory(&self, run: &Run<'_>) -> anyhow::Result<PathBuf> {
+        let (original, copy) = (self.directory(run)?, run.shared.path().join("baseline"));
+        if run.is_baseline && !copy.exists() {
+            tools::output(Command::new("cp").arg("-r").arg(&original).arg(&copy))?;
+            rustix::fs::syncfs(std::fs::File::open(&copy)?)?;
+        }
+        Ok(if run.is_baseline { copy } else { original })
+    }
+
     /// The data directory. The first run, which is oxetcd's, writes it.
     pub(crate) fn directory(&self, run: &Run<'_>) -> anyhow::Result<PathBuf> {
         let directory = run.shared.path().join("data");
         if directory.exists() {
             return Ok(directory);
         }
-        let setting = Setting { data_dir: Some(&directory), flags: &[QUOTA, "--unsafe-no-fsync"], ..LARGE };
+        let setting = Setting { data_dir: Some(&directory), flags: &[QUOTA, NO_FSYNC], ..LARGE };
         let mut server = run.start(&setting)?.swap_remove(0);
         let load = Load::new(Kind::Put, &server.target, 1, 1);
         let load = Load { key_space: self.keys, make_key: long_key, value_size: self.value_size, ..load };
         (0..self.versions).try_for_each(|_| load.fill())?;
+        wait_for_index_file(&directory.join("member"));
         server.stop()?;
         // Or the first measurement would pay for the write-back.
         rustix::fs::syncfs(std::fs::File::open(&directory)?)?;

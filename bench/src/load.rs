@@ -127,6 +127,23 @@ impl Load {
         Ok(result)
     }
 
+    /// Makes requests for as long as `work` runs on another thread. None may fail.
+    pub(crate) fn beside(
+        &self,
+        work: impl FnOnce() -> anyhow::Result<()> + Send,
+    ) -> anyhow::Result<Latencies> {
+        std::thread::scope(|scope| {
+            runtime()?.block_on(self.run(async |calls| {
+                let worker = scope.spawn(work);
+                while !worker.is_finished() {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+                worker.join().map_err(|_| anyhow::anyhow!("the work beside the load has panicked"))??;
+                calls.take()
+            }))
+        })
+    }
+
     /// Makes requests with random keys until the result is dropped.
     pub(crate) async fn start(&self) -> anyhow::Result<Running> {
         let shared = Rc::new(Shared {

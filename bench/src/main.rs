@@ -6,6 +6,7 @@
 
 mod agree;
 mod backup;
+mod cgroup;
 mod client;
 mod cluster;
 mod compare;
@@ -36,6 +37,7 @@ mod relay;
 mod restart;
 mod results;
 mod run;
+mod scale;
 mod scenarios;
 mod scratch;
 mod slow_disk;

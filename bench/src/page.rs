@@ -113,7 +113,11 @@ fn backup(rows: &[Row]) -> anyhow::Result<String> {
 fn scenarios() -> anyhow::Result<String> {
     let mut text = String::from("| Scenario | Workload | Run by |\n|---|---|---|\n");
     for scenario in SCENARIOS {
-        let set = if is_published(scenario) { "default" } else { "`--all`" };
+        let set = match is_published(scenario) {
+            true => "default",
+            false if scenario.needs_root => "name, as root",
+            false => "`--all`",
+        };
         writeln!(text, "| `{}` | {} | {set} |", scenario.name, scenario.about)?;
     }
     Ok(text)

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
+use crate::cgroup::Cgroup;
 use crate::load::read_once;
 use crate::target::Target;
 use crate::tools::{SLOW_FSYNC, Tools};
@@ -106,7 +107,7 @@ impl Program {
 }
 
 /// How servers are started.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Setting<'a> {
     pub(crate) members: usize,
     /// Whether clients speak with TLS.
@@ -117,8 +118,13 @@ pub(crate) struct Setting<'a> {
     pub(crate) fsync_delay: Option<Duration>,
     /// For a sole member, instead of an empty directory. It outlives the server.
     pub(crate) data_dir: Option<&'a Path>,
+    /// For a sole member.
+    pub(crate) cgroup: Option<&'a Cgroup>,
     pub(crate) flags: &'a [&'a str],
 }
+
+/// For writing a data set quickly.
+pub(crate) const NO_FSYNC: &str = "--unsafe-no-fsync";
 
 /// One member, anywhere.
 pub(crate) const ALONE: Setting = Setting {
@@ -127,6 +133,7 @@ pub(crate) const ALONE: Setting = Setting {
     is_pinned: false,
     fsync_delay: None,
     data_dir: None,
+    cgroup: None,
     flags: &[],
 };
 pub(crate) const THREE: Setting = Setting { members: 3, ..ALONE };
@@ -137,6 +144,8 @@ pub(crate) struct Server {
     child: Child,
     pub(crate) target: Target,
     dir: PathBuf,
+    /// Its entry in `--initial-cluster`.
+    listed: String,
 }
 
 impl Server {
@@ -167,6 +176,24 @@ impl Server {
         servers
     }
 
+    /// Starts a new member of the cluster of `members` in `cgroup`, after `add` has announced its peer URL.
+    pub(crate) fn join(
+        program: &Program,
+        tools: &Tools,
+        parent: &Path,
+        setting: &Setting,
+        members: &[Server],
+        cgroup: &Cgroup,
+        add: impl FnOnce(String) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Server> {
+        let ports = free_ports(2)?;
+        add(format!("http://{}", ports[1]))?;
+        let others = members.iter().map(|member| member.listed.clone());
+        let cluster = others.chain([format!("new=http://{}", ports[1])]).collect::<Vec<_>>().join(",");
+        let setting = Setting { cgroup: Some(cgroup), ..*setting };
+        Self::start_member(program, tools, parent, ("new", [ports[0], ports[1]]), &cluster, &setting)
+    }
+
     /// `ports` are those of clients and of peers.
     fn start_member(
         program: &Program,
@@ -184,7 +211,8 @@ impl Server {
         } else {
             (format!("http://{client}"), format!("http://{peer}"), Target::plain(client))
         };
-        let mut command = Command::new(&program.path);
+        let mut command =
+            setting.cgroup.map_or_else(|| Command::new(&program.path), |it| it.command(&program.path));
         if let Some(delay) = setting.fsync_delay {
             command = Command::new(tools.path(SLOW_FSYNC)?);
             command.arg(write_fsync_delay(&dir, delay)?).arg(&program.path);
@@ -203,7 +231,7 @@ impl Server {
             .stdout(log.try_clone()?)
             .stderr(log);
         let child = command.spawn().with_context(|| format!("start {:?}", command.get_program()))?;
-        Ok(Server { command, child, target, dir })
+        Ok(Server { command, child, target, dir, listed: format!("{name}={peer_url}") })
     }
 
     /// Waits until a server that was just started answers a linearizable read.
@@ -243,6 +271,17 @@ impl Server {
     pub(crate) fn start_again(&mut self) -> anyhow::Result<()> {
         self.child = self.command.spawn().context("start again")?;
         Ok(())
+    }
+
+    /// From now on the program runs in `cgroup`, and with fsync.
+    pub(crate) fn start_in(&mut self, cgroup: &Cgroup) -> anyhow::Result<()> {
+        let log = File::options().append(true).open(self.dir.join("log"))?;
+        let mut command = cgroup.command(Path::new(self.command.get_program()));
+        command.args(self.command.get_args().filter(|argument| *argument != NO_FSYNC));
+        command.envs(self.command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        self.command = command;
+        self.start_again()
     }
 
     pub(crate) fn pid(&self) -> anyhow::Result<Pid> {
@@ -316,7 +355,7 @@ pub(crate) fn keep_to(processors: &[usize]) -> anyhow::Result<()> {
 }
 
 /// Longer than any server needs.
-const START_MAX: Duration = Duration::from_secs(300);
+const START_MAX: Duration = Duration::from_secs(900);
 
 #[cfg(test)]
 mod tests {

@@ -26,7 +26,7 @@ pub(crate) fn large_values(run: &mut Run<'_>) -> anyhow::Result<()> {
 }
 
 fn measure(run: &mut Run<'_>, dataset: &Dataset) -> anyhow::Result<Server> {
-    let directory = dataset.directory(run)?;
+    let directory = dataset.own_directory(run)?;
     let (database, null) = (File::open(directory.join("member/snap/db"))?, File::create("/dev/null")?);
     // Reads the file into the page cache without copying it.
     while rustix::fs::sendfile(&null, &database, None, 1 << 30)? > 0 {}

@@ -89,6 +89,15 @@ impl Run<'_> {
         self.figures.add(format!("{part}{separator}{name}"), value);
     }
 
+    /// Notes a miss if a figure of oxetcd is above its target. A smoke test has none.
+    pub(crate) fn require_at_most(&mut self, figure: &str, target: f64) -> anyhow::Result<()> {
+        let value = self.figures.get(figure).with_context(|| format!("{figure:?} was not measured"))?;
+        if value > target && !self.is_baseline && !self.extent.is_short {
+            self.misses.push(format!("{figure}: {value:.3} is above {target:.3}"));
+        }
+        Ok(())
+    }
+
     /// Adds the milliseconds since `began`.
     pub(crate) fn add_elapsed(&mut self, name: &str, began: Instant) {
         self.add("", name, began.elapsed().as_secs_f64() * 1000.0);

@@ -12,7 +12,7 @@ use crate::run::Run;
 use crate::target::runtime;
 use crate::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
 use crate::{
-    backup, cluster, distance, fan_out, keys, kubernetes, large, leases, overload, ranges, restart,
+    backup, cluster, distance, fan_out, keys, kubernetes, large, leases, overload, ranges, restart, scale,
     slow_disk, spread, upkeep, users, watch,
 };
 
@@ -35,6 +35,8 @@ pub(crate) struct Scenario {
     pub(crate) is_against_itself: bool,
     /// Whether oxetcd runs once, alone, and is judged by criteria.
     pub(crate) has_criteria: bool,
+    /// Whether it makes cgroups. Such a scenario runs only by name.
+    pub(crate) needs_root: bool,
     /// Names of the helper programs that it needs.
     pub(crate) tools: &'static [&'static str],
     pub(crate) run: fn(&mut Run<'_>) -> anyhow::Result<()>,
@@ -55,6 +57,7 @@ const fn scenario(
         is_tunable: true,
         is_against_itself: false,
         has_criteria: false,
+        needs_root: false,
         tools: &[],
         run,
     }
@@ -77,6 +80,10 @@ const fn long(scenario: Scenario) -> Scenario {
 
 const fn drawn(scenario: Scenario) -> Scenario {
     Scenario { is_drawn: true, pairs_max: 1, ..scenario }
+}
+
+const fn at_scale(scenario: Scenario) -> Scenario {
+    Scenario { has_criteria: true, needs_root: true, tools: &[ETCDCTL], ..scenario }
 }
 
 const fn needing(tools: &'static [&'static str], scenario: Scenario) -> Scenario {
@@ -151,6 +158,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
             spread::steady_puts,
         ),
     ),
+    needing(&[BENCHMARK], scenario("spread-light", "As `spread-steady`, at 100 puts/s.", spread::light_puts)),
     reading(needing(
         &[BENCHMARK],
         scenario(
@@ -249,6 +257,24 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "join",
         "An empty member gets a snapshot: 62,500 puts of 16 KB that compress 4 to 1, about half of them compacted.",
         large::join,
+    )),
+    Scenario {
+        needs_root: true,
+        ..long(scenario(
+            "cold-lists",
+            "500 gets/s of one key while 4 clients list 2 MB each from 2 GB; RAM for a quarter, disk of 125 MB/s.",
+            large::cold_lists,
+        ))
+    },
+    at_scale(scenario(
+        "scale",
+        "One member with 30 GB through all maintenance; 60 GB of disk.",
+        scale::one_member,
+    )),
+    at_scale(scenario(
+        "scale-three",
+        "As `scale`, three members with 8 GB; 45 GB of disk.",
+        scale::three_members,
     )),
     Scenario {
         has_criteria: true,

@@ -15,6 +15,10 @@ pub(crate) fn steady_puts(run: &mut Run<'_>) -> anyhow::Result<()> {
     measure(run, "put --clients=100 --conns=3 --val-size=1024 --key-space-size=10000 --rate=1000", 2000.0)
 }
 
+pub(crate) fn light_puts(run: &mut Run<'_>) -> anyhow::Result<()> {
+    measure(run, "put --clients=100 --conns=3 --val-size=1024 --key-space-size=10000 --rate=100", 300.0)
+}
+
 pub(crate) fn gets(run: &mut Run<'_>) -> anyhow::Result<()> {
     measure(run, &format!("range {KEY} --clients=1000 --conns=100 --consistency=l"), 20_000.0)
 }
