@@ -28,6 +28,8 @@ mod snapshots;
 mod stalls_test;
 mod stats;
 mod streams;
+#[cfg(test)]
+mod transfers_test;
 mod transport;
 
 pub use append_stats::{Latency, PeerAppends};

@@ -62,7 +62,10 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
             let url = peer.url();
             drop(peer);
             let began = Instant::now();
-            let sent = post(&transport, &url, *snapshot).await;
+            let sent = tokio::select! {
+                error = outdated(&transport, snapshot.message.term) => Err(error),
+                sent = post(&transport, &url, *snapshot) => sent,
+            };
             transport.count(to, |peer| match &sent {
                 Ok(Sent { bytes, .. }) => {
                     peer.sent_bytes.add(message_bytes + bytes);
@@ -101,6 +104,15 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
         }
     };
     transport.tell(Input::SnapshotSent { to, is_delivered });
+}
+
+/// Completes once the `term` of a snapshot is over. Raft would drop it, and the receiver takes one transfer at a time. A snapshot
+/// for a repair has no term.
+pub(crate) async fn outdated(transport: &Transport, term: u64) -> Error {
+    while term == 0 || transport.term.get() <= term {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    Error::Refused("the leader has changed".into())
 }
 
 /// What a transfer has cost.

@@ -107,6 +107,8 @@ pub struct Transport {
     /// When a sender last used the unfinished file.
     pub(crate) received_at: Cell<tokio::time::Instant>,
     pub(crate) snapshot_rate: Cell<u64>,
+    /// The highest term that this member has sent a message in.
+    pub(crate) term: Cell<u64>,
 }
 
 impl fmt::Debug for Transport {
@@ -129,6 +131,7 @@ impl Transport {
             is_receiving: Arc::default(),
             received_at: Cell::new(tokio::time::Instant::now()),
             snapshot_rate: Cell::new(0),
+            term: Cell::new(0),
             settings,
         });
         for (id, urls) in &transport.settings.acquaintances {
@@ -337,6 +340,10 @@ impl Transport {
 
     fn send(&self, message: Message) {
         let to = MemberId(message.to);
+        // A pre-vote names a term that may never begin.
+        if !matches!(message.r#type(), MessageType::MsgPreVote | MessageType::MsgPreVoteResp) {
+            self.term.set(self.term.get().max(message.term));
+        }
         // Whoever was removed a moment ago may still be addressed.
         let Some(peer) = self.peer(to) else { return };
         if message.r#type == MessageType::MsgApp as i32 {
