@@ -181,6 +181,8 @@ pub struct Hub {
     /// Numbers given to streams, watchers, groups and pieces.
     numbers: u64,
     work: u64,
+    /// The revisions that a group which reads history will probably need in its next step.
+    ahead: std::ops::Range<i64>,
 }
 
 impl Hub {
@@ -203,7 +205,15 @@ impl Hub {
             asking: Vec::new(),
             numbers: 0,
             work: 0,
+            ahead: 0..0,
         }
+    }
+
+    /// After a step: what keeps the next piece of history from waiting for the disk, if it would (contract C33).
+    pub fn take_fetch(&mut self) -> Option<mvcc::Fetch> {
+        let ahead = std::mem::take(&mut self.ahead).take(crate::watcher_group::RECORDS_MAX);
+        let revisions: Vec<_> = ahead.map(|main| types::Revision::new(main, 0)).collect();
+        self.view.as_ref()?.data().fetch_for(&revisions, || revisions.clone())
     }
 
     /// The revision of the newest view that was shown.

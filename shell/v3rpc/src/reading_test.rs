@@ -5,13 +5,15 @@ use crate::kv;
 use futures_util::FutureExt;
 use mvcc::Error;
 use mvcc::ViewBudget;
-use proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest};
+use proto::etcdserverpb::{CompactionRequest, PutRequest, RangeRequest, WatchCreateRequest};
 use service::maintenance::hash_at;
 use service::read::{Restarts, in_steps};
+use service::watch::Feed;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{advance, sleep};
+use tokio::task::LocalSet;
+use tokio::time::{advance, sleep, timeout};
 
 #[tokio::test(start_paused = true)]
 async fn a_read_gives_up_a_view_that_it_has_kept_too_long() {
@@ -126,4 +128,28 @@ async fn a_slow_hash_ends_and_keeps_no_old_pages() {
     };
     assert_eq!(answer.unwrap(), expected);
     assert!(waits > 3 && was_released, "{waits} steps");
+}
+
+#[tokio::test]
+async fn a_watcher_waits_for_uncached_history_on_another_thread() {
+    let test = async {
+        let harness = filled().await;
+        harness.disk.evict_pages();
+        let threads = &harness.caller.disk_waits;
+        let busy = threads.acquire_many(threads.available_permits() as u32).await.unwrap();
+        let (key, range_end) = (vec![1].into(), vec![2].into());
+        let request = WatchCreateRequest { key, range_end, start_revision: 1, ..Default::default() };
+        let feed = Feed::open(&harness.caller, &request).await.unwrap();
+        let next = async || match feed.next().await.unwrap().content {
+            watch::Content::Events { batch, .. } => batch.len(),
+            _ => 0,
+        };
+        let mut events = next().await;
+        assert!(timeout(Duration::from_millis(50), feed.next()).await.is_err(), "it has read on this thread");
+        drop(busy);
+        while events < 100 {
+            events += next().await;
+        }
+    };
+    LocalSet::new().run_until(test).await;
 }

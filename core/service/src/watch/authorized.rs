@@ -139,6 +139,10 @@ impl AuthorizedHub {
         self.hub.rest();
     }
 
+    pub fn take_fetch(&mut self) -> Option<mvcc::Fetch> {
+        self.hub.take_fetch()
+    }
+
     pub fn step(
         &mut self,
         lend: watch::Lender<'_>,

@@ -22,7 +22,11 @@ pub(super) async fn run(host: Rc<impl WatchHost>) {
             .min(began + nanoseconds(took + PAUSE_MAX));
         match outcome {
             Ok(true) => {
-                host.yield_now().await;
+                let fetch = sessions.hub.borrow_mut().as_mut().and_then(|hub| hub.take_fetch());
+                match fetch {
+                    Some(fetch) => host.offload(|| fetch.run()).await,
+                    None => host.yield_now().await,
+                }
                 continue;
             }
             Ok(false) => {}

@@ -106,6 +106,9 @@ impl Hub {
             return Ok(());
         }
         group.read(view, until)?;
+        if !is_live {
+            self.ahead = group.next..group.next.saturating_add(group.next - from).min(until + 1);
+        }
         self.work += group.take_work();
         self.tell(&mut group, from, view, lend, sink);
         if is_live && group.owner.is_none() {
