@@ -95,7 +95,7 @@ pub(crate) fn join(run: &mut Run<'_>) -> anyhow::Result<()> {
 /// A member is killed at the end of its load, and restarts with nothing in the page cache.
 pub(crate) fn cold_restart(run: &mut Run<'_>) -> anyhow::Result<()> {
     let mut server = run.start(&LARGE)?.swap_remove(0);
-    fill(&server, run.extent.many / 8, VALUE_BYTES)?;
+    fill(&server, run.extent.many / 4, VALUE_BYTES)?;
     let size = database_bytes(&server)?;
     server.kill()?;
     evict(&server.member_dir())?;

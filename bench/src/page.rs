@@ -7,7 +7,8 @@ use anyhow::{Context, bail, ensure};
 
 use crate::data::{self, Row};
 use crate::keys::{FIRST_READ, KEYS};
-use crate::results::BASELINE;
+use crate::large::{PER_FILE_BYTE, PER_MISSED_BYTE, READ_PER_BYTE, UNTIL_IT_SERVES};
+use crate::results::{BASELINE, P50};
 use crate::run::{ANONYMOUS_MIB, OPERATIONS_PER_SECOND, P99, TIME};
 use crate::scenarios::{CLIENTS, SCENARIOS, Scenario};
 use crate::svg::{Curve, chart};
@@ -158,7 +159,9 @@ const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
 /// Load, label, scenario and figure.
 const SUMMARY: &[(&str, &str, &str, &str)] = &[
     ("Three members, 1,000 puts/s", "CPU per put, µs", "spread-steady", CLUSTER_CPU),
+    ("", "put p50, ms", "spread-steady", P50),
     ("", "put p99, ms", "spread-steady", P99),
+    ("Three members, 100 puts/s", "CPU per put, µs", "spread-light", CLUSTER_CPU),
     ("Three members, saturated", "CPU per linearizable get, µs", "spread-get", CLUSTER_CPU),
     ("", "CPU per put, µs", "spread-put", CLUSTER_CPU),
     ("", "puts/s", "spread-put", OPERATIONS_PER_SECOND),
@@ -183,6 +186,11 @@ const SUMMARY: &[(&str, &str, &str, &str)] = &[
     ("A million keys", "restart, ms", "restart", FIRST_READ),
     ("", "anonymous memory after it, MiB", "restart", ANONYMOUS_MIB),
     ("Two million values of 2 KB", "restart, ms", "restart-large", FIRST_READ),
+    ("4 GB, killed, nothing cached", "restart, ms", "restart-cold", FIRST_READ),
+    ("", "bytes read per byte of the file", "restart-cold", READ_PER_BYTE),
+    ("1 GB, a follower misses 30 MB", "bytes received per byte missed", "absent", PER_MISSED_BYTE),
+    ("1 GB, half free, a member joins", "bytes received per byte of the file", "join", PER_FILE_BYTE),
+    ("", "until it serves, on loopback, ms", "join", UNTIL_IT_SERVES),
 ];
 
 /// Load, label and figure.

@@ -78,6 +78,11 @@ const fn long(scenario: Scenario) -> Scenario {
     Scenario { pairs_max: 3, ..scenario }
 }
 
+/// The same, which counts bytes: those hardly vary.
+const fn once(scenario: Scenario) -> Scenario {
+    Scenario { pairs_max: 1, ..scenario }
+}
+
 const fn drawn(scenario: Scenario) -> Scenario {
     Scenario { is_drawn: true, pairs_max: 1, ..scenario }
 }
@@ -243,17 +248,17 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         "Restart on two million values of 2 KB, file cached.",
         restart::large_values,
     ))),
-    long(scenario(
+    once(scenario(
         "restart-cold",
-        "Restart after SIGKILL on 125,000 values of 16 KB, nothing cached.",
+        "Restart after SIGKILL on 250,000 values of 16 KB, nothing cached.",
         large::cold_restart,
     )),
-    long(scenario(
+    once(scenario(
         "absent",
         "A follower misses 30,000 puts of 1 KB; 62,500 values of 16 KB are stored.",
         large::absent,
     )),
-    long(scenario(
+    once(scenario(
         "join",
         "An empty member gets a snapshot: 62,500 puts of 16 KB that compress 4 to 1, about half of them compacted.",
         large::join,
@@ -268,7 +273,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
     at_scale(scenario(
         "scale",
-        "One member with 30 GB through all maintenance; 60 GB of disk.",
+        "One member with 30 GB through all maintenance; 65 GB of disk.",
         scale::one_member,
     )),
     at_scale(scenario(
