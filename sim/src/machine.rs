@@ -210,6 +210,8 @@ impl Machine {
     pub fn boot(disk: &MemDisk, config: BootConfig, driving: Driving) -> Result<(Self, BootInfo), BootError> {
         let mut features = Features::default();
         features.index_file = Some(index_policy());
+        // A sole voter then holds no proposal back, and the model learns each one's index as it is made.
+        features.batch_interval = Some(std::time::Duration::from_millis(3));
         let mut runtime = open(disk, config, features)?;
         if let Some((cause, _)) = runtime.obstacle() {
             return Err(cause.clone());

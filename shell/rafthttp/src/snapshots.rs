@@ -110,7 +110,7 @@ pub(crate) async fn deliver(transport: Rc<Transport>, snapshot: Box<OutgoingSnap
 /// for a repair has no term.
 pub(crate) async fn outdated(transport: &Transport, term: u64) -> Error {
     while term == 0 || transport.term.get() <= term {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_secs(1)).await;
     }
     Error::Refused("the leader has changed".into())
 }
@@ -167,7 +167,11 @@ async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> R
     let response = upload(&mut sender, url, request, response_timeout, ANSWER_BYTES_MAX).await?;
     match response.status().as_u16() {
         204 => Ok(sent.get()),
-        status => Err(Error::Status(status)),
+        status if response.body().is_empty() => Err(Error::Status(status)),
+        status => {
+            let reason = String::from_utf8_lossy(&response.body()[..response.body().len().min(500)]);
+            Err(Error::Refused(format!("{}: {}", Error::Status(status), reason.trim())))
+        }
     }
 }
 

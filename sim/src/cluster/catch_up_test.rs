@@ -9,6 +9,11 @@ use types::LogIndex;
 
 /// Three members under load, whose database has grown for a while, and the places of the leader and the followers.
 fn grown(catch_up_bytes_max: Option<u64>) -> (Cluster, [usize; 3]) {
+    grown_with_tail(catch_up_bytes_max, 5)
+}
+
+/// The same, where members always keep `tail` entries.
+fn grown_with_tail(catch_up_bytes_max: Option<u64>, tail: u64) -> (Cluster, [usize; 3]) {
     let (mut rng, mut features) = (Prng::new(1), Drawn::default());
     features.catch_up_bytes_max = catch_up_bytes_max;
     let plan = Plan {
@@ -16,7 +21,7 @@ fn grown(catch_up_bytes_max: Option<u64>) -> (Cluster, [usize; 3]) {
         clients: 3,
         features,
         has_false_alarms: false,
-        snapshots: (10, 5),
+        snapshots: (10, tail),
         ..Plan::draw(&mut rng)
     };
     let mut cluster = Cluster::with_plan(1, rng, plan, None);
@@ -80,6 +85,22 @@ fn a_new_leader_has_kept_the_log_too() {
 }
 
 #[test]
+fn the_usual_tail_does_not_count_against_a_followers_limit() {
+    let keepers = |cap| {
+        let (mut cluster, [leader, away, other]) = grown_with_tail(Some(cap), 100);
+        let last = take_away(&mut cluster, away, 0);
+        while cluster.nodes[leader].machine.as_ref().unwrap().last_index().0 < last.0 + 130 {
+            cluster.run_until(cluster.now + SECOND_NS / 20).map_err(|text| text.0).unwrap();
+        }
+        [leader, other].map(|place| has(&cluster, place, last))
+    };
+    let mut caps = std::iter::successors(Some(6000), |cap| Some(cap * 6 / 5)).take(12);
+    let least = caps.find(|cap| keepers(*cap)[0]).expect("the leader keeps the log");
+    assert!(least > 6000, "the cap has never applied");
+    assert_eq!(keepers(least * 6 / 5), [true; 2]);
+}
+
+#[test]
 fn the_log_is_not_kept_when_disabled_or_beyond_the_cap() {
     for cap in [None, Some(2000)] {
         let (mut cluster, [leader, away, _]) = grown(cap);
@@ -98,7 +119,10 @@ fn after_a_snapshot_a_member_serves_while_a_long_hash_links_its_history() {
         (cluster.nodes[away].standing, cluster.counts.get("digests adopted").copied().unwrap_or(0))
     };
     let (_, links) = state(&cluster);
-    assert!(bring_back(&mut cluster, away) > 0);
+    cluster.clients.have_stopped = true;
+    cluster.nodes[away].starts_at = Some(cluster.now);
+    run(&mut cluster, 10);
+    assert!(cluster.summary.snapshots > 0);
     assert_eq!(state(&cluster), (Standing::Starting, links));
     run(&mut cluster, 30);
     assert_eq!(state(&cluster), (Standing::Serving, links));

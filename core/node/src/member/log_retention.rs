@@ -55,8 +55,21 @@ pub enum ReleaseReason {
 struct Peer {
     /// It has the entries up to here, as far as this member knows.
     has: LogIndex,
-    /// The log is kept for it.
-    is_held: bool,
+    /// The bytes applied here when it was last seen to follow. A follower keeps the usual entries before that too, but the peer
+    /// probably has them, so they do not count against the limit.
+    seen_at: u64,
+    /// Why the log is not kept for it.
+    release: Option<ReleaseReason>,
+}
+
+impl Peer {
+    fn new(has: LogIndex) -> Self {
+        Self { has, seen_at: 0, release: Some(ReleaseReason::Unneeded) }
+    }
+
+    fn is_held(&self) -> bool {
+        self.release.is_none()
+    }
 }
 
 /// Invariant: `marks` ascend, and the first is at or before `start`.
@@ -78,7 +91,7 @@ impl LogRetention {
     pub fn new(limits: CatchUpLimits, disk: Arc<dyn Disk>, files: Arc<LogFiles>, replica: &Replica) -> Self {
         let start = replica.apply.last_snapshot();
         // A member that is added later has no entries.
-        let peer = Peer { has: start, is_held: false };
+        let peer = Peer::new(start);
         let peers = replica.raft.progress().iter().map(|it| (MemberId(it.id), peer)).collect();
         let marks = [(start, 0)].into();
         Self { limits, disk, files, peers, marks, start, usual_start: start, check_at: 0 }
@@ -115,7 +128,7 @@ impl LogRetention {
             return;
         }
         self.check_at = now + CHECK_NS;
-        let held = |peers: &BTreeMap<MemberId, Peer>| peers.values().filter(|peer| peer.is_held).count();
+        let held = |peers: &BTreeMap<MemberId, Peer>| peers.values().filter(|peer| peer.is_held()).count();
         let before = held(&self.peers);
         if before > 0 {
             self.review(replica, now);
@@ -131,39 +144,54 @@ impl LogRetention {
         let mut former = std::mem::take(&mut self.peers);
         let others: Vec<_> = replica.raft.progress().iter().map(|it| (MemberId(it.id), it.matched)).collect();
         for (member, matched) in others.into_iter().filter(|(member, _)| *member != own) {
-            let mut peer = former.remove(&member).unwrap_or(Peer { has: LogIndex(0), is_held: false });
+            let mut peer = former.remove(&member).unwrap_or(Peer::new(LogIndex(0)));
             let since = replica.connections.iter().find(|(id, _)| *id == member).map(|(_, since)| *since);
             if is_leader && matched > 0 {
-                peer.has = LogIndex(matched);
-            } else if !is_leader && since.is_some_and(|since| !peer.is_held || now >= since + CATCH_UP_NS) {
-                peer.has = self.usual_start;
+                (peer.has, peer.seen_at) = (LogIndex(matched), 0);
+            } else if !is_leader && since.is_some_and(|since| !peer.is_held() || now >= since + CATCH_UP_NS) {
+                (peer.has, peer.seen_at) = (self.usual_start, replica.apply.wal_budget.snapshot_position());
             }
-            let release = self.reason_to_release(replica, peer.has);
-            match (std::mem::replace(&mut peer.is_held, release.is_none()), release) {
-                (false, None) => replica.events.push(Event::LogKept { member, after: peer.has }),
-                (true, Some(reason)) => replica.events.push(Event::LogReleased { member, reason }),
+            let release = self.reason_to_release(replica, peer);
+            let is_kept_at_all = peer.has > LogIndex(0) && self.limit(replica) > 0;
+            match (std::mem::replace(&mut peer.release, release), release) {
+                (Some(_), None) => replica.events.push(Event::LogKept { member, after: peer.has }),
+                (None, Some(reason)) => replica.events.push(Event::LogReleased { member, reason }),
+                // It was never kept, and the operator should know why.
+                (Some(ReleaseReason::Unneeded), Some(reason))
+                    if reason != ReleaseReason::Unneeded && is_kept_at_all =>
+                {
+                    replica.events.push(Event::LogReleased { member, reason });
+                }
                 _ => {}
             }
             self.peers.insert(member, peer);
         }
-        for (member, _) in former.into_iter().filter(|(_, peer)| peer.is_held) {
+        for (member, _) in former.into_iter().filter(|(_, peer)| peer.is_held()) {
             replica.events.push(Event::LogReleased { member, reason: ReleaseReason::Unneeded });
         }
-        self.peers.values().filter(|peer| peer.is_held).map(|peer| peer.has).fold(self.usual_start, Ord::min)
+        self.peers
+            .values()
+            .filter(|peer| peer.is_held())
+            .map(|peer| peer.has)
+            .fold(self.usual_start, Ord::min)
     }
 
-    /// Why the entries after `has` are not kept beyond the usual.
-    fn reason_to_release(&self, replica: &Replica, has: LogIndex) -> Option<ReleaseReason> {
+    /// The most bytes that a peer may lack.
+    fn limit(&self, replica: &Replica) -> u64 {
+        let in_use = replica.apply.applier().file().in_use_bytes;
+        if in_use < self.limits.database_bytes_min { 0 } else { self.limits.bytes_max.min(in_use / 2) }
+    }
+
+    /// Why the entries that a peer lacks are not kept beyond the usual.
+    fn reason_to_release(&self, replica: &Replica, Peer { has, seen_at, .. }: Peer) -> Option<ReleaseReason> {
         if has >= self.usual_start {
             return Some(ReleaseReason::Unneeded);
         }
         let applier = replica.apply.applier();
-        let in_use = applier.file().in_use_bytes;
-        let limit =
-            if in_use < self.limits.database_bytes_min { 0 } else { self.limits.bytes_max.min(in_use / 2) };
+        let (in_use, limit) = (applier.file().in_use_bytes, self.limit(replica));
         let position = self.marks.iter().rev().find(|(index, _)| *index <= has).map_or(0, |(_, at)| *at);
         let is_gone = has < self.start.max(applier.last_unmarked().unwrap_or_default());
-        if is_gone || replica.apply.wal_budget.snapshot_position() - position >= limit {
+        if is_gone || replica.apply.wal_budget.snapshot_position() - position.max(seen_at) >= limit {
             Some(ReleaseReason::TooFarBehind)
         } else {
             (!self.has_room(in_use)).then_some(ReleaseReason::NoRoom)

@@ -32,7 +32,7 @@ pub enum ReceiveError {
     Malformed(&'static str),
     /// The finished file is no database of that snapshot.
     #[error(
-        "the received database failed verification: {0}; if that repeats, check the sender's data directory"
+        "the received database failed verification: {0}; the next transfer starts from nothing, and if that fails too, check the sender's data directory"
     )]
     Invalid(#[from] bolt::Error),
 }

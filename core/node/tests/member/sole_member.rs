@@ -1,13 +1,13 @@
 //! A member on a disk in memory: boot, write, lose power, boot again.
 
-use crate::common::{Machine, config};
+use crate::common::{Machine, config, put_entry};
 use bolt::{Batch, Db};
 use node::{BootConfig, BootError, Failure, Input, Output, Retention};
 use std::path::Path;
 use std::sync::Arc;
 use stdx::prng::Prng;
 use types::{LogIndex, Revision, Version};
-use vfs::mem::{Damage, MemDisk};
+use vfs::mem::{Damage, MemDisk, OpKind};
 use vfs::{Disk, Job, LockKind, OpenMode, drive};
 
 #[test]
@@ -252,4 +252,30 @@ fn proposals_are_refused_while_too_much_waits_for_a_slow_database() {
     machine.is_writer_stalled = false;
     machine.after_commit_interval();
     assert!(matches!(propose(&mut machine), Some(Ok(_))), "nothing waits any more");
+}
+
+#[test]
+fn a_busy_member_shares_fsyncs_and_responds_to_every_write_in_order() {
+    // Pairs of writes for a second, of which each pair is done before the next.
+    let fsyncs_per_pair = |pairs: u64| {
+        let mut machine = Machine::boot(MemDisk::new(), config()).unwrap();
+        (machine.is_writer_stalled, machine.sync_ns) = (true, 200_000);
+        machine.disk.record_trace();
+        let (began, mut ids) = (machine.now(), Vec::new());
+        for pair in 0..pairs {
+            machine.pass((began + pair * 1_000_000_000 / pairs).saturating_sub(machine.now()));
+            for _ in 0..2 {
+                let id = machine.member.request_ids().next_id();
+                machine.member.handle(Input::Propose { id, data: put_entry(id, "key", "v") });
+                ids.push(id);
+            }
+            machine.run();
+        }
+        machine.pass(3_000_000);
+        let revisions = ids.into_iter().map(|id| machine.take_reply(id).unwrap().result.unwrap().revision);
+        assert!(revisions.eq(2..2 + 2 * pairs as i64));
+        machine.disk.trace().iter().filter(|op| op.kind == OpKind::SyncData).count() as f64 / pairs as f64
+    };
+    assert!(fsyncs_per_pair(300) >= 1.0);
+    assert!(fsyncs_per_pair(3000) < 0.5);
 }

@@ -122,7 +122,7 @@ fn write_restart_event(own: MemberId, event: Event) {
                 node::ReleaseReason::NoRoom => "the disk is short of space; it will get a snapshot",
                 _ => "it has caught up or was removed",
             };
-            info!("remote-peer-id" = %member, reason, "released the Raft log that was kept for a member")
+            info!("remote-peer-id" = %member, reason, "no longer keeping the Raft log for a member")
         }
         event => write_cluster_event(own, event),
     }

@@ -66,6 +66,8 @@ impl WatchHost for SimHost {
         match activity {
             Activity::Counts(counts) => self.watching.watchers.set(counts.watchers),
             Activity::Request(_) => self.watching.progress_task.set(None),
+            // The scrub has met an I/O error, so the member ends its streams and repairs itself.
+            Activity::Unreadable(error) if error.to_string().contains("unreadable: injected fault") => {}
             Activity::Unreadable(error) => self.world.violate(format!("the history is unreadable: {error}")),
             _ => {}
         }
