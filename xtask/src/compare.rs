@@ -102,14 +102,14 @@ fn run_with_tools(mut bench: Command, arguments: &[String], build: Build) -> any
     for name in process::output(query.args(bench.get_args()).arg("--list-tools").args(arguments))?.lines() {
         eprintln!("bench: preparing {name}");
         let path = match name {
-            // `bench` finds each in the directory of its server.
+            // `bench` finds each in the directory of its server, and etcdutl too.
             "etcdctl" => {
                 // Without Go the smoke test compares oxetcd with itself.
                 if GO.is_fit() {
                     tools::go_reference("etcdctl-3.7")?;
                 }
                 if given(name)?.is_none() {
-                    build.run(&[name])?;
+                    build.run(&[name, "etcdutl"])?;
                 }
                 continue;
             }
