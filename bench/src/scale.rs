@@ -25,6 +25,7 @@ use crate::tools;
 const QUOTA: &str = "--quota-backend-bytes=137438953472";
 const PUTS_PER_SECOND: f64 = 200.0;
 const REVISION: &str = "etcd_debugging_mvcc_current_revision";
+const EMPTY: &str = "empty cluster";
 const QUIET: &str = "quiet";
 const AFTER: &str = "after the defragmentation";
 const SHARE_READ: &str = "share of the file read";
@@ -42,6 +43,10 @@ fn measure(run: &mut Run<'_>, count: usize, bytes: u64) -> anyhow::Result<()> {
     let machine = |_| Cgroup::create((bytes / 4).max(256 << 20), &run.extent.dir);
     // The last is for the member that joins, and then for the restore.
     let machines = (0..=count).map(machine).collect::<anyhow::Result<Vec<_>>>()?;
+    let length = 15 * run.length();
+    let empty = run.start(&Setting { members: count, ..ALONE })?;
+    beside_puts(run, EMPTY, &empty[leader(&empty)?].target, || rest(length))?;
+    drop(empty);
     let mut members = run.start(&Setting { members: count, flags: &[QUOTA, NO_FSYNC], ..ALONE })?;
     Load { key_space: keys, ..compressible(&members[leader(&members)?]) }.call_all(2 * keys)?;
     run.add("", "database, GB", database_bytes(&members[0])? / 1e9);
@@ -57,8 +62,7 @@ fn measure(run: &mut Run<'_>, count: usize, bytes: u64) -> anyhow::Result<()> {
     }
     restart(run, "restart", &mut members)?;
     let target = members[leader(&members)?].target.clone();
-    let length = 15 * run.length();
-    beside_puts(run, QUIET, &target, || Ok(std::thread::sleep(length)))?;
+    beside_puts(run, QUIET, &target, || rest(length))?;
     let compaction = CompactionRequest { revision: i64::try_from(2 * keys)?, physical: true };
     beside_puts(run, "compaction", &target, || {
         call::<CompactionResponse>(&target, "KV/Compact", &compaction).map(drop)
@@ -66,7 +70,7 @@ fn measure(run: &mut Run<'_>, count: usize, bytes: u64) -> anyhow::Result<()> {
     beside_puts(run, "defragmentation", &target, || {
         call::<DefragmentResponse>(&target, "Maintenance/Defragment", &DefragmentRequest {}).map(drop)
     })?;
-    beside_puts(run, AFTER, &target, || Ok(std::thread::sleep(length)))?;
+    beside_puts(run, AFTER, &target, || rest(length))?;
     run.add(AFTER, "database, GB", database_bytes(&members[leader(&members)?])? / 1e9);
     join(run, &members, &target, &machines[count])?;
     let scratch = Scratch::create(&run.extent.dir, "scale")?;
@@ -78,7 +82,7 @@ fn measure(run: &mut Run<'_>, count: usize, bytes: u64) -> anyhow::Result<()> {
     restore(run, &scratch, &machines[count], keys)?;
     run.require_at_most(&format!("restart: {SHARE_READ}"), 0.05)?;
     // The disk may still have been busy with the data set, or with the old file.
-    let quiet = [QUIET, AFTER].iter().filter_map(|part| run.figures.get(&format!("{part}: {P99}")));
+    let quiet = [EMPTY, QUIET, AFTER].iter().filter_map(|part| run.figures.get(&format!("{part}: {P99}")));
     let quiet = quiet.reduce(f64::min).context("no put was made")?;
     run.require_at_most(&format!("compaction: {P99}"), 2.0 * quiet)?;
     run.require_at_most(&format!("defragmentation: {P99}"), 2.0 * quiet)
@@ -138,6 +142,11 @@ fn restore(run: &mut Run<'_>, scratch: &Scratch, machine: &Cgroup, keys: u64) ->
     let all = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
     let found = call::<RangeResponse>(&server.target, "KV/Range", &all)?.count;
     ensure!(u64::try_from(found) == Ok(keys), "{found} of {keys} keys were restored");
+    Ok(())
+}
+
+fn rest(length: Duration) -> anyhow::Result<()> {
+    std::thread::sleep(length);
     Ok(())
 }
 
