@@ -355,7 +355,7 @@ pub(crate) fn keep_to(processors: &[usize]) -> anyhow::Result<()> {
 }
 
 /// Longer than any server needs.
-const START_MAX: Duration = Duration::from_secs(900);
+const START_MAX: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
