@@ -237,7 +237,7 @@ fn proposals_are_refused_while_too_much_waits_for_a_slow_database() {
     machine.is_writer_stalled = true;
     let propose = |machine: &mut Machine| {
         let id = machine.member.request_ids().next_id();
-        machine.member.handle(Input::Propose { id, data: crate::common::put_entry(id, "k", "v") });
+        machine.member.handle(Input::Propose { id, data: put_entry(id, "k", "v") });
         machine.run();
         machine.take_reply(id).map(|reply| reply.result.map(|answer| answer.revision))
     };

@@ -115,7 +115,7 @@ impl SimHost {
             self.world.reach("wait for memory");
         }
         let counted: u64 = clients.holders().iter().map(|client| client.watchers()).sum();
-        match self.watching.watchers.get() as u64 {
+        match (self.watching.watchers.get() + self.watching.failed.get()) as u64 {
             watchers if watchers < counted => {
                 Err(format!("clients are charged for {counted} of {watchers} watchers"))
             }

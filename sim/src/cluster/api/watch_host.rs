@@ -20,6 +20,8 @@ pub struct Watching {
     views: RefCell<VecDeque<Arc<View>>>,
     /// The hub's watchers, as last reported.
     pub watchers: Cell<usize>,
+    /// Watchers that an I/O error has removed from the hub. Each is charged until its stream's task has ended.
+    pub failed: Cell<usize>,
     /// For a planted bug: the auth store of the last view from the queue.
     pub shown_auth: RefCell<Option<Arc<auth::Auth>>>,
     /// For the same: the task that is handling a progress request.
@@ -67,7 +69,9 @@ impl WatchHost for SimHost {
             Activity::Counts(counts) => self.watching.watchers.set(counts.watchers),
             Activity::Request(_) => self.watching.progress_task.set(None),
             // The scrub has met an I/O error, so the member ends its streams and repairs itself.
-            Activity::Unreadable(error) if error.to_string().contains("unreadable: injected fault") => {}
+            Activity::Unreadable(error) if error.to_string().contains("unreadable: injected fault") => {
+                self.watching.failed.update(|failed| failed + self.watching.watchers.get());
+            }
             Activity::Unreadable(error) => self.world.violate(format!("the history is unreadable: {error}")),
             _ => {}
         }
