@@ -12,6 +12,11 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// Whether `error` is a read of the database that the simulated disk has failed on purpose.
+pub fn is_injected(error: &impl ToString) -> bool {
+    error.to_string().contains("unreadable: injected fault")
+}
+
 /// A host's state for watch streams.
 #[derive(Default)]
 pub struct Watching {
@@ -69,7 +74,7 @@ impl WatchHost for SimHost {
             Activity::Counts(counts) => self.watching.watchers.set(counts.watchers),
             Activity::Request(_) => self.watching.progress_task.set(None),
             // The scrub has met an I/O error, so the member ends its streams and repairs itself.
-            Activity::Unreadable(error) if error.to_string().contains("unreadable: injected fault") => {
+            Activity::Unreadable(error) if is_injected(error) => {
                 self.watching.failed.update(|failed| failed + self.watching.watchers.get());
             }
             Activity::Unreadable(error) => self.world.violate(format!("the history is unreadable: {error}")),

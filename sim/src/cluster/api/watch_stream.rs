@@ -137,7 +137,7 @@ async fn run(caller: Caller<SimHost>, pipe: Rc<Pipe>) {
         }
     }));
     if let Some(Some(error)) = unless(served, pipe.until(|| pipe.is_closed.get().then_some(()))).await {
-        if error.code == api::Code::Internal {
+        if error.code == api::Code::Internal && !super::watch_host::is_injected(&error) {
             pipe.world.violate(format!("a watch stream ended with \"{error}\""));
         }
         pipe.world.reach(if error == api::error::NO_LEADER {
