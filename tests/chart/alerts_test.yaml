@@ -101,3 +101,52 @@ tests:
           - {labels: '{alertname="EtcdQuotaIsNearlyFull", instance="bad"}', value: 1}
           - {labels: '{alertname="EtcdQuotaIsFull", instance="bad"}', value: 1}
           - {labels: '{alertname="EtcdDefragmentationLacksSpace", instance="bad"}', value: 1}
+  - name: a standby that lags, stalls or reaches a fork
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_standby_lag_seconds{job="etcd", instance="behind"}', values: '0+60x40'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="behind", state="following"}', values: '1x40'}
+      - {series: 'oxetcd_standby_lag_seconds{job="etcd", instance="stalled"}', values: '5x40'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="stalled", state="stalled"}', values: '1x40'}
+      - {series: 'oxetcd_standby_lag_seconds{job="etcd", instance="forked"}', values: '5x40'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="forked", state="forked"}', values: '1x40'}
+      - {series: 'oxetcd_standby_lag_seconds{job="etcd", instance="good"}', values: '4 70 130 3x37'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="good", state="following"}', values: '1 0 0 1x37'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="good", state="stalled"}', values: '0 1 1 0x37'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="good", state="forked"}', values: '0x40'}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdStandbyIsForked", instance="forked"}', value: 1}
+      - eval_time: 35m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdStandbyIsBehind", instance="behind"}', value: 1}
+          - {labels: '{alertname="EtcdStandbyIsStalled", instance="stalled"}', value: 1}
+          - {labels: '{alertname="EtcdStandbyIsForked", instance="forked"}', value: 1}
+  - name: a standby without a base snapshot raises only its own alert, and a promoted one those of any member
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_standby_state{job="etcd", instance="bad", state="bootstrapping"}', values: '1x40'}
+      - {series: 'etcd_server_has_leader{job="etcd", instance="bad"}', values: '0x40'}
+      - {series: 'oxetcd_member_waiting{job="etcd", instance="bad", to="restore"}', values: '1x40'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="retrying", state="bootstrapping"}', values: '1x20 0 1x18'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="retrying", state="stalled"}', values: '0x20 1 0x18'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="good", state="bootstrapping"}', values: '1x25 0x14'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="good", state="following"}', values: '0x25 1x14'}
+      - {series: 'oxetcd_standby_lag_seconds{job="etcd", instance="good"}', values: '_x26 2x14'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="leaderless", state="bootstrapping"}', values: '0x40'}
+      - {series: 'oxetcd_standby_state{job="etcd", instance="leaderless", state="promoted"}', values: '1x40'}
+      - {series: 'etcd_server_has_leader{job="etcd", instance="leaderless"}', values: '0x40'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdMemberIsDown", instance="leaderless"}', value: 1}
+      - eval_time: 35m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdStandbyHasNoBase", instance="bad"}', value: 1}
+          - {labels: '{alertname="EtcdStandbyHasNoBase", instance="retrying"}', value: 1}
+          - {labels: '{alertname="EtcdMemberIsDown", instance="leaderless"}', value: 1}

@@ -8,9 +8,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 const CHART: &str = "packaging/helm/oxetcd";
+const STANDBY: &str = "--values=tests/chart/standby.yaml";
 
 /// Values that the chart must reject, each with a part of its error.
-const REJECTED: [(&str, &str); 10] = [
+const REJECTED: [(&str, &str); 15] = [
     ("replicas=0", "replicas"),
     ("auth.turningOff=true", "set auth.turningOff=false too"),
     ("auth.existingSecret=root,extraArgs={--root-password-file=}", "would override auth.existingSecret"),
@@ -21,12 +22,17 @@ const REJECTED: [(&str, &str); 10] = [
     ("backup.url=bucket/prefix", "url"),
     ("restore.toRevision=7", "set restore.url"),
     ("recovery.survivor=etcd-3", "must be the name of a pod"),
+    ("standby.url=s3://bucket", "set replicas=1"),
+    ("replicas=1,standby.url=bucket/prefix", "url"),
+    ("replicas=1,standby.url=file:///var/backup", "is not on a volume"),
+    ("replicas=1,standby.url=s3://bucket,restore.url=s3://bucket", "clear restore.url or standby.url"),
+    ("replicas=1,standby.url=s3://bucket,recovery.survivor=etcd-0", "clear recovery.survivor"),
 ];
 
 /// What `cargo xtask chart` runs.
 #[derive(clap::Args)]
 pub struct Options {
-    /// lifecycle, secure, adoption or kubeadm; by default all.
+    /// lifecycle, secure, standby, adoption or kubeadm; by default all.
     scenarios: Vec<String>,
     /// Tests this image archive of `cargo xtask dist` instead of one with the test build.
     #[arg(long)]
@@ -106,7 +112,7 @@ fn render() -> anyhow::Result<()> {
         command.current_dir(process::root()).args(arguments);
         command
     };
-    for values in [&[][..], &["--values=tests/chart/all-options.yaml"]] {
+    for values in [&[][..], &["--values=tests/chart/all-options.yaml"], &[STANDBY]] {
         process::output(helm(&["lint", "--strict", CHART]).args(values))?;
     }
     let all =
@@ -116,6 +122,23 @@ fn render() -> anyhow::Result<()> {
         ensure!(all.contains(&format!("\nkind: {kind}\n")), "the chart renders no {kind}");
     }
     ensure!(!all.contains("e+0"), "the chart renders a large number as a float");
+    let template = |values: &[&str]| process::output(helm(&["template", "etcd", CHART]).args(values));
+    let standby = template(&[STANDBY])?;
+    for text in [
+        "--standby-url=s3://bucket/etcd?region=eu-west-1",
+        "--standby-max-lag=1m",
+        "--standby-identity=/etc/etcd/standby/identity",
+        "mountPath: /etc/etcd/standby,",
+        "{name: ETCD_INITIAL_CLUSTER,",
+    ] {
+        ensure!(standby.contains(text), "a standby lacks {text:?}");
+    }
+    ensure!(!standby.contains("PodDisruptionBudget"), "a lagging standby would block drains");
+    // The second is what `--reuse-values` makes of a release of an older chart.
+    for values in ["--set=standby.url=,replicas=3", "--set=standby=null"] {
+        ensure!(!template(&[STANDBY, values])?.contains("standby"), "{values} leaves parts of a standby");
+    }
+    let all = all + "\n" + &standby;
     let manual = std::fs::read_to_string(process::root().join("docs/configuration.md"))?;
     for flag in all.lines().filter_map(|line| line.trim().strip_prefix("- \"--")?.split(['=', '"']).next()) {
         ensure!(manual.contains(&format!("`--{flag}`")), "the chart sets --{flag}, which etcd does not have");

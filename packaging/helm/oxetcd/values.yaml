@@ -70,7 +70,7 @@ tls:
 backup:
   # s3://, gs:// or az:// URL, or file:///backup with existingClaim.
   url: ""
-  # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID. A restore uses it too.
+  # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID. A restore and a standby use it too.
   credentialsSecret: ""
   # A ReadWriteMany claim, mounted at /backup.
   existingClaim: ""
@@ -90,6 +90,15 @@ restore:
   identitySecret: ""
   # Makes watchers list again. 0 keeps the revision.
   bumpRevision: 1000000000
+
+# One read-only pod that follows another cluster's backup until it is promoted. It needs replicas: 1.
+standby:
+  # The primary's backup.url. Clear it after the promotion.
+  url: ""
+  # A Secret with an age private key under "identity".
+  identitySecret: ""
+  # The pod is unready while it lags more. 0s sets no limit.
+  maxLag: 30s
 
 recovery:
   # The pod that continues alone after a quorum has lost its volumes.

@@ -29,14 +29,18 @@ groups:
           summary: '{{ $labels.instance }} serves no keys, because no quorum agrees with its history'
           description: 'Start the other members, or choose the history to keep. See docs/history.md.'
       - alert: EtcdMemberWaitsForPeers
-        expr: oxetcd_member_waiting{job=~".*etcd.*"} == 1
+        expr: >-
+          oxetcd_member_waiting{job=~".*etcd.*"} == 1
+          unless ignoring (state, to) oxetcd_standby_state{job=~".*etcd.*", state="bootstrapping"} == 1
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has no data and cannot join or restore its cluster'
           description: 'Its /readyz says why. See "Quorum loss" in docs/kubernetes.md.'
       - alert: EtcdMemberIsDown
-        expr: up{job=~".*etcd.*"} == 0 or etcd_server_has_leader{job=~".*etcd.*"} == 0
+        expr: >-
+          up{job=~".*etcd.*"} == 0 or (etcd_server_has_leader{job=~".*etcd.*"} == 0
+          unless ignoring (state) oxetcd_standby_state{job=~".*etcd.*", state="bootstrapping"} == 1)
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -56,6 +60,37 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} shares its backup URL with another history'
           description: 'A restore will need --timeline. See docs/continuous-backup.md.'
+      - alert: EtcdStandbyIsBehind
+        expr: oxetcd_standby_lag_seconds{job=~".*etcd.*"} > 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} is a standby that lags by more than a minute'
+          description: 'The primary is down, or its backup lags or cannot be read. See docs/two-sites.md.'
+      - alert: EtcdStandbyIsStalled
+        expr: oxetcd_standby_state{job=~".*etcd.*", state="stalled"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} is a standby that cannot follow the backup'
+          description: '`etcdctl standby status` and the server log have the cause. See docs/two-sites.md.'
+      - alert: EtcdStandbyIsForked
+        expr: oxetcd_standby_state{job=~".*etcd.*", state="forked"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} is a standby that has stopped at a fork of the backup'
+          description: 'Run `etcdctl standby status`. See docs/two-sites.md.'
+      # The lag is absent until the first base snapshot is complete, whichever states the standby goes through.
+      - alert: EtcdStandbyHasNoBase
+        expr: >-
+          max without (state) (oxetcd_standby_state{job=~".*etcd.*", state!="promoted"}) == 1
+          unless oxetcd_standby_lag_seconds{job=~".*etcd.*"}
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} is a standby that has had no base snapshot for 30 minutes'
+          description: 'Check its URL, credentials and identity; the server log has the cause. See docs/two-sites.md.'
       - alert: EtcdRejectsRequests
         expr: rate(oxetcd_requests_rejected_total{job=~".*etcd.*"}[5m]) > 0
         for: 10m

@@ -1,6 +1,7 @@
 {{/* Rejects values that contradict each other or would break the running cluster, before anything is changed. */}}
 {{- define "oxetcd.checks" -}}
 {{- $name := include "oxetcd.name" . -}}
+{{- $standby := include "oxetcd.standbyUrl" . -}}
 {{- range $side := list "client" "peer" -}}
   {{- $tls := get $.Values.tls $side -}}
   {{- if and $tls.enabled (not (or $tls.existingSecret $tls.auto $.Values.tls.certManager.issuerRef)) -}}
@@ -13,7 +14,7 @@
 {{- if and .Values.tls.certManager.issuerRef (not (or .Values.tls.client.enabled .Values.tls.peer.enabled)) -}}
   {{- fail "tls.certManager has no effect; set tls.client.enabled or tls.peer.enabled" -}}
 {{- end -}}
-{{- range $url := list .Values.backup.url .Values.restore.url -}}
+{{- range $url := list .Values.backup.url .Values.restore.url $standby -}}
   {{- $isOnClaim := and $.Values.backup.existingClaim (regexMatch "^file:///backup(/|$)" $url) -}}
   {{- if and (hasPrefix "file:" $url) (not (or $isOnClaim $.Values.extraVolumeMounts)) -}}
     {{- fail (printf "%s is not on a volume; set backup.existingClaim, and use a URL below file:///backup" $url) -}}
@@ -22,6 +23,17 @@
 {{- with .Values.restore -}}
   {{- if and (not .url) (or .toTime .toRevision .timeline) }}{{ fail "the settings in restore have no effect; set restore.url" }}{{ end -}}
   {{- if and .toTime .toRevision }}{{ fail "set restore.toTime or restore.toRevision, not both" }}{{ end -}}
+{{- end -}}
+{{- if $standby -}}
+  {{- if ne (int .Values.replicas) 1 -}}
+    {{- fail "a standby is a single member; set replicas=1, or to grow it, run `etcdctl standby promote` and then clear standby.url" -}}
+  {{- end -}}
+  {{- if .Values.restore.url -}}
+    {{- fail "a standby takes its data from standby.url and cannot also restore; clear restore.url or standby.url" -}}
+  {{- end -}}
+  {{- if .Values.recovery.survivor -}}
+    {{- fail "a standby has no quorum to recover; clear recovery.survivor, and run `etcdctl standby promote` to make it writable" -}}
+  {{- end -}}
 {{- end -}}
 {{- if and .Values.auth.turningOff (not .Values.auth.existingSecret) -}}
   {{- fail "auth.turningOff would keep a later auth.existingSecret from enabling auth; set auth.turningOff=false too" -}}
@@ -47,6 +59,9 @@
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
   {{- $running := toJson (first .spec.template.spec.containers) -}}
+  {{- if and $standby (not (contains "--standby-url" $running)) -}}
+    {{- fail "a running cluster cannot become a standby; install a new release with empty volumes, or if standby.url was cleared before the promotion, run `helm rollback`" -}}
+  {{- end -}}
   {{- if ne (contains "https://0.0.0.0:2380" $running) $.Values.tls.peer.enabled -}}
     {{- fail "tls.peer.enabled cannot change, because the member list holds the peer URLs; restore a backup into a new release" -}}
   {{- end -}}

@@ -70,4 +70,16 @@
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{- with .Values.standby }}
+{{- if .url }}
+--standby-url={{ .url }}
+{{- with .maxLag }}
+--standby-max-lag={{ . }}
+{{- end }}
+{{- if .identitySecret }}
+--standby-identity=/etc/etcd/standby/identity
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end -}}

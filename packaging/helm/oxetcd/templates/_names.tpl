@@ -49,3 +49,6 @@ labels:
 {{ if $ordinal }},{{ end }}{{ $pod }}={{ include "oxetcd.peerScheme" $ }}://{{ $pod }}.{{ include "oxetcd.domain" $ }}:2380
 {{- end -}}
 {{- end -}}
+
+{{/* Empty unless the release is a standby. With --reuse-values, a release of an older chart has no `standby` at all. */}}
+{{- define "oxetcd.standbyUrl" }}{{ (.Values.standby).url | default "" }}{{ end -}}

@@ -1,4 +1,4 @@
-{{/* What the members and the scale-down Job share. */}}
+{{/* What the members and the Jobs share. */}}
 
 {{- define "oxetcd.pod" -}}
 automountServiceAccountToken: false
@@ -29,6 +29,7 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- define "oxetcd.secrets" -}}
 {{- $tls := .Values.tls -}}
 {{- $secrets := dict "auth" .Values.auth.existingSecret "jwt" .Values.auth.jwt.existingSecret "restore" .Values.restore.identitySecret -}}
+{{- if include "oxetcd.standbyUrl" . }}{{ $_ := set $secrets "standby" .Values.standby.identitySecret }}{{ end -}}
 {{- if $tls.client.enabled -}}
 {{- $_ := set $secrets "client" ($tls.client.existingSecret | default (print (include "oxetcd.name" .) "-client-tls")) -}}
 {{- end -}}

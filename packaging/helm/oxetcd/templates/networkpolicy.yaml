@@ -9,7 +9,7 @@ spec:
       {{- include "oxetcd.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    {{- /* The members, and the scale-down Job. */}}
+    {{- /* The members, and the Jobs. */}}
     - from:
         - podSelector:
             matchLabels:

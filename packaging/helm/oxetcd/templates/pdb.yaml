@@ -1,4 +1,5 @@
-{{- if .Values.podDisruptionBudget.enabled -}}
+{{- /* For a standby's one pod, a budget would do nothing but block drains while that pod lags. */ -}}
+{{- if and .Values.podDisruptionBudget.enabled (not (include "oxetcd.standbyUrl" .)) -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -60,6 +60,10 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if include "oxetcd.standbyUrl" . }}
+            {{- /* A standby must name only itself, also if it restarts after an upgrade has put more members into the ConfigMap. */}}
+            - {name: ETCD_INITIAL_CLUSTER, value: {{ include "oxetcd.members" . | quote }}}
+            {{- end }}
             {{- if .Values.tls.client.enabled }}
             - {name: ETCDCTL_ENDPOINTS, value: "https://$(POD_NAME).{{ include "oxetcd.domain" . }}:2379"}
             {{- end }}

@@ -26,6 +26,7 @@ type scenario struct {
 var scenarios = []scenario{
 	{"lifecycle", lifecycle},
 	{"secure", secure},
+	{"standby", standby},
 	{"adoption", adoption},
 	{"kubeadm", kubeadm},
 }
@@ -34,7 +35,7 @@ func main() {
 	flag.Parse()
 	for _, name := range flag.Args() {
 		if !slices.ContainsFunc(scenarios, func(s scenario) bool { return s.name == name }) {
-			fail("no scenario %q; choose from lifecycle, secure, adoption and kubeadm", name)
+			fail("no scenario %q; choose from lifecycle, secure, standby, adoption and kubeadm", name)
 		}
 	}
 	passed := 0

@@ -60,13 +60,18 @@ func (r *release) endpoint(ordinal int) string { return r.host(ordinal) + ":2379
 
 // client connects to the first count pods, which need not exist.
 func (r *release) client(count int) *clientv3.Client {
-	config := clientv3.Config{TLS: r.tls, Logger: zap.NewNop(), DialTimeout: 5 * time.Second}
+	var endpoints []string
+	for ordinal := range count {
+		endpoints = append(endpoints, r.endpoint(ordinal))
+	}
+	return r.connect(endpoints...)
+}
+
+func (r *release) connect(endpoints ...string) *clientv3.Client {
+	config := clientv3.Config{Endpoints: endpoints, TLS: r.tls, Logger: zap.NewNop(), DialTimeout: 5 * time.Second}
 	// A new pod has a new address.
 	redial := backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}
 	config.DialOptions = []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: 2 * time.Second})}
-	for ordinal := range count {
-		config.Endpoints = append(config.Endpoints, r.endpoint(ordinal))
-	}
 	if r.password != "" {
 		config.Username, config.Password = "root", r.password
 	}
