@@ -25,6 +25,10 @@ impl Applier {
     /// # Errors
     /// What the client is told. Nothing is to be proposed then.
     pub fn admit(&self, data: Bytes) -> Result<Bytes, Refusal> {
+        if self.is_standby() {
+            return Self::admit_on_standby(&decode_raft_request(data.clone()).unwrap_or_default())
+                .map(|()| data);
+        }
         // While the cluster version is undecided, the other members may be of any release.
         let may_be_before = |minor| self.cluster.version() < Some(Version::new(3, minor, 0));
         let (gate, tag) = (self.alarm_gate(), data.first().copied());

@@ -13,6 +13,7 @@ use crate::lease::Leases;
 use crate::quota::Quota;
 use crate::range_guard;
 use crate::release_marker::Markers;
+use crate::standby::{Standby, Step};
 use crate::steps::InProgress;
 use crate::{Error, Result};
 use auth::{Auth, Identity};
@@ -166,6 +167,7 @@ pub struct Applier {
     /// The last entry at or before which the log may hold a cluster version above the present one.
     pub(crate) last_above: Option<LogIndex>,
     pub(crate) counts: Counts,
+    pub(crate) standby: Option<Box<Standby>>,
 }
 
 impl Applier {
@@ -176,6 +178,7 @@ impl Applier {
         let buffer = Buffer::default();
         let data = Arc::new(Data::new(file.clone(), vec![buffer.segment().clone()]));
         let mut applier = Self {
+            standby: Standby::restore(&file, options.own, applied.0),
             options,
             store,
             buffer,
@@ -228,22 +231,31 @@ impl Applier {
         self.begun = (index, Term(entry.term));
         let (end, end_term) = self.options.log_end;
         self.is_asked = index > end || Term(entry.term) > end_term;
-        let (payload, txn) =
-            decode_for_apply(entry).map_err(|reason| Error::UnknownEntry { index, reason })?;
-        let reply = match payload {
-            Payload::Empty => None,
-            Payload::Request(request) => self.request(index, *request, txn)?,
-            Payload::V2(request) => self.v2_request(entry, &request)?,
-            Payload::ConfChange(change) => Some(self.conf_change(index, &change)?),
+        let reply = match self.is_standby().then(|| Step::of(entry)).flatten() {
+            Some((id, step)) => self.take_step(id, step)?,
+            None => self.apply_own(index, entry)?,
         };
         if self.is_amid_entry() {
             return self.go_on();
         }
         self.applied = self.begun;
+        self.end_step();
         Ok(reply)
     }
 
-    fn request(
+    #[inline]
+    fn apply_own(&mut self, index: LogIndex, entry: &Entry) -> Result<Option<Reply>> {
+        let (payload, txn) =
+            decode_for_apply(entry).map_err(|reason| Error::UnknownEntry { index, reason })?;
+        match payload {
+            Payload::Empty => Ok(None),
+            Payload::Request(request) => self.request(index, *request, txn),
+            Payload::V2(request) => self.v2_request(entry, &request),
+            Payload::ConfChange(change) => self.conf_change(index, &change).map(Some),
+        }
+    }
+
+    pub(crate) fn request(
         &mut self,
         index: LogIndex,
         request: InternalRaftRequest,
@@ -305,8 +317,9 @@ impl Applier {
         Err(Refusal::NoSpace)
     }
 
+    /// An alarm of a standby's own would reject writes that the primary has applied.
     pub(crate) fn fits(&self, cost: u64) -> bool {
-        self.options.quota.allows(self.used_bytes(), cost)
+        self.options.quota.allows(self.used_bytes(), cost) || self.is_standby()
     }
 
     /// File and buffers together, in bytes (contract C7).
@@ -435,6 +448,9 @@ impl Applier {
     /// Amid an entry: a transaction never holds a part of one.
     pub fn freeze(&mut self) -> Arc<Frozen> {
         assert!(!self.is_amid_entry(), "an entry is frozen as a whole");
+        if self.is_standby() {
+            self.write_standby_record();
+        }
         let term = self.dialect().writes_term_and_conf_state().then_some(self.applied.1);
         let conf_state = self.conf_state.take();
         let frozen = self.buffer.freeze(Consistent { index: self.applied.0, term, conf_state });

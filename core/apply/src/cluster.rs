@@ -105,7 +105,7 @@ impl Applier {
     }
 
     /// Storage version and entry forms follow the cluster version at once, in the same entry (contract C10).
-    fn set_cluster_version(&mut self, index: LogIndex, version: Version) -> Result<()> {
+    pub(crate) fn set_cluster_version(&mut self, index: LogIndex, version: Version) -> Result<()> {
         if version.level() > types::ETCD_VERSION.level() {
             // Nobody knows what such a cluster may say next; etcd ends here as well.
             return Err(unknown(index, format!("it raises the cluster version to {version}")));

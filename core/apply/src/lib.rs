@@ -38,6 +38,7 @@ mod release_marker;
 mod response;
 mod response_body;
 mod rules;
+pub mod standby;
 mod steps;
 mod summary;
 mod txn;

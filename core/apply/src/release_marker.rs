@@ -53,6 +53,11 @@ pub(crate) struct Markers {
 }
 
 impl Markers {
+    /// The entry at `index` is applied as by `releases`.
+    pub fn decide(&mut self, index: LogIndex, releases: Vec<Version>) {
+        (self.entry, self.releases) = (index, Some(releases));
+    }
+
     /// The releases for the entry at `index`; empty if none are known.
     pub fn releases_of(&self, index: LogIndex) -> &[Version] {
         self.releases.as_deref().filter(|_| self.entry == index).unwrap_or_default()
@@ -64,7 +69,8 @@ impl Applier {
     /// false if it needs one and more entries must be seen. Without this call, `entry` is applied as if it had none.
     pub fn prepare<'a>(&mut self, entry: &Entry, following: impl IntoIterator<Item = &'a Entry>) -> bool {
         if self.markers.entry.0 != entry.index {
-            if !self.depends_on_release(entry) {
+            // A standby's entries bring the primary's markers with them.
+            if self.is_standby() || !self.depends_on_release(entry) {
                 return true;
             }
             (self.markers.entry, self.markers.releases) = (LogIndex(entry.index), None);
@@ -165,7 +171,7 @@ impl Applier {
     }
 
     /// Whether a backported rule may change what `entry` does to the present state. A needless marker changes nothing.
-    fn depends_on_release(&self, entry: &Entry) -> bool {
+    pub(crate) fn depends_on_release(&self, entry: &Entry) -> bool {
         let varies = |rule| !self.all_follow(rule);
         let (has_alarm, has_auth) = (self.alarm_gate().enforced.is_some(), self.auth.is_enabled());
         let skips_checks = has_alarm && has_auth && varies(Rule::CHECKS_PERMISSIONS_UNDER_ALARM);
@@ -207,17 +213,21 @@ impl Applier {
 
 /// The releases in `entry`, if it is a marker that covers the entry at `index`.
 fn read_marker(entry: &Entry, index: u64) -> Option<Vec<Version>> {
+    marker_in(entry).filter(|(first, _)| *first <= index).map(|(_, releases)| releases)
+}
+
+/// The first entry that `entry` covers and its releases, if it is a marker.
+pub(crate) fn marker_in(entry: &Entry) -> Option<(u64, Vec<Version>)> {
     let is_normal = entry.r#type() == EntryType::EntryNormal;
     let data = entry.data.as_ref().filter(|data| is_normal && data.first() == Some(&RANGE_TAG))?;
-    let range = InternalRaftRequest::decode(data.clone()).ok()?.range?;
+    let range = InternalRaftRequest::decode(data.clone()).ok()?.range.filter(|range| range.key == KEY)?;
     let names = String::from_utf8_lossy(&range.range_end);
-    (range.key == KEY && range.revision.cast_unsigned() <= index)
-        .then(|| names.split(',').filter_map(|name| name.parse().ok()).collect())
+    Some((range.revision.cast_unsigned(), names.split(',').filter_map(|name| name.parse().ok()).collect()))
 }
 
 const KEY: &[u8] = b"\0oxetcd-releases";
 /// The first byte of a marker.
-const RANGE_TAG: u8 = 3 << 3 | 2;
+pub(crate) const RANGE_TAG: u8 = 3 << 3 | 2;
 /// Likewise of a put and a transaction.
 pub(crate) const PUT_TAG: u8 = 4 << 3 | 2;
 pub(crate) const TXN_TAG: u8 = 6 << 3 | 2;

@@ -146,7 +146,7 @@ impl Applier {
             self.deliver(slot, entry.effort, response);
         }
         self.counts.count(entry.kind, result.as_ref().err().copied());
-        Ok(Some(Reply { id: entry.id, result }))
+        Ok((!self.end_step()).then_some(Reply { id: entry.id, result }))
     }
 
     /// The work done since the last call, in keys looked at or their equivalent: tells the caller when to pause between

@@ -148,6 +148,8 @@ pub struct Archiver {
     notes: notes::Outbox,
     /// It is the only voter.
     is_alone: bool,
+    /// The log has not grown since it found its timeline.
+    has_just_joined: bool,
     /// A segment whose upload failed.
     unsent: Option<(SegmentName, Bytes)>,
     /// The state for the next base.
@@ -175,7 +177,8 @@ impl Archiver {
         feed.set_ready();
         let mut archiver = Self {
             log: LogReader::new(disk.clone(), feed.clone()),
-            origin: Origin::load(&*disk, settings.member_dir(), settings.cluster, settings.member),
+            origin: Origin::load(&*disk, settings.member_dir(), settings.cluster, settings.member)
+                .or_else(|| Origin::of_promotion(&feed.promoted_at()?)),
             settings,
             store,
             disk,
@@ -189,6 +192,7 @@ impl Archiver {
             predecessor: None,
             notes: notes::Outbox::default(),
             is_alone: false,
+            has_just_joined: false,
             unsent: None,
             pinned: None,
             unattached: None,
@@ -303,6 +307,7 @@ impl Archiver {
 
     fn set_head(&mut self, head: Head, host: &dyn Host) {
         if self.head.replace(head).is_none_or(|old| old.end != head.end) {
+            self.has_just_joined = false;
             self.feed.health(|health| health.clear(Problem::CutOff));
             // Soon after the last change, a heartbeat shows that it was the last.
             let quiet_ns =

@@ -1,7 +1,7 @@
 //! Continuous backup and point-in-time restore (`docs/internals/formats/archive.md`).
 //!
 //! Layer: core, above `node`. An [`Archiver`] copies a member's committed entries and base snapshots to a [`Store`]; a
-//! [`Recovery`] replays them. Both block on the store, so they run on threads of their own.
+//! [`Recovery`] replays them, and a [`Follower`] does so for a standby. All block on the store, so they run on threads of their own.
 
 mod archiver;
 mod attach;
@@ -13,6 +13,7 @@ mod clock;
 mod dating;
 mod deprecated;
 mod feed;
+mod follower;
 mod health;
 mod history;
 mod lineage;
@@ -32,6 +33,7 @@ pub use archiver::{Archiver, Chore, Event, Host, Outcome, Settings};
 pub use catalog::{Range, Timeline, timelines};
 pub use cipher::{Encrypting, Identities, Recipients};
 pub use feed::{Feed, Status};
+pub use follower::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 pub use health::Problem;
 pub use history::Overview;
 pub use name::{BaseName, Link, Point, SegmentName, TimelineName};

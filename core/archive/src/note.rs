@@ -15,6 +15,16 @@ pub(crate) struct Heartbeat {
     pub member: u64,
 }
 
+/// A voter has shut down after it had applied `index`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stop {
+    pub member: u64,
+    pub index: u64,
+    /// The number of voters that it knew, and a hash of their IDs.
+    pub voter_count: u64,
+    pub voters: u64,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Note {
     /// The timeline's creator records its parent, if it has one.
@@ -59,6 +69,7 @@ pub(crate) enum Note {
     },
     /// The cluster has v2 keys.
     V2,
+    Stopped(Stop),
 }
 
 impl Note {
@@ -81,6 +92,9 @@ impl Note {
                 format!("stored_{index}_{time_us}_{size}_{digest}")
             }
             Self::V2 => "v2".into(),
+            Self::Stopped(Stop { member, index, voter_count, voters }) => {
+                format!("stopped_{member}_{index}_{voter_count}_{voters}")
+            }
         };
         format!("{timeline}/note/{name}")
     }
@@ -122,6 +136,12 @@ impl Note {
                 Self::Stored { index: next(it)?, time_us: next(it)?, size: next(it)?, digest: next(it)? }
             }
             "v2" => Self::V2,
+            "stopped" => Self::Stopped(Stop {
+                member: next(it)?,
+                index: next(it)?,
+                voter_count: next(it)?,
+                voters: next(it)?,
+            }),
             _ => return None,
         };
         (note.path(timeline) == path).then_some(note)

@@ -21,6 +21,11 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
+    /// A standby that was promoted `at` a state of the primary is as good as restored from there.
+    pub fn of_promotion(at: &node::standby::Position) -> Option<Self> {
+        Some(Self { timeline: TimelineName::parse(&at.timeline)?, revision: at.revision, target: 0 })
+    }
+
     /// `None` also if the file is corrupt or another member's.
     pub fn load(disk: &dyn Disk, member_dir: &Path, cluster: ClusterId, member: MemberId) -> Option<Self> {
         let mut bytes = [0; BYTES_MAX];

@@ -47,7 +47,7 @@ pub struct Recovery<'a> {
 }
 
 /// The outer error ends the work. The inner one names a bad object, which others may make up for.
-type Checked<T> = Result<Result<T, Error>, Error>;
+pub(crate) type Checked<T> = Result<Result<T, Error>, Error>;
 
 impl<'a> Recovery<'a> {
     /// Databases are built in the file `scratch`, which the caller removes.

@@ -89,6 +89,7 @@ pub(crate) fn expired(history: &History, kept: u64) -> [Vec<String>; 3] {
         }
         Note::Clock(correction) => correction.last < kept,
         Note::Key { index, .. } | Note::Stored { index, .. } => index < kept,
+        Note::Stopped(stop) => stop.index < kept,
         _ => kept == u64::MAX,
     };
     [

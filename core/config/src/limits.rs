@@ -66,6 +66,18 @@ const LIMITS: &[Limit] = &[
         remedy: "a duration of at least 1s, such as 168h for a week, or 0 to keep everything",
         ..ANY
     },
+    Limit {
+        flag: "standby-max-lag",
+        min: 100 * MILLISECOND,
+        bare_min: 100 * MILLISECOND,
+        remedy: "a duration of at least 100ms, such as 30s, or 0 for no limit",
+        ..ANY
+    },
+    Limit {
+        flag: "leader-priority",
+        remedy: "a whole number, such as 1 to prefer this member or -1 to avoid it",
+        ..ANY
+    },
     // Its minimum depends on `--max-request-bytes`, and is checked with the budget.
     Limit {
         flag: "memory-budget-bytes",

@@ -139,6 +139,16 @@ impl Store {
         Ok(())
     }
 
+    /// Raises the revision without a change, and ends all history before it: even a synced watcher is cancelled. The caller
+    /// compacts at `revision`, which makes it durable.
+    ///
+    /// # Panics
+    /// If that is not a later revision.
+    pub fn skip_to(&mut self, revision: i64) {
+        assert!(revision > self.revision, "the revision never goes back");
+        (self.revision, self.history_from) = (revision, revision);
+    }
+
     /// Notes that records which a compaction at `revision` drops are gone from the data of all later views.
     pub fn history_deleted(&mut self, revision: i64) {
         self.history_from = self.history_from.max(revision);

@@ -19,6 +19,7 @@ mod offline;
 mod recovery;
 mod runtime;
 mod snapshot_stream;
+pub mod standby;
 
 pub use backoff::Backoff;
 pub use member::Member;

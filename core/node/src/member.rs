@@ -25,6 +25,7 @@ pub(crate) mod log;
 pub(crate) mod log_retention;
 pub(crate) mod outbox;
 pub(crate) mod persistence;
+pub(crate) mod priority;
 pub(crate) mod proposals;
 pub(crate) mod publisher;
 pub(crate) mod quarantine;
@@ -34,6 +35,7 @@ pub(crate) mod replica;
 pub(crate) mod scrub;
 pub(crate) mod shutdown;
 pub(crate) mod slow_disk;
+pub(crate) mod standby;
 pub(crate) mod ticker;
 pub(crate) mod transfer;
 pub(crate) mod wal_budget;
@@ -58,6 +60,7 @@ use crate::member::leases::PrimaryLessor;
 use crate::member::log::{LogStage, LogTask};
 use crate::member::log_retention::LogRetention;
 use crate::member::persistence::Persistence;
+use crate::member::priority::{LeaderPriority, Priorities};
 use crate::member::proposals::Proposals;
 use crate::member::publisher::Publisher;
 use crate::member::quarantine::Quarantine;
@@ -66,6 +69,7 @@ use crate::member::replica::{Bar, Phase, Replica};
 use crate::member::scrub::{ScrubPace, Scrubber};
 use crate::member::shutdown::Shutdown;
 use crate::member::slow_disk::SlowDisk;
+use crate::member::standby::Following;
 use crate::member::ticker::Ticker;
 use crate::member::transfer::Transfers;
 use crate::member::write_batch::WriteBatch;
@@ -105,6 +109,8 @@ pub struct Member {
     failover: FastFailover,
     commit_pacer: CommitPacer,
     slow_disk: SlowDisk,
+    priority: Option<LeaderPriority>,
+    pub(crate) following: Following,
     shutdown: Shutdown,
     quarantine: Option<Quarantine>,
 }
@@ -142,6 +148,8 @@ impl Member {
             failover: FastFailover::default(),
             commit_pacer: CommitPacer::default(),
             slow_disk: SlowDisk::default(),
+            priority: None,
+            following: Following::default(),
             shutdown: Shutdown::default(),
             quarantine: None,
         }
@@ -155,6 +163,11 @@ impl Member {
         if features.auto_maintenance {
             let (disk, dir) = (self.persistence.disk(), self.persistence.files().snap_dir.clone());
             self.maintenance = Some(AutoMaintenance::new(disk, dir, &self.replica));
+        }
+        if features.leader_priority != 0 {
+            let path = self.persistence.files().snap_dir.with_file_name("leader-priority");
+            self.priority =
+                Some(LeaderPriority::new(features.leader_priority, self.persistence.disk(), path));
         }
         self.retention = features.catch_up.map(|limits| {
             LogRetention::new(limits, self.persistence.disk(), self.persistence.files(), &self.replica)
@@ -213,8 +226,17 @@ impl Member {
 
     fn route(&mut self, input: Input) {
         let replica = &mut self.replica;
+        if let (Some(priority), Input::Message(message)) = (&mut self.priority, &input) {
+            priority.observe(replica, message);
+        }
         match input {
             Input::Wake => {}
+            Input::Message(message) if Priorities::is_announcement(&message) => {
+                replica.priorities.take(&message)
+            }
+            Input::ProposeChange { id, .. } if replica.apply.applier().is_standby() => {
+                replica.outbox.fail(id, Failure::Refused(auth::Refusal::Denied.into()));
+            }
             Input::Message(_) | Input::Snapshot(_) | Input::Propose { .. } | Input::Gone(_)
                 if self.quarantine.as_ref().is_some_and(Quarantine::is_closing) => {}
             Input::Message(_) | Input::Snapshot(_) if replica.is_over() => {}
@@ -245,6 +267,7 @@ impl Member {
             Input::Message(_) | Input::Snapshot(_) if replica.ignores_peers() => {}
             Input::Message(message) | Input::Snapshot(message) => replica.step(*message),
             Input::Connections(connections) => {
+                replica.priorities.connections_changed(&connections);
                 replica.connections = connections;
                 self.ticker.connections_changed(replica);
                 self.history.connections_changed();
@@ -432,6 +455,12 @@ impl Member {
                 return;
             }
             let has_news = self.persistence.advance(&mut self.replica, &mut self.transfers, now) || has_news;
+            if !self.replica.is_over()
+                && self.following.ends_for_base(&self.replica, self.persistence.is_idle())
+            {
+                self.replica.enter(Phase::Ended);
+                return self.replica.outbox.push(Output::Restart);
+            }
             if self.replica.is_over() || !has_news || !self.replica.outbox.is_empty() {
                 return;
             }
@@ -472,6 +501,7 @@ impl Member {
             replica.raft.campaign();
         }
         self.proposals.propose_parked(replica, now);
+        self.following.propose_due(replica);
         self.changes.propose_changes(replica, &self.internal.markers, now);
         self.internal.propose_due(replica, &mut self.primary_lessor, now);
         if let Some(maintenance) = &mut self.maintenance {
@@ -486,6 +516,9 @@ impl Member {
         self.history.recheck().into_iter().for_each(|recheck| recheck.ask(replica, now));
         self.write_batch.time_round(&replica.raft.status(), now);
         self.slow_disk.transfer_if_slow(replica, self.persistence.waited_ns(now), now);
+        if let Some(priority) = &mut self.priority {
+            priority.advance(replica, self.history.is_suspended(), self.persistence.waited_ns(now), now);
+        }
         self.commit_pacer.flush(&mut replica.raft, now, self.write_batch.batcher.interval_ns);
     }
 

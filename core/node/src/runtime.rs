@@ -5,6 +5,7 @@
 //! | fenced: asks whether the peers were rolled back too | running, if so |
 //! | running; first it catches up and compares its history | installing, repairing, or fencing and the end |
 //! | installing a snapshot from the leader | running |
+//! | installing a standby's base | running |
 //! | repairing a corrupt backend | running |
 
 mod io;
@@ -18,10 +19,11 @@ use crate::member::event::Event;
 use crate::member::features::Features;
 use crate::member::io::{Failure, Input, Output, Reply};
 use crate::member::replica::Bar;
-use crate::recovery::boot::{BootConfig, BootError, BootInfo, Booted, boot};
+use crate::recovery::boot::{BootConfig, BootError, BootInfo, Booted, boot_as};
 use crate::recovery::fence_review::{FenceReview, Outcome};
 use crate::recovery::lost_wal::Fence;
 use crate::recovery::repair::Repair;
+use crate::standby::Base;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use types::{MemberId, RequestIds};
@@ -39,6 +41,7 @@ enum State {
 /// What follows a boot.
 enum Next {
     Install,
+    Base(Box<Base>),
     Repair(BootError),
     Fence(Bar, End),
 }
@@ -69,6 +72,8 @@ pub struct Runtime {
     /// No view has been published since the backend was found corrupt.
     is_withdrawn: bool,
     wake_at: Option<u64>,
+    /// It waits for the running member to end.
+    base: Option<Box<Base>>,
 }
 
 impl Runtime {
@@ -85,10 +90,10 @@ impl Runtime {
         if features.index_file.is_none() {
             crate::recovery::index_file::forget(&*disk, &recover::paths(&config));
         }
-        let cause = match boot(cx, disk.clone(), config.clone()).await {
+        let cause = match boot_as(cx, disk.clone(), config.clone(), features.standby.as_deref()).await {
             Ok(booted) => {
                 let mut runtime = Self::new(disk, config, features, booted.info.clone());
-                runtime.begin(booted, true);
+                runtime.begin(booted, true)?;
                 return Ok(runtime);
             }
             Err(cause) => cause,
@@ -126,6 +131,7 @@ impl Runtime {
             was_ready: false,
             is_withdrawn: false,
             wake_at: None,
+            base: None,
         }
     }
 
@@ -212,6 +218,14 @@ impl Runtime {
                 self.actions.push_back(Action::End(End::Failed(reason)));
             }
             Completion::WriterFailed(_) | Completion::CorruptionFound => member.handle(Input::Wake),
+            Completion::PrimaryEntries(entries) => {
+                member.following.take_entries(entries);
+                member.handle(Input::Wake);
+            }
+            Completion::Base(base) => {
+                (member.following.has_base, self.base) = (true, Some(base));
+                member.handle(Input::Wake);
+            }
         }
     }
 
@@ -226,6 +240,7 @@ impl Runtime {
                     }
                 }
                 State::Closing(_, Next::Install) => return Some(Action::Recover(Recovery::Install)),
+                State::Closing(_, Next::Base(_)) => return Some(Action::Recover(Recovery::Base)),
                 State::Closing(_, Next::Repair(_)) => return Some(Action::Recover(Recovery::Repair)),
                 State::Closing(_, Next::Fence(..)) => return Some(Action::Recover(Recovery::Fence)),
                 State::Repairing(repairing) if now >= repairing.step_at || !repairing.inputs.is_empty() => {
@@ -270,7 +285,7 @@ impl Runtime {
         let output = member.poll_output(now);
         let (request, is_suspended) = (member.take_hash_request(), member.is_suspended());
         let corruption = member.corruption().cloned().map(BootError::from);
-        let bar = member.bar().cloned();
+        let (bar, takes_base) = (member.bar().cloned(), member.following.has_base);
         match (&corruption, &output) {
             (Some(cause), _) => self.withdraw(cause),
             (None, Some(Output::Publish(_))) => self.is_withdrawn = false,
@@ -281,7 +296,10 @@ impl Runtime {
         self.actions.extend(request.map(Action::CompareHashes));
         match output {
             Some(Output::Publish(_)) if self.is_withdrawn => self.output(Output::Continue),
-            Some(Output::Restart) => self.close(corruption.map_or(Next::Install, Next::Repair)),
+            Some(Output::Restart) => {
+                let base = self.base.take().filter(|_| takes_base);
+                self.close(corruption.map(Next::Repair).or(base.map(Next::Base)).unwrap_or(Next::Install));
+            }
             Some(Output::Halt(reason)) => match bar {
                 Some(bar) => self.close(Next::Fence(bar, End::Fenced(reason))),
                 None => self.actions.push_back(Action::End(End::Failed(reason))),
@@ -310,7 +328,15 @@ impl Runtime {
         self.state = State::Closing(member, next);
     }
 
-    fn begin(&mut self, booted: Booted, is_first: bool) {
+    fn begin(&mut self, booted: Booted, is_first: bool) -> Result<(), BootError> {
+        let (paths, applier) = (recover::paths(&self.config), booted.member.applier());
+        if is_first {
+            crate::recovery::standby::check(&paths, applier.standby(), self.features.standby.as_deref())?;
+        }
+        if applier.is_standby() {
+            // A crash has kept such a base from the WAL.
+            snap::remove_databases_below(&*self.disk, &paths.snap, types::LogIndex(u64::MAX))?;
+        }
         self.events.extend(booted.drops_v2_keys().then_some(RuntimeEvent::V2StoreEmptied));
         let Booted { mut member, writer, info } = booted;
         member.enable(&self.features);
@@ -323,6 +349,7 @@ impl Runtime {
         }
         self.state = State::Running(Box::new(member));
         self.actions.push_back(Action::Booted(Box::new(writer), info));
+        Ok(())
     }
 
     fn withdraw(&mut self, cause: &BootError) {

@@ -195,6 +195,16 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         std::future::ready(())
     }
 
+    /// Microseconds since 1970.
+    fn unix_time_us(&self) -> u64 {
+        self.unix_time().saturating_mul(1_000_000)
+    }
+
+    /// With `--standby-url`, also after the promotion.
+    fn standby(&self) -> Option<&node::standby::Standby> {
+        None
+    }
+
     /// Whether the v2 store has keys, users or roles.
     fn has_v2_data(&self) -> bool {
         false

@@ -15,8 +15,9 @@ const LEADERLESS_CHECKS_MAX: u32 = 3;
 /// Checks that this member serves `method`.
 ///
 /// # Errors
-/// It is a learner.
+/// It is a learner or a standby.
 pub fn admit(host: &impl Host, method: &str) -> Result<()> {
+    crate::standby::admit(host, method)?;
     if FOR_LEARNERS.contains(&method) { Ok(()) } else { reject_learner(host) }
 }
 

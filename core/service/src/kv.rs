@@ -117,6 +117,9 @@ async fn find(
 ) -> Result<FoundRange> {
     let (host, mut restarts) = (caller.host(), Restarts::default());
     let mut memory = Reservation::new(&caller.account);
+    if !request.serializable {
+        crate::standby::reject(host)?;
+    }
     loop {
         let mut view = host.view()?;
         let mut revision = view.state.store.revision();
@@ -265,6 +268,10 @@ async fn read_txn(caller: &Caller<impl Host>, request: &TxnRequest, copied_max: 
     });
     let (host, mut restarts) = (caller.host(), Restarts::default());
     let mut memory = Reservation::new(&caller.account);
+    // One that only compares has no serializable range to say that an old state will do.
+    if !is_serializable || request.success.is_empty() && request.failure.is_empty() {
+        crate::standby::reject(host)?;
+    }
     loop {
         let view = if is_serializable { host.view()? } else { linearizable_view(host).await? };
         // Leases matter only to puts.

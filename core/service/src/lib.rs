@@ -39,6 +39,7 @@ pub mod range_stream;
 pub mod read;
 pub mod root_user;
 mod scan;
+pub mod standby;
 pub mod streamed;
 pub mod usage;
 pub mod v2;

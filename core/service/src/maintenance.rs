@@ -165,6 +165,7 @@ pub async fn alarm(caller: &Caller<impl Host>, request: AlarmRequest) -> Result<
         caller.permit_any_user().await?;
     } else {
         caller.permit_administration().await?;
+        crate::standby::reject(caller.host())?;
     }
     caller.propose(Command::Alarm, &request).await
 }

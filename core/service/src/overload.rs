@@ -39,7 +39,7 @@ impl Overload {
 pub fn is_essential(path: &str) -> bool {
     matches!(path, "/etcdserverpb.Lease/LeaseKeepAlive" | "/etcdserverpb.Maintenance/Status")
         || path.starts_with("/grpc.health.v1.Health/")
-        || path.starts_with("/oxetcd.Usage/")
+        || path.starts_with("/oxetcd.")
 }
 
 /// Admits the start of an RPC on a connection that has `in_flight` others.

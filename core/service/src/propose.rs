@@ -29,6 +29,9 @@ pub(crate) async fn propose(
     request: &impl Message,
     is_in_progress: impl FnOnce(&View) -> bool,
 ) -> Result<Answer> {
+    if !matches!(command, Command::Authenticate | Command::Alarm) {
+        crate::standby::reject(host)?;
+    }
     let settings = host.settings();
     let data = api::proposal(id, identity, command, request, settings.request_bytes_max)?;
     let (mut pending, began) = (Pending::new(host), host.now());
@@ -81,6 +84,9 @@ pub(crate) fn write_error(failure: Failure) -> Error {
 /// # Errors
 /// RESOURCE_EXHAUSTED.
 pub async fn check_quota(host: &impl Host, cost: u64) -> Result<()> {
+    if cost > 0 {
+        crate::standby::reject(host)?;
+    }
     if cost > 0 && host.overload().clients.budget().is_memory_full() {
         Box::pin(crate::overload::admit_data(host)).await?;
     }

@@ -66,6 +66,9 @@ pub async fn range_stream<E>(
 
 /// Starts the read on a fresh view; returns the store's revision too.
 async fn begin(caller: &Caller<impl Host>, request: &RangeRequest) -> Result<(RangeChunks, i64)> {
+    if !request.serializable {
+        crate::standby::reject(caller.host())?;
+    }
     let view = if request.serializable { caller.view()? } else { linearizable_view(caller.host()).await? };
     caller.permit(&view, Access::Range(request)).await?;
     let store = &view.state.store;

@@ -46,6 +46,12 @@ pub struct MemberDetails {
     pub has_backup: Option<bool>,
     /// As the metric `oxetcd_backup_lag_seconds`.
     pub backup_lag_seconds: Option<f64>,
+    /// Of a standby that has not been promoted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<crate::standby::StandbyState>,
+    /// As the metric `oxetcd_standby_lag_seconds`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby_lag_seconds: Option<f64>,
 }
 
 /// What a member responds to a peer that asks for its vitals.

@@ -30,6 +30,7 @@ mod prefix;
 mod queue;
 mod session;
 mod snapshot;
+mod standby;
 mod stream;
 mod survey;
 mod usage_report;

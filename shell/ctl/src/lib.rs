@@ -29,6 +29,7 @@ mod role;
 mod security;
 mod session;
 mod snapshot;
+mod standby;
 mod top;
 mod tree;
 mod txn;

@@ -2,7 +2,7 @@
 
 use crate::{
     alarm, auth, check, compaction, del, downgrade, elect, endpoint, get, lease, lock, make_mirror, member,
-    put, role, snapshot, top, txn, upkeep, user, version, watch,
+    put, role, snapshot, standby, top, txn, upkeep, user, version, watch,
 };
 use cli::{COMPLETION, Command, Failure, Flag, Invocation, Kind, Program, options, print, warn};
 
@@ -67,6 +67,7 @@ static ROOT: Command = Command {
         Command { group: KEYS, ..put::COMMAND },
         ROLE,
         SNAPSHOT,
+        STANDBY,
         Command { group: CLUSTER, ..top::COMMAND },
         Command { group: KEYS, ..txn::COMMAND },
         USER,
@@ -134,6 +135,14 @@ const DOWNGRADE: Command = Command {
     about: "Manages a cluster downgrade; see `etcdctl downgrade --help`",
     group: CLUSTER,
     commands: downgrade::COMMANDS,
+    ..Command::EMPTY
+};
+
+const STANDBY: Command = Command {
+    name: "standby",
+    about: "Shows or promotes a standby; see `etcdctl standby --help`",
+    group: CLUSTER,
+    commands: standby::COMMANDS,
     ..Command::EMPTY
 };
 

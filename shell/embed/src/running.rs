@@ -11,7 +11,9 @@ use crate::drive::raft_loop::{Driver, Notice};
 use crate::embedded::Extensions;
 use crate::tasks::backup::{Backup, OpenedBackup};
 use crate::tasks::corruption::{self, CorruptionChecks};
-use crate::tasks::{defragment, root_user};
+use crate::tasks::defragment;
+use crate::tasks::standby::OpenedStandby;
+use crate::tasks::writers::{NetThread, Writers};
 use etcdhttp::Site;
 use grpc::{
     Draining, Listener, Mailbox, NetPool, Protocols, Security, Server, Services, SocketOptions, mailbox,
@@ -98,7 +100,7 @@ pub struct Running {
     thread: Mutex<Option<JoinHandle<()>>>,
     peers: NetPool,
     pending: Mutex<Option<Pending>>,
-    backup: Mutex<Option<Backup>>,
+    backup: Arc<Mutex<Option<Backup>>>,
     /// Whether clients are sent away as soon as the member is removed. In etcd their writes hang until it exits, a second later.
     sheds_clients: bool,
     /// Sends what is left when it is dropped.
@@ -118,6 +120,7 @@ struct Pending {
     checks: CorruptionChecks,
     defragments_from: u64,
     backup: Option<OpenedBackup>,
+    standby: Option<OpenedStandby>,
 }
 
 /// Listens, boots, and starts the threads. Clients are served from [`Running::serve_clients`] on.
@@ -141,8 +144,7 @@ fn halt_on_panic(member: &Arc<Member>) {
 }
 
 fn assemble(mut options: Options) -> Result<Running, StartError> {
-    let backup = options.extensions.settings.backup.as_ref().map(|flags| flags.open(&options.boot));
-    let backup = backup.transpose().map_err(StartError::Flags)?;
+    let (backup, standby) = open_archives(&mut options).map_err(StartError::Flags)?;
     if let Some(discovery) = options.discovery.take().filter(|_| joining::is_new(&options.boot)) {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
@@ -234,10 +236,20 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
             checks: options.corruption_checks,
             defragments_from: options.defragments_from,
             backup,
+            standby,
         })),
-        backup: Mutex::default(),
+        backup: Arc::default(),
         spans: Mutex::new(spans),
     })
+}
+
+/// Opens the targets of `--backup-url` and `--standby-url`.
+fn open_archives(options: &mut Options) -> Result<(Option<OpenedBackup>, Option<OpenedStandby>), String> {
+    let (settings, boot) = (&mut options.extensions.settings, &options.boot);
+    let backup = settings.backup.as_ref().map(|flags| flags.open(boot)).transpose()?;
+    let standby = settings.standby.as_ref().map(|flags| flags.open(boot)).transpose()?;
+    settings.features.standby = standby.as_ref().map(|opened| opened.standby.clone());
+    Ok((backup, standby))
 }
 
 /// What the threads share of the member that `runtime` has opened.
@@ -246,7 +258,7 @@ fn new_member(options: &Options, runtime: &node::Runtime) -> io::Result<Member> 
     let ids = RequestIds::for_clients(info.member, os::clock::wall_ms());
     let mut key = [0; 32];
     os::entropy::fill(&mut key)?;
-    let member = Member::new(
+    let mut member = Member::new(
         info.member,
         info.cluster,
         options.limits.clone(),
@@ -255,6 +267,8 @@ fn new_member(options: &Options, runtime: &node::Runtime) -> io::Result<Member> 
         (memory, os::clock::monotonic_ns),
     );
     member.set_standing(node::Standing::Starting);
+    member.standby.clone_from(&runtime.features().standby);
+    member.standby.iter().zip(runtime.member()).for_each(|(standby, node)| standby.published(node));
     Ok(member)
 }
 
@@ -366,18 +380,17 @@ impl Running {
             });
             services
         };
+        let (member, info, net) = (self.member.clone(), self.info.clone(), NetThread::of(&self.net));
         if pending.checks.at_start && self.info.is_restart {
-            self.perform("the corruption check", async |local| corruption::check_at_start(&local).await)?;
+            net.perform("the corruption check", async |local| corruption::check_at_start(&local).await)?;
         }
-        if let Some(file) = root_password {
-            self.perform("enabling auth", async move |local| root_user::ensure(&local, &file).await)?;
-        }
-        if let Some(opened) = pending.backup {
-            let (backup, serve) =
-                self.scope.catch(|| opened.start(&self.member, &self.info)).map_err(StartError::Failed)??;
-            self.net.run_on(0, move || serve(local()));
-            *self.backup.lock() = Some(backup);
-        }
+        let writers =
+            Writers { member, info, net, root_password, opened: pending.backup, backup: self.backup.clone() };
+        let start = || {
+            pending.standby.map(|standby| standby.start(&self.member)).transpose()?;
+            writers.start()
+        };
+        self.scope.catch(start).map_err(StartError::Failed)??;
         let mut servers = Vec::new();
         if !pending.http_listeners.is_empty() {
             // The gateway calls the methods that are served with it.
@@ -419,20 +432,6 @@ impl Running {
     /// Only once: a successor may use the same paths.
     fn remove_socket_files(&self) {
         self.socket_files.lock().drain(..).for_each(|file| file.remove());
-    }
-
-    /// Runs `task` on a network thread, and waits for it.
-    fn perform(
-        &self,
-        name: &str,
-        task: impl AsyncFnOnce(Rc<Local>) -> Result<(), String> + Send + 'static,
-    ) -> Result<(), StartError> {
-        let (done, outcome) = channel();
-        self.net.run_on(0, move || {
-            // The receiver may have gone away.
-            unwind::spawn_local(async move { drop(done.send(task(local()).await)) });
-        });
-        outcome.recv().unwrap_or_else(|_| Err(format!("{name} has failed"))).map_err(StartError::Failed)
     }
 
     /// Shuts down gracefully: clients first, whose RPCs in flight get up to `grace`, then WAL and backend. Returns once the
@@ -479,6 +478,7 @@ impl Running {
             // A panic was printed by its thread.
             let _ = thread.join();
         }
+        self.member.standby.iter().for_each(|standby| standby.close());
         self.backup.lock().take().into_iter().for_each(Backup::finish);
         drop(self.spans.lock().take());
         if let Some(panic) = self.scope.failure() {
@@ -495,7 +495,7 @@ thread_local! {
 }
 
 /// This net thread's access to the member.
-fn local() -> Rc<Local> {
+pub(crate) fn local() -> Rc<Local> {
     LOCAL.with_borrow(Clone::clone).expect("mailboxes are opened before anything is served")
 }
 

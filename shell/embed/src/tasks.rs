@@ -5,4 +5,6 @@ pub(crate) mod corruption;
 pub(crate) mod defragment;
 pub(crate) mod history;
 pub(crate) mod root_user;
+pub(crate) mod standby;
 pub(crate) mod v2_tasks;
+pub(crate) mod writers;

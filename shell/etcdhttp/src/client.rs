@@ -54,6 +54,8 @@ pub async fn handle(
         && local.member().standing() == node::Standing::Suspended
     {
         text_error(503, crate::health::SUSPENDED)
+    } else if site.v2.is_some() && v2http::serves(path) && local.member().is_standby() {
+        text_error(503, "this member is a standby, and serves the v2 API only after its promotion")
     } else if let Some(api) = site.v2.as_ref().filter(|_| v2http::serves(path)) {
         Box::pin(crate::v2::handle(request, &connection, api, site.v2v3_prefix.as_ref(), &local)).await
     } else {

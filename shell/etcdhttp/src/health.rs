@@ -7,6 +7,7 @@ use http::HeaderValue;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use net::{HttpResponse, text_error};
 use node::Standing;
+use node::standby::State;
 use proto::etcdserverpb::AlarmType;
 use std::time::Duration;
 use stdx::json::push_string;
@@ -42,6 +43,14 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
     }
     if !asks_this_member && local.member().standing() == Standing::Suspended {
         return Err(SUSPENDED.to_owned());
+    }
+    if local.member().is_standby() {
+        // A load balancer must not send it the primary's clients. Its alarms are the primary's.
+        return if asks_this_member {
+            read(local, ReadKind::Serializable).await
+        } else {
+            Err("STANDBY".to_owned())
+        };
     }
     let no_leader = || "RAFT NO LEADER".to_owned();
     // A view holds pages of the file: it must not outlive the look at it.
@@ -91,6 +100,8 @@ pub(crate) enum Check {
     SerializableRead,
     LinearizableRead,
     NonLearner,
+    /// On a standby it takes the place of the linearizable read.
+    Standby,
 }
 
 /// Which checks a path stands for.
@@ -126,6 +137,7 @@ impl Check {
             Self::SerializableRead => "serializable_read",
             Self::LinearizableRead => "linearizable_read",
             Self::NonLearner => "non_learner",
+            Self::Standby => "standby",
         }
     }
 
@@ -138,6 +150,10 @@ impl Check {
                 if is_corrupt { Err("alarm activated: CORRUPT".to_owned()) } else { Ok(()) }
             }
             Self::SerializableRead => read(local, ReadKind::Serializable).await,
+            Self::Standby => check_standby(local),
+            Self::LinearizableRead if local.member().is_standby() => {
+                Err("not supported for standby".to_owned())
+            }
             Self::LinearizableRead => read(local, ReadKind::Linearizable).await,
             Self::NonLearner => {
                 let view = local.view().map_err(|status| status.message.into_owned())?;
@@ -162,6 +178,22 @@ async fn read(local: &Local, kind: ReadKind) -> Result<(), String> {
         return Err("the member has not yet caught up and compared its history with its peers".to_owned());
     }
     Ok(())
+}
+
+fn check_standby(local: &Local) -> Result<(), String> {
+    let member = local.member();
+    let Some((standby, status)) = member.standby.as_ref().zip(member.standby_status()) else { return Ok(()) };
+    let lag_max = Duration::from_nanos(standby.lag_ns_max);
+    // The cause may name the bucket, and this page needs no login.
+    match (status.state, status.lag_ns.map(Duration::from_nanos)) {
+        (State::Bootstrapping, _) => Err("the first base snapshot is not complete".to_owned()),
+        (State::Forked, _) => Err("stopped at a fork; see etcdctl standby status".to_owned()),
+        _ if !standby.has_data() => Err("its state differs from the primary's".to_owned()),
+        (_, Some(lag)) if lag > lag_max && !lag_max.is_zero() => {
+            Err(format!("lag {:.1}s exceeds --standby-max-lag", lag.as_secs_f64()))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn check_disk(local: &Local) -> Result<(), String> {
@@ -190,7 +222,8 @@ impl Checkup {
         };
         let probe = [Probe::Livez, Probe::Readyz].into_iter().find(|probe| probe.name() == first)?;
         let Some(name) = name else { return Some(Self { probe, only: None }) };
-        let only = probe.checks().iter().copied().find(|check| check.name() == name)?;
+        let standby = (probe == Probe::Readyz).then_some(Check::Standby);
+        let only = probe.checks().iter().copied().chain(standby).find(|check| check.name() == name)?;
         Some(Self { probe, only: Some(only) })
     }
 
@@ -203,7 +236,10 @@ impl Checkup {
         };
         let mut lines = String::new();
         let mut has_failed = false;
-        for check in checks {
+        for &check in checks {
+            let is_replaced =
+                check == Check::LinearizableRead && self.only.is_none() && local.member().is_standby();
+            let check = if is_replaced { Check::Standby } else { check };
             let name = check.name();
             if self.only.is_none() && query.values("exclude").any(|excluded| excluded == name) {
                 continue;
@@ -216,7 +252,12 @@ impl Checkup {
             let label = (self.probe.name(), name);
             site.counts.lock().checks.entry(label).or_default().count(outcome.is_ok());
             match outcome {
-                Ok(()) => lines.push_str(&format!("[+]{name} ok\n")),
+                Ok(()) => {
+                    let lag_ns =
+                        (check == Check::Standby).then(|| local.member().standby_status()?.lag_ns).flatten();
+                    let lag = lag_ns.map(|ns| format!(": lag {:.1}s", ns as f64 / 1e9)).unwrap_or_default();
+                    lines.push_str(&format!("[+]{name} ok{lag}\n"));
+                }
                 Err(reason) => {
                     has_failed = true;
                     lines.push_str(&format!("[-]{name} failed: {reason}\n"));

@@ -13,6 +13,7 @@ mod process;
 mod runtime;
 mod scrub;
 mod server;
+mod standby;
 mod store;
 
 use crate::reply::reply;
@@ -70,6 +71,7 @@ fn page(member: &Member, site: &Site) -> Page {
     overload::write(&mut page, &sources);
     disk::write(&mut page, &sources);
     backup::write(&mut page, &sources);
+    standby::write(&mut page, &sources);
     scrub::write(&mut page, &sources);
     network::write(&mut page, &sources);
     calls::write(&mut page, &sources);

@@ -89,6 +89,8 @@ pub struct Member {
     pub v2: Arc<apply::v2::Shared>,
     /// With `--backup-url`.
     pub backup: Option<Arc<archive::Feed>>,
+    /// With `--standby-url`, also after the promotion.
+    pub standby: Option<Arc<node::standby::Standby>>,
     /// The limits of its clients, and what they hold.
     pub overload: service::overload::Overload,
     /// Which peers can apply v2 entries.
@@ -128,6 +130,7 @@ impl Member {
             stats: Stats::default(),
             v2: memory.0.v2.clone(),
             backup: None,
+            standby: None,
             overload: service::overload::Overload::default(),
             v2_capabilities: service::v2::Capabilities::default(),
             attachment: OnceLock::new(),
@@ -157,6 +160,21 @@ impl Member {
             self.leader_changed.notify_waiters();
         }
         view
+    }
+
+    /// Whether it is a standby that has not been promoted.
+    pub fn is_standby(&self) -> bool {
+        self.standby.as_ref().is_some_and(|standby| !standby.is_promoted())
+    }
+
+    /// With `--standby-url`, also after the promotion.
+    pub fn standby_status(&self) -> Option<node::standby::Status> {
+        Some(self.standby.as_ref()?.status(self.now(), os::clock::wall_ns() / 1000))
+    }
+
+    /// Its continuous backup, which a standby begins with its promotion.
+    pub fn active_backup(&self) -> Option<&archive::Feed> {
+        self.backup.as_deref().filter(|_| !self.is_standby())
     }
 
     /// Treats clients as the runtime says.

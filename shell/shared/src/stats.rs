@@ -92,11 +92,9 @@ impl Stats {
         self.methods.lock().clone()
     }
 
-    /// Takes up the counters of methods that are served from now on, except the usage report, for which etcd has no series.
+    /// Takes up the counters of methods that are served from now on, except oxetcd's own, for which etcd has no series.
     pub fn add_methods<'a>(&self, methods: impl Iterator<Item = &'a Arc<MethodStats>>) {
-        self.methods
-            .lock()
-            .extend(methods.filter(|method| !method.path().starts_with("/oxetcd.Usage/")).cloned());
+        self.methods.lock().extend(methods.filter(|method| !method.path().starts_with("/oxetcd.")).cloned());
     }
 
     /// Those of the connections of clients, for each server by itself.

@@ -151,6 +151,15 @@ impl Host for Local {
         since_epoch().as_secs()
     }
 
+    fn unix_time_us(&self) -> u64 {
+        os::clock::wall_ns() / 1000
+    }
+
+    #[inline]
+    fn standby(&self) -> Option<&node::standby::Standby> {
+        self.member().standby.as_deref()
+    }
+
     #[inline]
     fn record(&self, event: Event<'_>) {
         events::record(self, event);

@@ -35,6 +35,7 @@ mod range_stream;
 mod reading_test;
 mod register;
 mod snapshot;
+mod standby;
 pub mod usage;
 mod v2_host;
 mod v2v3_kv;

@@ -142,6 +142,7 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     services.exempt(service::overload::is_essential);
     services.admit_with(Rc::new(Policy(local.clone())));
     crate::usage::register(services, local);
+    crate::standby::register(services, local);
 }
 
 #[cfg(test)]

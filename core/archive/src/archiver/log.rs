@@ -15,7 +15,9 @@ impl Archiver {
     pub(super) fn is_log_due(&self, host: &dyn Host) -> bool {
         let is_old = |since: u64| host.now().saturating_sub(since) >= self.delay();
         let is_at_risk = || self.is_writer && self.log.is_in_closed_segment();
-        self.feed.unarchived_since().is_some_and(|since| is_old(since) || is_at_risk())
+        // Until the first entries after its start are archived, a standby may take the cluster for stopped or lost.
+        let is_back = || self.rank == 0 && self.has_just_joined;
+        self.feed.unarchived_since().is_some_and(|since| is_old(since) || is_at_risk() || is_back())
     }
 
     /// Takes note of what other members have archived, then uploads the rest if it is due or `is_urgent`.

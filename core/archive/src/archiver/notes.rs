@@ -4,7 +4,7 @@ use super::{Archiver, Event, Host};
 use crate::clock::Correction;
 use crate::health::Problem;
 use crate::name::TimelineName;
-use crate::note::{Heartbeat, Note};
+use crate::note::{Heartbeat, Note, Stop};
 use crate::store::StoreResult;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -121,8 +121,24 @@ impl Archiver {
         Ok(())
     }
 
+    /// Once all voters have written this, a standby knows that it lacks nothing.
+    fn note_stop(&self, host: &dyn Host) -> StoreResult<()> {
+        let (Some(timeline), Some(view)) = (self.notes.timeline, host.view()) else { return Ok(()) };
+        let ids: Vec<_> = view.state.cluster.voters().map(|voter| voter.id.0.to_le_bytes()).collect();
+        let (member, index) = (self.settings.member.0, self.feed.applied().0.0);
+        let stop = Stop {
+            member,
+            index,
+            voter_count: ids.len() as u64,
+            voters: stdx::fnv::fnv1a_64(ids.as_flattened()),
+        };
+        let is_voter = ids.contains(&member.to_le_bytes()) && !self.notes.is_unborn;
+        if is_voter { Note::Stopped(stop).write(&*self.store, timeline) } else { Ok(()) }
+    }
+
     /// The last notes of a member that has stopped.
     pub(super) fn say_goodbye(&mut self, host: &dyn Host) -> StoreResult<()> {
+        self.note_stop(host)?;
         let Some(head) = self.head else { return Ok(()) };
         let time_us = self.time_us(host);
         self.check_newer(head, false, host)?;

@@ -161,6 +161,7 @@ impl Archiver {
         });
         self.adopt_encryption(head, &known, host);
         self.set_head(head, host);
+        self.has_just_joined = true;
         host.record(Event::TimelineFound(head.name, head.end));
         self.follow(head.name, host);
         self.send_notes(host)

@@ -40,20 +40,20 @@ pub struct Error {
 }
 
 impl Error {
-    pub(super) fn new(cause: Cause, text: String) -> Self {
+    pub(crate) fn new(cause: Cause, text: String) -> Self {
         Self { cause, text }
     }
 
-    pub(super) fn corrupt(text: String) -> Self {
+    pub(crate) fn corrupt(text: String) -> Self {
         Self::new(Cause::Corrupt, text)
     }
 
-    pub(super) fn local(error: impl std::fmt::Display) -> Self {
+    pub(crate) fn local(error: impl std::fmt::Display) -> Self {
         Self::new(Cause::Local, format!("cannot write the temporary database: {error}"))
     }
 
     #[must_use]
-    pub(super) fn and(self, more: &str) -> Self {
+    pub(crate) fn and(self, more: &str) -> Self {
         Self { text: format!("{}; {more}", self.text), ..self }
     }
 

@@ -16,13 +16,13 @@ use std::io::Read;
 const BATCH: (usize, u64) = (64, 32 << 20);
 
 /// A segment's object, or why the store did not deliver it.
-pub(super) type Fetched = (SegmentName, StoreResult<Bytes>);
+pub(crate) type Fetched = (SegmentName, StoreResult<Bytes>);
 
 impl Recovery<'_> {
     /// Downloads `base` into the scratch file.
-    pub(super) fn open(&mut self, timeline: &Timeline, base: &BaseName) -> Checked<Walk> {
+    pub(crate) fn download(&mut self, timeline: &Timeline, base: &BaseName) -> Checked<()> {
         let path = base.path(timeline.name);
-        let corrupt = |what: &str| Ok(Err(Error::corrupt(format!("{path} is corrupt: {what}"))));
+        let corrupt = |what: &str| corrupt_base(&path, what);
         let progress = &mut |phase, done| self.report.progress(phase, done, base.size);
         match base::download(
             self.store,
@@ -31,15 +31,23 @@ impl Recovery<'_> {
             (&*self.disk, self.scratch),
             progress,
         ) {
-            Ok(false) if self.checks_digest => return corrupt("its SHA-256 is wrong"),
-            Ok(_) => {}
-            Err(Fault::Corrupt(what)) => return corrupt(&what),
-            Err(Fault::Store(error)) => return unread(&path, error),
-            Err(Fault::Local(error)) => return Err(Error::local(error)),
-            Err(Fault::NoKey) if self.identities.is_none() => return Err(self.no_key(&path)),
+            Ok(false) if self.checks_digest => corrupt("its SHA-256 is wrong"),
+            Ok(_) => Ok(Ok(())),
+            Err(Fault::Corrupt(what)) => corrupt(&what),
+            Err(Fault::Store(error)) => unread(&path, error),
+            Err(Fault::Local(error)) => Err(Error::local(error)),
+            Err(Fault::NoKey) if self.identities.is_none() => Err(self.no_key(&path)),
             // A corrupt header looks the same.
-            Err(Fault::NoKey) => return Ok(Err(self.no_key(&path))),
+            Err(Fault::NoKey) => Ok(Err(self.no_key(&path))),
         }
+    }
+
+    /// Downloads `base`, and begins a replay from it.
+    pub(super) fn open(&mut self, timeline: &Timeline, base: &BaseName) -> Checked<Walk> {
+        if let Err(problem) = self.download(timeline, base)? {
+            return Ok(Err(problem));
+        }
+        let corrupt = |what: &str| corrupt_base(&base.path(timeline.name), what);
         match Replay::open(self.disk.clone(), self.scratch) {
             Ok(replay) if (replay.index(), replay.revision()) == (base.at.link.index, base.at.revision) => {
                 Ok(Ok(Walk::new(replay, *base)))
@@ -60,7 +68,7 @@ impl Recovery<'_> {
     }
 
     /// Reads a batch of `names`.
-    pub(super) fn fetch(
+    pub(crate) fn fetch(
         &self,
         timeline: &Timeline,
         names: &mut dyn Iterator<Item = &SegmentName>,
@@ -77,7 +85,7 @@ impl Recovery<'_> {
         batch.into_iter().zip(self.store.read_many(&paths)).chain(oversized).collect()
     }
 
-    pub(super) fn decode(&self, timeline: &Timeline, (name, object): Fetched) -> Checked<Segment> {
+    pub(crate) fn decode(&self, timeline: &Timeline, (name, object): Fetched) -> Checked<Segment> {
         let path = name.path(timeline.name);
         let corrupt = |what: String| Error::corrupt(format!("{path} {what}"));
         let mut object = match object {
@@ -127,6 +135,10 @@ impl Recovery<'_> {
         };
         Ok(index < first.at.link.index)
     }
+}
+
+fn corrupt_base<T>(path: &str, what: &str) -> Checked<T> {
+    Ok(Err(Error::corrupt(format!("{path} is corrupt: {what}"))))
 }
 
 fn unread<T>(path: &str, error: StoreError) -> Checked<T> {

@@ -29,7 +29,7 @@ fn unless_locked<T>(read: Result<Result<T, Error>, Error>) -> Result<Option<T>, 
 
 impl Recovery<'_> {
     /// The histories in `timelines`, oldest first.
-    pub(super) fn histories(&mut self, timelines: &[Timeline]) -> Result<Vec<History>, Error> {
+    pub(crate) fn histories(&mut self, timelines: &[Timeline]) -> Result<Vec<History>, Error> {
         let mut all = Vec::new();
         for timeline in timelines {
             let history = History::of(self.store, timeline.clone())?;
@@ -88,7 +88,7 @@ impl Recovery<'_> {
     }
 
     /// Members that start a timeline at the same moment leave two of one history, and perhaps no note on that.
-    pub(super) fn lineage(&self, all: &[History]) -> Result<Lineage, Error> {
+    pub(crate) fn lineage(&self, all: &[History]) -> Result<Lineage, Error> {
         let (noted, mut contained) = (Lineage::new(all, &[]), Vec::new());
         let length = |it: usize| (all[it].end().link.index, !all[it].timeline.bases.is_empty(), it);
         for (one, other) in (0..all.len()).flat_map(|one| (0..one).map(move |other| (one, other))) {
@@ -103,7 +103,7 @@ impl Recovery<'_> {
     }
 
     /// Whether the log of `history` passes through `link`.
-    fn holds(&self, History { timeline, .. }: &History, link: Link) -> Result<bool, Error> {
+    pub(crate) fn holds(&self, History { timeline, .. }: &History, link: Link) -> Result<bool, Error> {
         let mut covering = timeline
             .segments
             .iter()

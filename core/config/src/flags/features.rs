@@ -213,6 +213,13 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     Flag::new(
         Section::Own,
+        "leader-priority",
+        Kind::Int,
+        "0",
+        "Leadership moves to the healthy voter with the highest priority. It may be negative; Go etcd members count as 0.",
+    ),
+    Flag::new(
+        Section::Own,
         "scrub-interval",
         Kind::Duration,
         "1m0s",
@@ -287,6 +294,34 @@ pub(super) const FLAGS: &[Flag] = &[
         Kind::Text,
         "lz4",
         "Compression of base snapshots: lz4 or none.",
+    ),
+    Flag::new(
+        Section::Own,
+        "standby-url",
+        Kind::Text,
+        "",
+        "Run as a read-only standby that follows the continuous backup at this URL, until etcdctl standby promote.",
+    ),
+    Flag::new(
+        Section::Own,
+        "standby-identity",
+        Kind::Text,
+        "",
+        "age identity file with the private key of an encrypted backup at --standby-url.",
+    ),
+    Flag::new(
+        Section::Own,
+        "standby-timeline",
+        Kind::Text,
+        "",
+        "Begin a new standby on this timeline, by name or number, if the archive has several histories.",
+    ),
+    Flag::new(
+        Section::Own,
+        "standby-max-lag",
+        Kind::Duration,
+        "30s",
+        "/readyz fails while a standby is further behind the primary than this; 0 means no limit.",
     ),
     Flag::new(
         Section::Own,

@@ -93,6 +93,8 @@ pub enum Event {
     TransferStarted(MemberId),
     /// The leader transfers its leadership, because an entry needed `lag` to reach its WAL, far longer than to commit.
     SlowDiskTransfer { to: MemberId, lag: Duration },
+    /// This member has asked for a transfer to `to`, which may be itself, because of that member's priority.
+    PriorityTransfer { to: MemberId, priority: i64 },
     /// The backend is corrupt: withdraw its view. See [`crate::Member::corruption`].
     BackendCorrupt(bolt::Error),
     /// Another member leads.

@@ -35,6 +35,10 @@ pub struct Features {
     pub auto_rejoin: bool,
     /// The leader runs one of etcd's periodic corruption checks (`--corrupt-check-time`, gate `CompactHashCheck`).
     pub has_corruption_checks: bool,
+    /// `--leader-priority`.
+    pub leader_priority: i64,
+    /// With `--standby-url`: an empty data directory becomes that of a standby.
+    pub standby: Option<Arc<crate::standby::Standby>>,
 }
 
 impl Default for Features {
@@ -52,6 +56,8 @@ impl Default for Features {
             offload: None,
             auto_rejoin: false,
             has_corruption_checks: false,
+            leader_priority: 0,
+            standby: None,
         }
     }
 }

@@ -102,7 +102,7 @@ impl InternalProposals {
         }
         let has_caught_up = self.publish_behind.is_some_and(|index| replica.applied() >= index);
         // Before the attributes, so that a restored member accepts writes as soon as it is ready.
-        if has_caught_up {
+        if has_caught_up && !replica.apply.applier().is_standby() {
             self.orphaned_alarms.disarm_due(replica, now);
         }
         if !self.is_published
@@ -118,7 +118,7 @@ impl InternalProposals {
         }
         alarms::raise_if_over_quota(replica);
         self.forget_old_releases(replica, &status);
-        if replica.is_established_leader(&status) {
+        if replica.is_established_leader(&status) && !has_primarys_version(replica) {
             match replica.cluster().downgrade().target {
                 Some(target) => self.see_to_downgrade(replica, now, &status, target),
                 None => self.propose_version(replica, &status),
@@ -146,7 +146,7 @@ impl InternalProposals {
             }
             return;
         }
-        let is_leader = replica.is_established_leader(status);
+        let is_leader = replica.is_in_charge(status);
         let revision = replica.apply.applier().revision();
         let due = self.auto_compaction.as_mut().and_then(|auto| auto.look(now, revision, is_leader));
         let Some(revision) = due else { return };
@@ -192,7 +192,7 @@ impl InternalProposals {
         let version = replica.cluster().version();
         // With others it may take a while until all of them are there.
         let is_enough = |version| !is_alone(replica) || Some(version) >= self.target_version(replica);
-        self.is_published && version.is_some_and(is_enough)
+        self.is_published && (version.is_some_and(is_enough) || has_primarys_version(replica))
     }
 
     /// The version to bring the cluster to, as far as it is known. While a downgrade is in progress nothing is raised.
@@ -305,6 +305,12 @@ fn knows_itself(replica: &Replica) -> bool {
     replica.cluster().member(replica.settings.own).is_some_and(|member| {
         member.name == replica.settings.name && member.client_urls == replica.settings.client_urls
     })
+}
+
+/// A standby applies entries by the rules of the primary's cluster version, and so must keep it.
+fn has_primarys_version(replica: &Replica) -> bool {
+    let applier = replica.apply.applier();
+    applier.is_standby() && applier.standby().is_some_and(|record| record.position.is_some())
 }
 
 fn is_alone(replica: &Replica) -> bool {

@@ -27,7 +27,7 @@ impl PrimaryLessor {
     /// Begins and ends the time of leases with the leadership.
     pub fn follow_leadership(&mut self, replica: &mut Replica, now: u64) {
         let status = replica.raft.status();
-        let leads = replica.is_established_leader(&status);
+        let leads = replica.is_in_charge(&status);
         let term = leads.then_some(status.term);
         if term != self.term {
             if leads {

@@ -4,6 +4,7 @@ use crate::member::apply_stage::ApplyStage;
 use crate::member::event::Events;
 use crate::member::io::{Failure, Settings};
 use crate::member::outbox::Outbox;
+use crate::member::priority::Priorities;
 use bytes::Bytes;
 use membership::Cluster;
 use prost::Message;
@@ -67,6 +68,7 @@ pub(crate) struct Replica {
     pub events: Events,
     /// The connected peers, and since when.
     pub connections: Vec<(MemberId, u64)>,
+    pub priorities: Priorities,
     pub bar: Option<Bar>,
     phase: Phase,
 }
@@ -82,6 +84,7 @@ impl Replica {
             outbox,
             events: Events::default(),
             connections,
+            priorities: Priorities::default(),
             bar: None,
             phase: Phase::Starting,
         }
@@ -120,6 +123,15 @@ impl Replica {
     /// Whether this member leads and has applied all entries of earlier terms.
     pub fn is_established_leader(&self, status: &Status) -> bool {
         status.role == Role::Leader && self.applied() >= status.own_term_start
+    }
+
+    /// The same, and it decides by itself what changes its state: a standby leaves that to the primary.
+    pub fn is_in_charge(&self, status: &Status) -> bool {
+        self.is_established_leader(status) && !self.apply.applier().is_standby()
+    }
+
+    pub fn connected_since(&self, peer: MemberId) -> Option<u64> {
+        self.connections.iter().find(|(id, _)| *id == peer).map(|(_, since)| *since)
     }
 
     /// Hands a peer's message to Raft. An invalid message is dropped, unless it shows that the Raft log is corrupt.

@@ -86,10 +86,12 @@ impl Shutdown {
     }
 }
 
-/// The voter that has been connected for the longest time.
+/// Of the voters with the highest priority, the one that has been connected for the longest time.
 fn successor(replica: &Replica) -> Option<MemberId> {
     let cluster = replica.cluster();
     let is_voter = |id: MemberId| cluster.member(id).is_some_and(|member| !member.is_learner);
     let voters = replica.connections.iter().filter(|(id, _)| is_voter(*id));
-    voters.min_by_key(|(_, since)| *since).map(|(id, _)| *id)
+    voters
+        .min_by_key(|(id, since)| (std::cmp::Reverse(replica.priorities.preference(*id)), *since))
+        .map(|(id, _)| *id)
 }

@@ -92,9 +92,13 @@ impl SlowDisk {
     }
 }
 
-/// The connected voter whose WAL is furthest.
+/// The connected voter whose WAL is furthest; of those that have all committed entries, the one with the highest priority.
 pub(crate) fn furthest_voter(replica: &Replica) -> Option<MemberId> {
     let is_connected = |id| replica.connections.iter().any(|(peer, _)| peer.0 == id);
     let voters = replica.raft.progress().iter().filter(|peer| !peer.is_learner && is_connected(peer.id));
-    voters.max_by_key(|peer| peer.matched).map(|peer| MemberId(peer.id))
+    let commit = replica.raft.status().commit.0;
+    let preference = |peer: &raft::Progress| replica.priorities.preference(MemberId(peer.id));
+    voters
+        .max_by_key(|peer| (peer.matched.min(commit), preference(peer), peer.matched))
+        .map(|peer| MemberId(peer.id))
 }

@@ -10,6 +10,7 @@
 use crate::member::alarms::FIRST_TERM;
 use crate::recovery::boot::{BootError, Identity, create_buckets};
 use crate::recovery::checksums::checksums_path;
+use crate::recovery::foreign_database::{membership_changes, open};
 use crate::recovery::paths::{Paths, make_dirs, missing_dirs};
 use crate::recovery::restore::Scan;
 use aws_lc_rs::digest::{Context, SHA256};
@@ -287,7 +288,7 @@ async fn make(
         return Err(unusable(reason));
     }
     let (mut batch, cluster) =
-        membership_changes(&scan, identity).map_err(|error| unusable(error.to_string()))?;
+        membership_changes(&scan, &identity.founders).map_err(|error| unusable(error.to_string()))?;
     if additions.point.is_some() {
         drop_alarms(&db.root(), &mut batch).map_err(BootError::from)?;
     }
@@ -296,7 +297,7 @@ async fn make(
     let number = |value: u64| Bytes::copy_from_slice(&value.to_be_bytes());
     batch.put(meta, Bytes::from_static(META_CONSISTENT_INDEX), number(index));
     batch.put(meta, Bytes::from_static(META_TERM), number(FIRST_TERM));
-    let mut revision = latest_revision(&scan);
+    let mut revision = scan.latest_revision();
     if config.revisions_added > 0 {
         revision = raise_revision(&mut batch, revision, config.revisions_added)?;
     }
@@ -356,41 +357,11 @@ async fn make_log(
     Ok(())
 }
 
-/// Opens the copy and reads all of it.
-pub(crate) async fn open(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path) -> bolt::Result<(bolt::Db, Scan)> {
-    let mut scan = Scan::default();
-    // Its commits are sealed, so that the first boot verifies it. That boot also writes the checksum file.
-    let absent = path.with_extension("checksums");
-    let mut db =
-        bolt::Db::open_checksummed(cx, disk, path, &absent, bolt::Options::default(), &mut scan).await?;
-    db.detach_checksum_file();
-    Ok((db, scan))
-}
-
 /// Why the file is not the database of a member, if it is not.
 fn check_content(root: &bolt::Root, scan: &Scan) -> Option<String> {
     let is_missing = |bucket: &Bucket| root.bucket(bucket.name().as_bytes()).is_none();
     let missing = [Bucket::Key, Bucket::Meta].into_iter().find(is_missing);
     missing.map(|bucket| format!("it has no bucket {}", bucket.name())).or_else(|| scan.bad.clone())
-}
-
-/// Puts the members of the new cluster in place of all that were.
-fn membership_changes(scan: &Scan, identity: &Identity) -> Result<(bolt::Batch, Cluster), membership::Error> {
-    let mut batch = bolt::Batch::new();
-    // Old releases have fewer.
-    Bucket::ALL.iter().for_each(|bucket| batch.ensure_bucket(bucket.name().as_bytes()));
-    let members = Bucket::Members.name().as_bytes();
-    scan.members.keys().for_each(|key| batch.delete(members, key.clone()));
-    let removed = Bucket::MembersRemoved.name().as_bytes();
-    scan.removed.iter().for_each(|key| batch.delete(removed, key.clone()));
-
-    let new: Vec<(String, String)> =
-        identity.founders.iter().map(|member| (member.id.to_string(), member.to_json())).collect();
-    let pairs = new.iter().map(|(key, value)| (key.as_bytes(), value.as_bytes()));
-    let versions = scan.cluster.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
-    let cluster = Cluster::load(pairs, [], versions)?;
-    new.into_iter().for_each(|(key, value)| batch.put(members, key.into(), value.into()));
-    Ok((batch, cluster))
 }
 
 fn drop_alarms(root: &bolt::Root, batch: &mut bolt::Batch) -> bolt::Result<()> {
@@ -401,13 +372,6 @@ fn drop_alarms(root: &bolt::Root, batch: &mut bolt::Batch) -> bolt::Result<()> {
         batch.delete(name, Bytes::copy_from_slice(key));
     }
     Ok(())
-}
-
-/// The revision that a member started on the database would be at.
-pub(crate) fn latest_revision(scan: &Scan) -> i64 {
-    let compactions =
-        [backend::META_FINISHED_COMPACT, META_SCHEDULED_COMPACT].map(|key| scan.compaction(key));
-    compactions.into_iter().flatten().fold(scan.last_revision.max(FIRST_REVISION), i64::max)
 }
 
 /// Raises the revision and has the member compact there at its start.
@@ -501,5 +465,3 @@ const DIGEST_BYTES: usize = 32;
 const DIGEST_ALIGNMENT_BYTES: u64 = 512;
 /// Copied at once.
 const COPY_BYTES: usize = 1 << 20;
-/// The revision of a store without records.
-const FIRST_REVISION: i64 = 1;

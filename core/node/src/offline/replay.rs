@@ -34,7 +34,7 @@ pub fn position_of(root: &bolt::Root) -> bolt::Result<(LogIndex, i64)> {
         let last = bucket.cursor(&[]).last()?.and_then(|(key, _)| Revision::from_key(key));
         scan.last_revision = last.map_or(0, |(revision, _)| revision.main);
     }
-    Ok((scan.consistent(), crate::offline::from_snapshot::latest_revision(&scan)))
+    Ok((scan.consistent(), scan.latest_revision()))
 }
 
 /// Why a replay cannot go on.
@@ -66,7 +66,8 @@ impl Replay {
     /// [`ReplayError`], as for all methods.
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, ReplayError> {
         let (shared, path) = (disk.clone(), path.to_owned());
-        let job = Job::new(async move |cx| crate::offline::from_snapshot::open(&cx, &shared, &path).await);
+        let job =
+            Job::new(async move |cx| crate::recovery::foreign_database::open(&cx, &shared, &path).await);
         let (db, mut scan) = drive(&*disk, job).map_err(|error| match error {
             bolt::Error::Disk(error) => ReplayError::Disk(error.to_string()),
             other => invalid(other),

@@ -23,6 +23,7 @@ use crate::recovery::open_backend::{open_backend, open_indexed};
 use crate::recovery::paths::{Paths, make_dirs};
 use crate::recovery::restore::Scan;
 use crate::recovery::skew::{Resolved, Skew};
+use crate::recovery::standby;
 use crate::recovery::v2_recovery::Recovery;
 use apply::{Applier, Options as ApplyOptions, Payload, Quota};
 use backend::{Bucket, Writer};
@@ -272,6 +273,22 @@ pub async fn boot(cx: &Cx, disk: Arc<dyn Disk>, config: BootConfig) -> Result<Bo
     open(cx, disk, &config, &demands).await
 }
 
+/// [`boot`], which makes an empty directory that of `standby`.
+pub(crate) async fn boot_as(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: BootConfig,
+    standby: Option<&crate::standby::Standby>,
+) -> Result<Booted, BootError> {
+    let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
+    match standby {
+        Some(standby) if !wal::exists(&*disk, &paths.wal)? => {
+            create(cx, disk, &standby::founding(&config, standby)?, &Demands::of(&config), &paths, true).await
+        }
+        _ => boot(cx, disk, config).await,
+    }
+}
+
 /// Starts the member that takes the place of the one with this `carry_over`, on a snapshot from the leader.
 ///
 /// What the operator has asked of the directory concerns the start of the process: a new cluster that was forced has other
@@ -327,7 +344,7 @@ async fn open(
         recovered.into_iter().chain(indexed).for_each(|event| booted.member.record(event));
         Ok(booted)
     } else {
-        create(cx, disk, config, demands, &paths).await
+        create(cx, disk, config, demands, &paths, false).await
     }
 }
 
@@ -338,6 +355,7 @@ async fn create(
     config: &BootConfig,
     demands: &Demands,
     paths: &Paths,
+    is_standby: bool,
 ) -> Result<Booted, BootError> {
     let identity = Identity::of_new_member(config)?;
     let mut made = make_dirs(&*disk, &paths.snap)?;
@@ -351,6 +369,9 @@ async fn create(
         )));
     }
     create_buckets(cx, &mut db, &mut scan).await?;
+    if is_standby {
+        db.commit(cx, standby::first_record(identity.member)).await?;
+    }
     lost_wal::unfence(cx, &*disk, &paths.data).await?;
     made.extend(make_dirs(&*disk, paths.above_wal())?);
     paths.sync_dirs(cx, &made).await?;

@@ -37,6 +37,8 @@ pub enum Recovery {
     Repair,
     /// The data directory's fence is written or lifted.
     Fence,
+    /// A base from the archive replaces the state of a standby (decision 23).
+    Base,
 }
 
 /// Whether a member serves clients.
@@ -82,6 +84,10 @@ pub enum Completion {
     WriterFailed(String),
     /// A reader or the scrub has marked a file as corrupt.
     CorruptionFound,
+    /// A standby's follower has read these entries of the primary, and wrapped them.
+    PrimaryEntries(Vec<bytes::Bytes>),
+    /// It has prepared this base.
+    Base(Box<crate::standby::Base>),
 }
 
 /// What a runtime reports for the server log.

@@ -28,6 +28,11 @@ impl Runtime {
     async fn step(&mut self, cx: &Cx, now: u64) -> Result<(), BootError> {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Closing(member, Next::Install) => self.boot_again(cx, member.into_carry_over()).await?,
+            State::Closing(member, Next::Base(base)) => {
+                let carry_over = member.into_carry_over();
+                base.install(cx, &self.disk, &self.config).await?;
+                self.boot_again(cx, carry_over).await?;
+            }
             State::Closing(member, Next::Repair(cause)) => {
                 let carry_over = member.into_carry_over();
                 // A restart amid the repair has to find the corruption again.
@@ -57,8 +62,7 @@ impl Runtime {
     async fn boot_again(&mut self, cx: &Cx, carry_over: CarryOver) -> Result<(), BootError> {
         let is_first = carry_over.is_first;
         let booted = renew(cx, self.disk.clone(), self.config.clone(), carry_over).await?;
-        self.begin(booted, is_first);
-        Ok(())
+        self.begin(booted, is_first)
     }
 
     pub(super) fn begin_repair(

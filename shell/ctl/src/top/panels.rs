@@ -4,6 +4,7 @@ use super::merge::{MemberRow, Overview, Source, name_of};
 use super::text::{milliseconds, number, percent};
 use cli::format::size_text;
 use usage::details::Reachability;
+use usage::standby::StandbyState;
 
 /// One table.
 pub(super) struct Panel {
@@ -110,6 +111,7 @@ const MEMBERS: &[Column] = &[
 fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
     let (member, details) = (&row.member, &row.details);
     let role = match (member.is_leader, member.is_learner) {
+        _ if details.standby.is_some() => plain("standby"),
         (true, _) => toned("leader".to_owned(), Tone::Good),
         (_, true) => plain("learner"),
         _ => plain("follower"),
@@ -125,7 +127,10 @@ fn member(row: &MemberRow, overview: &Overview) -> Vec<Cell> {
         _ => details.backup_lag_seconds.map(|seconds| plain(&format!("{}s", number(seconds)))),
     };
     let figures = [
-        member.lag_entries.map(|lag| graded(number(lag as f64), lag as f64, LAG_LIMITS)),
+        match details.standby {
+            Some(_) => details.standby_lag_seconds.map(|seconds| plain(&format!("{}s", number(seconds)))),
+            None => member.lag_entries.map(|lag| graded(number(lag as f64), lag as f64, LAG_LIMITS)),
+        },
         if details.reachability.is_some() { rtt } else { detail(rtt) },
         detail(details.leader_changes.map(count)),
         reported.and_then(|vitals| vitals.fsync_p50_ms).map(latency),
@@ -156,7 +161,12 @@ fn state(row: &MemberRow, overview: &Overview) -> Cell {
         (Source::Report | Source::Peer | Source::Status, _) if has_leader == Some(false) => {
             ("no leader", Tone::Bad)
         }
-        (Source::Report | Source::Peer, _) => ("ok", Tone::Good),
+        (Source::Report | Source::Peer, _) => match row.details.standby {
+            None | Some(StandbyState::Following) => ("ok", Tone::Good),
+            Some(StandbyState::Bootstrapping) => ("bootstrapping", Tone::Warning),
+            Some(StandbyState::Forked) => ("forked", Tone::Bad),
+            Some(_) => ("stalled", Tone::Bad),
+        },
         (_, Some(Reachability::GoEtcd)) => ("Go etcd", Tone::Plain),
         (Source::Status, _) => ("status only", Tone::Plain),
         (_, Some(Reachability::NoVitals)) => ("up", Tone::Plain),

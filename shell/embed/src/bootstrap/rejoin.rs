@@ -35,6 +35,13 @@ pub(crate) fn start(
         removal::forget(&options.boot.data_dir).map_err(failed)?;
         return assemble(options);
     }
+    if options.extensions.settings.standby.is_some() && joining::is_new(&options.boot) {
+        if options.joins_existing {
+            let text = "a standby is a new cluster of one member; to join a cluster, remove --standby-url";
+            return Err(StartError::Flags(text.into()));
+        }
+        return assemble(options);
+    }
     fence::review(&options)?;
     let Some(rejoin) = options.extensions.settings.rejoin.clone() else {
         return start_alone(options, assemble);

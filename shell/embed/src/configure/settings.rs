@@ -4,6 +4,7 @@ use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::Restore;
 use crate::configure::overload::ClientLimits;
 use crate::tasks::backup::BackupFlags;
+use crate::tasks::standby::StandbyFlags;
 use config::Config;
 use node::{CatchUpLimits, Features, ScrubPace};
 
@@ -21,6 +22,8 @@ pub(crate) struct Settings {
     pub root_password: Option<client::PasswordFile>,
     /// `--backup-url` and its companions.
     pub backup: Option<BackupFlags>,
+    /// `--standby-url` and its companions.
+    pub standby: Option<StandbyFlags>,
     /// `--discovery`.
     pub url_discovery: Option<v2discovery::Discovery>,
     /// `--memory-budget-bytes`, `--max-leases` and `--client-rate-limits`.
@@ -51,6 +54,7 @@ impl Settings {
         let mut features = Features::default();
         features.fast_failover = flags.bool("fast-failover");
         features.slow_disk_transfer = flags.bool("slow-disk-transfer");
+        features.leader_priority = flags.int("leader-priority");
         features.auto_maintenance = flags.bool("auto-maintenance");
         features.batch_interval =
             flags.is_given("batch-interval").then(|| flags.duration("batch-interval").as_duration());
@@ -69,6 +73,7 @@ impl Settings {
             restore: Restore::of(config)?,
             root_password: crate::tasks::root_user::password(config)?,
             backup: BackupFlags::of(config)?,
+            standby: StandbyFlags::of(config)?,
             url_discovery: v2discovery::Discovery::of(config),
             client_limits,
             snapshot_bytes_per_second: flags.uint("snapshot-bytes-per-second"),

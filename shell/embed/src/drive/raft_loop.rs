@@ -187,6 +187,9 @@ impl RaftLoop {
                     drop(self.driver.notices.send(Notice::Leaving));
                 }
                 self.publish(view);
+                if let Some(standby) = &self.driver.member.standby {
+                    standby.published(node_of(runtime));
+                }
             }
             Output::Replies(replies) => self.deliver(replies),
             Output::ReadsReady(ids) => self.let_read(ids),

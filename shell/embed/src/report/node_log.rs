@@ -174,6 +174,12 @@ fn write_cluster_event(own: MemberId, event: Event) {
             "wal-lag" = ?lag,
             "transferring leadership because the local disk is much slower than the quorum"
         ),
+        Event::PriorityTransfer { to, priority } => info!(
+            "local-member-id" = %own,
+            "transferee-member-id" = %to,
+            "transferee-priority" = priority,
+            "transferring leadership to the member with the highest --leader-priority"
+        ),
         Event::TransferStarted(to) => v3rpc::log_transfer_started(own, to),
         Event::TransferFinished { leader, took } => v3rpc::log_transfer_finished(own, leader, took),
         Event::TransferFailed { has_timed_out } => {

@@ -4,7 +4,7 @@ use super::Sources;
 use metrics::Page;
 
 pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
-    let Some(feed) = &sources.member.backup else { return };
+    let Some(feed) = sources.member.active_backup() else { return };
     let status = feed.status(os::clock::monotonic_ns());
     page.gauge(
         "oxetcd_backup_lag_seconds",

@@ -1,8 +1,10 @@
 //! This member's vitals, and the timer that samples them.
 
 use super::{Usage, lifetime_ns};
+use ::usage::standby::StandbyState;
 use metrics::Distribution;
 use node::View;
+use node::standby::State;
 use parking_lot::Mutex;
 use shared::Member;
 use std::collections::VecDeque;
@@ -57,7 +59,7 @@ impl Fsyncs {
 
 /// Runs on the Raft thread, so its cost must not grow with clients or connections.
 pub(super) fn own(member: &Member, view: &View) -> DetailedVitals {
-    let backup = member.backup.as_ref().map(|feed| feed.status(os::clock::monotonic_ns()));
+    let backup = member.active_backup().map(|feed| feed.status(os::clock::monotonic_ns()));
     let mut details = MemberDetails::default();
     details.reachability = Some(Reachability::Ok);
     details.has_leader = Some(view.leader.is_some());
@@ -65,6 +67,15 @@ pub(super) fn own(member: &Member, view: &View) -> DetailedVitals {
     details.rss_bytes = rss_bytes();
     details.has_backup = Some(backup.is_some());
     details.backup_lag_seconds = backup.map(|status| status.lag_ns as f64 / 1e9);
+    if let Some(status) = member.standby_status().filter(|_| member.is_standby()) {
+        details.standby = Some(match status.state {
+            State::Bootstrapping => StandbyState::Bootstrapping,
+            State::Following => StandbyState::Following,
+            State::Forked => StandbyState::Forked,
+            _ => StandbyState::Stalled,
+        });
+        details.standby_lag_seconds = status.lag_ns.map(|ns| ns as f64 / 1e9);
+    }
     DetailedVitals::new(vitals(member, view), details)
 }
 

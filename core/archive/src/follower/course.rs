@@ -1,0 +1,136 @@
+//! Where a standby goes at the end of its timeline, or at a gap in it.
+//!
+//! It moves only to a timeline on which its own cluster went on. A restored cluster may be a drill, and one that was started
+//! empty or from old volumes has other revisions, so those are forks.
+
+use super::window::Window;
+use super::{Follower, FollowerEvent, FollowerHost, Halt, stalled};
+use crate::catalog::{self, Timeline};
+use crate::dating::last_seen;
+use crate::history::History;
+use crate::lineage::is_after_outage;
+use crate::name::{BaseName, Link};
+use crate::note::Note;
+use crate::recovery::Error;
+use node::standby::{Position, Record};
+
+/// The revision that `history` was restored from, if it was.
+fn restored_revision(history: &History) -> Option<i64> {
+    history.notes.0.iter().find_map(|note| match note {
+        Note::Parent { revision: revision @ 1.., .. } => Some(*revision),
+        _ => None,
+    })
+}
+
+/// Whether the cluster that wrote `old` went on with `new`, after a gap or none. `old` may have expired.
+fn continues(new: &History, old: &History, at: &Position) -> bool {
+    let name = old.name();
+    let is_linked = new.notes.0.iter().any(|note| match *note {
+        Note::Parent { timeline, .. } => timeline == name,
+        _ => false,
+    });
+    let contains = new.notes.0.iter().any(|note| {
+        matches!(*note, Note::Contains { timeline, index } if timeline == name && index >= old.end().link.index.max(at.index))
+    });
+    let is_later = new.start().link.index >= at.index && new.start().revision >= at.revision;
+    let has_expired = old.is_empty() && new.name().number > name.number;
+    let is_foreign = old.notes.has(Note::Saw(new.name().number));
+    !is_foreign && (contains || (is_linked || has_expired) && is_later && is_after_outage(new, old))
+}
+
+impl Follower {
+    /// Looks beyond the log of `window`, which has ended, or has this `obstacle`.
+    pub(super) fn find_way(
+        &mut self,
+        window: &Window,
+        record: &Record,
+        obstacle: Option<Error>,
+        host: &dyn FollowerHost,
+    ) -> Result<(), Halt> {
+        let (name, at) = (window.timeline.name, record.position.as_ref().expect("it follows a timeline"));
+        // Watchers must not see the revision go back.
+        let is_later = |base: &BaseName| base.at.link.index > at.index && base.at.revision >= at.revision;
+        if obstacle.is_some() {
+            if !self.is_in_doubt {
+                return obstacle.map_or(Ok(()), |error| Err(error.into()));
+            }
+            let bases: Vec<_> = catalog::bases(&*self.store, name)?.into_iter().filter(is_later).collect();
+            if !bases.is_empty() {
+                return self.take_base(Timeline { name, bases, segments: Vec::new() }, host);
+            }
+        }
+        let names = catalog::names(&*self.store)?;
+        let is_active =
+            host.now() - window.active_at <= window.quiet_ns_max() && window.stop(record).is_none();
+        let is_known = |it: &crate::TimelineName| is_active && window.notes.has(Note::Saw(it.number));
+        let newer: Vec<_> = names.iter().copied().filter(|it| *it > name && !is_known(it)).collect();
+        if newer.is_empty() && names.contains(&name) {
+            return obstacle.map_or(Ok(()), |error| Err(error.and("waiting for a newer base").into()));
+        }
+        let own = History::outline(&*self.store, name)?;
+        let (mut line, mut rival) = (vec![own.clone()], None);
+        for other in newer {
+            let other = History::outline(&*self.store, other)?;
+            let link = Link { index: at.index, hash: at.hash };
+            let is_own = other.name().cluster == name.cluster
+                && (line.iter().any(|old| continues(&other, old, at))
+                    || !own.notes.has(Note::Saw(other.name().number))
+                        && self.with_recovery(|recovery| recovery.holds(&other, link))?);
+            if is_own {
+                line.push(other);
+            } else if !other.is_empty() && self.has_replaced(&other, &own, window, host.now()) {
+                rival = Some(other);
+            }
+        }
+        if let Some(mut next) =
+            line[1..].iter().rfind(|it| !it.timeline.bases.is_empty()).map(|it| it.timeline.clone())
+        {
+            next.segments = catalog::segments(&*self.store, next.name, at.index)?;
+            let has_log = next.segments.iter().any(|it| it.from_index <= at.index);
+            next.bases.retain(is_later);
+            if has_log && obstacle.is_none() || next.bases.is_empty() {
+                host.record(FollowerEvent::Follows(next.name, at.revision));
+                (self.window, self.look_at) = (Some(Window::new(next.name, host.now())), 0);
+                return Ok(());
+            }
+            return self.take_base(next, host);
+        }
+        match (rival, line[1..].iter().rfind(|it| it.end().link.index > at.index), obstacle) {
+            (Some(rival), ..) => Err(Halt::Forked(describe(&rival, at))),
+            (_, Some(next), _) => Err(stalled(format!(
+                "the primary went on with timeline {}, which has no base yet",
+                next.name()
+            ))),
+            (.., Some(error)) => Err(error.and("waiting for a newer base").into()),
+            _ if own.is_empty() => {
+                Err(stalled(format!("timeline {name} is not at --standby-url; check the URL and the target")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether `other` rather than `own` may be the primary now. A primary that runs notes other histories, or at least
+    /// writes something.
+    fn has_replaced(&mut self, other: &History, own: &History, window: &Window, now: u64) -> bool {
+        let known_since = *self.rivals.entry(other.name()).or_insert(now);
+        let is_silent = now - window.active_at > window.quiet_ns_max();
+        let has_outlived = window.active_at > known_since || own.notes.has(Note::Saw(other.name().number));
+        !has_outlived || is_silent && last_seen(other) > last_seen(own)
+    }
+}
+
+fn describe(rival: &History, at: &Position) -> String {
+    let origin = match restored_revision(rival) {
+        Some(revision) => format!("was restored or promoted from revision {revision}"),
+        None => format!(
+            "began at revision {} from other data, such as old volumes or none",
+            rival.start().revision
+        ),
+    };
+    format!(
+        "its timeline ends at revision {}, and another history has taken its place: the cluster of timeline {} {origin}; to \
+         follow that, start a standby on an empty data directory",
+        at.revision,
+        rival.name()
+    )
+}

@@ -1,0 +1,46 @@
+//! A standby proposes the primary's entries to its own Raft log, as fast as it applies them.
+
+use crate::member::replica::{Phase, Replica};
+use bytes::Bytes;
+use std::collections::VecDeque;
+
+/// Entries that may be proposed and not applied. Logins must still find room in the backlog.
+const UNAPPLIED_MAX: u64 = 2048;
+
+#[derive(Debug, Default)]
+pub(crate) struct Following {
+    queue: VecDeque<Bytes>,
+    /// A new base waits to replace the state.
+    pub has_base: bool,
+}
+
+impl Following {
+    /// They take the place of those that still wait: a follower sends more only when in doubt.
+    pub fn take_entries(&mut self, entries: Vec<Bytes>) {
+        self.queue = entries.into();
+    }
+
+    pub fn propose_due(&mut self, replica: &mut Replica) {
+        if self.queue.is_empty() {
+            return;
+        }
+        if !replica.apply.applier().is_standby() || replica.is_stopping() || self.has_base {
+            return self.queue.clear();
+        }
+        let unapplied = replica.raft.status().last.0 - replica.applied().0;
+        for _ in unapplied..UNAPPLIED_MAX {
+            let Some(data) = self.queue.front() else { break };
+            // The limit on uncommitted bytes passes with the next fsync.
+            if replica.propose_data(data.clone()).is_err() {
+                break;
+            }
+            self.queue.pop_front();
+        }
+    }
+
+    /// Whether the member must end now for the new base. A promotion that is in the Raft log comes first.
+    pub fn ends_for_base(&mut self, replica: &Replica, is_wal_idle: bool) -> bool {
+        self.has_base &= replica.apply.applier().is_standby() && replica.phase() == Phase::Running;
+        self.has_base && is_wal_idle && replica.raft.status().last == replica.applied()
+    }
+}

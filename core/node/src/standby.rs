@@ -1,0 +1,254 @@
+//! What the threads of a standby share: its record as last published, and what its follower knows of the archive.
+//!
+//! A standby is a cluster of one member from its first start, so a promotion has nothing to rebuild (decision 23).
+
+pub use crate::recovery::standby::{Base, Own, prepare_base};
+pub use apply::standby::{Position, Promotion, Record};
+
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// What a standby does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum State {
+    /// Its first base is not complete.
+    Bootstrapping,
+    /// It applies what the archive gets.
+    Following,
+    /// Something keeps it from that.
+    Stalled,
+    /// Another history has taken the place of the one that it follows.
+    Forked,
+    /// It is an ordinary member.
+    Promoted,
+}
+
+impl State {
+    /// Each one.
+    pub const ALL: &[Self] =
+        &[Self::Bootstrapping, Self::Following, Self::Stalled, Self::Forked, Self::Promoted];
+
+    /// As in metrics and `etcdctl standby status`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Bootstrapping => "bootstrapping",
+            Self::Following => "following",
+            Self::Stalled => "stalled",
+            Self::Forked => "forked",
+            Self::Promoted => "promoted",
+        }
+    }
+}
+
+/// What the archive shows of the primary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Primary {
+    /// Nothing, as the archive cannot be read.
+    #[default]
+    Unknown,
+    /// It has written to it recently.
+    Archiving,
+    /// The member that archived last has shut down; others may still run.
+    PartlyStopped,
+    /// Every voter has shut down after archiving all that it had applied.
+    Stopped,
+    /// Its next write is overdue.
+    Silent,
+}
+
+impl Primary {
+    /// As in `etcdctl standby status`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Archiving => "archiving",
+            Self::PartlyStopped => "partly stopped",
+            Self::Stopped => "stopped",
+            Self::Silent => "silent",
+        }
+    }
+}
+
+/// What the follower knows. Times in microseconds are on the primary's clock, and the others on the member's monotonic one.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Source {
+    /// When the last complete look at the archive began.
+    pub checked_at: Option<u64>,
+    /// The newest state in the archive.
+    pub end: Position,
+    /// The time of the entry with this index, which it has proposed.
+    pub next: Option<(u64, u64)>,
+    /// The newest heartbeat: its index, its time, and the time until the next.
+    pub heartbeat: Option<(u64, u64, u64)>,
+    /// When it last saw something new, or began to look.
+    pub active_at: u64,
+    /// How long a running primary may write nothing after that.
+    pub quiet_ns_max: u64,
+    /// [`Primary::Stopped`] or [`Primary::PartlyStopped`], if the end of the archive shows that.
+    pub stop: Option<Primary>,
+    /// Why it cannot go on.
+    pub problem: Option<String>,
+    /// That is a fork.
+    pub is_fork: bool,
+    /// The last request to the archive has failed.
+    pub is_failing: bool,
+    /// The bytes of the base being read, and its size.
+    pub download: Option<(u64, u64)>,
+    /// The primary has v2 keys, which no archive holds.
+    pub lacks_v2_keys: bool,
+    /// The bases that this process has read.
+    pub bases: u64,
+    /// Its failed attempts.
+    pub failures: u64,
+}
+
+/// A standby at one moment.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Status {
+    /// What it does.
+    pub state: State,
+    /// Its record.
+    pub record: Record,
+    /// What its follower knows.
+    pub source: Source,
+    /// What the archive shows of the primary.
+    pub primary: Primary,
+    /// The age of the oldest change that it may lack; `None` before the first base and after the promotion.
+    pub lag_ns: Option<u64>,
+    /// How long the archive has had nothing new.
+    pub quiet_ns: u64,
+}
+
+impl Status {
+    /// Whether it has applied all that it has seen in the archive.
+    pub fn is_caught_up(&self) -> bool {
+        self.record.position.as_ref().is_some_and(|at| at.index >= self.source.end.index)
+    }
+
+    fn lag(&self, at: &Position, wall_us: u64) -> u64 {
+        let (source, age_ns) =
+            (&self.source, |time_us: u64| wall_us.saturating_sub(time_us).saturating_mul(1000));
+        let heartbeat = source.heartbeat.filter(|(index, ..)| *index == at.index);
+        let is_idle = heartbeat.is_some_and(|(_, time_us, interval_us)| {
+            self.primary == Primary::Archiving && age_ns(time_us) <= interval_us.saturating_mul(1500)
+        });
+        if self.state == State::Following
+            && self.is_caught_up()
+            && (is_idle || self.primary == Primary::Stopped)
+        {
+            return 0;
+        }
+        let next_us = source.next.filter(|(index, _)| *index == at.index + 1).map(|(_, time_us)| time_us);
+        let known_us = heartbeat.map(|(_, time_us, _)| time_us).max(next_us).unwrap_or(0).max(at.time_us);
+        // These two hold whatever this host's clock says.
+        let backlog_ns = source.end.time_us.saturating_sub(known_us).saturating_mul(1000);
+        age_ns(known_us).max(backlog_ns.saturating_add(self.quiet_ns))
+    }
+}
+
+/// The `--standby-*` flags, and the state of the member that has them.
+#[derive(Debug, Default)]
+pub struct Standby {
+    /// A hash of `--standby-url`.
+    pub source: u64,
+    /// Makes the IDs of a new standby differ from all others.
+    pub nonce: u64,
+    /// `--standby-max-lag`; 0 if there is none.
+    pub lag_ns_max: u64,
+    is_promoted: AtomicBool,
+    is_closed: AtomicBool,
+    is_asked: AtomicBool,
+    known: Mutex<(Record, Source)>,
+}
+
+impl Standby {
+    /// With these fields.
+    pub fn new(source: u64, nonce: u64, lag_ns_max: u64) -> Self {
+        Self { source, nonce, lag_ns_max, ..Self::default() }
+    }
+
+    /// To be called after each view of `member` is published.
+    pub fn published(&self, member: &crate::Member) {
+        if let Some(record) = member.applier().standby().filter(|_| !self.is_promoted()) {
+            self.known.lock().0.clone_from(record);
+            self.is_promoted.store(record.promotion.is_some(), Ordering::SeqCst);
+        }
+    }
+
+    /// Whether it is an ordinary member now.
+    pub fn is_promoted(&self) -> bool {
+        self.is_promoted.load(Ordering::SeqCst)
+    }
+
+    /// Whether it has a state of the primary to serve.
+    pub fn has_data(&self) -> bool {
+        let (record, _) = &*self.known.lock();
+        record.position.is_some() && !record.is_wrong
+    }
+
+    /// Tells the follower that the member has ended.
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether the follower has nothing more to do.
+    pub fn is_over(&self) -> bool {
+        self.is_promoted() || self.is_closed.load(Ordering::SeqCst)
+    }
+
+    /// Asks the follower for a complete look at the archive now.
+    pub fn ask(&self) {
+        self.is_asked.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether it was asked since the last call.
+    pub fn take_question(&self) -> bool {
+        self.is_asked.swap(false, Ordering::SeqCst)
+    }
+
+    /// The record of the newest view.
+    pub fn record(&self) -> Record {
+        self.known.lock().0.clone()
+    }
+
+    /// Changes what the follower knows.
+    pub fn report(&self, change: impl FnOnce(&mut Source)) {
+        change(&mut self.known.lock().1);
+    }
+
+    /// At `now` on the member's clock, which is `wall_us` in Unix microseconds.
+    pub fn status(&self, now: u64, wall_us: u64) -> Status {
+        let (record, source) = self.known.lock().clone();
+        let state = match &source.problem {
+            _ if record.promotion.is_some() => State::Promoted,
+            _ if record.position.is_none() => State::Bootstrapping,
+            Some(_) if source.is_fork => State::Forked,
+            Some(_) => State::Stalled,
+            None => State::Following,
+        };
+        let primary = match source.checked_at.filter(|_| !source.is_failing && record.position.is_some()) {
+            // A request that hangs has not failed yet.
+            Some(at) if now.saturating_sub(at) <= source.quiet_ns_max.max(CHECK_AGE_NS_MIN) => {
+                let is_silent = at.saturating_sub(source.active_at) > source.quiet_ns_max;
+                match source.stop {
+                    Some(Primary::Stopped) => Primary::Stopped,
+                    _ if is_silent => Primary::Silent,
+                    stop => stop.unwrap_or(Primary::Archiving),
+                }
+            }
+            _ => Primary::Unknown,
+        };
+        let quiet_ns = source.checked_at.map_or(0, |_| now.saturating_sub(source.active_at));
+        let mut status = Status { state, record, source, primary, lag_ns: None, quiet_ns };
+        let position = status.record.position.as_ref().filter(|_| state != State::Promoted);
+        status.lag_ns = position.map(|at| status.lag(at, wall_us));
+        status
+    }
+}
+
+/// The follower looks at everything more often than this.
+const CHECK_AGE_NS_MIN: u64 = 30_000_000_000;

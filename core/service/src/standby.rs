@@ -1,0 +1,215 @@
+//! What a standby serves, and when it may be promoted (contract C34).
+
+use crate::wait::timeout;
+use crate::{Caller, Error, Host, Result, Submission, propose, read};
+use api::{Code, error};
+use node::standby::{Primary, Promotion, Standby, State, Status};
+use std::time::Duration;
+
+/// What a promotion adds to the revision when writes may be missing: more than a cluster makes in a week.
+pub const REVISIONS_ADDED: u64 = 1_000_000_000;
+/// How long a promotion waits for a look at the archive, or for the next entry from it.
+const PATIENCE: Duration = Duration::from_millis(1200);
+const POLL: Duration = Duration::from_millis(5);
+
+/// What a standby serves without a base: none of these shows the state.
+const ALWAYS: [&str; 6] = ["Status", "MemberList", "Authenticate", "Check", "List", "Defragment"];
+/// What it serves with one. Reads must be serializable too, and alarms can only be listed.
+const READS: [&str; 14] = [
+    "Range",
+    "RangeStream",
+    "Txn",
+    "Watch",
+    "LeaseLeases",
+    "Hash",
+    "HashKV",
+    "Snapshot",
+    "Alarm",
+    "AuthStatus",
+    "UserGet",
+    "UserList",
+    "RoleGet",
+    "RoleList",
+];
+
+#[inline]
+fn unpromoted(host: &impl Host) -> Option<&Standby> {
+    host.standby().filter(|standby| !standby.is_promoted())
+}
+
+/// Whether the member is a standby that has not been promoted.
+pub fn is_standby(host: &impl Host) -> bool {
+    unpromoted(host).is_some()
+}
+
+/// FAILED_PRECONDITION, which clients show at once instead of retrying until their deadline.
+pub fn rejection() -> Error {
+    let text = "etcdserver: this member is a standby, and serves only serializable reads and watches; use the primary, \
+                or run etcdctl standby promote";
+    Error::new(Code::FailedPrecondition, text)
+}
+
+/// Rejects a write or a linearizable read on a standby.
+#[inline]
+pub(crate) fn reject(host: &impl Host) -> Result<()> {
+    if is_standby(host) { Err(rejection()) } else { Ok(()) }
+}
+
+#[inline]
+pub(crate) fn admit(host: &impl Host, method: &str) -> Result<()> {
+    match unpromoted(host).filter(|_| !ALWAYS.contains(&method)) {
+        None => Ok(()),
+        Some(_) if !READS.contains(&method) => Err(rejection()),
+        Some(standby) if standby.has_data() => Ok(()),
+        // Clients end a watch for good on any other code.
+        Some(_) => Err(Error::new(
+            if method == "Watch" { Code::Unavailable } else { Code::FailedPrecondition },
+            "etcdserver: this standby has no copy of the primary's data yet; see etcdctl standby status",
+        )),
+    }
+}
+
+fn refusal(text: impl std::fmt::Display) -> Error {
+    Error::new(Code::FailedPrecondition, format!("etcdserver: {text}"))
+}
+
+fn standby_of(host: &impl Host) -> Result<&Standby> {
+    host.standby().ok_or_else(|| refusal("this member runs without --standby-url"))
+}
+
+/// The state of a standby, also after its promotion.
+///
+/// # Errors
+/// The caller is no user, or the member no standby.
+pub async fn status(caller: &Caller<impl Host>) -> Result<Status> {
+    caller.permit_any_user().await?;
+    Ok(standby_of(caller.host())?.status(caller.now(), caller.unix_time_us()))
+}
+
+/// What the operator asks of a promotion.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Wish {
+    /// Whatever the primary does.
+    pub is_forced: bool,
+    /// The operator has stopped the primary at this revision.
+    pub final_revision: Option<i64>,
+    /// Instead of the default, and also if nothing is missing.
+    pub revisions_added: Option<u64>,
+}
+
+/// Promotes a standby once it has applied all that the archive has. A second call changes nothing.
+///
+/// # Errors
+/// The caller is not root, or [`decide`] refuses.
+pub async fn promote(caller: &Caller<impl Host>, wish: Wish) -> Result<Status> {
+    caller.permit_administration().await?;
+    let (host, standby) = (caller.host(), standby_of(caller.host())?);
+    if !standby.is_promoted() {
+        let (status, is_fresh) = drain(host, standby).await;
+        if status.state != State::Promoted {
+            let mut promotion = decide(&status, is_fresh, wish).map_err(refusal)?;
+            // The primary's auth rules may have changed meanwhile.
+            caller.permit_administration().await?;
+            promotion.source = standby.source;
+            let id = host.next_id();
+            let reply = host.submit(id, Submission::Propose(apply::standby::promotion_entry(id, promotion)));
+            let result = timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)?;
+            result.map_err(propose::write_error)?;
+        }
+    }
+    // Go etcd skips the standby's entries, so it can take over only once the database has them all.
+    read::flush(host).await?;
+    Ok(standby.status(host.now(), host.unix_time_us()))
+}
+
+/// Waits for a new look at the archive, and then for its entries while they keep coming. Returns whether it got the look.
+async fn drain(host: &impl Host, standby: &Standby) -> (Status, bool) {
+    let began = host.now();
+    let (mut goal, mut reached, mut moved_at) = (None, None, began);
+    standby.ask();
+    loop {
+        let status = standby.status(host.now(), host.unix_time_us());
+        if goal.is_none() && status.source.checked_at >= Some(began) {
+            goal = Some(status.source.end.index);
+        }
+        let index = status.record.position.as_ref().map(|at| at.index);
+        if std::mem::replace(&mut reached, index) != index {
+            moved_at = host.now();
+        }
+        let is_stuck = host.since(moved_at) >= PATIENCE || goal.is_some() && status.state != State::Following;
+        if index.is_none() || goal.is_some() && index >= goal || is_stuck {
+            return (status, goal.is_some());
+        }
+        host.sleep(POLL).await;
+    }
+}
+
+/// The promotion that `status` allows, which `is_fresh` if the archive was read after the operator asked.
+///
+/// # Errors
+/// Why there is none, and what to do.
+pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Result<Promotion, String> {
+    let Some(at) = &status.record.position else {
+        return Err("the standby's first base snapshot is not complete; see etcdctl standby status".into());
+    };
+    if status.record.is_wrong {
+        return Err("the standby's state differs from the primary's; wait for the next base snapshot, or use etcdutl \
+                    backup restore"
+            .into());
+    }
+    let (revision, source) = (at.revision, &status.source);
+    let primary = if is_fresh { status.primary } else { Primary::Unknown };
+    if let Some(wanted) = wish.final_revision.filter(|wanted| *wanted > revision) {
+        return Err(format!(
+            "the standby is at revision {revision}, not at {wanted}; let the primary archive the rest, or promote without \
+             --final-revision"
+        ));
+    }
+    let seconds = |ns: u64| ns.div_ceil(1_000_000_000);
+    let objection = match (&source.problem, primary) {
+        (Some(problem), _) => Some(format!("the standby is {}: {problem}", status.state.name())),
+        (_, Primary::Unknown) => Some("the archive does not respond, so the primary may still be running".into()),
+        (_, Primary::Archiving) => Some(format!(
+            "the primary is still archiving: it wrote {}s ago, and counts as lost after {}s; stop it first",
+            status.quiet_ns / 1_000_000_000,
+            seconds(source.quiet_ns_max)
+        )),
+        _ if !status.is_caught_up() => {
+            Some(format!("the archive reaches revision {}, and the standby has not caught up", source.end.revision))
+        }
+        (_, Primary::PartlyStopped) if wish.final_revision.is_none() => Some(
+            "not every member of the primary is known to have stopped; stop the others, and give --final-revision if \
+             some do not archive"
+                .into(),
+        ),
+        _ => None,
+    };
+    if let Some(objection) = objection.as_ref().filter(|_| !wish.is_forced) {
+        return Err(format!(
+            "{objection}; --force promotes at revision {revision} and loses any later write"
+        ));
+    }
+    let mut promotion = Promotion::default();
+    let has_all = objection.is_none() && primary == Primary::Stopped;
+    // A primary that has passed its final revision was not stopped there, and may have gone further still.
+    promotion.is_complete = has_all || wish.final_revision == Some(revision);
+    if let Some(wanted) = wish.final_revision.filter(|_| !promotion.is_complete) {
+        return Err(format!(
+            "the primary went on from revision {wanted} to {revision}; give the revision at which it stopped, or promote \
+             without --final-revision"
+        ));
+    }
+    let default = if promotion.is_complete { 0 } else { REVISIONS_ADDED };
+    promotion.revisions_added = wish.revisions_added.unwrap_or(default);
+    if revision
+        .checked_add_unsigned(promotion.revisions_added)
+        .is_none_or(|it| it > types::Revision::MAIN_MAX / 2)
+    {
+        return Err(format!(
+            "cannot add {} to revision {revision}; lower --bump-revision",
+            promotion.revisions_added
+        ));
+    }
+    Ok(promotion)
+}

@@ -1,0 +1,26 @@
+//! The RPCs of a standby, which Go etcd lacks. Their messages are the JSON of `usage::standby`.
+
+use crate::client::{Client, Method, repeatable};
+use crate::error::Result;
+use bytes::Bytes;
+
+const STATUS: Method = repeatable("/oxetcd.Standby/Status");
+const PROMOTE: Method = repeatable("/oxetcd.Standby/Promote");
+
+impl Client {
+    /// Asks a standby how far it is.
+    ///
+    /// # Errors
+    /// [`crate::Code::FailedPrecondition`] from an ordinary member, and [`crate::Code::Unimplemented`] from Go etcd.
+    pub async fn standby_status(&self) -> Result<Bytes> {
+        self.call(STATUS, ()).await
+    }
+
+    /// Makes a standby an ordinary cluster. It may be repeated. While auth is enabled, the caller needs the root role.
+    ///
+    /// # Errors
+    /// As [`Client::standby_status`], and [`crate::Code::FailedPrecondition`] with the reason for a refusal.
+    pub async fn standby_promote(&self, request: Bytes) -> Result<Bytes> {
+        self.call(PROMOTE, request).await
+    }
+}

@@ -1,0 +1,25 @@
+//! `oxetcd_standby_*`: with `--standby-url`.
+
+use super::Sources;
+use metrics::Page;
+use node::standby::State;
+
+pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
+    let Some(status) = sources.member.standby_status() else { return };
+    let states = page.gauge("oxetcd_standby_state", "1 for what the standby does.");
+    for state in State::ALL {
+        states.labelled(&[("state", state.name())], u64::from(status.state == *state));
+    }
+    if let Some(lag_ns) = status.lag_ns {
+        page.gauge(
+            "oxetcd_standby_lag_seconds",
+            "Age of the oldest change of the primary that the standby may lack.",
+        )
+        .value(lag_ns as f64 / 1e9);
+    }
+    page.gauge("oxetcd_standby_revision", "The last revision that it has from the primary; 0 if none.")
+        .value(status.record.position.map_or(0, |at| at.revision.cast_unsigned()));
+    page.counter("oxetcd_standby_bases_total", "Base snapshots that it has read.").value(status.source.bases);
+    page.counter("oxetcd_standby_failures_total", "Failed attempts to read the archive.")
+        .value(status.source.failures);
+}
