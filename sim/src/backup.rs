@@ -5,6 +5,8 @@
 
 pub(crate) mod oracle;
 mod site;
+pub mod site_loss;
+mod standby;
 pub(crate) mod target;
 
 use crate::cluster::rot::Counts;
@@ -55,26 +57,7 @@ struct World {
 /// # Errors
 /// In words, the first restore that was wrong, or that failed without the right reason.
 pub fn run(seed: u64) -> Result<Counts, String> {
-    let mut rng = Prng::new(seed);
-    let mut settings = archive::Settings::default();
-    (settings.max_lag_ns, settings.min_lease_ttl, settings.target) = (MAX_LAG_NS, 2, 1);
-    settings.base_interval_ns = [20, 60, 3600][rng.below(3) as usize] * SECOND_NS;
-    settings.retention_ns = [0, 0, 150][rng.below(3) as usize] * SECOND_NS;
-    settings.compresses = rng.chance(3, 4);
-    settings.recipients = rng.chance(1, 3).then(|| Arc::new(target::Mask) as _);
-    let (store, sites, counts) = Default::default();
-    let mut world = World {
-        rng,
-        now: 0,
-        store,
-        settings,
-        sites,
-        production: 0,
-        newest: Newest::Clear,
-        has_had_rivals: false,
-        load: 0,
-        counts,
-    };
+    let mut world = World::new(seed);
     let mut incidents = Vec::new();
     let mut run = || {
         world.found(Site::empty(0), Error::NONE)?;
@@ -97,6 +80,29 @@ pub fn run(seed: u64) -> Result<Counts, String> {
 }
 
 impl World {
+    fn new(seed: u64) -> Self {
+        let mut rng = Prng::new(seed);
+        let mut settings = archive::Settings::default();
+        (settings.max_lag_ns, settings.min_lease_ttl, settings.target) = (MAX_LAG_NS, 2, 1);
+        settings.base_interval_ns = [20, 60, 3600][rng.below(3) as usize] * SECOND_NS;
+        settings.retention_ns = [0, 0, 150][rng.below(3) as usize] * SECOND_NS;
+        settings.compresses = rng.chance(3, 4);
+        settings.recipients = rng.chance(1, 3).then(|| Arc::new(target::Mask) as _);
+        let (store, sites, counts) = Default::default();
+        Self {
+            rng,
+            now: 0,
+            store,
+            settings,
+            sites,
+            production: 0,
+            newest: Newest::Clear,
+            has_had_rivals: false,
+            load: 0,
+            counts,
+        }
+    }
+
     fn count(&mut self, what: &'static str) {
         *self.counts.entry(what).or_default() += 1;
     }
@@ -120,16 +126,20 @@ impl World {
     /// Lets between `least` and `most` seconds pass.
     fn pass(&mut self, least: u64, most: u64) -> Result<(), String> {
         for _ in 0..(least + self.rng.below(most - least + 1)) * SECOND_NS / STEP_NS {
-            self.now += STEP_NS / 2;
-            for site in self.sites.iter_mut().filter(|site| site.is_running()) {
-                if self.rng.chance(self.load, 100) {
-                    site.request(self.now, &mut self.rng)?;
-                }
-            }
-            self.now += STEP_NS / 2;
-            self.sites.iter_mut().try_for_each(|site| site.step(self.now))?;
+            self.step()?;
         }
         Ok(())
+    }
+
+    fn step(&mut self) -> Result<(), String> {
+        self.now += STEP_NS / 2;
+        for site in self.sites.iter_mut().filter(|site| site.is_running()) {
+            if self.rng.chance(self.load, 100) {
+                site.request(self.now, &mut self.rng)?;
+            }
+        }
+        self.now += STEP_NS / 2;
+        self.sites.iter_mut().try_for_each(|site| site.step(self.now))
     }
 
     fn halt(&mut self, site: usize) {

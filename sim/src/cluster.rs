@@ -760,6 +760,8 @@ impl Cluster {
 #[cfg(test)]
 mod catch_up_test;
 #[cfg(test)]
+mod priority_test;
+#[cfg(test)]
 mod rejoin_test;
 #[cfg(test)]
 mod release_test;

@@ -51,6 +51,9 @@ struct Arguments {
     /// Restores from continuous backups after wrong clocks, copies of the cluster and faults of the target.
     #[arg(long, group = "mode", conflicts_with = "plant")]
     backup: bool,
+    /// Promotes standbys after crashes, faults of the target and the loss of their primary.
+    #[arg(long, group = "mode", conflicts_with = "plant")]
+    standby: bool,
     /// Requests of the workload.
     #[arg(long, default_value_t = 300)]
     requests: u64,
@@ -112,6 +115,8 @@ fn main() -> ExitCode {
         counting_clusters(&arguments, &mut progress, "history", sim::cluster::history::run)
     } else if arguments.backup {
         counting_clusters(&arguments, &mut progress, "backup", sim::backup::run)
+    } else if arguments.standby {
+        counting_clusters(&arguments, &mut progress, "standby", sim::backup::site_loss::run)
     } else if arguments.api {
         api_clusters(&arguments, &mut progress)
     } else if arguments.cluster {

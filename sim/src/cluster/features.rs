@@ -24,6 +24,8 @@ pub struct Drawn {
     pub loses_history_files: bool,
     /// How long HashKV takes.
     pub hash_ns: u64,
+    /// `--leader-priority` of the first members.
+    pub priorities: [i64; 3],
 }
 
 impl Default for Drawn {
@@ -41,6 +43,7 @@ impl Default for Drawn {
             has_silent_member: false,
             loses_history_files: false,
             hash_ns: 0,
+            priorities: [0; 3],
         }
     }
 }
@@ -66,17 +69,27 @@ impl Drawn {
             archives: rng.chance(1, 3),
             has_index_file: rng.chance(2, 3),
             catch_up_bytes_max: rng.chance(1, 2).then(|| 2048 << rng.below(6)),
+            priorities: if rng.chance(1, 4) {
+                [(); 3].map(|()| rng.below(5).cast_signed() - 2)
+            } else {
+                [0; 3]
+            },
         }
     }
 
     /// For runs that promise how soon a failed leader is replaced.
     pub fn with_failover(self) -> Self {
-        Self { fast_failover: true, slow_disk_transfer: true, ..self }
+        Self { fast_failover: true, slow_disk_transfer: true, priorities: [0; 3], ..self }
     }
 
     #[cfg(test)]
     pub fn without_slow_disk_transfer(self) -> Self {
         Self { slow_disk_transfer: false, ..self }
+    }
+
+    #[cfg(test)]
+    pub fn with_priorities(self, priorities: [i64; 3]) -> Self {
+        Self { priorities, ..self }
     }
 
     pub fn of_node(&self) -> Features {

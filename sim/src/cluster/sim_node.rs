@@ -216,6 +216,9 @@ impl SimNode {
     pub fn with_plan(mut self, plan: &Plan) -> Self {
         self.catch_up_entries = plan.snapshots.1;
         self.features = plan.features.of_node();
+        let place = self.founders.iter().position(|(name, _)| *name == self.name);
+        self.features.leader_priority =
+            place.and_then(|it| plan.features.priorities.get(it).copied()).unwrap_or(0);
         self.policy.checks_reconfiguration = plan.checks_reconfiguration;
         self
     }

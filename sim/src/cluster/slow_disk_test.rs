@@ -13,7 +13,7 @@ fn calm() -> (Cluster, usize) {
     calm_with(Drawn::default())
 }
 
-fn calm_with(features: Drawn) -> (Cluster, usize) {
+pub(super) fn calm_with(features: Drawn) -> (Cluster, usize) {
     let mut rng = Prng::new(1);
     let plan = Plan {
         members: 3,
@@ -34,13 +34,13 @@ fn calm_with(features: Drawn) -> (Cluster, usize) {
 }
 
 /// Returns the requests that got a response.
-fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
+pub(super) fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
     let before = cluster.clients.answered;
     cluster.run_until(cluster.now + seconds * SECOND_NS).map_err(|text| text.0).unwrap();
     cluster.clients.answered - before
 }
 
-fn slow(cluster: &mut Cluster, place: usize, extra_ns: u64) {
+pub(super) fn slow(cluster: &mut Cluster, place: usize, extra_ns: u64) {
     cluster.nodes[place].machine.as_mut().unwrap().slow_wal(extra_ns, u64::MAX);
 }
 

@@ -1,0 +1,261 @@
+//! A standby follows a primary through incidents on both sides. Then the primary is lost, switched over or replaced by
+//! another history, and the standby is promoted while its power fails.
+
+use super::site::{Error, Site};
+use super::standby::Second;
+use super::target::Fault;
+use super::{MAX_LAG_NS, SECOND_NS, World};
+use crate::cluster::rot::Counts;
+use node::Input;
+use node::standby::{Primary, State};
+use prost::Message;
+use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest, PutRequest, RequestHeader};
+use service::standby::{REVISIONS_ADDED, Wish};
+
+const INCIDENTS: u64 = 4;
+
+struct Sites {
+    world: World,
+    second: Second,
+}
+
+/// Runs the incidents of `seed`, and returns what happened.
+///
+/// # Errors
+/// In words, the first promise that the standby broke.
+pub fn run(seed: u64) -> Result<Counts, String> {
+    let mut world = World::new(seed);
+    world.settings.base_interval_ns = 20 * SECOND_NS;
+    world.settings.retention_ns = [0, 30][world.rng.below(2) as usize] * SECOND_NS;
+    let second = Second::new(world.store.clone(), world.rng.next_u64());
+    let (mut sites, mut incidents) = (Sites { world, second }, Vec::new());
+    let mut run = || {
+        sites.begin()?;
+        for _ in 0..INCIDENTS {
+            let incident = sites.incident()?;
+            incidents.push(format!("{incident} until {} s", sites.world.now / SECOND_NS));
+            sites.world.count(incident);
+            sites.catch_up()?;
+        }
+        let end = sites.end()?;
+        sites.world.count(end);
+        Ok(())
+    };
+    run().map_err(|error: String| format!("seed {seed}, after {}: {error}", incidents.join(", ")))?;
+    let Sites { mut world, second } = sites;
+    world.counts.extend([("bases installed", second.bases), ("power losses", second.crashes)]);
+    Ok(world.counts)
+}
+
+fn forced() -> Wish {
+    let mut wish = Wish::default();
+    wish.is_forced = true;
+    wish
+}
+
+impl Sites {
+    fn pass(&mut self, seconds: u64) -> Result<(), String> {
+        for _ in 0..seconds * SECOND_NS / super::STEP_NS {
+            self.world.step()?;
+            self.second.step(self.world.now, &self.world.sites[0])?;
+        }
+        Ok(())
+    }
+
+    fn promote(&mut self, wish: Wish) -> Result<Result<(), String>, String> {
+        loop {
+            if let Some(outcome) = self.second.promote(self.world.now, wish, &self.world.sites[0])? {
+                return Ok(outcome);
+            }
+        }
+    }
+
+    fn expect_refusal(&mut self, wish: Wish, words: &str) -> Result<(), String> {
+        match self.promote(wish)? {
+            Err(refusal) if refusal.contains(words) => Ok(()),
+            other => Err(format!("a promotion must be refused with {words:?}, and gave {other:?}")),
+        }
+    }
+
+    fn begin(&mut self) -> Result<(), String> {
+        self.world.found(Site::empty(0), Error::NONE)?;
+        self.expect_refusal(forced(), "first base")?;
+        self.world.load = 30;
+        self.world.pass(0, 25)?;
+        self.second.doom(150);
+        self.catch_up()
+    }
+
+    /// After any incident it follows again by itself, as closely as the archive allows, and says so.
+    fn catch_up(&mut self) -> Result<(), String> {
+        self.world.load = 30;
+        for _ in 0..150 {
+            self.pass(1)?;
+            let (now, states) = (self.world.now, &self.world.sites[0].states);
+            let due = states.partition_point(|(at, _)| at + 2 * MAX_LAG_NS < now).checked_sub(1);
+            let status = self.second.status(now).filter(|status| status.state == State::Following);
+            // No lag at all means that the primary seems idle, as it may until its next heartbeat is overdue.
+            let is_close = |lag_ns| (1..2 * MAX_LAG_NS).contains(&lag_ns);
+            if status.and_then(|it| it.lag_ns).is_some_and(is_close) && !self.second.is_doomed() {
+                let (state, _) = self.second.state()?;
+                if !states[due.unwrap_or(0)..].iter().any(|(_, known)| **known == state) {
+                    return Err(format!(
+                        "the standby reports less lag than it has: {:?}",
+                        self.second.status(now)
+                    ));
+                }
+                return self.expect_refusal(Wish::default(), "still archiving");
+            }
+        }
+        Err(format!("the standby does not catch up: {:?}", self.second.status(self.world.now)))
+    }
+
+    fn incident(&mut self) -> Result<&'static str, String> {
+        let seconds = 1 + self.world.rng.below(40);
+        match self.world.rng.below(7) {
+            0 => {
+                self.second.doom(400);
+                self.pass(seconds).map(|()| "crashes of the standby")
+            }
+            1 => {
+                self.second.crash();
+                self.world.pass(1, 120)?;
+                self.second.doom(200);
+                Ok("absences of the standby")
+            }
+            2 => {
+                let fault = [Fault::Down, Fault::Full, Fault::Flaky][self.world.rng.below(3) as usize];
+                // A long one outlasts the primary's WAL.
+                self.world.load = [10, 100][self.world.rng.below(2) as usize];
+                self.world.store.set(fault);
+                self.pass(2 * seconds)?;
+                self.world.store.set(Fault::None);
+                Ok("target faults")
+            }
+            3 => {
+                self.world.halt(0);
+                self.pass(seconds)?;
+                self.world.reboot(Error::NONE)?;
+                self.pass(1)?;
+                self.expect_refusal(Wish::default(), "--force").map(|()| "restarts of the primary")
+            }
+            4 => {
+                self.world.pass(4, 4)?;
+                let mut objects = self.world.store.objects.lock();
+                if let Some((_, object)) = objects.iter_mut().rfind(|(name, _)| name.ends_with(".log")) {
+                    *object = object.iter().map(|byte| byte ^ 1).collect();
+                }
+                Ok("corrupt segments")
+            }
+            5 => {
+                self.world.load = 0;
+                self.second.skipped_ns += 2_000_000 * SECOND_NS;
+                self.pass(30 + seconds)?;
+                let status = self.second.status(self.world.now).ok_or("the standby does not run")?;
+                if (status.lag_ns, status.primary) != (Some(0), Primary::Archiving) {
+                    return Err(format!("an idle primary is no lag: {status:?}"));
+                }
+                self.expect_refusal(Wish::default(), "still archiving").map(|()| "idle primaries")
+            }
+            _ => {
+                let put = Some(PutRequest { key: "k".into(), ..PutRequest::default() });
+                match self.write(InternalRaftRequest { put, ..InternalRaftRequest::default() }) {
+                    Err(failure) if failure.contains("Denied") => Ok("rejected writes"),
+                    other => Err(format!("a write to the standby gave {other:?}")),
+                }
+            }
+        }
+    }
+
+    fn write(&mut self, request: InternalRaftRequest) -> Result<(), String> {
+        self.second.ask(self.world.now, &self.world.sites[0], |id| {
+            let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
+            Input::Propose { id, data: InternalRaftRequest { header, ..request }.encode_to_vec().into() }
+        })
+    }
+
+    fn end(&mut self) -> Result<&'static str, String> {
+        self.pass(3)?;
+        let (kind, now) = (self.world.rng.below(6), self.world.now);
+        let states = &self.world.sites[0].states;
+        // What `--backup-max-lag` promises to be in the archive.
+        let archived = states.partition_point(|(at, _)| at + MAX_LAG_NS < now).saturating_sub(1);
+        let (least, is_planned) = if kind == 0 { (states.len() - 1, true) } else { (archived, false) };
+        self.world.sites[0].halt(now, is_planned);
+        let (name, wish) = match kind {
+            0 => ("switchovers", Wish::default()),
+            1 => {
+                self.expect_refusal(Wish::default(), "still archiving")?;
+                self.pass(40)?;
+                ("site losses", Wish::default())
+            }
+            2 => {
+                self.pass(2)?;
+                self.world.store.set(Fault::Down);
+                self.pass(40)?;
+                self.expect_refusal(Wish::default(), "--force")?;
+                ("site losses", forced())
+            }
+            3 => {
+                // A corrupt segment may keep the point from being restored.
+                let restored = self.world.rng.chance(1, 2).then(|| self.world.restored(1).ok()).flatten();
+                let other = restored.unwrap_or_else(|| Site::empty(1));
+                self.world.found(other, Error::NONE)?;
+                self.pass(15)?;
+                self.expect_refusal(Wish::default(), "forked")?;
+                ("forks", forced())
+            }
+            _ => ("site losses", forced()),
+        };
+        self.second.doom(12);
+        self.promote(wish).and_then(|outcome| outcome.or_else(|_| self.promote(forced())?))?;
+        self.second.crash();
+        self.check_promoted(least, is_planned).map(|()| name)
+    }
+
+    /// It has a prefix of the primary's history that reaches the state at position `least`, and takes writes.
+    fn check_promoted(&mut self, least: usize, is_planned: bool) -> Result<(), String> {
+        let primary = &self.world.sites[0];
+        self.second.step(self.world.now, primary)?;
+        let (mut state, compacted) = self.second.state()?;
+        let promotion = self.second.status(self.world.now).and_then(|status| status.record.promotion);
+        let added = promotion.ok_or("an acknowledged promotion is lost")?.revisions_added;
+        if added != if is_planned { 0 } else { REVISIONS_ADDED } || added > 0 && compacted != state.revision {
+            return Err(format!("{added} revisions were added, and {compacted} is compacted"));
+        }
+        state.revision -= added.cast_signed();
+        if !primary.states[least.max(self.second.shown.unwrap_or(0))..]
+            .iter()
+            .any(|(_, known)| **known == state)
+        {
+            return Err(format!(
+                "revision {} is no state that the primary had since it last archived",
+                state.revision
+            ));
+        }
+        if self.second.cluster == primary.timelines.first().map(|timeline| timeline.cluster) {
+            return Err("the standby has the primary's cluster ID".into());
+        }
+        // Its tiny quota holds from now on.
+        let lease_grant = Some(LeaseGrantRequest { id: 77, ttl: 100 });
+        match self.write(InternalRaftRequest { lease_grant, ..InternalRaftRequest::default() }) {
+            Err(failure) if failure.contains("NoSpace") => Ok(()),
+            other => Err(format!("a write after the promotion gave {other:?}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_promoted_standby_has_a_prefix_of_the_primarys_history() {
+        let mut total = super::Counts::new();
+        for seed in 1..=170 {
+            let counts = super::run(seed)
+                .unwrap_or_else(|error| panic!("{error}\nagain: cargo xtask sim --standby --seed {seed}"));
+            counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
+        }
+        assert!(total["site losses"] >= 100 && total["bases installed"] > 200, "{total:?}");
+        assert!(total["switchovers"] > 10 && total["forks"] > 10, "{total:?}");
+    }
+}

@@ -1,0 +1,116 @@
+//! Where `--leader-priority` moves the leadership, and when it does not, in virtual time.
+
+use super::Cluster;
+use super::features::Drawn;
+use super::slow_disk_test::{calm_with, run, slow};
+use node::Input;
+
+const MS: u64 = 1_000_000;
+
+/// Three members, led by the one at `leader`.
+fn settled(priorities: [i64; 3], leader: usize) -> Cluster {
+    let (mut cluster, _) = calm_with(Drawn::default().with_priorities(priorities));
+    run(&mut cluster, 12);
+    assert_eq!(cluster.leader(), Some(leader));
+    cluster
+}
+
+fn idle(cluster: &mut Cluster, seconds: u64) {
+    cluster.clients.have_stopped = true;
+    run(cluster, seconds);
+}
+
+fn move_leader(cluster: &mut Cluster, to: usize) {
+    let (leader, id) = (cluster.leader().unwrap(), cluster.nodes[to].id);
+    assert!(cluster.tell(leader, Input::TransferLeader(id)).is_ok());
+    run(cluster, 1);
+    assert_eq!(cluster.leader(), Some(to));
+}
+
+/// Kills a member, which starts again in `seconds`.
+fn kill(cluster: &mut Cluster, place: usize, seconds: u64) {
+    let node = &mut cluster.nodes[place];
+    node.end(node.disk.kill(), Some(cluster.now + seconds * 1000 * MS));
+}
+
+#[test]
+fn the_highest_priority_gets_the_leadership_in_one_transfer_and_keeps_it() {
+    for (priorities, leader) in
+        [([3, 2, 1], 0), ([0, 1, 0], 1), ([-2, -1, 0], 2), ([-5, 7, 6], 1), ([-1, -3, -2], 0)]
+    {
+        let mut cluster = settled(priorities, leader);
+        idle(&mut cluster, 100);
+        assert_eq!(cluster.leader(), Some(leader), "{priorities:?}");
+        assert!(cluster.checker.leaders() <= 2, "{priorities:?}");
+    }
+}
+
+#[test]
+fn equal_priorities_leave_the_leader_alone() {
+    let (mut cluster, leader) = calm_with(Drawn::default().with_priorities([4; 3]));
+    idle(&mut cluster, 100);
+    assert_eq!((cluster.leader(), cluster.checker.leaders()), (Some(leader), 1));
+}
+
+#[test]
+fn the_next_in_rank_leads_while_the_first_is_away() {
+    let mut cluster = settled([1, 2, 3], 2);
+    kill(&mut cluster, 2, 30);
+    run(&mut cluster, 25);
+    assert_eq!(cluster.leader(), Some(1));
+    run(&mut cluster, 35);
+    assert_eq!(cluster.leader(), Some(2));
+}
+
+#[test]
+fn members_that_hear_no_priorities_take_part() {
+    for priorities in [[0, 0, 5], [0, 0, -5]] {
+        let (mut cluster, _) = calm_with(Drawn::default().with_priorities(priorities));
+        (0..2).for_each(|place| cluster.nodes[place].is_silent = true);
+        move_leader(&mut cluster, if priorities[2] > 0 { 0 } else { 2 });
+        idle(&mut cluster, 320);
+        assert_eq!(cluster.leader() == Some(2), priorities[2] > 0);
+    }
+}
+
+#[test]
+fn move_leader_stands_for_five_minutes() {
+    for (priorities, to) in [([9, 0, 0], 1), ([9, 5, 0], 2), ([9, 0, -1], 2)] {
+        let mut cluster = settled(priorities, 0);
+        move_leader(&mut cluster, to);
+        idle(&mut cluster, 290);
+        assert_eq!(cluster.leader(), Some(to), "{priorities:?}");
+        idle(&mut cluster, 30);
+        assert_eq!(cluster.leader(), Some(0), "{priorities:?}");
+    }
+}
+
+#[test]
+fn a_slow_disk_outranks_the_priority() {
+    let mut cluster = settled([9, -1, 0], 0);
+    slow(&mut cluster, 0, 300 * MS);
+    run(&mut cluster, 10);
+    assert_eq!(cluster.leader(), Some(2));
+    let terms = cluster.checker.leaders();
+    idle(&mut cluster, 280);
+    cluster.clients.have_stopped = false;
+    cluster.clients.next_at.fill(cluster.now);
+    assert!(run(&mut cluster, 40) > 0);
+    assert_eq!(cluster.checker.leaders(), terms, "it does not claim the leadership while it is slow");
+    slow(&mut cluster, 0, 0);
+    run(&mut cluster, 30);
+    assert_eq!(cluster.leader(), Some(0));
+}
+
+#[test]
+fn a_member_that_crashes_whenever_it_leads_waits_longer_each_time() {
+    let (mut cluster, mut crashes) = (settled([9, 0, 0], 0), 0);
+    for _ in 0..600 {
+        if cluster.leader() == Some(0) {
+            kill(&mut cluster, 0, 5);
+            crashes += 1;
+        }
+        idle(&mut cluster, 1);
+    }
+    assert!((4..=7).contains(&crashes), "{crashes}");
+}
