@@ -32,7 +32,11 @@ func startAPIServer(members cluster) *apiServer {
 	for _, m := range members {
 		endpoints = append(endpoints, m.clientURL)
 	}
-	node := members[0]
+	return startAPIServerAt(members[0], endpoints)
+}
+
+// startAPIServerAt uses the address and the certificates of node.
+func startAPIServerAt(node *member, endpoints []string) *apiServer {
 	address := freeAddresses(node.ip, 1)[0]
 	a := &apiServer{url: "https://" + address, token: rand.Text()}
 	roots := x509.NewCertPool()

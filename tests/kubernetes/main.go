@@ -17,6 +17,7 @@ var (
 	kubeadm       = flag.String("kubeadm", "", "kubeadm")
 	kubeAPIServer = flag.String("kube-apiserver", "", "kube-apiserver")
 	manual        = flag.String("manual", "", "docs/kubeadm.md, whose kubeadm patch is applied")
+	usesStandby   = flag.Bool("standby", false, "move between sites instead of migrating")
 	benchmarked   = flag.String("benchmark", "", "server to benchmark instead, for cargo xtask compare")
 )
 
@@ -66,6 +67,10 @@ func main() {
 		return
 	}
 	requireFlags("oxetcd", "go-etcd", "manual")
+	if *usesStandby {
+		twoSites()
+		return
+	}
 	progress("generating certificates and manifests with kubeadm; starting Go etcd %s", *release)
 	members := startCluster()
 	progress("starting kube-apiserver")

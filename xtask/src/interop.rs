@@ -127,6 +127,16 @@ pub fn restores(count: u64, seed: u64) -> anyhow::Result<()> {
     process::run(test.env("CI", "true").args(["--", "backup::acceptance::", "--nocapture"]))
 }
 
+/// Runs the test of site losses at full size.
+///
+/// # Errors
+/// When it cannot be built, or fails.
+pub fn site_losses(count: u64, seconds: u64) -> anyhow::Result<()> {
+    let mut test = prepare()?;
+    test.env("OXETCD_SITE_LOSSES", count.to_string()).env("OXETCD_SITE_LOSS_SECONDS", seconds.to_string());
+    process::run(test.env("CI", "true").args(["--", "backup::site_losses::", "--nocapture"]))
+}
+
 /// Runs mixed clusters, migrations and rollbacks with every pinned release of Go etcd.
 ///
 /// # Errors

@@ -9,11 +9,11 @@ use std::process::Command;
 pub const PACKAGE: &str = "kubernetes-server=1.34.3";
 
 /// Migrates the cluster of a kube-apiserver from Go etcd `release` to oxetcd and back. The default is the release that
-/// kubeadm installs.
+/// kubeadm installs. With `uses_standby` it moves between sites instead.
 ///
 /// # Errors
 /// When a program cannot be built or installed, or a check fails.
-pub fn run(release: Option<String>) -> anyhow::Result<()> {
+pub fn run(release: Option<String>, uses_standby: bool) -> anyhow::Result<()> {
     let kubeadm = conda::program("kubeadm", PACKAGE)?;
     let release = release.map_or_else(|| release_installed_by(&kubeadm), Ok)?;
     eprintln!("kubernetes: building Go etcd {release} and the driver");
@@ -44,6 +44,7 @@ pub fn run(release: Option<String>) -> anyhow::Result<()> {
     ] {
         command.arg(flag).arg(path);
     }
+    command.args(uses_standby.then_some("--standby"));
     let minor: Vec<&str> = release.split('.').take(2).collect();
     process::run(command.args(["--release", &minor.join(".")]))
 }

@@ -94,6 +94,15 @@ enum Task {
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
+    /// Kills three members that archive to S3 under 1,000 puts/s, promotes their standby, and prints its lag.
+    SiteLosses {
+        /// Number of losses.
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+        count: u64,
+        /// Seconds of load before each.
+        #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(3..))]
+        seconds: u64,
+    },
     /// Runs mixed clusters, migrations and rollbacks with eight releases of Go etcd, from 3.4.23 on.
     Releases,
     /// Flips bits in stopped members, and kills members and alternates them with Go etcd; no wrong response or false alarm is allowed.
@@ -108,6 +117,9 @@ enum Task {
         /// The default is the release that kubeadm installs.
         #[arg(long)]
         from: Option<String>,
+        /// Instead, switches it over to a standby, then loses that site too.
+        #[arg(long)]
+        standby: bool,
     },
     /// Builds and runs the fuzz targets in fuzz/; what they find lands in target/fuzz/findings.
     Fuzz {
@@ -191,12 +203,13 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Soak { minutes } => interop::soak(minutes),
         Task::LeaderLosses { losses } => interop::leader_losses(losses),
         Task::Restores { count, seed } => interop::restores(count, seed),
+        Task::SiteLosses { count, seconds } => interop::site_losses(count, seconds),
         Task::Releases => interop::releases(),
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Mixes(options) => mixes::run(&options),
         Task::Chart(options) => chart::run(&options),
         Task::Patroni => patroni::run(),
-        Task::Kubernetes { from } => kubernetes::run(from),
+        Task::Kubernetes { from, standby } => kubernetes::run(from, standby),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),
         Task::Fuzz { target, seconds, .. } => fuzz::run(target.as_deref(), fuzz::Mode::Guided { seconds }),
         Task::Sim { arguments } => sim::run(&arguments),

@@ -118,6 +118,11 @@ fn continuous_backup() {
 }
 
 #[test]
+fn two_sites() {
+    run_page("two-sites");
+}
+
+#[test]
 fn undo() {
     run_page("undo");
 }

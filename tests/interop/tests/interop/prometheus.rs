@@ -22,8 +22,11 @@ fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
         &format!("--listen-metrics-urls=http://{}", waiting.endpoint()),
     ];
     let _without_data = Server::spawn(waiting.command(&etcd, &flags), waiting.path());
+    let second = Place::new("prometheus-standby");
+    let _standby = second.start(&etcd, &[&backup.replace("--backup-url", "--standby-url")]);
 
-    let targets = Vec::from_iter((0..3).map(|index| cluster.endpoint(index)).chain([waiting.endpoint()]));
+    let others = [waiting.endpoint(), second.endpoint()];
+    let targets = Vec::from_iter((0..3).map(|index| cluster.endpoint(index)).chain(others));
     let job = json!({"job_name": "etcd", "scrape_interval": "1s", "static_configs": [{"targets": targets}]});
     std::fs::write(place.path().join("prometheus.yml"), json!({"scrape_configs": [job]}).to_string())
         .unwrap();

@@ -26,7 +26,11 @@ impl<'a> Archive<'a> {
     }
 
     pub fn on_s3(programs: &'a Programs, s3: &S3Server) -> Self {
-        Self { programs, scratch: Scratch::new("archive"), url: s3.url("archive"), credentials: s3.env() }
+        Self::in_s3(programs, s3, "archive")
+    }
+
+    pub fn in_s3(programs: &'a Programs, s3: &S3Server, prefix: &str) -> Self {
+        Self { programs, scratch: Scratch::new("archive"), url: s3.url(prefix), credentials: s3.env() }
     }
 
     /// The environment of a member that archives here, with a short lag.
@@ -43,6 +47,17 @@ impl<'a> Archive<'a> {
         let mut command = place.command(&ours("etcd"), &[&url, "--backup-max-lag=250ms"]);
         command.args(flags).envs(self.credentials.clone());
         Server::start(command, place.path())
+    }
+
+    /// The command for a standby of this archive.
+    pub fn standby_command(&self, place: &Place, flags: &[&str]) -> Command {
+        let mut command = place.command(&ours("etcd"), &[&format!("--standby-url={}", self.url)]);
+        command.args(flags).envs(self.credentials.clone());
+        command
+    }
+
+    pub fn start_standby(&self, place: &Place, flags: &[&str]) -> Server {
+        Server::start(self.standby_command(place, flags), place.path())
     }
 
     /// Runs `etcdutl backup`, which must remove its temporary files.
@@ -137,6 +152,17 @@ pub fn content_at(programs: &Programs, endpoint: &str, revision: u64) -> String 
 
 pub fn put(programs: &Programs, endpoint: &str, key: &str) {
     ask(programs, endpoint, &["put", key, "value"]);
+}
+
+/// Runs oxetcd's `etcdctl`.
+pub fn etcdctl(programs: &Programs, endpoint: &str, arguments: &[&str]) -> Outcome {
+    programs.run_command(Command::new(ours("etcdctl")).arg(format!("--endpoints={endpoint}")).args(arguments))
+}
+
+/// Waits until the standby has `revision`.
+#[track_caller]
+pub fn followed(standby: &str, revision: u64) {
+    wait_until("the standby catches up", || metric(standby, "oxetcd_standby_revision") as u64 >= revision);
 }
 
 pub fn metric(endpoint: &str, name: &str) -> f64 {

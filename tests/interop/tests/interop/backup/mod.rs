@@ -8,4 +8,6 @@ mod log;
 mod outages;
 mod recover;
 mod restore;
+mod site_losses;
+mod standby;
 mod timelines;

@@ -1,0 +1,133 @@
+//! Three members archive to S3 under 1,000 puts a second, and are killed. `cargo xtask site-losses` runs it at full size.
+
+use super::fixture::{Archive, PROGRAMS, content, content_at, etcdctl, followed, revision};
+use crate::clusters::ask;
+use client::{Client, Config};
+use interop::{Cluster, Place, Programs, S3Server, ours};
+use proto::etcdserverpb::{PutRequest, RangeRequest};
+use serde_json::Value;
+use std::cell::RefCell;
+use std::time::{Duration, Instant};
+use tokio::time::{interval, sleep};
+
+const READY: &str = "ready to serve client requests";
+const WRITERS: u32 = 50;
+const PUTS_PER_SECOND: u32 = 1000;
+
+fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |value| value.parse().expect("the setting is a number"))
+}
+
+/// When each revision was acknowledged by the primary, and when a read on the standby first showed each.
+#[derive(Default)]
+struct Times {
+    acknowledged: Vec<(i64, Instant)>,
+    shown: Vec<(i64, Instant)>,
+}
+
+impl Times {
+    /// Of the writes that the standby has shown.
+    fn lags(&self) -> impl Iterator<Item = Duration> {
+        self.acknowledged.iter().filter_map(|(revision, at)| {
+            let first = self.shown.get(self.shown.partition_point(|(shown, _)| shown < revision))?;
+            Some(first.1.saturating_duration_since(*at))
+        })
+    }
+}
+
+/// Writes for `duration`, and calls `end` while the writes go on.
+fn load(primary: &str, standby: &str, duration: Duration, end: impl FnOnce()) -> Times {
+    let times = std::rc::Rc::new(RefCell::new(Times::default()));
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime starts");
+    let client = |endpoints: &str| {
+        Client::new(Config { endpoints: endpoints.split(',').map(Into::into).collect(), ..Config::default() })
+            .expect("the endpoints are valid")
+    };
+    tokio::task::LocalSet::new().block_on(&runtime, async {
+        let (primary, standby) = (client(primary), client(standby));
+        for writer in 0..WRITERS {
+            let (primary, times) = (primary.clone(), times.clone());
+            tokio::task::spawn_local(async move {
+                sleep(Duration::from_secs(1) * writer / PUTS_PER_SECOND).await;
+                let mut ticks = interval(Duration::from_secs(1) * WRITERS / PUTS_PER_SECOND);
+                for round in 0_u32.. {
+                    ticks.tick().await;
+                    let (key, value) =
+                        (format!("key/{writer}/{}", round % 20).into(), format!("{round:0256}").into());
+                    if let Ok(response) = primary.put(PutRequest { key, value, ..Default::default() }).await {
+                        let revision = response.header.expect("a response has a header").revision;
+                        times.borrow_mut().acknowledged.push((revision, Instant::now()));
+                    }
+                }
+            });
+        }
+        let began = Instant::now();
+        while began.elapsed() < duration {
+            let read = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
+            let header = standby.range(read).await.expect("the standby serves reads").header;
+            times
+                .borrow_mut()
+                .shown
+                .push((header.expect("a response has a header").revision, Instant::now()));
+            sleep(Duration::from_millis(10)).await;
+        }
+        end();
+    });
+    times.take()
+}
+
+#[test]
+fn each_site_loss_leaves_a_prefix_of_the_primarys_history() {
+    let Some(programs) = Programs::find(&[PROGRAMS, &["weed"]].concat()) else { return };
+    let s3 = S3Server::start();
+    let (count, seconds) = (setting("OXETCD_SITE_LOSSES", 1), setting("OXETCD_SITE_LOSS_SECONDS", 3));
+    let (mut lags, mut puts, mut elapsed) = (Vec::new(), 0, Duration::ZERO);
+    for number in 1..=count {
+        let (archive, place) =
+            (Archive::in_s3(&programs, &s3, &format!("site-{number}")), Place::new("standby"));
+        let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+        let mut variables = archive.variables();
+        variables.push(("ETCD_BACKUP_MAX_LAG", "1s"));
+        (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &variables));
+        (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+        let (_server, standby) = (archive.start_standby(&place, &[]), place.endpoint());
+        followed(&standby, 1);
+
+        // Each loss falls at another moment between two uploads.
+        let duration = Duration::from_secs(seconds) + Duration::from_millis(number * 137 % 600);
+        let times =
+            load(&cluster.endpoints(), &standby, duration, || (0..3).for_each(|index| cluster.kill(index)));
+        let shown = revision(&standby);
+        let hash = |endpoint: &str| {
+            ask(&programs, endpoint, &["endpoint", "hashkv", "--rev", &shown.to_string()])
+                .replace(endpoint, "")
+        };
+        let (before, began) = (hash(&standby), Instant::now());
+        let json =
+            etcdctl(&programs, &standby, &["standby", "promote", "--force", "-w", "json"]).expect_success();
+        let (took, last) =
+            (began.elapsed(), serde_json::from_str::<Value>(&json).unwrap()["revision"].as_u64().unwrap());
+        assert!(last >= shown && shown > 1, "promoted at {last} after it had shown {shown}");
+        assert_eq!(revision(&standby), last + 1_000_000_000);
+
+        (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &[]));
+        (0..3).for_each(|index| cluster.server(index).wait_for(READY));
+        let keys = |dump: String| dump.split_once('\n').expect("the revision comes first").1.to_owned();
+        assert_eq!(
+            keys(content(&programs, &standby)),
+            keys(content_at(&programs, &cluster.endpoint(0), last))
+        );
+        assert_eq!(before, hash(&cluster.endpoint(0)), "the history up to {shown}");
+        let lost = times.acknowledged.iter().filter(|(revision, _)| revision.cast_unsigned() > last).count();
+        println!(
+            "loss {number} of {count}: a prefix up to revision {last}, {lost} writes lost, promoted in {took:.0?}"
+        );
+        lags.extend(times.lags());
+        (puts, elapsed) = (puts + times.acknowledged.len(), elapsed + duration);
+    }
+    lags.sort_unstable();
+    let [p50, p99, max] = [50, 99, 100].map(|percent| lags[(lags.len() - 1) * percent / 100]);
+    let rate = puts as f64 / elapsed.as_secs_f64();
+    println!("{rate:.0} puts/s; lag of {} writes: p50 {p50:.0?}, p99 {p99:.0?}, max {max:.0?}", lags.len());
+}
