@@ -144,6 +144,9 @@ impl Applier {
         if record.position.is_none() || record.is_wrong {
             return Err(Refusal::Corrupt);
         }
+        if promotion.revision != 0 && promotion.revision != self.store.revision() {
+            return Err(Refusal::Compacted);
+        }
         let raised = self.store.revision().checked_add_unsigned(promotion.revisions_added);
         let revision = raised.filter(|it| *it <= Revision::MAIN_MAX).ok_or(Refusal::FutureRevision)?;
         // They are about the primary's members.

@@ -162,8 +162,18 @@ impl Follower {
             None => self.bootstrap(host),
             Some(at) => self.follow(&record, at, is_survey, host),
         };
-        self.conclude(outcome, is_survey.then_some(now), host);
+        // A timeline that it has just moved to is still to be looked at.
+        let is_complete = is_survey && self.window.as_ref().is_none_or(Window::is_listed);
+        self.conclude(outcome, is_complete.then_some(now), host);
         self.sent.is_some()
+    }
+
+    /// Removes a base that a promotion has overtaken.
+    pub fn finish(self) {
+        if self.standby.is_promoted() {
+            // There is seldom one.
+            let _ = self.disk.remove_file(&self.scratch());
+        }
     }
 
     fn is_member_busy(&mut self, record: &Record, host: &dyn FollowerHost) -> bool {
@@ -199,9 +209,9 @@ impl Follower {
             }
         };
         let outcome = self.follow_in(&mut window, record, link, is_survey, host);
-        self.standby.report(|source| window.describe(record, source));
         // A move to another timeline has left its own.
-        self.window.get_or_insert(window);
+        let window = self.window.get_or_insert(window);
+        self.standby.report(|source| window.describe(record, source));
         outcome
     }
 
@@ -222,11 +232,7 @@ impl Follower {
             self.with_recovery(|recovery| window.find_fork(recovery, link))?;
         }
         let obstacle = match self.send_log(window, record, link, host) {
-            Ok(true) => {
-                // Under load the log alone shows that the primary runs.
-                self.survey_at = self.survey_at.max(host.now() + 5 * window.pause_ns());
-                return Ok(());
-            }
+            Ok(true) => return Ok(()),
             Ok(false) if !is_survey => return Ok(()),
             Ok(false) => None,
             Err(Halt::Stalled(error)) if matches!(error.cause(), Cause::Corrupt | Cause::Key) => Some(error),

@@ -3,6 +3,7 @@
 use crate::wait::timeout;
 use crate::{Caller, Error, Host, Result, Submission, propose, read};
 use api::{Code, error};
+use node::Failure;
 use node::standby::{Primary, Promotion, Standby, State, Status};
 use std::time::Duration;
 
@@ -10,6 +11,8 @@ use std::time::Duration;
 pub const REVISIONS_ADDED: u64 = 1_000_000_000;
 /// How long a promotion waits for a look at the archive, or for the next entry from it.
 const PATIENCE: Duration = Duration::from_millis(1200);
+/// A primary that runs never lets its standby reach the end.
+const ROUNDS_MAX: u32 = 4;
 const POLL: Duration = Duration::from_millis(5);
 
 /// What a standby serves without a base: none of these shows the state.
@@ -115,7 +118,12 @@ pub async fn promote(caller: &Caller<impl Host>, wish: Wish) -> Result<Status> {
             let id = host.next_id();
             let reply = host.submit(id, Submission::Propose(apply::standby::promotion_entry(id, promotion)));
             let result = timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)?;
-            result.map_err(propose::write_error)?;
+            result.map_err(|failure| match failure {
+                Failure::Refused(_) => {
+                    refusal("the standby's state has changed meanwhile; run the command again")
+                }
+                failure => propose::write_error(failure),
+            })?;
         }
     }
     // Go etcd skips the standby's entries, so it can take over only once the database has them all.
@@ -123,8 +131,22 @@ pub async fn promote(caller: &Caller<impl Host>, wish: Wish) -> Result<Status> {
     Ok(standby.status(host.now(), host.unix_time_us()))
 }
 
-/// Waits for a new look at the archive, and then for its entries while they keep coming. Returns whether it got the look.
+/// Applies what the archive has. The follower tells how the archive ends only when it finds nothing more to apply, so it
+/// is asked again after each round that has brought entries. Returns whether the last round got its look at the archive.
 async fn drain(host: &impl Host, standby: &Standby) -> (Status, bool) {
+    let mut rounds = 0;
+    loop {
+        let before = standby.record().position;
+        let (status, is_fresh) = drain_once(host, standby).await;
+        rounds += 1;
+        if rounds == ROUNDS_MAX || !is_fresh || status.record.position == before {
+            return (status, is_fresh);
+        }
+    }
+}
+
+/// Waits for a new look at the archive, and then for its entries while they keep coming.
+async fn drain_once(host: &impl Host, standby: &Standby) -> (Status, bool) {
     let began = host.now();
     let (mut goal, mut reached, mut moved_at) = (None, None, began);
     standby.ask();
@@ -200,6 +222,7 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
              without --final-revision"
         ));
     }
+    promotion.revision = if promotion.is_complete { revision } else { 0 };
     let default = if promotion.is_complete { 0 } else { REVISIONS_ADDED };
     promotion.revisions_added = wish.revisions_added.unwrap_or(default);
     if revision

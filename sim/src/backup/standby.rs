@@ -255,8 +255,10 @@ impl Second {
 
     fn try_promote(&mut self, now: u64, wish: Wish, primary: &Site) -> Result<Result<(), String>, String> {
         self.try_step(now, primary)?;
-        self.process.as_ref().expect("it runs").shared.ask();
-        self.try_step(now, primary)?;
+        for _ in 0..2 {
+            self.process.as_ref().expect("it runs").shared.ask();
+            self.try_step(now, primary)?;
+        }
         let status = self.status(now).expect("it runs");
         if status.record.promotion.is_none() {
             let mut promotion =

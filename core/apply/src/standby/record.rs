@@ -42,6 +42,9 @@ pub struct Promotion {
     /// Nothing of the primary's is missing.
     #[prost(bool, tag = 3)]
     pub is_complete: bool,
+    /// Unless 0, the revision that the standby must still be at.
+    #[prost(int64, tag = 4)]
+    pub revision: i64,
 }
 
 /// The state of a standby besides its data.

@@ -90,7 +90,8 @@ impl Follower {
             next.bases.retain(is_later);
             if has_log && obstacle.is_none() || next.bases.is_empty() {
                 host.record(FollowerEvent::Follows(next.name, at.revision));
-                (self.window, self.look_at) = (Some(Window::new(next.name, host.now())), 0);
+                self.window = Some(Window::new(next.name, host.now()));
+                (self.look_at, self.survey_at) = (0, 0);
                 return Ok(());
             }
             return self.take_base(next, host);

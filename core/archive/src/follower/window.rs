@@ -60,6 +60,10 @@ impl Window {
         self.timeline.end()
     }
 
+    pub fn is_listed(&self) -> bool {
+        !self.ends.is_empty()
+    }
+
     /// Objects may have been deleted.
     pub fn forget(&mut self) {
         self.timeline.segments.clear();

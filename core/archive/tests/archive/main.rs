@@ -9,4 +9,5 @@ mod common;
 mod histories;
 mod release_markers;
 mod restoring;
+mod standby;
 mod world;

@@ -1,6 +1,7 @@
 //! Entries whose effect depends on a later release marker.
 
 use crate::common::{Machine, put_entry};
+use crate::standby::Second;
 use crate::world::World;
 use archive::Target;
 use membership::PeerRelease;
@@ -23,7 +24,7 @@ fn forward(world: &mut World, data: Vec<bytes::Bytes>) {
 }
 
 #[test]
-fn a_restore_finds_a_marker_in_a_later_segment_and_beyond_its_target() {
+fn a_restore_and_a_standby_find_a_marker_in_a_later_segment_and_beyond_its_target() {
     for (patch, deletes) in [(33, 1), (37, 0)] {
         let mut world = World::new(|it| {
             it.config.hold = Some(Version::new(3, 5, 0));
@@ -33,6 +34,7 @@ fn a_restore_finds_a_marker_in_a_later_segment_and_beyond_its_target() {
         let peer = (MemberId(u64::MAX), PeerRelease::Etcd(Version::new(3, 5, patch)));
         world.node.machine.get_mut().member.set_peer_releases(&[peer]);
         world.write_for(6);
+        let mut second = Second::of(&world);
         let (root, empty) = (|| "root".to_owned(), InternalRaftRequest::default);
         let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
         for request in [
@@ -66,5 +68,16 @@ fn a_restore_finds_a_marker_in_a_later_segment_and_beyond_its_target() {
             assert_eq!(world.store.restore(target), Ok(world.content()));
         }
         assert_eq!(*world.store.warnings.lock(), "");
+
+        // A standby that has only the entry waits for the marker.
+        let later = timeline.segments.iter().filter(|name| name.to.link.index >= index + 7);
+        let paths = later.map(|name| name.path(timeline.name));
+        let hidden: Vec<_> =
+            paths.filter_map(|path| world.store.objects.lock().remove_entry(&path)).collect();
+        second.pass(2);
+        assert!(second.status().record.awaits_marker && second.revision() == revision);
+        world.store.objects.lock().extend(hidden);
+        second.pass(2);
+        assert_eq!(second.content(), world.content());
     }
 }

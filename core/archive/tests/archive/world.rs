@@ -159,7 +159,7 @@ impl Report for &Memory {
 /// History, leases and auth, by bucket and key.
 pub type Content = BTreeMap<(&'static str, Bytes), Bytes>;
 
-fn content(root: &bolt::Root) -> Content {
+pub fn content(root: &bolt::Root) -> Content {
     let mut content = Content::new();
     for name in ["key", "lease", "auth", "authUsers", "authRoles"] {
         let mut cursor = root.bucket(name.as_bytes()).unwrap().cursor(&[]);

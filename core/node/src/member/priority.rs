@@ -96,7 +96,8 @@ impl LeaderPriority {
     }
 
     fn see_transfer(&mut self, replica: &Replica, to: MemberId) {
-        let Some(from) = replica.raft.status().leader else { return };
+        let is_up = |id: &MemberId| *id == replica.settings.own || replica.connected_since(*id).is_some();
+        let Some(from) = replica.raft.status().leader.filter(is_up) else { return };
         if self.priority_of(replica, to) <= self.priority_of(replica, from) || self.hold.is_some() {
             self.hold =
                 Some(Hold { from, connected_since: replica.connected_since(from), to, began_at: None });

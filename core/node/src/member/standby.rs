@@ -1,6 +1,6 @@
 //! A standby proposes the primary's entries to its own Raft log, as fast as it applies them.
 
-use crate::member::replica::{Phase, Replica};
+use crate::member::replica::Replica;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -40,7 +40,7 @@ impl Following {
 
     /// Whether the member must end now for the new base. A promotion that is in the Raft log comes first.
     pub fn ends_for_base(&mut self, replica: &Replica, is_wal_idle: bool) -> bool {
-        self.has_base &= replica.apply.applier().is_standby() && replica.phase() == Phase::Running;
+        self.has_base &= replica.apply.applier().is_standby() && !replica.is_stopping();
         self.has_base && is_wal_idle && replica.raft.status().last == replica.applied()
     }
 }

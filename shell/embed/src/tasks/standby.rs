@@ -83,6 +83,7 @@ impl OpenedStandby {
             while !standby.is_over() && host.0.strong_count() > 0 {
                 std::thread::sleep(PAUSES[usize::from(!follower.step(&host))]);
             }
+            follower.finish();
         };
         unwind::spawn_thread("standby", follow).map(drop)
     }

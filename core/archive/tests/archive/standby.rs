@@ -1,0 +1,243 @@
+//! A standby on archives that its primary did not write alone, or that this release cannot follow.
+
+use crate::common;
+use crate::world::{Content, SECOND, World, content};
+use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings, Link, Segment, SegmentName};
+use backend::WriterStep;
+use node::standby::{Standby, State, Status};
+use node::{Action, BackendEvent, Completion, Features, Input, Output, Runtime, View};
+use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
+use std::cell::RefCell;
+use std::sync::Arc;
+use vfs::mem::MemDisk;
+use vfs::{Job, drive};
+
+#[derive(Default)]
+struct Host {
+    now: u64,
+    view: Option<Arc<View>>,
+    completions: RefCell<Vec<Completion>>,
+}
+
+impl FollowerHost for Host {
+    fn now(&self) -> u64 {
+        self.now
+    }
+    fn view(&self) -> Option<Arc<View>> {
+        self.view.clone()
+    }
+    fn complete(&self, completion: Completion) {
+        self.completions.borrow_mut().push(completion);
+    }
+    fn record(&self, _: FollowerEvent) {}
+}
+
+pub struct Second {
+    disk: MemDisk,
+    runtime: Option<Runtime>,
+    writer: Option<backend::Writer>,
+    standby: Arc<Standby>,
+    follower: Follower,
+    host: Host,
+}
+
+impl Second {
+    /// A standby that has all of the archive so far.
+    pub fn of(world: &World) -> Self {
+        let (disk, standby, mut features) =
+            (MemDisk::new(), Arc::new(Standby::new(1, 2, 0)), Features::default());
+        features.standby = Some(standby.clone());
+        let (shared, config) =
+            (Arc::new(disk.clone()), node::BootConfig { min_lease_ttl: 9, ..common::config() });
+        let runtime =
+            drive(&disk, Job::new(async move |cx| Runtime::open(&cx, shared, config, features).await));
+        let mut settings = FollowerSettings::default();
+        settings.snap_dir = "/data/member/snap".into();
+        let follower = Follower::new(settings, world.store.clone(), Arc::new(disk.clone()), standby.clone());
+        let mut second = Self {
+            disk,
+            runtime: Some(runtime.unwrap()),
+            writer: None,
+            standby,
+            follower,
+            host: Host::default(),
+        };
+        second.pass(2);
+        assert_eq!(second.status().state, State::Following);
+        second
+    }
+
+    pub fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds * 10 {
+            self.host.now += SECOND / 10;
+            self.run();
+            self.follower.step(&self.host);
+        }
+        self.run();
+    }
+
+    fn run(&mut self) {
+        let (mut runtime, now) = (self.runtime.take().unwrap(), self.host.now);
+        self.host.completions.take().into_iter().for_each(|completion| runtime.complete(completion));
+        runtime.handle(Input::Wake);
+        while let Some(action) = runtime.poll(now) {
+            match action {
+                Action::Booted(writer, _) => self.writer = Some(*writer),
+                Action::Recover(_) => {
+                    self.writer = None;
+                    let job = Job::new(async move |cx| {
+                        runtime.recover(&cx, now, 0).await;
+                        runtime
+                    });
+                    runtime = drive(&self.disk, job);
+                }
+                Action::Output(Output::PerformLog(it)) => {
+                    runtime.complete(Completion::Wal(it.perform(&self.disk)))
+                }
+                Action::Output(Output::Backend(task)) => self.write(task, &mut runtime),
+                Action::Output(Output::Publish(view)) => {
+                    self.host.view = Some(view.into());
+                    self.standby.published(runtime.member().unwrap());
+                }
+                Action::Output(Output::Continue) => runtime.handle(Input::Wake),
+                Action::End(end) => panic!("the standby ends: {end:?}"),
+                _ => {}
+            }
+        }
+        self.runtime = Some(runtime);
+    }
+
+    fn write(&mut self, task: backend::Task, runtime: &mut Runtime) {
+        let (writer, mut result) = (self.writer.as_mut().unwrap(), Ok(()));
+        writer.submit(task);
+        loop {
+            match writer.step(std::mem::replace(&mut result, Ok(()))) {
+                WriterStep::Perform(effect) => result = effect.perform(&self.disk),
+                WriterStep::Event(event) => runtime.handle(Input::Backend(BackendEvent(event))),
+                WriterStep::Pause => {}
+                WriterStep::Idle => return,
+                WriterStep::Failed(error) => panic!("{error}"),
+            }
+        }
+    }
+
+    pub fn status(&self) -> Status {
+        self.standby.status(self.host.now, 0)
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.host.view.as_ref().unwrap().state.store.revision()
+    }
+
+    pub fn content(&self) -> Content {
+        content(&self.runtime.as_ref().unwrap().member().unwrap().applier().file().root)
+    }
+
+    #[track_caller]
+    fn assert_stopped(&self, state: State, words: &str) {
+        let status = self.status();
+        assert!(
+            status.state == state && status.source.problem.as_ref().unwrap().contains(words),
+            "{status:?}"
+        );
+    }
+}
+
+/// A primary, and its standby, both at the end of the archive.
+fn pair() -> (World, Second) {
+    let mut world = World::new(|_| {});
+    world.write_for(6);
+    world.pass(6);
+    let second = Second::of(&world);
+    (world, second)
+}
+
+/// Replaces the newest segment by a sound object with other content.
+fn rewrite_last(world: &World, change: impl FnOnce(&mut Segment)) {
+    let timeline = world.store.timelines().remove(0);
+    let (mut name, mut objects): (SegmentName, _) =
+        (*timeline.segments.last().unwrap(), world.store.objects.lock());
+    let mut segment = Segment::decode(&objects.remove(&name.path(timeline.name)).unwrap()).unwrap();
+    change(&mut segment);
+    let object = segment.encode();
+    (name.crc, name.to.link) =
+        (crc32c::crc32c(&object), segment.entries.iter().fold(segment.from, Link::after));
+    objects.insert(name.path(timeline.name), object.to_vec());
+}
+
+#[test]
+fn a_standby_grants_leases_for_the_primarys_minimum() {
+    let (mut world, mut second) = pair();
+    world.propose(InternalRaftRequest {
+        lease_grant: Some(LeaseGrantRequest { id: 1, ttl: 1 }),
+        ..Default::default()
+    });
+    world.pass(6);
+    second.pass(20);
+    assert_eq!(second.content(), world.content());
+}
+
+#[test]
+fn an_entry_of_a_later_release_stalls_a_standby_without_ending_it() {
+    let (mut world, mut second) = pair();
+    let before = world.content();
+    ["unknown", "later"].into_iter().for_each(|value| world.put(value));
+    world.pass(6);
+    // Field 1999, which no release has.
+    rewrite_last(&world, |segment| segment.entries[0].data = Some(vec![0xfa, 0x7c, 0].into()));
+    second.pass(5);
+    second.assert_stopped(State::Stalled, "upgrade the standby");
+    assert!(second.standby.has_data() && second.content() == before);
+}
+
+#[test]
+fn a_standby_whose_revision_differs_serves_nothing_until_it_has_a_newer_base() {
+    let (mut world, mut second) = pair();
+    world.put("v");
+    world.pass(6);
+    rewrite_last(&world, |segment| segment.entries[0].data = None);
+    second.pass(5);
+    second.assert_stopped(State::Stalled, "another revision than on the primary");
+    assert!(!second.standby.has_data());
+
+    world.store.objects.lock().retain(|name, _| !name.contains("/base/") && !name.contains("/log/"));
+    world.write_for(80);
+    world.pass(6);
+    second.pass(10);
+    assert_eq!((second.status().state, second.content()), (State::Following, world.content()));
+}
+
+#[test]
+fn a_standby_stops_where_a_clone_has_written_its_timeline() {
+    for has_seen_one_side in [false, true] {
+        let (mut first, mut second) = pair();
+        let (mut clone, common) = (World::new(|it| it.config.now_ms = 7), first.content());
+        *clone.store.objects.lock() = first.store.objects.lock().clone();
+        clone.boot(first.disk());
+        first.write_for(6);
+        clone.write_for(9);
+        [&mut first, &mut clone].into_iter().for_each(|world| world.pass(6));
+        second.pass(u64::from(has_seen_one_side) * 2);
+        first.store.objects.lock().extend(clone.store.objects.lock().clone());
+        second.pass(5);
+        second.assert_stopped(State::Forked, "two clusters have written timeline");
+        assert_eq!(second.content(), if has_seen_one_side { first.content() } else { common });
+    }
+}
+
+#[test]
+fn a_drill_beside_a_running_primary_is_no_fork() {
+    let (mut world, mut second) = pair();
+    let mut drill = World::new(|it| (it.store, it.config.now_ms) = (world.store.clone(), 7));
+    drill.write_for(10);
+    second.pass(6);
+    second.assert_stopped(State::Forked, "from other data");
+    for _ in 0..20 {
+        world.write_for(5);
+        second.pass(5);
+        assert_eq!(second.status().state, State::Following);
+    }
+    world.pass(6);
+    second.pass(2);
+    assert_eq!(second.content(), world.content());
+}
