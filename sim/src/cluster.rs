@@ -243,7 +243,7 @@ struct Cluster {
 impl Cluster {
     fn new(seed: u64, bug: Option<Bug>) -> Self {
         let mut rng = Prng::new(seed);
-        let plan = Plan { features: features::Drawn::draw(seed), ..Plan::draw(&mut rng) };
+        let plan = Plan { features: features::Drawn::draw_with_priorities(seed), ..Plan::draw(&mut rng) };
         let archive = plan.features.archives.then(Default::default);
         Self { archive, ..Self::with_plan(seed, rng, plan, bug) }
     }

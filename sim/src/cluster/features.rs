@@ -69,12 +69,15 @@ impl Drawn {
             archives: rng.chance(1, 3),
             has_index_file: rng.chance(2, 3),
             catch_up_bytes_max: rng.chance(1, 2).then(|| 2048 << rng.below(6)),
-            priorities: if rng.chance(1, 4) {
-                [(); 3].map(|()| rng.below(5).cast_signed() - 2)
-            } else {
-                [0; 3]
-            },
+            priorities: [0; 3],
         }
+    }
+
+    /// With priorities for a quarter of the seeds.
+    pub fn draw_with_priorities(seed: u64) -> Self {
+        let mut rng = Prng::new(seed.rotate_left(32));
+        let priorities = [(); 3].map(|()| rng.below(5).cast_signed() - 2);
+        Self::draw(seed).with_priorities(if rng.chance(1, 4) { priorities } else { [0; 3] })
     }
 
     /// For runs that promise how soon a failed leader is replaced.
@@ -87,7 +90,6 @@ impl Drawn {
         Self { slow_disk_transfer: false, ..self }
     }
 
-    #[cfg(test)]
     pub fn with_priorities(self, priorities: [i64; 3]) -> Self {
         Self { priorities, ..self }
     }
