@@ -15,11 +15,12 @@ pub(crate) struct Heartbeat {
     pub member: u64,
 }
 
-/// A voter has shut down after it had applied `index`.
+/// A voter has shut down at `time_us`, after it had applied `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Stop {
     pub member: u64,
     pub index: u64,
+    pub time_us: u64,
     /// The number of voters that it knew, and a hash of their IDs.
     pub voter_count: u64,
     pub voters: u64,
@@ -92,8 +93,8 @@ impl Note {
                 format!("stored_{index}_{time_us}_{size}_{digest}")
             }
             Self::V2 => "v2".into(),
-            Self::Stopped(Stop { member, index, voter_count, voters }) => {
-                format!("stopped_{member}_{index}_{voter_count}_{voters}")
+            Self::Stopped(Stop { member, index, time_us, voter_count, voters }) => {
+                format!("stopped_{member}_{index}_{time_us}_{voter_count}_{voters}")
             }
         };
         format!("{timeline}/note/{name}")
@@ -139,6 +140,7 @@ impl Note {
             "stopped" => Self::Stopped(Stop {
                 member: next(it)?,
                 index: next(it)?,
+                time_us: next(it)?,
                 voter_count: next(it)?,
                 voters: next(it)?,
             }),

@@ -89,6 +89,8 @@ pub struct Source {
     pub quiet_ns_max: u64,
     /// [`Primary::Stopped`] or [`Primary::PartlyStopped`], if the end of the archive shows that.
     pub stop: Option<Primary>,
+    /// When a member of the primary last shut down.
+    pub stop_time_us: u64,
     /// Why it cannot go on.
     pub problem: Option<String>,
     /// That is a fork.
@@ -136,11 +138,13 @@ impl Status {
         let is_idle = heartbeat.is_some_and(|(_, time_us, interval_us)| {
             self.primary == Primary::Archiving && age_ns(time_us) <= interval_us.saturating_mul(1500)
         });
-        if self.state == State::Following
-            && self.is_caught_up()
-            && (is_idle || self.primary == Primary::Stopped)
-        {
-            return 0;
+        if self.state == State::Following && self.is_caught_up() {
+            match self.primary {
+                // It may have been started again without the archive, as Go etcd for example.
+                Primary::Stopped => return age_ns(source.stop_time_us).max(self.quiet_ns),
+                _ if is_idle => return 0,
+                _ => {}
+            }
         }
         let next_us = source.next.filter(|(index, _)| *index == at.index + 1).map(|(_, time_us)| time_us);
         let known_us = heartbeat.map(|(_, time_us, _)| time_us).max(next_us).unwrap_or(0).max(at.time_us);

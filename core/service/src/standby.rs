@@ -13,6 +13,9 @@ pub const REVISIONS_ADDED: u64 = 1_000_000_000;
 const PATIENCE: Duration = Duration::from_millis(1200);
 /// A primary that runs never lets its standby reach the end.
 const ROUNDS_MAX: u32 = 4;
+/// A switchover follows its shutdown within minutes. A primary that has seemed stopped for longer has more likely been
+/// started again without the archive.
+const STOP_AGE_NS_MAX: u64 = 300_000_000_000;
 const POLL: Duration = Duration::from_millis(5);
 
 /// What a standby serves without a base: none of these shows the state.
@@ -189,6 +192,7 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
         ));
     }
     let seconds = |ns: u64| ns.div_ceil(1_000_000_000);
+    let lag_ns = status.lag_ns.unwrap_or(0);
     let objection = match (&source.problem, primary) {
         (Some(problem), _) => Some(format!("the standby is {}: {problem}", status.state.name())),
         (_, Primary::Unknown) => Some("the archive does not respond, so the primary may still be running".into()),
@@ -205,6 +209,11 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
              some do not archive"
                 .into(),
         ),
+        (_, Primary::Stopped) if wish.final_revision.is_none() && lag_ns > STOP_AGE_NS_MAX => Some(format!(
+            "the primary stopped {}s ago, and may have run since without archiving; if it has not, give \
+             --final-revision={revision}",
+            seconds(lag_ns)
+        )),
         _ => None,
     };
     if let Some(objection) = objection.as_ref().filter(|_| !wish.is_forced) {
@@ -213,7 +222,8 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
         ));
     }
     let mut promotion = Promotion::default();
-    let has_all = objection.is_none() && primary == Primary::Stopped;
+    // Whoever forces it does not vouch that the primary has stayed down.
+    let has_all = !wish.is_forced && primary == Primary::Stopped;
     // A primary that has passed its final revision was not stopped there, and may have gone further still.
     promotion.is_complete = has_all || wish.final_revision == Some(revision);
     if let Some(wanted) = wish.final_revision.filter(|_| !promotion.is_complete) {

@@ -20,9 +20,12 @@ pub(crate) const COMMANDS: &[Command] = &[
             ),
             Flag::int(
                 "final-revision",
-                "the revision at which you stopped a primary whose members do not all archive",
+                "the revision at which you stopped the primary, if the archive cannot show that",
             ),
-            Flag::switch("force", "promote although the primary may be running, or the standby is behind"),
+            Flag::switch(
+                "force",
+                "promote although the primary may be running or the standby behind, and assume that writes are missing",
+            ),
         ],
         run: Some(promote),
         ..Command::EMPTY
@@ -105,7 +108,7 @@ fn promote(invocation: &Invocation) -> Result<(), Failure> {
     let mut text = format!("Promoted to cluster {} at {}.\n", printable(&status.cluster_id), point(&status));
     text += match status.archive_revision {
         _ if status.is_complete == Some(true) => {
-            "The primary had stopped there, so no write is missing.\n".to_owned()
+            "The primary had stopped there. Unless it has run since, no write is missing.\n".to_owned()
         }
         Some(end) if end > revision => {
             format!("Later writes are missing, although the archive reaches revision {end}.\n")

@@ -176,12 +176,13 @@ impl Sites {
 
     fn end(&mut self) -> Result<&'static str, String> {
         self.pass(3)?;
-        let (kind, now) = (self.world.rng.below(6), self.world.now);
+        let (kind, now) = (self.world.rng.below(8), self.world.now);
         let states = &self.world.sites[0].states;
         // What `--backup-max-lag` promises to be in the archive.
         let archived = states.partition_point(|(at, _)| at + MAX_LAG_NS < now).saturating_sub(1);
-        let (least, is_planned) = if kind == 0 { (states.len() - 1, true) } else { (archived, false) };
-        self.world.sites[0].halt(now, is_planned);
+        let is_graceful = matches!(kind, 0 | 4);
+        let least = if is_graceful { states.len() - 1 } else { archived };
+        self.world.sites[0].halt(now, is_graceful);
         let (name, wish) = match kind {
             0 => ("switchovers", Wish::default()),
             1 => {
@@ -205,12 +206,35 @@ impl Sites {
                 self.expect_refusal(Wish::default(), "forked")?;
                 ("forks", forced())
             }
+            4 => self.stay_stopped()?,
             _ => ("site losses", forced()),
         };
         self.second.doom(12);
-        self.promote(wish).and_then(|outcome| outcome.or_else(|_| self.promote(forced())?))?;
+        // A restart makes a lost primary count as archiving again.
+        let again = if name == "switchovers" { wish } else { forced() };
+        self.promote(wish).and_then(|outcome| outcome.or_else(|_| self.promote(again)?))?;
         self.second.crash();
-        self.check_promoted(least, is_planned).map(|()| name)
+        self.check_promoted(least, name == "switchovers").map(|()| name)
+    }
+
+    /// The archive cannot tell a primary that stays down from one that runs without it.
+    fn stay_stopped(&mut self) -> Result<(&'static str, Wish), String> {
+        if self.world.rng.chance(1, 3) {
+            return Ok(("site losses", forced()));
+        }
+        self.pass(310)?;
+        if self.world.rng.chance(1, 2) {
+            self.second.crash();
+            self.pass(3)?;
+        }
+        let status = self.second.status(self.world.now).ok_or("the standby does not run")?;
+        if status.lag_ns < Some(300 * SECOND_NS) {
+            return Err(format!("the lag must grow while the primary is stopped: {status:?}"));
+        }
+        self.expect_refusal(Wish::default(), "may have run since")?;
+        let mut wish = Wish::default();
+        wish.final_revision = self.world.sites[0].states.last().map(|(_, state)| state.revision);
+        Ok(if self.world.rng.chance(1, 2) { ("switchovers", wish) } else { ("site losses", forced()) })
     }
 
     /// It has a prefix of the primary's history that reaches the state at position `least`, and takes writes.

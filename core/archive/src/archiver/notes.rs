@@ -129,6 +129,7 @@ impl Archiver {
         let stop = Stop {
             member,
             index,
+            time_us: self.time_us(host),
             voter_count: ids.len() as u64,
             voters: stdx::fnv::fnv1a_64(ids.as_flattened()),
         };

@@ -155,6 +155,7 @@ impl Window {
         // Only the entries that it has applied tell of restarts.
         let is_caught_up = record.position.as_ref().is_some_and(|at| at.index >= source.end.index);
         source.stop = self.stop(record).filter(|_| is_caught_up);
+        source.stop_time_us = self.stops().map(|stop| stop.time_us).max().unwrap_or(0);
         source.lacks_v2_keys = self.notes.has(Note::V2);
     }
 }

@@ -34,19 +34,14 @@ func standby(r *release) {
 		fail("the alert rules need a standby to export its own lag, and none of a backup:\n%s", metrics)
 	}
 
-	// Frozen, it cannot note its shutdown in the archive, after which the standby would stay ready.
-	container := r.kubectl("get", "pod", "primary-etcd-0", "--output=jsonpath={.status.containerStatuses[0].containerID}")
-	run("ctr", "-n", "k8s.io", "tasks", "kill", "--signal=SIGSTOP", strings.TrimPrefix(container, "containerd://"))
 	run("helm", "--namespace", r.namespace, "uninstall", "primary")
 	expectRejection(r.tryHelm("upgrade", "--reuse-values", "--set=replicas=3"), "a standby is a single member")
 	expectRejection(r.tryHelm("upgrade", "--reuse-values", "--set=standby.url=,replicas=3"), "etcd-is-promoted")
 	r.kubectl("wait", "pod/etcd-0", "--for=condition=Ready=false", "--timeout=2m")
-	_, err = etcdctl("standby", "status")
-	check(err)
-	await("the primary to count as lost", func() error {
-		_, err := etcdctl("standby", "promote")
-		return err
-	})
+	for _, verb := range []string{"status", "promote"} {
+		_, err = etcdctl("standby", verb)
+		check(err)
+	}
 	r.awaitReady(1)
 	r.load.start(r.client(3))
 	r.verify("promotion", 1)
