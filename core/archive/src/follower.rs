@@ -269,6 +269,7 @@ impl Follower {
                 return;
             }
             source.checked_at = source.checked_at.max(surveyed_at);
+            source.outage_at = source.outage_at.max(is_failing.then_some(now));
             if (source.problem.is_some(), source.is_fork) != (problem.is_some(), is_fork) {
                 let of = if is_fork { FollowerEvent::Forked } else { FollowerEvent::Stalled };
                 event = Some(problem.clone().map_or(FollowerEvent::Resumed, of));

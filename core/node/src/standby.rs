@@ -97,6 +97,10 @@ pub struct Source {
     pub is_fork: bool,
     /// The last request to the archive has failed.
     pub is_failing: bool,
+    /// When the archive last counted as unreachable.
+    pub outage_at: Option<u64>,
+    /// The newest timeline after its own, whether or not that has taken its place.
+    pub newer_timeline: Option<String>,
     /// The bytes of the base being read, and its size.
     pub download: Option<(u64, u64)>,
     /// The primary has v2 keys, which no archive holds.
@@ -123,6 +127,8 @@ pub struct Status {
     pub lag_ns: Option<u64>,
     /// How long the archive has had nothing new.
     pub quiet_ns: u64,
+    /// How long ago the archive was last unreachable.
+    pub outage_age_ns: Option<u64>,
 }
 
 impl Status {
@@ -247,7 +253,8 @@ impl Standby {
             _ => Primary::Unknown,
         };
         let quiet_ns = source.checked_at.map_or(0, |_| now.saturating_sub(source.active_at));
-        let mut status = Status { state, record, source, primary, lag_ns: None, quiet_ns };
+        let outage_age_ns = source.outage_at.map(|at| now.saturating_sub(at));
+        let mut status = Status { state, record, source, primary, lag_ns: None, quiet_ns, outage_age_ns };
         let position = status.record.position.as_ref().filter(|_| state != State::Promoted);
         status.lag_ns = position.map(|at| status.lag(at, wall_us));
         status

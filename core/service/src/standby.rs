@@ -107,7 +107,7 @@ pub struct Wish {
 /// Promotes a standby once it has applied all that the archive has. A second call changes nothing.
 ///
 /// # Errors
-/// The caller is not root, or [`decide`] refuses.
+/// The caller is not root, [`decide`] refuses, or an earlier promotion has made another revision bump.
 pub async fn promote(caller: &Caller<impl Host>, wish: Wish) -> Result<Status> {
     caller.permit_administration().await?;
     let (host, standby) = (caller.host(), standby_of(caller.host())?);
@@ -131,7 +131,16 @@ pub async fn promote(caller: &Caller<impl Host>, wish: Wish) -> Result<Status> {
     }
     // Go etcd skips the standby's entries, so it can take over only once the database has them all.
     read::flush(host).await?;
-    Ok(standby.status(host.now(), host.unix_time_us()))
+    let status = standby.status(host.now(), host.unix_time_us());
+    let added = status.record.promotion.map_or(0, |promotion| promotion.revisions_added);
+    let lacks_bump = wish.is_forced && wish.final_revision.is_none() && added == 0;
+    if wish.revisions_added.map_or(lacks_bump, |wanted| wanted != added) {
+        return Err(refusal(format!(
+            "this member was already promoted, with a revision bump of {added}; to raise the revision now, use etcdutl \
+             snapshot restore --bump-revision --mark-compacted"
+        )));
+    }
+    Ok(status)
 }
 
 /// Applies what the archive has. The follower tells how the archive ends only when it finds nothing more to apply, so it
@@ -193,6 +202,8 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
     }
     let seconds = |ns: u64| ns.div_ceil(1_000_000_000);
     let lag_ns = status.lag_ns.unwrap_or(0);
+    // An outage of the archive would have hidden a restart.
+    let is_stop_doubtful = lag_ns > STOP_AGE_NS_MAX || status.outage_age_ns.is_some_and(|age| age < lag_ns);
     let objection = match (&source.problem, primary) {
         (Some(problem), _) => Some(format!("the standby is {}: {problem}", status.state.name())),
         (_, Primary::Unknown) => Some("the archive does not respond, so the primary may still be running".into()),
@@ -209,7 +220,7 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
              some do not archive"
                 .into(),
         ),
-        (_, Primary::Stopped) if wish.final_revision.is_none() && lag_ns > STOP_AGE_NS_MAX => Some(format!(
+        (_, Primary::Stopped) if wish.final_revision.is_none() && is_stop_doubtful => Some(format!(
             "the primary stopped {}s ago, and may have run since without archiving; if it has not, give \
              --final-revision={revision}",
             seconds(lag_ns)
@@ -225,8 +236,10 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
     // Whoever forces it does not vouch that the primary has stayed down.
     let has_all = !wish.is_forced && primary == Primary::Stopped;
     // A primary that has passed its final revision was not stopped there, and may have gone further still.
-    promotion.is_complete = has_all || wish.final_revision == Some(revision);
-    if let Some(wanted) = wish.final_revision.filter(|_| !promotion.is_complete) {
+    let is_final = has_all || wish.final_revision == Some(revision);
+    // Clients may have seen the revisions of the other history.
+    promotion.is_complete = is_final && status.state != State::Forked;
+    if let Some(wanted) = wish.final_revision.filter(|_| !is_final) {
         return Err(format!(
             "the primary went on from revision {wanted} to {revision}; give the revision at which it stopped, or promote \
              without --final-revision"

@@ -49,6 +49,13 @@ fn respond(caller: &Caller, found: service::Result<node::standby::Status>) -> Re
         (shown.problem, shown.primary) = (source.problem.clone(), Some(found.primary.name().to_owned()));
         (shown.base_read_bytes, shown.base_bytes) = source.download.unzip();
     }
+    let is_other = |name: &&String| found.state == State::Following && Some(*name) != shown.timeline.as_ref();
+    if let Some(name) = source.newer_timeline.as_ref().filter(is_other) {
+        shown.warnings.push(format!(
+            "another cluster, perhaps a promoted standby, has begun timeline {name}; this standby follows the original \
+             one, so check which of the two your clients use"
+        ));
+    }
     if source.lacks_v2_keys {
         shown
             .warnings

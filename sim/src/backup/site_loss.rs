@@ -204,14 +204,17 @@ impl Sites {
                 self.world.found(other, Error::NONE)?;
                 self.pass(15)?;
                 self.expect_refusal(Wish::default(), "forked")?;
-                ("forks", forced())
+                let mut wish = forced();
+                wish.final_revision =
+                    self.second.status(self.world.now).and_then(|it| Some(it.record.position?.revision));
+                ("forks", wish)
             }
             4 => self.stay_stopped()?,
             _ => ("site losses", forced()),
         };
         self.second.doom(12);
         // A restart makes a lost primary count as archiving again.
-        let again = if name == "switchovers" { wish } else { forced() };
+        let again = if name == "site losses" { forced() } else { wish };
         self.promote(wish).and_then(|outcome| outcome.or_else(|_| self.promote(again)?))?;
         self.second.crash();
         self.check_promoted(least, name == "switchovers").map(|()| name)
@@ -220,7 +223,14 @@ impl Sites {
     /// The archive cannot tell a primary that stays down from one that runs without it.
     fn stay_stopped(&mut self) -> Result<(&'static str, Wish), String> {
         if self.world.rng.chance(1, 3) {
-            return Ok(("site losses", forced()));
+            self.pass(2)?;
+            self.world.store.set(Fault::Down);
+            self.pass(10)?;
+            self.world.store.set(Fault::None);
+            self.pass(3)?;
+            return self
+                .expect_refusal(Wish::default(), "may have run since")
+                .map(|()| ("site losses", forced()));
         }
         self.pass(310)?;
         if self.world.rng.chance(1, 2) {

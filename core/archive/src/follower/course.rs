@@ -60,6 +60,8 @@ impl Follower {
             }
         }
         let names = catalog::names(&*self.store)?;
+        let newest = names.iter().max().filter(|it| **it > name).map(ToString::to_string);
+        self.standby.report(|source| source.newer_timeline = newest);
         let is_active =
             host.now() - window.active_at <= window.quiet_ns_max() && window.stop(record).is_none();
         let is_known = |it: &crate::TimelineName| is_active && window.notes.has(Note::Saw(it.number));

@@ -236,6 +236,7 @@ fn a_drill_beside_a_running_primary_is_no_fork() {
         world.write_for(5);
         second.pass(5);
         assert_eq!(second.status().state, State::Following);
+        assert!(second.status().source.newer_timeline.is_some(), "the operator is warned");
     }
     world.pass(6);
     second.pass(2);

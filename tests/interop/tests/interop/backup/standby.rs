@@ -132,6 +132,7 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     load.kill();
     let report = etcdctl(&programs, &standby, &["standby", "promote"]).expect_success();
     assert!(report.contains("no write is missing") && report.contains("Revisions are unchanged"), "{report}");
+    fails_with(&etcdctl(&programs, &standby, &["standby", "promote", "--force"]), "already promoted");
     let last = revision(&standby);
     let promoted = content(&programs, &standby);
     ask(&programs, &standby, &["put", "watched", "after the switchover"]);
