@@ -61,6 +61,8 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
         ask(&programs, &primary, command);
     }
     followed(&standby, revision(&primary));
+    // Without one, the primary would count as lost only after 30 s.
+    wait_until("it sees a heartbeat", || metric(&standby, "oxetcd_standby_lag_seconds") == 0.0);
     fails_with(&ctl(&[ROOT, "standby", "promote"]), "still archiving");
     assert!(get(&standby, "/readyz?verbose").body.contains("[+]standby ok: lag "));
     server.kill();
