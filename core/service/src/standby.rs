@@ -196,8 +196,8 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
     let primary = if is_fresh { status.primary } else { Primary::Unknown };
     if let Some(wanted) = wish.final_revision.filter(|wanted| *wanted > revision) {
         return Err(format!(
-            "the standby is at revision {revision}, not at {wanted}; let the primary archive the rest, or promote without \
-             --final-revision"
+            "the standby is at revision {revision}, not at {wanted}; let the primary archive the rest, or give --force \
+             instead of --final-revision and lose it"
         ));
     }
     let seconds = |ns: u64| ns.div_ceil(1_000_000_000);
@@ -236,17 +236,19 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
     // Whoever forces it does not vouch that the primary has stayed down.
     let has_all = !wish.is_forced && primary == Primary::Stopped;
     // A primary that has passed its final revision was not stopped there, and may have gone further still.
-    let is_final = has_all || wish.final_revision == Some(revision);
+    let is_final = wish.final_revision.map_or(has_all, |wanted| wanted == revision);
     // Clients may have seen the revisions of the other history.
-    promotion.is_complete = is_final && status.state != State::Forked;
+    let keeps_revisions = is_final && status.state != State::Forked;
+    // Changes of users and leases make no revision, so only the archiver's own shutdown shows that it has them all.
+    promotion.is_complete = keeps_revisions && source.stop.is_some();
     if let Some(wanted) = wish.final_revision.filter(|_| !is_final) {
         return Err(format!(
-            "the primary went on from revision {wanted} to {revision}; give the revision at which it stopped, or promote \
-             without --final-revision"
+            "the primary went on from revision {wanted} to {revision}; give the revision at which it stopped, or give \
+             --force instead of --final-revision"
         ));
     }
-    promotion.revision = if promotion.is_complete { revision } else { 0 };
-    let default = if promotion.is_complete { 0 } else { REVISIONS_ADDED };
+    promotion.revision = if keeps_revisions { revision } else { 0 };
+    let default = if keeps_revisions { 0 } else { REVISIONS_ADDED };
     promotion.revisions_added = wish.revisions_added.unwrap_or(default);
     if revision
         .checked_add_unsigned(promotion.revisions_added)

@@ -118,6 +118,10 @@ fn promote(invocation: &Invocation) -> Result<(), Failure> {
     }
     .as_str();
     text += &match revision.saturating_add_unsigned(bump) {
+        _ if bump == 0 && status.is_complete != Some(true) => {
+            "Revisions are unchanged, so watchers notice no loss. Check the latest changes of users and leases too.\n"
+                .to_owned()
+        }
         _ if bump == 0 => "Revisions are unchanged, so watchers can resume.\n".to_owned(),
         raised => {
             format!("The revision was raised to {raised} and marked compacted, so watchers list again.\n")

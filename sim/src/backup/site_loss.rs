@@ -243,6 +243,8 @@ impl Sites {
         }
         self.expect_refusal(Wish::default(), "may have run since")?;
         let mut wish = Wish::default();
+        wish.final_revision = Some(0);
+        self.expect_refusal(wish, "went on from revision 0")?;
         wish.final_revision = self.world.sites[0].states.last().map(|(_, state)| state.revision);
         Ok(if self.world.rng.chance(1, 2) { ("switchovers", wish) } else { ("site losses", forced()) })
     }

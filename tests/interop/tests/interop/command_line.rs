@@ -84,7 +84,7 @@ fn without_descriptions(text: &str) -> String {
     let mut kept = String::new();
     let mut describes = false;
     for line in text.lines().filter(|line| {
-        !["analyze ", "backup ", "preflight ", "salvage ", "top ", "verify "]
+        !["analyze ", "backup ", "preflight ", "salvage ", "standby ", "top ", "verify "]
             .iter()
             .any(|own| line.trim_start().starts_with(own))
     }) {
