@@ -80,7 +80,7 @@ impl Runtime {
     /// Opens a data directory, or creates it.
     ///
     /// # Errors
-    /// Those of [`boot`](boot()), except for a corrupt backend that may be repaired and a fence that may be lifted.
+    /// Those of [`boot`](crate::boot()), except for a corrupt backend that may be repaired and a fence that may be lifted.
     pub async fn open(
         cx: &Cx,
         disk: Arc<dyn Disk>,
