@@ -89,7 +89,7 @@ pub struct Source {
     pub quiet_ns_max: u64,
     /// [`Primary::Stopped`] or [`Primary::PartlyStopped`], if the end of the archive shows that.
     pub stop: Option<Primary>,
-    /// When a member of the primary last shut down.
+    /// When a member of the primary last shut down; 0 if none has.
     pub stop_time_us: u64,
     /// Why it cannot go on.
     pub problem: Option<String>,

@@ -233,7 +233,7 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
         ));
     }
     let mut promotion = Promotion::default();
-    // Whoever forces it does not vouch that the primary has stayed down.
+    // With --force, assume that the primary may have restarted.
     let has_all = !wish.is_forced && primary == Primary::Stopped;
     // A primary that has passed its final revision was not stopped there, and may have gone further still.
     let is_final = wish.final_revision.map_or(has_all, |wanted| wanted == revision);
