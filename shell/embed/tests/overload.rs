@@ -264,16 +264,19 @@ fn unread_json_responses_count_against_the_budget() {
             "POST /v3/kv/range HTTP/1.1\r\nHost: etcd\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         );
-        let mut unread = Vec::new();
-        for _ in 0..60 {
+        let send = async || {
             let mut socket = member.socket(2).await;
             socket.write_all(request.as_bytes()).await.unwrap();
-            unread.push(socket);
+            socket
+        };
+        let mut unread = Vec::new();
+        for _ in 0..59 {
+            unread.push(send().await);
         }
         member.until(|| member.clients().budget().waiting() > 0).await;
-        // Those that are not read make room for the last.
-        let mut status = [0; 12];
-        unread.last_mut().unwrap().read_exact(&mut status).await.unwrap();
+        // Those that are not read make room for the last. Sent with them, it could be served first.
+        let (mut last, mut status) = (send().await, [0; 12]);
+        last.read_exact(&mut status).await.unwrap();
         assert_eq!((&status, member.rejections("memory") > 0), (b"HTTP/1.1 200", true));
     });
 }
