@@ -114,3 +114,21 @@ fn a_member_that_crashes_whenever_it_leads_waits_longer_each_time() {
     }
     assert!((4..=7).contains(&crashes), "{crashes}");
 }
+
+#[test]
+fn a_leader_that_was_frozen_does_not_take_the_transfers_meanwhile_for_a_move_leader() {
+    for (priorities, winner, next) in [([0, 1, 2], 0, 1), ([-1, 0, 2], 0, 1)] {
+        let mut cluster = settled(priorities, 2);
+        // With a shorter log, the next in rank cannot win the election.
+        cluster.cut.extend([(cluster.nodes[2].id, cluster.nodes[next].id)]);
+        run(&mut cluster, 1);
+        cluster.nodes[2].paused_until = cluster.now + 40_000 * MS;
+        cluster.cut.clear();
+        run(&mut cluster, 5);
+        assert_eq!(cluster.leader(), Some(winner));
+        idle(&mut cluster, 34);
+        assert_eq!(cluster.leader(), Some(next));
+        idle(&mut cluster, 30);
+        assert_eq!(cluster.leader(), Some(2), "{priorities:?}");
+    }
+}

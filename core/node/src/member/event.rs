@@ -95,6 +95,8 @@ pub enum Event {
     SlowDiskTransfer { to: MemberId, lag: Duration },
     /// This member has asked for a transfer to `to`, which may be itself, because of that member's priority.
     PriorityTransfer { to: MemberId, priority: i64 },
+    /// Such a transfer waits for up to this long, because the last one went against the priorities.
+    PriorityTransferPostponed(Duration),
     /// The backend is corrupt: withdraw its view. See [`crate::Member::corruption`].
     BackendCorrupt(bolt::Error),
     /// Another member leads.

@@ -3,6 +3,7 @@
 //! A follower above 0 asks its leader, which works with a Go leader too. A leader below 0 hands over, which works with Go
 //! followers. Members without a priority, and so all Go members, count as 0 and do nothing.
 
+mod hold;
 mod peers;
 
 pub(crate) use peers::Priorities;
@@ -10,6 +11,7 @@ pub(crate) use peers::Priorities;
 use crate::member::event::Event;
 use crate::member::io::Output;
 use crate::member::replica::{Phase, Replica};
+use hold::Holds;
 use proto::raftpb::{Message, MessageType};
 use raft::{ProgressState, Role, Status};
 use std::path::PathBuf;
@@ -22,24 +24,12 @@ const WAIT_ELECTIONS: u64 = 10;
 const DOUBLINGS_MAX: u8 = 8;
 /// Election timeouts in the right role after which earlier transfers are forgotten.
 const CALM_ELECTIONS: u64 = 600;
-/// Election timeouts for which a transfer against the priorities stands: `move-leader`, or that of a slow disk.
-const HOLD_ELECTIONS: u64 = 300;
 /// Entries by which a member may trail and still count as caught up.
 const LAG_ENTRIES_MAX: u64 = 1000;
 /// An fsync is slow if it takes this long while a quorum has done its own.
 const SLOW_NS: u64 = 50_000_000;
 /// A tick with lag or a slow fsync adds 3 to the strain, and any other takes 1 off.
 const STRAIN_MAX: u32 = 12;
-
-/// A transfer that the priorities did not ask for.
-#[derive(Clone, Copy, Debug)]
-struct Hold {
-    from: MemberId,
-    /// When the connection to that member began.
-    connected_since: Option<u64>,
-    to: MemberId,
-    began_at: Option<u64>,
-}
 
 pub(crate) struct LeaderPriority {
     own: i64,
@@ -56,7 +46,11 @@ pub(crate) struct LeaderPriority {
     calm_since: Option<u64>,
     /// The commit index at the last two announcements.
     commits: [LogIndex; 2],
-    hold: Option<Hold>,
+    holds: Holds,
+}
+
+fn priority_of(replica: &Replica, own: i64, id: MemberId) -> i64 {
+    if id == replica.settings.own { own } else { replica.priorities.of(id) }
 }
 
 impl LeaderPriority {
@@ -76,7 +70,7 @@ impl LeaderPriority {
             waits_since: None,
             calm_since: None,
             commits: Default::default(),
-            hold: None,
+            holds: Holds::default(),
         }
     }
 
@@ -87,25 +81,19 @@ impl LeaderPriority {
                 let last = message.index.saturating_add(message.entries.len() as u64);
                 self.saw_lag |= message.commit > last.saturating_add(LAG_ENTRIES_MAX);
             }
-            MessageType::MsgTimeoutNow => self.see_transfer(replica, replica.settings.own),
+            MessageType::MsgTimeoutNow => {
+                self.holds.see_transfer(
+                    replica,
+                    self.own,
+                    replica.settings.own,
+                    message.term.saturating_add(1),
+                );
+            }
             MessageType::MsgVote if message.context.as_deref() == Some(b"CampaignTransfer") => {
-                self.see_transfer(replica, MemberId(message.from));
+                self.holds.see_transfer(replica, self.own, MemberId(message.from), message.term);
             }
             _ => {}
         }
-    }
-
-    fn see_transfer(&mut self, replica: &Replica, to: MemberId) {
-        let is_up = |id: &MemberId| *id == replica.settings.own || replica.connected_since(*id).is_some();
-        let Some(from) = replica.raft.status().leader.filter(is_up) else { return };
-        if self.priority_of(replica, to) <= self.priority_of(replica, from) || self.hold.is_some() {
-            self.hold =
-                Some(Hold { from, connected_since: replica.connected_since(from), to, began_at: None });
-        }
-    }
-
-    fn priority_of(&self, replica: &Replica, id: MemberId) -> i64 {
-        if id == replica.settings.own { self.own } else { replica.priorities.of(id) }
     }
 
     /// `fsync_ns` is the age of the fsync in flight.
@@ -139,15 +127,16 @@ impl LeaderPriority {
                 replica.outbox.push(Output::Send(announcements));
             }
         }
-        if self.is_held(replica, &status, now) || due_at.is_none_or(|at| now < at) {
+        self.holds.tick(replica, self.own, &status, now);
+        if due_at.is_none_or(|at| now < at) {
             return;
         }
         let target =
             if self.own > 0 { self.claim(replica, &status) } else { self.successor(replica, &status) };
-        if let Some(to) = target {
+        if let Some(to) = target.filter(|_| !self.holds.postpones(replica, now)) {
             self.waits_since = Some(now);
             self.set_transfers((self.transfers + 1).min(DOUBLINGS_MAX));
-            replica.events.push(Event::PriorityTransfer { to, priority: self.priority_of(replica, to) });
+            replica.events.push(Event::PriorityTransfer { to, priority: priority_of(replica, self.own, to) });
             replica.raft.transfer_leader(to);
         }
     }
@@ -170,23 +159,10 @@ impl LeaderPriority {
             && self.strain < STRAIN_MAX
     }
 
-    /// A hold ends early if its transfer was that of a leader that shut down, has failed, or was overtaken by an election.
-    fn is_held(&mut self, replica: &Replica, status: &Status, now: u64) -> bool {
-        let election_ns = replica.settings.timing.election_ns();
-        self.hold.take_if(|hold| {
-            let age = now - *hold.began_at.get_or_insert(now);
-            let has_other_leader = status.leader.is_some_and(|leader| leader != hold.to);
-            age >= HOLD_ELECTIONS * election_ns
-                || age >= 2 * election_ns && has_other_leader
-                || replica.connected_since(hold.from) != hold.connected_since
-        });
-        self.hold.is_some()
-    }
-
     /// This member, if it outranks the leader and every other candidate.
     fn claim(&self, replica: &Replica, status: &Status) -> Option<MemberId> {
         let (own, leader) = (replica.settings.own, status.leader?);
-        let rank = |id: MemberId| (self.priority_of(replica, id), std::cmp::Reverse(id));
+        let rank = |id: MemberId| (priority_of(replica, self.own, id), std::cmp::Reverse(id));
         let mut rivals = replica.cluster().voters().map(|member| member.id).filter(|id| *id != own);
         let is_first = rivals.all(|id| rank(id) < rank(own) || !replica.priorities.is_candidate(id));
         (is_first && replica.priorities.is_known(leader) && self.own > replica.priorities.of(leader))

@@ -180,6 +180,11 @@ fn write_cluster_event(own: MemberId, event: Event) {
             "transferee-priority" = priority,
             "transferring leadership to the member with the highest --leader-priority"
         ),
+        Event::PriorityTransferPostponed(remaining) => info!(
+            "local-member-id" = %own,
+            "remaining-seconds" = remaining.as_secs(),
+            "--leader-priority yields to the last leadership transfer, made by move-leader or for a slow disk"
+        ),
         Event::TransferStarted(to) => v3rpc::log_transfer_started(own, to),
         Event::TransferFinished { leader, took } => v3rpc::log_transfer_finished(own, leader, took),
         Event::TransferFailed { has_timed_out } => {
