@@ -3,6 +3,10 @@
 //! Layer: shell, above `os`. Errors never quote a key: it may be a private one by mistake.
 #![expect(deprecated, reason = "X25519 keys are what age-keygen makes by default")]
 
+mod identity_file;
+
+pub use identity_file::IdentityFile;
+
 use age::{Decryptor, Encryptor, pq, x25519};
 use archive::{Encrypting, Identities, Recipients};
 use std::io::{self, Read, Write};

@@ -93,8 +93,9 @@ impl Follower {
             };
             // It may not have been created, and the next boot removes it anyway.
             let _ = self.disk.remove_file(&self.scratch());
-            // An outage of the target must not delay the base beyond its end.
-            let pause_ns = if error.cause() == Cause::Store { pause_ns.min(4 * SECOND_NS) } else { pause_ns };
+            // An outage of the target, or a missing key, must not delay the base beyond its end.
+            let is_passing = matches!(error.cause(), Cause::Store | Cause::Key);
+            let pause_ns = if is_passing { pause_ns.min(4 * SECOND_NS) } else { pause_ns };
             self.bases.insert(*base, (error.clone(), host.now() + pause_ns, pause_ns));
             if error.cause() != Cause::Corrupt {
                 return Err(error.into());

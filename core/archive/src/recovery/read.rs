@@ -60,7 +60,7 @@ impl Recovery<'_> {
 
     fn no_key(&self, path: &str) -> Error {
         let what = if self.identities.is_some() {
-            "to other keys than those of --identity; add the identity file that was in use then"
+            "to other keys than those of --identity; add the private key of one of the --backup-recipients that it was written with"
         } else {
             "with age; give the file of a private key with --identity"
         };

@@ -40,8 +40,7 @@ impl StandbyFlags {
         let mut settings = FollowerSettings::default();
         settings.timeline = Some(flags.text("standby-timeline").to_owned()).filter(|it| !it.is_empty());
         if let Some(path) = Some(flags.text("standby-identity")).filter(|it| !it.is_empty()) {
-            let mut keys = encryption::PrivateKeys::default();
-            keys.add_file(&gostd::arg::to_path(path))
+            let keys = encryption::IdentityFile::open(&gostd::arg::to_path(path))
                 .map_err(|error| format!("--standby-identity: {error}"))?;
             settings.identities = Some(Arc::new(keys));
         }

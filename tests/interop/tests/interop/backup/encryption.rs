@@ -1,6 +1,6 @@
 //! `--backup-recipients`, with keys of the real `age`.
 
-use super::fixture::{Archive, PROGRAMS, archived, content, wait_until};
+use super::fixture::{Archive, PROGRAMS, archived, content, followed, put, wait_until};
 use crate::clusters::ask;
 use interop::{Place, Programs};
 use std::process::Command;
@@ -57,4 +57,34 @@ fn an_encrypted_archive_hides_values_keeps_older_history_and_opens_with_age() {
 
     let server = archive.start(&place, &[]);
     wait_until("a member without recipients warns", || server.log().contains("writes it unencrypted"));
+}
+
+#[test]
+fn a_standby_takes_a_new_key_without_a_restart() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    if Command::new("age").arg("--version").output().is_err() {
+        return interop::skip("age is not installed");
+    }
+    let (archive, first, second) =
+        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+    let [old, new] = [(); 2].map(|()| programs.run_command(&mut Command::new("age-keygen")).expect_success());
+    let start = |key: &str| {
+        let public = key.lines().find_map(|line| line.strip_prefix("# public key: ")).unwrap();
+        let server = archive.start(&first, &[&format!("--backup-recipients={public}")]);
+        put(&programs, &first.endpoint(), "k");
+        server
+    };
+    let file = second.path().join("identity");
+    std::fs::write(&file, &old).unwrap();
+    let server = start(&old);
+    let mut standby = archive.start_standby(&second, &[&format!("--standby-identity={}", file.display())]);
+    followed(&second.endpoint(), 2);
+    server.stop();
+
+    let _server = start(&new);
+    standby.wait_for("other keys than those of --standby-identity");
+    std::fs::write(&file, "no key").unwrap();
+    standby.wait_for("line 1 is not an age private key");
+    std::fs::write(&file, old + &new).unwrap();
+    followed(&second.endpoint(), 3);
 }
