@@ -6,6 +6,7 @@
 mod bases;
 mod course;
 mod log;
+mod successor;
 mod window;
 
 use crate::cipher::Identities;
@@ -17,6 +18,7 @@ use node::standby::{Position, Record, Standby};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use successor::Successor;
 use vfs::Disk;
 use window::Window;
 
@@ -107,6 +109,7 @@ pub struct Follower {
     stopped_at: Option<(u64, Option<u64>)>,
     /// Since when it knows of each timeline that is of another history.
     rivals: BTreeMap<TimelineName, u64>,
+    successor: Option<Successor>,
     bases: bases::Attempts,
     look_at: u64,
     /// When it also lists notes and timelines.
@@ -125,6 +128,7 @@ impl Follower {
         standby: Arc<Standby>,
     ) -> Self {
         Self {
+            successor: Successor::load(&*disk, &settings.snap_dir),
             settings,
             store,
             disk,
@@ -169,8 +173,9 @@ impl Follower {
     }
 
     /// Removes a base that a promotion has overtaken.
-    pub fn finish(self) {
+    pub fn finish(mut self) {
         if self.standby.is_promoted() {
+            self.forget_successor();
             // There is seldom one.
             let _ = self.disk.remove_file(&self.scratch());
         }
@@ -231,8 +236,13 @@ impl Follower {
             window.list(&*self.store, link.index, is_survey, host.now())?;
             self.with_recovery(|recovery| window.find_fork(recovery, link))?;
         }
+        let at = record.position.as_ref().expect("it follows a timeline");
+        self.yield_to_successor(window.timeline.name, at, host.now())?;
         let obstacle = match self.send_log(window, record, link, host) {
-            Ok(true) => return Ok(()),
+            Ok(true) => {
+                self.forget_successor();
+                return Ok(());
+            }
             Ok(false) if !is_survey => return Ok(()),
             Ok(false) => None,
             Err(Halt::Stalled(error)) if matches!(error.cause(), Cause::Corrupt | Cause::Key) => Some(error),

@@ -101,6 +101,12 @@ pub struct Source {
     pub outage_at: Option<u64>,
     /// The newest timeline after its own, whether or not that has taken its place.
     pub newer_timeline: Option<String>,
+    /// The highest revision of the other clusters that have begun a timeline after its own.
+    pub other_revision: i64,
+    /// The archive has lost the end of its timeline, or all of it.
+    pub lacks_end: bool,
+    /// Nothing in the archive shows that the primary runs: the timeline ends with a shutdown, or is missing.
+    pub may_have_stopped: bool,
     /// The bytes of the base being read, and its size.
     pub download: Option<(u64, u64)>,
     /// The primary has v2 keys, which no archive holds.
@@ -129,12 +135,35 @@ pub struct Status {
     pub quiet_ns: u64,
     /// How long ago the archive was last unreachable.
     pub outage_age_ns: Option<u64>,
+    /// How long ago the primary had the state that it has.
+    pub position_age_ns: u64,
 }
 
 impl Status {
     /// Whether it has applied all that it has seen in the archive.
     pub fn is_caught_up(&self) -> bool {
         self.record.position.as_ref().is_some_and(|at| at.index >= self.source.end.index)
+    }
+
+    /// The newest revision in the archive, if that is known.
+    pub fn archive_revision(&self) -> Option<i64> {
+        let own = self.record.position.as_ref().map(|at| at.revision);
+        let is_known = !(self.source.lacks_end && self.source.problem.is_some());
+        Some(self.source.end.revision).filter(|revision| *revision > 0).max(own).filter(|_| is_known)
+    }
+
+    /// What would surprise after a promotion.
+    pub fn warnings(&self) -> Vec<String> {
+        let own = self.record.position.as_ref().map(|at| &at.timeline);
+        let is_other = |name: &&String| self.state == State::Following && Some(*name) != own;
+        let other = self.source.newer_timeline.as_ref().filter(is_other).map(|name| {
+            format!(
+                "another cluster, perhaps a promoted standby, has begun timeline {name}; this standby follows the original \
+                 one, so check which of the two your clients use"
+            )
+        });
+        let v2 = "the primary has v2 keys, which are not archived and not on the standby";
+        other.into_iter().chain(self.source.lacks_v2_keys.then(|| v2.to_owned())).collect()
     }
 
     fn lag(&self, at: &Position, wall_us: u64) -> u64 {
@@ -247,6 +276,7 @@ impl Standby {
                 match source.stop {
                     Some(Primary::Stopped) => Primary::Stopped,
                     _ if is_silent => Primary::Silent,
+                    None if source.may_have_stopped && source.problem.is_some() => Primary::Unknown,
                     stop => stop.unwrap_or(Primary::Archiving),
                 }
             }
@@ -254,7 +284,10 @@ impl Standby {
         };
         let quiet_ns = source.checked_at.map_or(0, |_| now.saturating_sub(source.active_at));
         let outage_age_ns = source.outage_at.map(|at| now.saturating_sub(at));
-        let mut status = Status { state, record, source, primary, lag_ns: None, quiet_ns, outage_age_ns };
+        let position_us = record.position.as_ref().map_or(wall_us, |at| at.time_us);
+        let position_age_ns = wall_us.saturating_sub(position_us).saturating_mul(1000).max(quiet_ns);
+        let mut status =
+            Status { state, record, source, primary, lag_ns: None, quiet_ns, outage_age_ns, position_age_ns };
         let position = status.record.position.as_ref().filter(|_| state != State::Promoted);
         status.lag_ns = position.map(|at| status.lag(at, wall_us));
         status

@@ -7,8 +7,10 @@ use node::Failure;
 use node::standby::{Primary, Promotion, Standby, State, Status};
 use std::time::Duration;
 
-/// What a promotion adds to the revision when writes may be missing: more than a cluster makes in a week.
+/// The least that a promotion adds to the revision when writes may be missing: more than a cluster makes in a week.
 pub const REVISIONS_ADDED: u64 = 1_000_000_000;
+/// More than a cluster sustains. Another standby may have been promoted, and have taken writes, since the last point.
+const REVISIONS_PER_SECOND: u64 = 100_000;
 /// How long a promotion waits for a look at the archive, or for the next entry from it.
 const PATIENCE: Duration = Duration::from_millis(1200);
 /// A primary that runs never lets its standby reach the end.
@@ -179,6 +181,13 @@ async fn drain_once(host: &impl Host, standby: &Standby) -> (Status, bool) {
     }
 }
 
+/// A bump past every revision that clients may have seen after `revision`, on the primary or on another cluster.
+fn revisions_to_skip(status: &Status, revision: i64) -> u64 {
+    let archived =
+        status.source.end.revision.max(status.source.other_revision).max(revision).abs_diff(revision);
+    archived.saturating_add(REVISIONS_ADDED + status.position_age_ns / 1_000_000_000 * REVISIONS_PER_SECOND)
+}
+
 /// The promotion that `status` allows, which `is_fresh` if the archive was read after the operator asked.
 ///
 /// # Errors
@@ -248,7 +257,7 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
         ));
     }
     promotion.revision = if keeps_revisions { revision } else { 0 };
-    let default = if keeps_revisions { 0 } else { REVISIONS_ADDED };
+    let default = if keeps_revisions { 0 } else { revisions_to_skip(status, revision) };
     promotion.revisions_added = wish.revisions_added.unwrap_or(default);
     if revision
         .checked_add_unsigned(promotion.revisions_added)
@@ -260,4 +269,47 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
         ));
     }
     Ok(promotion)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use node::standby::Position;
+
+    const SECOND_NS: u64 = 1_000_000_000;
+
+    /// A standby at revision 7, which is the end of the archive.
+    fn caught_up(primary: Primary) -> Status {
+        let (mut status, mut at) = (Standby::default().status(0, 0), Position::default());
+        at.revision = 7;
+        (status.state, status.primary, status.record.position) = (State::Following, primary, Some(at));
+        status.source.stop =
+            Some(primary).filter(|it| matches!(it, Primary::Stopped | Primary::PartlyStopped));
+        status
+    }
+
+    #[test]
+    fn a_later_promotion_of_the_same_state_skips_the_revisions_of_an_earlier_one() {
+        let mut status = caught_up(Primary::Silent);
+        let bump = |status: &Status| decide(status, true, Wish::default()).unwrap().revisions_added;
+        let first = bump(&status);
+        status.position_age_ns += 60 * SECOND_NS;
+        assert!(first >= REVISIONS_ADDED && bump(&status) > first + 60 * 50_000);
+        // Whatever the clocks say.
+        (status.position_age_ns, status.source.other_revision) = (0, 5_000_000_000);
+        assert!(7 + bump(&status) >= 5_000_000_000 + REVISIONS_ADDED);
+    }
+
+    #[test]
+    fn a_final_revision_proves_completeness_only_after_the_archivers_shutdown() {
+        let wish = |revision| Wish { final_revision: Some(revision), ..Wish::default() };
+        for (primary, is_complete) in [(Primary::PartlyStopped, true), (Primary::Silent, false)] {
+            let promotion = decide(&caught_up(primary), true, wish(7)).unwrap();
+            assert_eq!((promotion.is_complete, promotion.revisions_added), (is_complete, 0));
+            for wrong in [6, 8] {
+                let refusal = decide(&caught_up(primary), true, wish(wrong)).unwrap_err();
+                assert!(refusal.contains("--force instead of --final-revision"), "{refusal}");
+            }
+        }
+    }
 }

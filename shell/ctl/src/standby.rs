@@ -16,7 +16,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         flags: &[
             Flag::uint(
                 "bump-revision",
-                "add this to the revision and mark it compacted; by default 1000000000 if writes may be missing",
+                "add this to the revision and mark it compacted; by default 1000000000 or more if writes may be missing",
             ),
             Flag::int(
                 "final-revision",

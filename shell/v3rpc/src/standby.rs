@@ -42,25 +42,14 @@ fn respond(caller: &Caller, found: service::Result<node::standby::Status>) -> Re
     shown.timeline = at.map(|at| at.timeline.clone());
     (shown.revision, shown.time_us) = (at.map(|at| at.revision), at.map(|at| at.time_us));
     shown.lag_seconds = found.lag_ns.map(|ns| ns as f64 / 1e9);
-    shown.archive_revision = Some(source.end.revision).filter(|revision| *revision > 0).max(shown.revision);
+    shown.archive_revision = found.archive_revision();
     (shown.is_complete, shown.bump_revision) =
         promotion.map(|it| (it.is_complete, it.revisions_added)).unzip();
     if found.state != State::Promoted {
         (shown.problem, shown.primary) = (source.problem.clone(), Some(found.primary.name().to_owned()));
         (shown.base_read_bytes, shown.base_bytes) = source.download.unzip();
     }
-    let is_other = |name: &&String| found.state == State::Following && Some(*name) != shown.timeline.as_ref();
-    if let Some(name) = source.newer_timeline.as_ref().filter(is_other) {
-        shown.warnings.push(format!(
-            "another cluster, perhaps a promoted standby, has begun timeline {name}; this standby follows the original \
-             one, so check which of the two your clients use"
-        ));
-    }
-    if source.lacks_v2_keys {
-        shown
-            .warnings
-            .push("the primary has v2 keys, which are not archived and not on the standby".to_owned());
-    }
+    shown.warnings = found.warnings();
     let size = member.view().map_or(0, |view| view.state.store.data().file().size_bytes());
     if !member.limits.quota.allows(size, 1) {
         shown

@@ -256,7 +256,10 @@ impl Sites {
         let (mut state, compacted) = self.second.state()?;
         let promotion = self.second.status(self.world.now).and_then(|status| status.record.promotion);
         let added = promotion.ok_or("an acknowledged promotion is lost")?.revisions_added;
-        if added != if is_planned { 0 } else { REVISIONS_ADDED } || added > 0 && compacted != state.revision {
+        let seen =
+            self.world.sites.iter().filter_map(|site| site.states.last()).map(|(_, it)| it.revision).max();
+        let is_past = added >= REVISIONS_ADDED && Some(state.revision) > seen && compacted == state.revision;
+        if is_planned && added > 0 || !is_planned && !is_past {
             return Err(format!("{added} revisions were added, and {compacted} is compacted"));
         }
         state.revision -= added.cast_signed();

@@ -80,7 +80,11 @@ impl Follower {
                         && self.with_recovery(|recovery| recovery.holds(&other, link))?);
             if is_own {
                 line.push(other);
-            } else if !other.is_empty() && self.has_replaced(&other, &own, window, host.now()) {
+                continue;
+            }
+            let revision = other.end().revision;
+            self.standby.report(|source| source.other_revision = source.other_revision.max(revision));
+            if !other.is_empty() && self.has_replaced(&other, &own, window, host.now()) {
                 rival = Some(other);
             }
         }
@@ -97,6 +101,10 @@ impl Follower {
                 return Ok(());
             }
             return self.take_base(next, host);
+        }
+        // Beside a primary that runs, it is more likely a drill.
+        if let Some(rival) = rival.as_ref().filter(|_| !is_active && obstacle.is_none()) {
+            self.note_successor(rival.name());
         }
         match (rival, line[1..].iter().rfind(|it| it.end().link.index > at.index), obstacle) {
             (Some(rival), ..) => Err(Halt::Forked(describe(&rival, at))),
@@ -122,7 +130,7 @@ impl Follower {
     }
 }
 
-fn describe(rival: &History, at: &Position) -> String {
+pub(super) fn describe(rival: &History, at: &Position) -> String {
     let origin = match restored_revision(rival) {
         Some(revision) => format!("was restored or promoted from revision {revision}"),
         None => format!(
@@ -131,7 +139,7 @@ fn describe(rival: &History, at: &Position) -> String {
         ),
     };
     format!(
-        "its timeline ends at revision {}, and another history has taken its place: the cluster of timeline {} {origin}; to \
+        "its timeline was at revision {}, and another history has taken its place: the cluster of timeline {} {origin}; to \
          follow that, start a standby on an empty data directory",
         at.revision,
         rival.name()

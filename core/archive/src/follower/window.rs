@@ -156,6 +156,10 @@ impl Window {
         let is_caught_up = record.position.as_ref().is_some_and(|at| at.index >= source.end.index);
         source.stop = self.stop(record).filter(|_| is_caught_up);
         source.stop_time_us = self.stops().map(|stop| stop.time_us).max().unwrap_or(0);
+        let is_missing = self.notes.0.is_empty() && self.timeline.segments.is_empty();
+        let reached = self.newest.0.link.index.max(record.position.as_ref().map_or(0, |at| at.index));
+        source.lacks_end = is_missing || self.newest.1.is_some_and(|beat| beat.at.index > reached);
+        source.may_have_stopped = is_missing || self.stops().any(|stop| stop.index >= reached);
         source.lacks_v2_keys = self.notes.has(Note::V2);
     }
 }

@@ -4,7 +4,7 @@ use crate::common;
 use crate::world::{Content, SECOND, World, content};
 use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings, Link, Segment, SegmentName};
 use backend::WriterStep;
-use node::standby::{Standby, State, Status};
+use node::standby::{Primary, Standby, State, Status};
 use node::{Action, BackendEvent, Completion, Features, Input, Output, Runtime, View};
 use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
 use std::cell::RefCell;
@@ -41,6 +41,12 @@ pub struct Second {
     host: Host,
 }
 
+fn follower(world: &World, disk: &MemDisk, standby: &Arc<Standby>) -> Follower {
+    let mut settings = FollowerSettings::default();
+    settings.snap_dir = "/data/member/snap".into();
+    Follower::new(settings, world.store.clone(), Arc::new(disk.clone()), standby.clone())
+}
+
 impl Second {
     /// A standby that has all of the archive so far.
     pub fn of(world: &World) -> Self {
@@ -51,9 +57,7 @@ impl Second {
             (Arc::new(disk.clone()), node::BootConfig { min_lease_ttl: 9, ..common::config() });
         let runtime =
             drive(&disk, Job::new(async move |cx| Runtime::open(&cx, shared, config, features).await));
-        let mut settings = FollowerSettings::default();
-        settings.snap_dir = "/data/member/snap".into();
-        let follower = Follower::new(settings, world.store.clone(), Arc::new(disk.clone()), standby.clone());
+        let follower = follower(world, &disk, &standby);
         let mut second = Self {
             disk,
             runtime: Some(runtime.unwrap()),
@@ -236,9 +240,55 @@ fn a_drill_beside_a_running_primary_is_no_fork() {
         world.write_for(5);
         second.pass(5);
         assert_eq!(second.status().state, State::Following);
-        assert!(second.status().source.newer_timeline.is_some(), "the operator is warned");
+        assert!(second.status().warnings()[0].contains("another cluster"));
     }
     world.pass(6);
     second.pass(2);
     assert_eq!(second.content(), world.content());
+}
+
+#[test]
+fn a_primary_that_returns_beside_its_successor_is_not_followed() {
+    let (mut world, mut second) = pair();
+    let before = world.content();
+    second.pass(100);
+    let mut successor = World::new(|it| (it.store, it.config.now_ms) = (world.store.clone(), 7));
+    successor.write_for(10);
+    second.pass(6);
+    for round in 0..80 {
+        if round == 40 {
+            second.follower = follower(&world, &second.disk, &second.standby);
+        }
+        [&mut world, &mut successor].into_iter().for_each(|cluster| cluster.write_for(5));
+        second.pass(5);
+        second.assert_stopped(State::Forked, "has taken its place");
+    }
+    assert_eq!(second.content(), before);
+    assert!(second.status().source.other_revision > second.revision() + 100);
+
+    // It was a drill after all.
+    for _ in 0..65 {
+        world.write_for(5);
+        second.pass(5);
+    }
+    world.pass(6);
+    second.pass(2);
+    assert_eq!((second.status().state, second.content()), (State::Following, world.content()));
+}
+
+#[test]
+fn a_stalled_standby_does_not_guess_what_the_archive_lacks() {
+    let (mut world, mut second) = pair();
+    world.put("v");
+    world.pass(30);
+    let last = world.store.names(".log").pop().unwrap();
+    world.store.objects.lock().remove(&last);
+    second.pass(5);
+    second.assert_stopped(State::Stalled, "lacks the log");
+    assert_eq!(second.status().archive_revision(), None);
+
+    world.store.objects.lock().clear();
+    second.pass(5);
+    second.assert_stopped(State::Stalled, "is not at --standby-url");
+    assert_eq!((second.status().primary, second.status().archive_revision()), (Primary::Unknown, None));
 }

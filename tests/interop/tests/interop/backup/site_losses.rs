@@ -106,10 +106,10 @@ fn each_site_loss_leaves_a_prefix_of_the_primarys_history() {
         let (before, began) = (hash(&standby), Instant::now());
         let json =
             etcdctl(&programs, &standby, &["standby", "promote", "--force", "-w", "json"]).expect_success();
-        let (took, last) =
-            (began.elapsed(), serde_json::from_str::<Value>(&json).unwrap()["revision"].as_u64().unwrap());
+        let (took, report) = (began.elapsed(), serde_json::from_str::<Value>(&json).unwrap());
+        let [last, bump] = ["revision", "bump_revision"].map(|name| report[name].as_u64().unwrap());
         assert!(last >= shown && shown > 1, "promoted at {last} after it had shown {shown}");
-        assert_eq!(revision(&standby), last + 1_000_000_000);
+        assert!(bump >= 1_000_000_000 && revision(&standby) == last + bump, "{report}");
 
         (0..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &[]));
         (0..3).for_each(|index| cluster.server(index).wait_for(READY));

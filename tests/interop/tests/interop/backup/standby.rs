@@ -98,12 +98,13 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
     watcher.wait_for("PUT");
     fails_with(&ctl(&["--user=reader:pw", "standby", "promote"]), "permission denied");
     let report = ctl(&[ROOT, "standby", "promote"]).expect_success();
-    assert!(report.contains("at revision 4 of") && report.contains("raised to 1000000004"), "{report}");
+    let raised: u64 = report.split("raised to ").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
+    assert!(report.contains("at revision 4 of") && raised > 1_000_900_000, "{report}");
     watcher.wait_for("has been compacted");
     assert_eq!(ctl(&[ROOT, "standby", "promote"]).expect_success(), report, "it may be repeated");
     assert_eq!(ask(&programs, &standby, &[ROOT, "get", "leased"]), "leased\nv\n", "a lease begins anew");
     assert_eq!(get(&standby, "/readyz").status, "200");
-    wait_until("the lease expires", || revision(&standby) == 1_000_000_005);
+    wait_until("the lease expires", || revision(&standby) == raised + 1);
 }
 
 #[test]
