@@ -102,6 +102,9 @@ enum Task {
         /// Seconds of load before each.
         #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(3..))]
         seconds: u64,
+        /// Keys of the large standby whose promotion is timed.
+        #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(100..))]
+        keys: u64,
     },
     /// Runs mixed clusters, migrations and rollbacks with eight releases of Go etcd, from 3.4.23 on.
     Releases,
@@ -203,7 +206,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Soak { minutes } => interop::soak(minutes),
         Task::LeaderLosses { losses } => interop::leader_losses(losses),
         Task::Restores { count, seed } => interop::restores(count, seed),
-        Task::SiteLosses { count, seconds } => interop::site_losses(count, seconds),
+        Task::SiteLosses { count, seconds, keys } => interop::site_losses(count, seconds, keys),
         Task::Releases => interop::releases(),
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Mixes(options) => mixes::run(&options),

@@ -1,10 +1,11 @@
 //! Three members archive to S3 under 1,000 puts a second, and are killed. `cargo xtask site-losses` runs it at full size.
 
-use super::fixture::{Archive, PROGRAMS, content, content_at, etcdctl, followed, revision};
+use super::fixture::{Archive, PROGRAMS, content, content_at, etcdctl, followed, metric, put, revision};
 use crate::clusters::ask;
 use client::{Client, Config};
 use interop::{Cluster, Place, Programs, S3Server, ours};
-use proto::etcdserverpb::{PutRequest, RangeRequest};
+use proto::etcdserverpb::request_op::Request;
+use proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use serde_json::Value;
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
@@ -130,4 +131,59 @@ fn each_site_loss_leaves_a_prefix_of_the_primarys_history() {
     let [p50, p99, max] = [50, 99, 100].map(|percent| lags[(lags.len() - 1) * percent / 100]);
     let rate = puts as f64 / elapsed.as_secs_f64();
     println!("{rate:.0} puts/s; lag of {} writes: p50 {p50:.0?}, p99 {p99:.0?}, max {max:.0?}", lags.len());
+}
+
+/// Writes `keys` values of 1 KB twice, and attaches each ten keys to a lease.
+fn fill(endpoint: &str, keys: u64) {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime starts");
+    tokio::task::LocalSet::new().block_on(&runtime, async {
+        let client = Client::new(Config { endpoints: vec![endpoint.into()], ..Config::default() })
+            .expect("the endpoint is valid");
+        let writer = |client: Client, first: u64| async move {
+            for lease in (first..=keys / 10).step_by(WRITERS as usize).map(u64::cast_signed) {
+                client.lease_grant(LeaseGrantRequest { id: lease, ttl: 3600 }).await.expect("it grants");
+                let put = |number| {
+                    let (key, value) = (format!("key/{lease}/{number}").into(), vec![7; 1000].into());
+                    let put = PutRequest { key, value, lease, ..Default::default() };
+                    RequestOp { request: Some(Request::RequestPut(put)) }
+                };
+                for _ in 0..2 {
+                    let txn = TxnRequest { success: (0..10).map(put).collect(), ..Default::default() };
+                    client.txn(txn).await.expect("it writes");
+                }
+            }
+        };
+        let spawn = |first| tokio::task::spawn_local(writer(client.clone(), first));
+        for task in (1..=u64::from(WRITERS)).map(spawn).collect::<Vec<_>>() {
+            task.await.expect("no writer panics");
+        }
+    });
+}
+
+#[test]
+fn a_large_standby_is_promoted_with_all_keys_and_leases() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, first, second) =
+        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+    let (keys, quota) =
+        (setting("OXETCD_STANDBY_KEYS", 5000).next_multiple_of(10), "--quota-backend-bytes=8589934592");
+    let (primary, standby) = (archive.start(&first, &[quota]), second.endpoint());
+    let _standby = archive.start_standby(&second, &[quota]);
+    fill(&first.endpoint(), keys);
+    let last = revision(&first.endpoint());
+    // In steps, so that a standby that falls behind is not taken for one that hangs.
+    (1..=10).for_each(|step| followed(&standby, last * step / 10));
+    primary.kill();
+
+    let (megabytes, began) = (metric(&standby, "etcd_mvcc_db_total_size_in_bytes") / 1e6, Instant::now());
+    etcdctl(&programs, &standby, &["standby", "promote", "--force"]).expect_success();
+    let promoted = began.elapsed();
+    put(&programs, &standby, "first");
+    let written = began.elapsed();
+    let count = ask(&programs, &standby, &["get", "key/", "--prefix", "--count-only", "-w", "fields"]);
+    assert!(count.contains(&format!("\"Count\" : {keys}\n")), "{count}");
+    let leases = ask(&programs, &standby, &["lease", "list"]);
+    assert_eq!(leases.lines().next(), Some(&*format!("found {} leases", keys / 10)));
+    println!("{keys} keys, {megabytes:.0} MB: promoted in {promoted:.0?}, first write after {written:.0?}");
 }
