@@ -30,9 +30,7 @@ pub(crate) struct Standby {
 
 impl Standby {
     pub fn restore(root: &backend::FileState, own: MemberId, consistent: LogIndex) -> Option<Box<Self>> {
-        // Boot has read every page, so this read does not fail.
-        let meta = root.root.bucket(Bucket::Meta.name().as_bytes())?;
-        let record = Record::load(&meta.get(Record::KEY).ok()??, own, consistent)?;
+        let record = Record::of(root, own, consistent)?;
         Some(Box::new(Self { record, pending: None }))
     }
 }

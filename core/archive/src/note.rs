@@ -37,7 +37,7 @@ pub(crate) enum Note {
         end: u64,
         revision: i64,
     },
-    /// The cluster was restored when this other timeline ended at index `end`.
+    /// The cluster was restored or promoted when this other timeline ended at index `end`.
     Follows {
         timeline: TimelineName,
         end: u64,

@@ -99,6 +99,12 @@ impl Record {
         (record.promotion.is_some() || record.applied == consistent.0).then_some(record)
     }
 
+    /// That of a database whose pages have been verified, as [`Record::load`].
+    pub fn of(file: &backend::FileState, own: MemberId, consistent: LogIndex) -> Option<Self> {
+        let meta = file.root.bucket(backend::Bucket::Meta.name().as_bytes())?;
+        Self::load(&meta.get(Self::KEY).ok()??, own, consistent)
+    }
+
     /// Its value.
     pub fn to_bytes(&self) -> Bytes {
         self.encode_to_vec().into()

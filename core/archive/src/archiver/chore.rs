@@ -10,6 +10,7 @@ use crate::name::{BaseName, Link, Point, TimelineName};
 use crate::note::{Note, Notes};
 use crate::retention::{Births, Now};
 use crate::store::{Store, StoreError, StoreResult};
+use node::standby::Record;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -334,8 +335,13 @@ impl Archiver {
 
     pub(super) fn pin(&self, host: &dyn Host) -> StoreResult<Pinned> {
         let view = host.view().ok_or_else(|| failed("the database is being repaired"))?;
-        let root = &view.state.store.data().file().root;
+        let file = view.state.store.data().file();
+        let root = &file.root;
         let ((index, revision), size) = (node::position_of(root).map_err(failed)?, root.size_bytes());
+        // A restore cannot replay the entries that a standby has from its primary, nor its promotion.
+        if Record::of(file, self.settings.member, index).is_some_and(|record| record.promotion.is_none()) {
+            return Err(failed("the database does not have the standby's promotion yet"));
+        }
         let free = self.disk.free_bytes(&self.settings.snap_dir).map_err(failed)?;
         // Over its quota a cluster takes no puts, so the file hardly grows.
         let below_quota = self.settings.quota_bytes.checked_sub(size).unwrap_or(u64::MAX);

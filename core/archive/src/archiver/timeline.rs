@@ -84,7 +84,8 @@ impl Archiver {
     fn start(&mut self, name: TimelineName, parent: Option<Origin>, host: &dyn Host) -> StoreResult<()> {
         let pinned = match self.pinned.take().filter(|pinned| !pinned.is_released()) {
             Some(pinned) => pinned,
-            None => self.pin(host)?,
+            // A promotion may still have to be committed.
+            None => self.pin(host).or_else(|error| if host.flush() { self.pin(host) } else { Err(error) })?,
         };
         let Seek::Found(link) = self.log.seek(pinned.at.link.index)? else {
             return Err(failed("the WAL lacks the entries that follow the database"));
@@ -94,10 +95,12 @@ impl Archiver {
         let has_lost_log =
             parent.map(|it| Head::list(&*self.store, it.timeline)).transpose()?.flatten().is_none();
         let mut notes: Vec<_> = [Note::Start].into_iter().chain(descent).collect();
-        // By restoring, the operator has chosen between the timelines that there were.
-        if let Some(Note::Parent { timeline: parent, revision: 1.., .. }) = descent {
-            for timeline in catalog::names(&*self.store)?.into_iter().filter(|it| *it < name && *it != parent)
-            {
+        // By restoring, the operator has chosen between the timelines that there were. So has a failback, whose parent may be
+        // in the other site's archive.
+        let is_promoted = parent.is_some_and(|it| it.revision > 0) && self.feed.promoted_at().is_some();
+        if is_promoted || matches!(descent, Some(Note::Parent { revision: 1.., .. })) {
+            let is_other = |it: &TimelineName| *it < name && Some(*it) != parent.map(|it| it.timeline);
+            for timeline in catalog::names(&*self.store)?.into_iter().filter(is_other) {
                 let other = Head::list(&*self.store, timeline)?;
                 notes.extend(other.map(|other| Note::Follows { timeline, end: other.end.link.index }));
             }

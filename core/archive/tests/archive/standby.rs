@@ -13,9 +13,9 @@ use vfs::mem::MemDisk;
 use vfs::{Job, drive};
 
 #[derive(Default)]
-struct Host {
-    now: u64,
-    view: Option<Arc<View>>,
+pub struct Host {
+    pub now: u64,
+    pub view: Option<Arc<View>>,
     completions: RefCell<Vec<Completion>>,
 }
 
@@ -33,12 +33,12 @@ impl FollowerHost for Host {
 }
 
 pub struct Second {
-    disk: MemDisk,
+    pub disk: MemDisk,
     runtime: Option<Runtime>,
     writer: Option<backend::Writer>,
     standby: Arc<Standby>,
     follower: Follower,
-    host: Host,
+    pub host: Host,
 }
 
 fn follower(world: &World, disk: &MemDisk, standby: &Arc<Standby>) -> Follower {
@@ -77,6 +77,26 @@ impl Second {
             self.run();
             self.follower.step(&self.host);
         }
+        self.run();
+    }
+
+    /// Without letting the time pass after which the backend commits.
+    pub fn catch_up_at_once(&mut self) {
+        for _ in 0..4 {
+            self.standby.ask();
+            self.follower.step(&self.host);
+            self.run();
+        }
+        assert!(self.status().is_caught_up());
+    }
+
+    pub fn member(&self) -> &node::Member {
+        self.runtime.as_ref().unwrap().member().unwrap()
+    }
+
+    pub fn submit(&mut self, input: impl FnOnce(types::RequestId) -> Input) {
+        let id = types::RequestId(self.host.view.as_ref().unwrap().commit.0 + 1);
+        self.runtime.as_mut().unwrap().handle(input(id));
         self.run();
     }
 
@@ -134,7 +154,7 @@ impl Second {
     }
 
     pub fn content(&self) -> Content {
-        content(&self.runtime.as_ref().unwrap().member().unwrap().applier().file().root)
+        content(&self.member().applier().file().root)
     }
 
     #[track_caller]
@@ -148,7 +168,7 @@ impl Second {
 }
 
 /// A primary, and its standby, both at the end of the archive.
-fn pair() -> (World, Second) {
+pub fn pair() -> (World, Second) {
     let mut world = World::new(|_| {});
     world.write_for(6);
     world.pass(6);

@@ -17,6 +17,7 @@ pub(crate) struct StandbyFlags {
     target: objects::Target,
     settings: FollowerSettings,
     lag_ns_max: u64,
+    drops_encryption: bool,
 }
 
 impl StandbyFlags {
@@ -45,7 +46,10 @@ impl StandbyFlags {
             settings.identities = Some(Arc::new(keys));
         }
         let lag_ns_max = nanoseconds(flags.duration("standby-max-lag").as_duration());
-        Ok(Some(Self { target, settings, lag_ns_max }))
+        let is_plain =
+            !flags.text("backup-url").is_empty() && flags.text("backup-recipients").trim().is_empty();
+        let drops_encryption = is_plain && settings.identities.is_some();
+        Ok(Some(Self { target, settings, lag_ns_max, drops_encryption }))
     }
 
     /// Opens the target, which needs no network.
@@ -56,6 +60,7 @@ impl StandbyFlags {
         os::entropy::fill(&mut nonce).map_err(|error| format!("cannot read random bytes: {error}"))?;
         let source = stdx::fnv::fnv1a_64(self.target.to_string().as_bytes());
         let standby = Arc::new(Standby::new(source, u64::from_le_bytes(nonce), self.lag_ns_max));
+        standby.report(|source| source.drops_encryption = self.drops_encryption);
         Ok(OpenedStandby { flags, store, standby })
     }
 }

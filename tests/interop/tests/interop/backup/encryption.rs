@@ -1,6 +1,6 @@
 //! `--backup-recipients`, with keys of the real `age`.
 
-use super::fixture::{Archive, PROGRAMS, archived, content, followed, put, wait_until};
+use super::fixture::{Archive, PROGRAMS, archived, content, etcdctl, followed, put, wait_until};
 use crate::clusters::ask;
 use interop::{Place, Programs};
 use std::process::Command;
@@ -77,8 +77,12 @@ fn a_standby_takes_a_new_key_without_a_restart() {
     let file = second.path().join("identity");
     std::fs::write(&file, &old).unwrap();
     let server = start(&old);
-    let mut standby = archive.start_standby(&second, &[&format!("--standby-identity={}", file.display())]);
+    let own = format!("--backup-url=file://{}/own", second.path().display());
+    let mut standby =
+        archive.start_standby(&second, &[&format!("--standby-identity={}", file.display()), &own]);
     followed(&second.endpoint(), 2);
+    let status = etcdctl(&programs, &second.endpoint(), &["standby", "status"]);
+    assert!(status.stderr.contains("its own backup is not encrypted"), "{status:?}");
     server.stop();
 
     let _server = start(&new);

@@ -1,0 +1,85 @@
+//! The backup of a standby that has just been promoted.
+
+use crate::standby::{Second, pair};
+use crate::world::{SECOND, World};
+use archive::{Archiver, Event, Feed, Host, Target};
+use node::Input;
+use node::standby::Promotion;
+use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
+use std::cell::RefCell;
+use std::sync::Arc;
+
+struct Promoted(RefCell<Second>);
+
+impl Host for Promoted {
+    fn now(&self) -> u64 {
+        self.0.borrow().host.now
+    }
+    fn wall_us(&self) -> u64 {
+        2_000_000_000 + self.now() / 1000
+    }
+    fn view(&self) -> Option<Arc<node::View>> {
+        self.0.borrow().host.view.clone()
+    }
+    fn catch_up(&self) -> bool {
+        true
+    }
+    fn flush(&self) -> bool {
+        self.0.borrow_mut().submit(Input::Flush);
+        true
+    }
+    fn record(&self, _: Event) {}
+    fn peer_progress(&self) -> Vec<archive::Progress> {
+        Vec::new()
+    }
+}
+
+/// Promotes it, and archives to the store of `target` before the backend has committed that.
+fn promote_and_archive(mut second: Second, revisions_added: u64, target: &World) -> Second {
+    let mut promotion = Promotion::default();
+    promotion.revisions_added = revisions_added;
+    second.submit(|id| Input::Propose { id, data: apply::standby::promotion_entry(id, promotion) });
+    let (mut settings, feed) = (target.settings.clone(), Arc::<Feed>::default());
+    settings.member = second.host.view.as_ref().unwrap().leader.unwrap();
+    settings.cluster = types::ClusterId(77);
+    let disk = Arc::new(second.disk.clone());
+    let host = Promoted(RefCell::new(second));
+    feed.booted(host.0.borrow().member());
+    feed.record(host.0.borrow().member(), host.now(), host.wall_us() * 1000);
+    let mut archiver = Archiver::new(settings, target.store.clone(), disk, feed, &host);
+    for _ in 0..30 {
+        if let Some(chore) = archiver.step(&host) {
+            archiver.chore_done(chore.run(), &host);
+        }
+        host.0.borrow_mut().host.now += SECOND / 5;
+    }
+    host.flush();
+    host.0.into_inner()
+}
+
+#[test]
+fn the_first_base_has_all_that_the_standby_had_applied() {
+    for revisions_added in [0, 1000] {
+        let (mut world, mut second) = pair();
+        let lease_grant = Some(LeaseGrantRequest { id: 1, ttl: 100 });
+        world.propose(InternalRaftRequest { lease_grant, ..Default::default() });
+        world.pass(6);
+        second.catch_up_at_once();
+        let own = World::new(|_| {});
+        own.store.objects.lock().clear();
+        let second = promote_and_archive(second, revisions_added, &own);
+        assert_eq!(own.store.problems(), [""; 0]);
+        assert_eq!(own.store.restore(Target::Latest), Ok(second.content()));
+    }
+}
+
+#[test]
+fn a_failback_takes_the_place_of_the_sites_earlier_timeline() {
+    let (_, second) = pair();
+    let mut earlier = World::new(|it| (it.config.now_ms, it.node.clock_error_us) = (7, 5));
+    earlier.write_for(3);
+    earlier.pass(6);
+    let second = promote_and_archive(second, 0, &earlier);
+    assert_eq!(earlier.store.restore(Target::Latest), Ok(second.content()));
+    assert_eq!(Second::of(&earlier).content(), second.content());
+}
