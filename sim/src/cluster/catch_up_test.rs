@@ -165,3 +165,23 @@ fn random_runs_reach_the_index_file_the_kept_log_and_resumed_transfers() {
     });
     assert!(is_complete, "{counts:?}");
 }
+
+#[test]
+fn an_entry_follows_a_snapshot_in_an_idle_cluster() {
+    let (mut cluster, [leader, away, other]) = grown(None);
+    let last = |cluster: &Cluster, place: usize| cluster.nodes[place].machine.as_ref().unwrap().last_index();
+    let id = cluster.nodes[away].id;
+    let peers = [leader, other].map(|place| cluster.nodes[place].id);
+    cluster.cut.extend(peers.into_iter().flat_map(|peer| [(id, peer), (peer, id)]));
+    run(&mut cluster, 20);
+    while last(&cluster, leader).0 <= 5000 {
+        run(&mut cluster, 5);
+    }
+    cluster.clients.have_stopped = true;
+    run(&mut cluster, 20);
+    let before = last(&cluster, leader);
+    cluster.cut.clear();
+    run(&mut cluster, 10);
+    assert!(cluster.summary.snapshots > 0 && cluster.is_converged());
+    assert!(last(&cluster, away) > before, "Go etcd would reject every proposal");
+}

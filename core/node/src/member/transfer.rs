@@ -3,6 +3,7 @@
 use crate::backoff::Backoff;
 use crate::member::io::{OutgoingSnapshot, Output};
 use crate::member::replica::Replica;
+use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
 use proto::raftpb::{Message, MessageType};
 use raft::Role;
 use std::collections::BTreeMap;
@@ -10,6 +11,11 @@ use types::{LogIndex, MemberId, Term};
 
 /// The context of a message by which a member under repair asks for a snapshot.
 pub(crate) const REPAIR_REQUEST: &[u8] = b"oxetcd-repair";
+
+/// Entries by which Go etcd's applied index may trail its commit index before it rejects every proposal.
+///
+/// Source: etcd's server, `maxGapBetweenApplyAndCommitIndex`.
+const GO_GAP_MAX: u64 = 5000;
 
 /// Whether `message` asks for a snapshot at its index or later. Its type is a local one, which Go drops from the network.
 pub(crate) fn is_repair_request(message: &Message) -> bool {
@@ -24,6 +30,8 @@ pub(crate) struct Transfers {
     /// The receivers, each with the index after which replication continues.
     under_way: Vec<(MemberId, LogIndex)>,
     delivered: Vec<Delivered>,
+    /// The last entry of the newest image.
+    image_index: LogIndex,
     /// The members whose last transfer failed.
     failed: BTreeMap<MemberId, Failed>,
 }
@@ -112,6 +120,7 @@ impl Transfers {
         }
         let Some((snapshot, file)) = replica.apply.take_image() else { return replica.apply.begin_image() };
         let status = replica.raft.status();
+        self.image_index = LogIndex(snapshot.metadata.index);
         for message in std::mem::take(&mut self.waiting) {
             // A peer that follows another leader by now gets what it needs from that one.
             if message.term == 0 || status.role == Role::Leader && status.term.0 == message.term {
@@ -137,8 +146,21 @@ impl Transfers {
         if is_delivered {
             self.failed.remove(&to);
             replica.raft.report_snapshot(to, true);
+            self.follow_with_entry(replica);
         } else {
             self.failed.entry(to).or_default().pause = Pause::Due;
+        }
+    }
+
+    /// Go etcd moves its applied index with entries only. After a snapshot that no entry follows, it rejects all proposals,
+    /// even that of its attributes, so it would not become ready in an idle cluster.
+    fn follow_with_entry(&self, replica: &mut Replica) {
+        let status = replica.raft.status();
+        if status.role == Role::Leader && status.last == self.image_index && status.last.0 > GO_GAP_MAX {
+            // No member executes another's range request.
+            let range = Some(RangeRequest { key: "\0oxetcd-noop".into(), ..RangeRequest::default() });
+            // It fails if the leadership is moving, and the next leader appends an entry.
+            let _ = replica.propose_own(InternalRaftRequest { range, ..InternalRaftRequest::default() });
         }
     }
 
