@@ -36,7 +36,7 @@ fn seeds() -> Vec<(String, Vec<u8>)> {
         ("object".into(), object.to_vec()),
         ("segment-name".into(), name.path(TIMELINE).into()),
         ("note-name".into(), format!("{TIMELINE}/note/clock_1_2_3_4_-5_true_6").into()),
-        ("stop-name".into(), format!("{TIMELINE}/note/stopped_1_2_3_4").into()),
+        ("stop-name".into(), format!("{TIMELINE}/note/stopped_1_2_1700000000000000_3_4").into()),
         ("progress".into(), format!("{TIMELINE} 9-a-3-77 none 5").into()),
         ("base-name".into(), BaseName { at: name.to, size: 0 }.path(TIMELINE).into()),
     ]
