@@ -4,7 +4,9 @@ use interop::{Place, Programs};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+/// The fixtures of `tests/compat/record_standby.sh`.
+const WITH_STANDBY: &str = "0.3.0-standby";
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -15,12 +17,12 @@ fn fixture(release: &str, name: &str) -> PathBuf {
 }
 
 fn unpack(programs: &Programs, release: &str) -> Place {
+    unpack_file(programs, &fixture(release, "files.tar.gz"))
+}
+
+fn unpack_file(programs: &Programs, file: &Path) -> Place {
     let place = Place::new("promise");
-    programs
-        .run_command(
-            Command::new("tar").current_dir(place.path()).arg("-xf").arg(fixture(release, "files.tar.gz")),
-        )
-        .expect_success();
+    programs.run_command(Command::new("tar").current_dir(place.path()).arg("-xf").arg(file)).expect_success();
     place
 }
 
@@ -101,10 +103,92 @@ fn promise_an_archive_without_release_markers_restores_whole() {
     assert_serves(&programs, &place, "restored", &recorded.join("newest.txt"));
 }
 
+fn archive_url(place: &Place, name: &str) -> String {
+    format!("file://{}/{name}", place.path().display())
+}
+
+#[test]
+fn promise_compressed_and_encrypted_archives_restore_whole() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
+    let place = unpack(&programs, WITH_STANDBY);
+    for (name, flags) in [("compressed", &[][..]), ("encrypted", &["--identity=identity"])] {
+        let (url, restored) = (archive_url(&place, name), format!("{name}.etcd"));
+        for command in [&["verify", &url][..], &["restore", &url, "--data-dir", &restored]] {
+            let mut etcdutl = Command::new(programs.path("etcdutl"));
+            etcdutl.current_dir(place.path()).arg("backup").args(command).args(flags);
+            programs.run_command(&mut etcdutl).expect_success();
+        }
+        assert_serves(&programs, &place, &restored, &fixture(WITH_STANDBY, &format!("{name}.txt")));
+    }
+}
+
+#[test]
+fn promise_a_released_primary_continues_its_timeline() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = unpack(&programs, WITH_STANDBY);
+    let identity = std::fs::read_to_string(place.path().join("identity")).unwrap();
+    let recipient = identity.lines().find_map(|line| line.strip_prefix("# public key: ")).unwrap();
+    let url = archive_url(&place, "encrypted");
+    let flags = ["--data-dir=primary", "--backup-url", &url, "--backup-recipients", recipient];
+    let mut server = place.start(&programs.path("etcd"), &flags);
+    server.wait_for("continuing a backup timeline");
+    server.stop();
+    assert_serves(&programs, &place, "primary", &fixture(WITH_STANDBY, "encrypted.txt"));
+}
+
+#[test]
+fn promise_a_released_standby_resumes_and_is_promoted() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = unpack(&programs, WITH_STANDBY);
+    // Without a readable base it can only go on from its stored position.
+    let objects = interop::contents(&place.path().join("encrypted"));
+    let (base, (_, bytes)) =
+        objects.iter().find(|(path, _)| path.extension().is_some_and(|it| it == "db")).unwrap();
+    std::fs::write(base, vec![0; bytes.len()]).unwrap();
+    let url = archive_url(&place, "encrypted");
+    let flags = ["--data-dir=standby", "--standby-url", &url, "--standby-identity=identity"];
+    let (server, endpoint) = (place.start(&programs.path("etcd"), &flags), place.endpoint());
+    crate::backup::fixture::followed(&endpoint, 70);
+    let promote =
+        ["--endpoints", &endpoint, "--user=root:secret", "standby", "promote", "--final-revision=70"];
+    programs.run("etcdctl", &promote).expect_success();
+    server.stop();
+    assert_serves(&programs, &place, "standby", &fixture(WITH_STANDBY, "encrypted.txt"));
+}
+
+/// A member rebuilds a side file that it cannot read, so serving the right keys would not show that these still open.
+#[test]
+fn promise_a_released_index_file_checksums_and_history_digest_are_used() {
+    /// The payload of `member/history`, as far as it is needed here.
+    #[derive(prost::Message)]
+    struct HistoryFile {
+        #[prost(bytes, tag = "3")]
+        lineage: Vec<u8>,
+    }
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = unpack_file(&programs, &fixture(WITH_STANDBY, "large.tar.gz"));
+    let lineage = || {
+        let file = std::fs::read(place.path().join("large/member/history")).unwrap();
+        let length = u32::from_le_bytes(file[12..16].try_into().unwrap()) as usize;
+        <HistoryFile as prost::Message>::decode(&file[16..][..length]).unwrap().lineage
+    };
+    let recorded = lineage();
+    let mut server = place.start(&programs.path("etcd"), &["--data-dir=large"]);
+    server.wait_for("opened the backend from its index file");
+    assert!(!server.log().contains("rebuilt backend checksums"));
+    server.stop();
+    assert_serves(&programs, &place, "large", &fixture(WITH_STANDBY, "large.txt"));
+    assert_eq!(lineage(), recorded);
+
+    std::fs::write(place.path().join("large/member/history"), "unusable").unwrap();
+    place.start(&programs.path("etcd"), &["--data-dir=large"]).stop();
+    assert_ne!(lineage(), recorded, "an unusable digest begins a new lineage");
+}
+
 /// `cargo xtask interop` compiles the examples. If one stops compiling, repair the API and leave the example alone.
 #[test]
 fn promise_the_released_examples_compile_unchanged() {
-    // 0.2.0 has the same examples.
+    // 0.2.0 and 0.3.0 have the same examples.
     let hashes = fixture("0.1.0", "examples.sha256");
     let listed = std::fs::read_to_string(&hashes).unwrap();
     let built: Vec<_> =

@@ -3,7 +3,7 @@
 mod acceptance;
 mod corruption;
 mod encryption;
-mod fixture;
+pub mod fixture;
 mod log;
 mod outages;
 mod recover;
