@@ -762,9 +762,9 @@ mod catch_up_test;
 #[cfg(test)]
 mod priority_test;
 #[cfg(test)]
-mod rejoin_test;
-#[cfg(test)]
 mod release_test;
+#[cfg(test)]
+mod screen_test;
 #[cfg(test)]
 mod slow_disk_test;
 #[cfg(test)]

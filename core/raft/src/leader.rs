@@ -55,7 +55,7 @@ impl Raft {
             }
             MessageType::MsgReadIndex => {
                 let from = if received.from == 0 { self.id } else { received.from };
-                self.lead_read(ReadRequest { from, entries: received.entries });
+                self.lead_read(ReadRequest { from, entries: received.entries, is_follower: true });
                 return Ok(());
             }
             _ => {}
@@ -370,7 +370,7 @@ impl Raft {
     }
 
     fn begin_read(&mut self, request: ReadRequest) {
-        if self.is_sole_voter() || self.confirms_own_read(request.from) {
+        if self.is_sole_voter() || request.is_follower && self.confirms_own_read(request.from) {
             let commit = self.log.committed();
             return self.answer_read(request, commit);
         }

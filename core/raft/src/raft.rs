@@ -333,12 +333,22 @@ impl Raft {
     pub fn read_index(&mut self, context: Bytes) {
         let entry = Entry { data: Some(context), ..Entry::default() };
         match self.role {
-            Role::Leader => self.lead_read(ReadRequest { from: self.id, entries: vec![entry] }),
+            Role::Leader => {
+                self.lead_read(ReadRequest { from: self.id, entries: vec![entry], is_follower: false })
+            }
             Role::Follower if self.leader != 0 => {
                 let forwarded = message(MessageType::MsgReadIndex, self.leader);
                 self.send(Message { entries: vec![entry], ..forwarded });
             }
             _ => self.record(EventKind::ReadIndexDropped),
+        }
+    }
+
+    /// Takes the `MsgReadIndex` of a member that does not follow this leader, and responds only once a quorum has confirmed
+    /// it by heartbeats. [`Raft::step`] may count the sender towards that quorum. A member that does not lead drops it.
+    pub fn prove_leadership(&mut self, request: Message) {
+        if self.role == Role::Leader {
+            self.lead_read(ReadRequest { from: request.from, entries: request.entries, is_follower: false });
         }
     }
 

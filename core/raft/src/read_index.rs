@@ -11,6 +11,8 @@ pub(crate) struct ReadRequest {
     pub from: u64,
     /// As in the request: the data of the first one names it.
     pub entries: Vec<Entry>,
+    /// It asks as a follower, which drops the response unless it is still in the leader's term.
+    pub is_follower: bool,
 }
 
 /// Reads that wait for a majority to confirm the leader.
@@ -84,7 +86,7 @@ mod tests {
     use super::*;
 
     fn request(from: u64) -> ReadRequest {
-        ReadRequest { from, entries: Vec::new() }
+        ReadRequest { from, entries: Vec::new(), is_follower: true }
     }
 
     #[test]

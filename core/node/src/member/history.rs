@@ -185,6 +185,16 @@ impl History {
                     peer.lapses_at = Some(now + LAPSE_ELECTIONS * replica.settings.timing.election_ns());
                 }
             }
+            // Go etcd never responds to a report. Two followers exchange their first Raft message in an election, so a
+            // wait that began only then would drop its votes.
+            let may_be_go = self.screens_peers && since.is_some() && !self.reporters.contains(&id.0);
+            peer.admission = match peer.admission {
+                Admission::NoContact if may_be_go => {
+                    Admission::Waits(now + screen::UNKNOWN_PEER_TICKS * replica.settings.timing.tick_ns)
+                }
+                Admission::Waits(until) if may_be_go && until <= now => Admission::Admitted,
+                unchanged => unchanged,
+            };
             if peer.lapses_at.is_some_and(|at| at <= now) {
                 peer.forget();
             }

@@ -9,7 +9,7 @@ use proto::raftpb::{Entry, Message, MessageType};
 use types::MemberId;
 
 /// How long a started member waits for the report of a peer that has never sent one, and may be Go etcd.
-const UNKNOWN_PEER_TICKS: u64 = 2;
+pub(super) const UNKNOWN_PEER_TICKS: u64 = 2;
 
 /// Begins the context of a challenge, which a leader responds to although it ignores the sender otherwise.
 const CHALLENGE: &[u8] = b"oxetcd-challenge";
@@ -23,7 +23,7 @@ fn read_context(message: &Message) -> &[u8] {
 }
 
 impl History {
-    /// Returns whether Raft may see `message`. A report is consumed.
+    /// Returns whether Raft may see `message`. Reports and challenges are consumed.
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
         let id = MemberId(message.from);
         if !self.peers.contains_key(&id) {
@@ -35,6 +35,11 @@ impl History {
         }
         if let Some(report) = Report::of(message) {
             self.take_report(replica, id, report);
+            return false;
+        }
+        if message.r#type() == MessageType::MsgReadIndex && read_context(message).starts_with(CHALLENGE) {
+            // The response fences the challenger, so the challenger must not count towards the quorum that it shows.
+            replica.raft.prove_leadership(message.clone());
             return false;
         }
         if let Some(difference) = evidence::contradiction(&replica.raft, &replica.apply.digest, message) {
@@ -52,10 +57,12 @@ impl History {
             if is_superseded || matches!(difference, Some(Difference::Log { .. })) {
                 self.challenge(replica, message);
             }
-            return message.r#type() == MessageType::MsgReadIndex
-                && read_context(message).starts_with(CHALLENGE);
+            return false;
         }
         match message.r#type() {
+            // Raft repeats its own messages, but a dropped request makes a client wait for a timeout. A request
+            // carries no term and no log position, so it cannot bring another history in.
+            MessageType::MsgProp | MessageType::MsgReadIndex => true,
             _ if !self.admits(replica, id) => false,
             MessageType::MsgSnap => difference.is_none(),
             // As leader it would send its state to members that do not know of the difference yet.
