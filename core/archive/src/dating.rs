@@ -44,11 +44,19 @@ pub(crate) struct Dated {
 struct Item {
     from: u64,
     mark: Mark,
-    /// A base or a heartbeat.
-    is_state: bool,
+    kind: Kind,
     /// Its position in the timeline.
     segment: Option<usize>,
     is_unread: bool,
+}
+
+/// What a time was recorded for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Entries,
+    /// A database, which may lack the last entries that were applied by then.
+    Base,
+    Heartbeat,
 }
 
 /// The earliest and the latest time of an item.
@@ -71,7 +79,13 @@ fn items(history: &History) -> Vec<Item> {
                 is_late: true,
             };
             if items.is_empty() || mark.index > reach {
-                items.push(Item { from: mark.index, mark, is_state: true, segment: None, is_unread: false });
+                items.push(Item {
+                    from: mark.index,
+                    mark,
+                    kind: Kind::Base,
+                    segment: None,
+                    is_unread: false,
+                });
             }
         }
     };
@@ -85,7 +99,9 @@ fn items(history: &History) -> Vec<Item> {
         if name.from_index <= reach && (reach < index || items.is_empty()) {
             let mark = Mark { index, revision: name.to.revision, time_us: name.to.time_us, is_late: false };
             let is_unread = reach < index;
-            items.push(Item { from: reach, mark, is_state: !is_unread, segment: Some(position), is_unread });
+            // An empty segment begins a timeline, and has the time of its base.
+            let kind = if is_unread { Kind::Entries } else { Kind::Base };
+            items.push(Item { from: reach, mark, kind, segment: Some(position), is_unread });
             reach = index;
         }
     }
@@ -104,10 +120,10 @@ fn with_heartbeats(history: &History, items: Vec<Item>) -> Vec<Item> {
         while let Some((index, time_us)) = beats.next_if(|(index, _)| *index <= until) {
             // A base of an idle cluster may be much later than a heartbeat at its index.
             if index >= item.mark.index
-                && (!item.is_state || index > item.mark.index || time_us >= item.mark.time_us)
+                && (item.kind == Kind::Entries || index > item.mark.index || time_us >= item.mark.time_us)
             {
                 let mark = Mark { index, time_us, is_late: false, ..item.mark };
-                all.push(Item { from: index, mark, is_state: true, is_unread: false, ..item });
+                all.push(Item { from: index, mark, kind: Kind::Heartbeat, is_unread: false, ..item });
             }
         }
     }
@@ -149,7 +165,7 @@ pub(crate) fn locate<E>(
 /// The time of an entry's mark after the corrections that are certain.
 pub(crate) fn corrected(history: &History) -> impl Fn(u64, u64) -> u64 + use<> {
     let doubts = Doubts::new(history, &items(history));
-    move |index, time_us| doubts.corrected(index, time_us, false)
+    move |index, time_us| doubts.corrected(index, time_us, Kind::Entries)
 }
 
 /// The latest time at which each base can have been taken.
@@ -159,7 +175,7 @@ pub(crate) fn base_times(history: &History) -> Vec<u64> {
         .timeline
         .bases
         .iter()
-        .map(|base| doubts.interval(base.at.link.index, base.at.time_us, true, 0).1)
+        .map(|base| doubts.interval(base.at.link.index, base.at.time_us, Kind::Base, 0).1)
         .collect()
 }
 
@@ -168,7 +184,7 @@ pub(crate) fn last_seen(history: &History) -> u64 {
     let items = items(history);
     let (doubts, end) = (Doubts::new(history, &items), history.end().link.index);
     let last = items.iter().rev().take_while(|item| item.mark.index >= end);
-    last.map(|item| doubts.corrected(item.mark.index, item.mark.time_us, item.is_state)).max().unwrap_or(0)
+    last.map(|item| doubts.corrected(item.mark.index, item.mark.time_us, item.kind)).max().unwrap_or(0)
 }
 
 struct Search<'a> {
@@ -191,7 +207,7 @@ impl<'a> Search<'a> {
     fn new(history: &'a History, items: &'a [Item], time_us: u64) -> Self {
         let doubts = Doubts::new(history, items);
         let dated = |item: &Item| {
-            let (low, high) = doubts.interval(item.mark.index, item.mark.time_us, item.is_state, time_us);
+            let (low, high) = doubts.interval(item.mark.index, item.mark.time_us, item.kind, time_us);
             (if item.mark.is_late { 0 } else { low }, high)
         };
         let mut times: Vec<_> = items.iter().map(dated).collect();
@@ -260,7 +276,7 @@ impl<'a> Search<'a> {
         let Some(earlier) = self.earlier else {
             let Some(first) = self.items.first() else { return Place::Before };
             let earliest =
-                self.doubts.interval(first.mark.index, first.mark.time_us, first.is_state, self.time_us).0;
+                self.doubts.interval(first.mark.index, first.mark.time_us, first.kind, self.time_us).0;
             if earliest > self.time_us && self.times.iter().all(|(_, high)| *high > self.time_us) {
                 return Place::Before;
             }
@@ -271,9 +287,9 @@ impl<'a> Search<'a> {
         };
         let (mut low, doubtful) = (self.items[earlier].mark.index, &self.items[earlier + 1..self.later]);
         let is_exact = self.times[earlier].1 == self.time_us && self.fall.is_none();
-        let Some(mut high) =
-            is_exact.then_some(low).or(next).or((!doubtful.is_empty()).then_some(end.max(low)))
-        else {
+        // A heartbeat that may precede the time does not show that the archive reaches it.
+        let may_reach = doubtful.iter().any(|item| item.kind != Kind::Heartbeat);
+        let Some(mut high) = is_exact.then_some(low).or(next).or(may_reach.then_some(end.max(low))) else {
             return Place::After(last_seen(self.history));
         };
         let has_restart = doubtful.iter().any(|item| item.mark.is_late);

@@ -1,26 +1,30 @@
 //! How far the time of a mark can be trusted.
 
-use super::{Interval, Item};
+use super::{Interval, Item, Kind};
 use crate::clock::{Correction, TOLERANCE_US};
 use crate::history::History;
+use crate::segment::Mark;
 
 /// A clock that ran this long before it was stepped is believed, with a warning.
 const LONG_US: u64 = 3600 * 1_000_000;
-/// Members notice one step of their clocks within this time: each may wait for its probes of the others.
-const SAME_STEP_US: u64 = 5_000_000;
 /// Times are outliers only if they are off by this multiple of the gap between their neighbours.
 const OUTLIER_FACTOR: u64 = 10;
 
 /// The corrections of one history.
 pub(super) struct Doubts {
     all: Vec<Correction>,
-    /// The index and time of the first state, if the cluster had no other timeline before.
-    birth: Option<(u64, u64)>,
+    /// That of the last item.
+    last: Option<Mark>,
 }
 
-/// A state may be dated long after its last entry.
-fn applies(it: &Correction, index: u64, time_us: u64, is_state: bool) -> bool {
-    (it.after < index || is_state) && index <= it.last && (it.from_us..=it.to_us).contains(&time_us)
+/// Whether the clock that `it` corrects may have given this time.
+fn applies(it: &Correction, index: u64, time_us: u64, kind: Kind) -> bool {
+    let has_begun = match kind {
+        Kind::Entries => it.after < index,
+        Kind::Heartbeat => it.after <= index,
+        Kind::Base => true,
+    };
+    has_begun && index <= it.last && (it.from_us..=it.to_us).contains(&time_us)
 }
 
 impl Doubts {
@@ -33,63 +37,57 @@ impl Doubts {
                 .iter()
                 .any(|new| (new.from_us, new.to_us) == (it.from_us, it.to_us) && new.serial > it.serial)
         });
-        let birth = items
-            .first()
-            .map(|item| (item.mark.index, item.mark.time_us))
-            .filter(|_| history.notes.parents().next().is_none());
-        let mut doubts = Self { all, birth };
+        let mut doubts = Self { all, last: items.last().map(|item| item.mark) };
         for position in 0..doubts.all.len() {
             let it = doubts.all[position];
-            // A later clock that continues the old setting outvotes the step.
+            // A later clock that continues the old setting outvotes the step, unless it was stepped itself.
             let mut later =
                 items.iter().filter(|item| item.mark.index > it.last).map(|item| item.mark.time_us);
             let refuting = it.to_us..it.to_us.saturating_add_signed(it.shift_us).saturating_sub(TOLERANCE_US);
             let is_corrected = |time_us: &u64| {
-                doubts
-                    .all
-                    .iter()
-                    .any(|other| other.is_certain && (other.from_us..=other.to_us).contains(time_us))
+                doubts.all.iter().any(|other| (other.from_us..=other.to_us).contains(time_us))
             };
-            // So does another member whose clock was stepped at the same moment, and then set back.
-            let was_undone = |other: &Correction| {
-                other.is_certain && other.shift_us == 0 && other.to_us.abs_diff(it.to_us) <= SAME_STEP_US
-            };
-            if !it.is_certain
-                && (doubts.all.iter().any(was_undone)
-                    || later.any(|time_us| refuting.contains(&time_us) && !is_corrected(&time_us)))
-            {
+            if !it.is_certain && later.any(|time_us| refuting.contains(&time_us) && !is_corrected(&time_us)) {
                 doubts.all[position] = Correction { shift_us: 0, is_certain: true, ..it };
                 continue;
             }
             let before = items[..items.partition_point(|item| item.mark.index <= it.after)]
                 .iter()
-                .rfind(|item| !applies(&it, item.mark.index, item.mark.time_us, item.is_state));
-            let Some(Item { mark, is_state, .. }) = before.filter(|_| !it.is_certain) else { continue };
-            let previous_us =
-                doubts.corrected(mark.index, mark.time_us, *is_state).saturating_sub(TOLERANCE_US);
+                .rfind(|item| !applies(&it, item.mark.index, item.mark.time_us, item.kind));
+            let Some(Item { mark, kind, .. }) = before.filter(|_| !it.is_certain) else { continue };
+            let previous_us = doubts.corrected(mark.index, mark.time_us, *kind).saturating_sub(TOLERANCE_US);
             doubts.all[position].is_certain =
                 it.to_us < previous_us && previous_us <= it.to_us.saturating_add_signed(it.shift_us);
         }
         doubts
     }
 
-    fn find(&self, index: u64, time_us: u64, is_state: bool) -> Option<&Correction> {
-        self.all.iter().find(|it| applies(it, index, time_us, is_state))
+    /// Whether the right clock may have given a time to which `it` applies, before or after the wrong one. Entries belong to
+    /// one side of a step by their index, but an idle cluster has the same state on both.
+    fn may_be_outside(&self, it: &Correction, index: u64, time_us: u64, kind: Kind) -> bool {
+        let [began_us, ended_us] = [it.from_us, it.to_us].map(|us| us.saturating_add_signed(it.shift_us));
+        let may_be_before = index <= it.after && time_us <= began_us;
+        let had_moved_on = self.last.is_some_and(|last| last.index > it.last && last.time_us < time_us);
+        let may_be_after = (index == it.last || kind == Kind::Base) && ended_us <= time_us && !had_moved_on;
+        kind != Kind::Entries && (may_be_before || may_be_after)
     }
 
-    pub fn corrected(&self, index: u64, time_us: u64, is_state: bool) -> u64 {
-        let certain = self.find(index, time_us, is_state).filter(|it| it.is_certain);
+    fn find(&self, index: u64, time_us: u64, kind: Kind) -> Option<&Correction> {
+        self.all.iter().find(|it| applies(it, index, time_us, kind))
+    }
+
+    pub fn corrected(&self, index: u64, time_us: u64, kind: Kind) -> u64 {
+        let certain = self.find(index, time_us, kind).filter(|it| it.is_certain);
         time_us.saturating_add_signed(certain.map_or(0, |it| it.shift_us))
     }
 
-    /// The earliest and the latest time of a mark, in a search for `target_us`. A state may be from either side of a
-    /// step back.
-    pub fn interval(&self, index: u64, time_us: u64, is_state: bool, target_us: u64) -> Interval {
-        let readings = self.all.iter().filter(|it| applies(it, index, time_us, is_state)).map(|it| {
+    /// The earliest and the latest time of a mark, in a search for `target_us`.
+    pub fn interval(&self, index: u64, time_us: u64, kind: Kind, target_us: u64) -> Interval {
+        let readings = self.all.iter().filter(|it| applies(it, index, time_us, kind)).map(|it| {
             let shifted_us = time_us.saturating_add_signed(it.shift_us);
-            if it.is_certain {
+            if it.is_certain && !self.may_be_outside(it, index, time_us, kind) {
                 (shifted_us, shifted_us)
-            } else if self.is_believed(it, target_us) {
+            } else if is_believed(it, target_us) {
                 (time_us, time_us)
             } else {
                 (time_us.min(shifted_us), time_us.max(shifted_us))
@@ -104,7 +102,7 @@ impl Doubts {
     pub fn step_back(&self, target_us: u64, found: (u64, u64), has_restart: bool) -> Option<(u64, u64)> {
         let is_open = |it: &&Correction| {
             let is_repeated =
-                self.is_believed(it, target_us) && it.to_us.saturating_add_signed(it.shift_us) <= target_us;
+                is_believed(it, target_us) && it.to_us.saturating_add_signed(it.shift_us) <= target_us;
             let may_be_undone =
                 has_restart && it.last < found.0 && found.1 < it.to_us && it.to_us <= target_us;
             !it.is_certain && it.after < it.last && it.shift_us < 0 && (is_repeated || may_be_undone)
@@ -114,29 +112,26 @@ impl Doubts {
     }
 
     pub fn warning(&self, target_us: u64) -> Option<String> {
-        let seconds = self.all.iter().find(|it| self.is_believed(it, target_us))?.shift_us / 1_000_000;
+        let seconds = self.all.iter().find(|it| is_believed(it, target_us))?.shift_us / 1_000_000;
         Some(format!(
             "the clock that dated these changes was later stepped by {seconds:+} s; the restore goes by what it showed before"
         ))
     }
+}
 
-    /// Whether a clock that was later stepped showed `target_us`, and is taken at its word.
-    fn is_believed(&self, it: &Correction, target_us: u64) -> bool {
-        let shows = |shift_us: i64| {
-            (it.from_us.saturating_add_signed(shift_us)..=it.to_us.saturating_add_signed(shift_us))
-                .contains(&target_us)
-        };
-        // A clock that was behind showed times at which the cluster really had older states, unless it did not exist.
-        let is_only_reading = !shows(it.shift_us)
-            && (it.shift_us < 0
-                || self.birth.is_some_and(|(index, time_us)| {
-                    it.after <= index && time_us >= it.from_us && time_us <= it.to_us
-                }));
-        !it.is_certain
-            && it.after < it.last
-            && shows(0)
-            && (is_only_reading || it.to_us.saturating_sub(it.from_us) >= LONG_US)
-    }
+/// Whether a clock that was later stepped showed `target_us`, and is taken at its word.
+fn is_believed(it: &Correction, target_us: u64) -> bool {
+    let shows = |shift_us: i64| {
+        (it.from_us.saturating_add_signed(shift_us)..=it.to_us.saturating_add_signed(shift_us))
+            .contains(&target_us)
+    };
+    // A clock that was behind showed times at which the cluster may have had older states, even if the archive has none:
+    // retention deletes them, and a backup can begin long after its cluster.
+    let is_only_reading = !shows(it.shift_us) && it.shift_us < 0;
+    !it.is_certain
+        && it.after < it.last
+        && shows(0)
+        && (is_only_reading || it.to_us.saturating_sub(it.from_us) >= LONG_US)
 }
 
 /// Finds times that no correction explains, as from a member that ran with a wrong clock until it was restarted: a stretch

@@ -137,3 +137,19 @@ fn one_step_leaves_one_note_although_the_clock_jitters() {
     (0..20).for_each(|jitter| drop(write(&mut world, HOUR_US + jitter, 1)));
     assert_eq!(world.store.names("").iter().filter(|name| name.contains("/clock_")).count(), 1);
 }
+
+#[test]
+fn a_clock_that_was_behind_is_not_believed_because_the_archive_has_nothing_older() {
+    let mut world = world();
+    let before = write(&mut world, 0, 30);
+    world.node.clock_error_us = -25_000_000;
+    archive::Store::delete(&*world.store, &world.store.names("")).unwrap();
+    world.restart();
+    write(&mut world, -25_000_000, 15);
+    let after = write(&mut world, 0, 10);
+    world.pass(20);
+    for (time_us, _) in before {
+        assert!(world.store.restore(Target::Time(time_us)).is_err(), "{time_us}");
+    }
+    assert_exact(&world, &after[1..]);
+}
