@@ -1,5 +1,6 @@
 //! Which objects are no longer needed. A wrong clock may delay expiry, but must neither stop nor hasten it.
 
+use crate::branches;
 use crate::catalog::Timeline;
 use crate::clock::TOLERANCE_US;
 use crate::dating;
@@ -51,7 +52,7 @@ impl Births {
     }
 
     /// The oldest base to keep. If its time is out of order, an older one stays too, for up to another `retention_us`:
-    /// only its neighbours show that the time is wrong.
+    /// only its neighbours show that the time is wrong. The same holds for a base that may be a clone's.
     pub fn kept(&self, history: &History, retention_us: u64, now: Now) -> Option<BaseName> {
         let (bases, times) = (&history.timeline.bases, dating::base_times(history));
         let newest = self.newest_of_age(retention_us, now).filter(|_| retention_us > 0)?;
@@ -59,8 +60,15 @@ impl Births {
             times[..*it].iter().all(|old| *old <= times[*it].saturating_add(TOLERANCE_US))
                 && times[*it..].iter().all(|new| times[*it] <= new.saturating_add(TOLERANCE_US))
         };
-        let in_order = (0..bases.partition_point(|base| *base <= newest)).rfind(is_in_order);
-        in_order.map(|it| bases[it]).max(self.newest_of_age(retention_us.saturating_mul(2), now))
+        // Where segments overlap, a clone may have written the base, and this cluster's log would not continue it.
+        let overlapping = branches::suspects(&history.timeline);
+        let is_contested = |it: &usize| {
+            let index = bases[*it].at.link.index;
+            overlapping.iter().any(|segment| segment.from_index < index && index <= segment.to.link.index)
+        };
+        let sound = (0..bases.partition_point(|base| *base <= newest))
+            .rfind(|it| is_in_order(it) && !is_contested(it));
+        sound.map(|it| bases[it]).max(self.newest_of_age(retention_us.saturating_mul(2), now))
     }
 
     /// Whether `timeline` has lost its oldest known base although no member can have found that expired.

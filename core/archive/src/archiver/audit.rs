@@ -113,15 +113,20 @@ impl Audit {
 
 /// Whether `base` is not as it was stored: by its size, and if `reads` also by its content.
 fn has_changed(store: &dyn Store, history: &History, base: &BaseName, reads: bool) -> StoreResult<bool> {
+    // A note does not name the history, so a clone's base may have another one with the same index and time.
+    let mut has_note = false;
     for note in &history.notes.0 {
         if let Note::Stored { index, time_us, size, digest } = *note
             && (index, time_us) == (base.at.link.index, base.at.time_us)
         {
             let stored = Uploaded { path: base.path(history.name()), size, digest };
-            return Ok(size != base.size || reads && !stored.is_intact(store)?);
+            if size == base.size && (!reads || stored.is_intact(store)?) {
+                return Ok(false);
+            }
+            has_note = true;
         }
     }
-    Ok(false)
+    Ok(has_note)
 }
 
 /// Returns the number of bases and segments.

@@ -104,6 +104,10 @@ impl Archiver {
                 let other = Head::list(&*self.store, timeline)?;
                 notes.extend(other.map(|other| Note::Follows { timeline, end: other.end.link.index }));
             }
+        } else if let Some(Note::Parent { timeline, .. }) = descent {
+            // That choice must outlive the parent, whose notes expire with it.
+            let inherited = Notes::list(&*self.store, timeline)?.0;
+            notes.extend(inherited.into_iter().filter(|note| matches!(note, Note::Follows { .. })));
         }
         self.notes.switch_to(name, notes.into_iter());
         (self.unattached, self.unsent, self.check_at, self.notes.is_unborn) = (None, None, 0, true);
