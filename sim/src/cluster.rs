@@ -623,7 +623,10 @@ impl Cluster {
         let node = &mut self.nodes[place];
         let Some(machine) = &node.machine else { return Ok(()) };
         let applier = machine.member().applier();
-        let (applied, durable) = (applier.applied().0, applier.durable_index());
+        let durable = applier.durable_index();
+        // A member commits nothing to a backend that it has found unreadable. Its next start replays the WAL.
+        let is_quarantined = node.has_faults && machine.member().corruption().is_some();
+        let applied = if is_quarantined { durable } else { applier.applied().0 };
         // A received snapshot that has replaced the Raft log covers the rest, as the next start must show.
         if applied != durable && machine.member().raft().term_of(applied).is_some() {
             let what = format!("{} stopped at entry {applied} with the file at {durable}", node.name);

@@ -303,7 +303,8 @@ impl<'a> Session<'a> {
             go_on(&mut self.machine)?;
             self.look()?;
         }
-        if !self.placed.is_empty() {
+        // A stopping member proposes no release marker. The entries that wait for one must be in the WAL for the next boot.
+        if !self.placed.is_empty() && self.machine.member().applier().awaits_marker().is_none() {
             return wrong(format!("the member has stopped before it applied {} entries", self.placed.len()));
         }
         let applier = self.machine.member().applier();
