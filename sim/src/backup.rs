@@ -191,7 +191,7 @@ impl World {
             0 | 3 => {
                 self.site().clock = error;
                 self.pass(1, 30)?;
-                self.site().clock = Error::NONE;
+                self.sites[self.production].correct_clock(began, self.now);
                 Ok(if kind == 0 { "clocks wrong for a moment" } else { "clocks overruled by peers" })
             }
             1 => {
@@ -201,7 +201,7 @@ impl World {
                 self.pass(1, 10)?;
                 let now = self.now;
                 self.site().doubt(began, now, seconds);
-                self.site().clock = Error::NONE;
+                self.sites[self.production].correct_clock(began, self.now);
                 Ok("clocks set after boot")
             }
             _ => {

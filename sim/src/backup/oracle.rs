@@ -308,7 +308,10 @@ impl World {
             self.writers_of(timeline).any(|site| {
                 let Some(state) = state_at(site, at).filter(|_| site.born < at) else { return false };
                 let is_followed = site.is_running() && site.timelines.last() == Some(&timeline.name);
-                let is_recent = at + SETTLE_SECONDS * SECOND_NS > self.now;
+                // Only a heartbeat shows that an idle archive reaches a time, and not one whose own time the clock showed twice.
+                let beat_since = self.now.saturating_sub(SETTLE_SECONDS * SECOND_NS);
+                let is_recent = at > beat_since
+                    || site.shown_twice.iter().any(|(from, until)| *from <= self.now && beat_since <= *until);
                 // The revisions in a timeline that a clone shares may be the clone's.
                 (is_followed || self.writers_of(timeline).count() == 1)
                     && holds(timeline, state.revision - 1)

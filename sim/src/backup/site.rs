@@ -66,6 +66,8 @@ pub(super) struct Site {
     copied_on: Option<TimelineName>,
     /// The true times whose states the archive may be unable to tell.
     pub doubts: Vec<(u64, u64)>,
+    /// The times that a clock showed while it was ahead, and that it shows again later.
+    pub shown_twice: Vec<(u64, u64)>,
     /// Since when a crash has left changes unarchived.
     undated_since: Option<u64>,
 }
@@ -149,6 +151,7 @@ impl Site {
             timelines,
             copied_on: None,
             doubts,
+            shown_twice: Vec::new(),
             undated_since: None,
         }
     }
@@ -158,7 +161,14 @@ impl Site {
         let (states, doubts) = (self.states.clone(), self.doubts.clone());
         let copied_on = self.timelines.last().copied();
         let undated_since = self.oldest_unarchived().or(self.undated_since);
-        Self { states, doubts, copied_on, undated_since, ..Self::with_disk(number, self.disk.kill()) }
+        Self {
+            states,
+            doubts,
+            shown_twice: self.shown_twice.clone(),
+            copied_on,
+            undated_since,
+            ..Self::with_disk(number, self.disk.kill())
+        }
     }
 
     pub fn has_changed_timeline_since(&self, copy: &Self) -> bool {
@@ -214,6 +224,10 @@ impl Site {
         if self.boots == 1 {
             self.born = now;
         }
+        // Until a change is dated after the times that it showed too early, a restart may have brought that clock back.
+        let changed_at = self.undated_since.or(self.states.last().map(|(at, _)| *at)).unwrap_or(0);
+        let open = self.shown_twice.iter().filter(|(_, until)| changed_at < *until);
+        self.doubts.extend(open.map(|(_, until)| (*until, now + SECOND_NS)));
         self.doubts.extend(self.undated_since.take().map(|since| (since, now + SECOND_NS)));
         self.note_state(now)
     }
@@ -241,6 +255,15 @@ impl Site {
         self.undated_since = self.undated_since.or(self.oldest_unarchived());
         self.disk = self.disk.kill();
         self.process = None;
+    }
+
+    /// Corrects a clock that has been wrong since `began`.
+    pub fn correct_clock(&mut self, began: u64, now: u64) {
+        let Error { seconds, has_peers } = std::mem::replace(&mut self.clock, Error::NONE);
+        if seconds > 0 && !has_peers {
+            let ahead_ns = seconds.cast_unsigned() * SECOND_NS;
+            self.shown_twice.push((began + ahead_ns, now + ahead_ns));
+        }
     }
 
     /// From `began` to `ended` the clock was wrong by `seconds`, and the archive cannot know which clock was right.
