@@ -312,8 +312,12 @@ impl World {
                 let beat_since = self.now.saturating_sub(SETTLE_SECONDS * SECOND_NS);
                 let is_recent = at > beat_since
                     || site.shown_twice.iter().any(|(from, until)| *from <= self.now && beat_since <= *until);
-                // The revisions in a timeline that a clone shares may be the clone's.
-                (is_followed || self.writers_of(timeline).count() == 1)
+                // A clone writes into its original's timeline until they notice each other. Once their states differ, a
+                // revision there may be the other's, and is no evidence that this cluster's was archived.
+                let next = |site| states_of(site, state.revision + 1).next();
+                let is_own =
+                    self.writers_of(timeline).all(|other| next(other).is_none() || next(other) == next(site));
+                (is_followed || is_own)
                     && holds(timeline, state.revision - 1)
                     && (holds(timeline, state.revision + 1) || is_followed && !is_recent)
             })
@@ -337,6 +341,8 @@ impl World {
                 Cause::Corrupt if !is_held && timelines.iter().any(|it| it.missing_base().is_some()) => {
                     Ok("refusals of points outside the archive")
                 }
+                // Two clusters had begun, and one never replaced the other, or the timeline that links them was left out.
+                // Or a wrong clock hides which of them ran at the time.
                 Cause::SeveralHistories
                     if begun.len() > 1 && (self.has_had_rivals || has_left_out)
                         || sites.len() > 1 && is_doubtful =>

@@ -218,6 +218,7 @@ fn retention_keeps_the_whole_window_and_the_last_base_and_other_clusters() {
     for _ in 0..20 {
         world.write_for(7);
         let oldest = Target::Time(world.node.wall_us() - 30_000_000);
+        // The archive also has another cluster's timeline, so the operator has to choose one.
         assert_eq!(
             world.store.restore_from(&world.store.timelines()[1..], oldest).unwrap(),
             world.history[&(world.revision() - 29)]

@@ -18,6 +18,7 @@ fn an_empty_restart_neither_hides_nor_expires_the_old_data() {
         world.pass(5);
         let old = world.content();
         world.boot(MemDisk::new());
+        // Format 1 does not record how a timeline began. Only its first base shows an empty start, so that must not expire here.
         world.write_for(if is_format_1 { 10 } else { 200 });
         assert!(has_warned(&world) && world.status(0).other_histories == 1);
         if is_format_1 {

@@ -115,6 +115,10 @@ impl SimHost {
             self.world.reach("wait for memory");
         }
         let counted: u64 = clients.holders().iter().map(|client| client.watchers()).sum();
+        // An injected read error removes watchers from the hub at once, and their streams' tasks release the charges in
+        // later steps. The allowance for them shrinks with the charges, so that it cannot hide a later leak.
+        let uncovered = (counted as usize).saturating_sub(self.watching.watchers.get());
+        self.watching.failed.update(|failed| failed.min(uncovered));
         match (self.watching.watchers.get() + self.watching.failed.get()) as u64 {
             watchers if watchers < counted => {
                 Err(format!("clients are charged for {counted} of {watchers} watchers"))
