@@ -58,6 +58,7 @@ struct World {
 /// In words, the first restore that was wrong, or that failed without the right reason.
 pub fn run(seed: u64) -> Result<Counts, String> {
     let mut world = World::new(seed);
+    world.counts.insert("runs with retention", (world.settings.retention_ns > 0).into());
     let mut incidents = Vec::new();
     let mut run = || {
         world.found(Site::empty(0), Error::NONE)?;
@@ -88,7 +89,14 @@ impl World {
         settings.retention_ns = [0, 0, 150][rng.below(3) as usize] * SECOND_NS;
         settings.compresses = rng.chance(3, 4);
         settings.recipients = rng.chance(1, 3).then(|| Arc::new(target::Mask) as _);
-        let (store, sites, counts) = Default::default();
+        let counts = Counts::from(
+            [
+                ("runs with compression", settings.compresses),
+                ("runs with encryption", settings.recipients.is_some()),
+            ]
+            .map(|(name, is_set)| (name, is_set.into())),
+        );
+        let (store, sites) = Default::default();
         Self {
             rng,
             now: 0,
@@ -175,6 +183,7 @@ impl World {
                 // A long one outlasts the WAL.
                 self.load = [10, 100][self.rng.below(2) as usize];
                 self.store.set(fault);
+                self.count(fault.name());
                 self.pass(1, 60)?;
                 self.store.set(Fault::None);
                 self.load = 10;
@@ -265,23 +274,43 @@ impl World {
 
 #[cfg(test)]
 mod tests {
+    use super::Fault;
+    use crate::sweep::{assert_occurred, sweep};
+
     #[test]
     fn restores_are_exact_or_fail_for_the_right_reason() {
-        let mut total = super::Counts::new();
-        // The later ones have rare cases: a wrong clock at a base or between two writers, and an upload that ends late.
-        for seed in (1..=40).chain([229, 429, 10_047, 10_067, 10_252, 10_274, 30_131]) {
-            let counts = super::run(seed)
-                .unwrap_or_else(|error| panic!("{error}\nagain: cargo xtask sim --backup --seed {seed}"));
-            counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
-        }
-        for what in [
-            "exact restores",
-            "refusals for several histories",
-            "refusals for an uncertain time",
-            "clones",
-            "drills",
-        ] {
-            assert!(total.contains_key(what), "{what}: {total:?}");
-        }
+        // A wrong clock at a base or between two writers, an upload that ends late, and a wrong clock on the oldest retained base.
+        let rare = [229, 429, 10_047, 10_067, 10_252, 10_274, 30_131, 77_120_106];
+        // Two wrong clocks that showed the same times, heartbeats on either side of a step, a clone's base in the original's
+        // timeline, and a timeline whose notes expire.
+        let rarer =
+            [93_001_413, 93_001_970, 91_004_041, 91_000_030, 91_002_242, 91_000_688, 93_001_367, 91_000_568];
+        let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
+        assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);
+        assert_occurred(
+            &total,
+            [Fault::Down, Fault::Full, Fault::LosesResponses, Fault::RejectsBases].map(Fault::name),
+        );
+        assert_occurred(
+            &total,
+            [
+                "clocks overruled by peers",
+                "clocks set after boot",
+                "clocks wrong for a moment",
+                "clocks wrong until a restart",
+                "clones",
+                "drills",
+                "empty restarts",
+                "paused writers",
+                "restarts",
+                "restored clusters",
+                "volumes rolled back",
+                "exact restores",
+                "refusals for an uncertain time",
+                "refusals for damage",
+                "refusals for several histories",
+                "refusals of points outside the archive",
+            ],
+        );
     }
 }

@@ -16,8 +16,10 @@ mod faults;
 mod features;
 pub mod history;
 mod leases;
+mod maintenance;
 mod network;
 mod recovery;
+pub mod rejoin;
 pub mod rot;
 mod runtime;
 mod sim_node;
@@ -171,10 +173,15 @@ impl Failed {
 /// # Errors
 /// The first thing that is wrong.
 pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, Failed> {
+    run_counting(seed, bug).map(|(summary, _)| summary)
+}
+
+/// As [`run`], with the features and faults that occurred.
+fn run_counting(seed: u64, bug: Option<Bug>) -> Result<(Summary, rot::Counts), Failed> {
     let mut cluster = Cluster::new(seed, bug);
     let outcome = guarded(|| cluster.run());
     outcome.map_err(|Text(what)| Failed { seed, bug, at_ms: cluster.now / 1_000_000, what })?;
-    Ok(cluster.summary())
+    Ok((cluster.summary(), cluster.counts))
 }
 
 /// What was wrong, in words.
@@ -243,9 +250,11 @@ struct Cluster {
 impl Cluster {
     fn new(seed: u64, bug: Option<Bug>) -> Self {
         let mut rng = Prng::new(seed);
-        let plan = Plan { features: features::Drawn::draw_with_priorities(seed), ..Plan::draw(&mut rng) };
+        let plan = Plan { features: features::Drawn::draw_all(seed), ..Plan::draw(&mut rng) };
         let archive = plan.features.archives.then(Default::default);
-        Self { archive, ..Self::with_plan(seed, rng, plan, bug) }
+        let mut cluster = Self { archive, ..Self::with_plan(seed, rng, plan, bug) };
+        cluster.shape.flags.quota_bytes = maintenance::QUOTA_BYTES as i64;
+        cluster
     }
 
     fn with_plan(seed: u64, rng: Prng, plan: Plan, bug: Option<Bug>) -> Self {
@@ -267,6 +276,7 @@ impl Cluster {
             old_image: None,
             shape,
             pace: plan.pace,
+            counts: plan.features.names().map(|name| (name, 1)).collect(),
             plan,
             now: 0,
             nodes,
@@ -278,7 +288,6 @@ impl Cluster {
             change: None,
             world: None,
             rolled_back: None,
-            counts: rot::Counts::new(),
             archive: None,
             summary: Summary::default(),
         }
@@ -311,7 +320,10 @@ impl Cluster {
         self.follow_membership();
         // Whatever was asked before has its answer or its time is over; from here on everything is answered.
         // A sync that stalled before may go on for a while.
-        self.run_until(self.now + 12 * SECOND_NS)?;
+        self.run_until(self.now + 11 * SECOND_NS)?;
+        // A leadership transfer is no fault. A request that it loses times out in the span that is judged below.
+        self.transfer_leadership()?;
+        self.run_until(self.now + SECOND_NS)?;
         let (answered, given_up) = (self.clients.answered, self.clients.given_up);
         self.run_until(self.now + 3 * SECOND_NS)?;
         if self.clients.given_up > given_up || self.clients.answered == answered {
@@ -332,10 +344,17 @@ impl Cluster {
         self.holders.stop();
         self.run_until_done(self.now + leases::ALL_GONE_NS, |cluster| !cluster.has_leases())
             .map_err(|text| self.explain(text, "leases that nobody renews do not end"))?;
-        self.run_until_done(self.now + 10 * SECOND_NS, Self::is_converged)
-            .map_err(|text| self.explain(text, "the members do not converge"))?;
+        self.run_until_done(
+            self.now + 10 * SECOND_NS + self.plan.features.hash_rounds_ns(),
+            Self::is_converged,
+        )
+        .map_err(|text| self.explain(text, "the members do not converge"))?;
         self.verify()?;
         self.verify_archive()?;
+        // Not always: its compaction leaves the last check less history to compare.
+        if self.plan.features.auto_maintenance && self.rng.chance(1, 4) {
+            self.reclaim_space()?;
+        }
         self.lose_all_but_one()
     }
 

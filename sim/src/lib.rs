@@ -29,3 +29,6 @@ pub mod state;
 pub mod steps;
 pub mod traffic;
 pub mod watching;
+
+#[cfg(test)]
+mod sweep;

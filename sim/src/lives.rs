@@ -5,6 +5,7 @@
 //! The next life begins on what is left, and must hold what was acknowledged in all lives before it.
 
 use crate::audit::audit;
+use crate::cluster::rot::Counts;
 use crate::crash::{Crash, Panicked, Stop, guarded, is_one_line};
 use crate::history::History;
 use crate::machine::{Delay, Planted};
@@ -47,6 +48,18 @@ impl Fate {
                 Self::Failure { op, kind, damage }
             }
             _ => Self::FullDisk { bytes: (1 + rng.below(100)) << 13, damage },
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Stop => "shutdowns",
+            Self::Crash(Crash::Kill) => "kills",
+            Self::Crash(Crash::PowerLoss(_)) => "power losses",
+            Self::PowerLossAt { .. } => "power losses within a step",
+            Self::Failure { kind: ErrorKind::NoSpace, .. } => "ENOSPC errors",
+            Self::Failure { .. } => "I/O errors",
+            Self::FullDisk { .. } => "full disks",
         }
     }
 
@@ -123,13 +136,18 @@ impl Failed {
 /// # Errors
 /// The first thing that is wrong.
 pub fn live(seed: u64, planted: Option<Planted>) -> Result<Summary, Failed> {
+    live_counting(seed, planted).map(|(summary, _)| summary)
+}
+
+/// As [`live`], with the faults that occurred.
+fn live_counting(seed: u64, planted: Option<Planted>) -> Result<(Summary, Counts), Failed> {
     let mut lives = Lives::new(seed, planted);
     let count = 2 + lives.rng.below(8);
     for _ in 0..count {
         guarded(|| lives.live_one()).map_err(|Text(what)| lives.failed(what))?;
     }
     guarded(|| lives.look_back()).map_err(|Text(what)| lives.failed(what))?;
-    Ok(lives.summary)
+    Ok((lives.summary, lives.counts))
 }
 
 /// What was wrong, in words.
@@ -155,6 +173,7 @@ struct Lives {
     disk: MemDisk,
     history: History<Step>,
     summary: Summary,
+    counts: Counts,
 }
 
 impl Lives {
@@ -162,7 +181,7 @@ impl Lives {
         let mut rng = Prng::new(seed);
         let shape = Shape::draw(&mut rng);
         let (disk, history) = (MemDisk::new(), History::default());
-        Self { seed, planted, rng, shape, disk, history, summary: Summary::default() }
+        Self { seed, planted, rng, shape, disk, history, summary: Summary::default(), counts: Counts::new() }
     }
 
     fn failed(&self, what: String) -> Failed {
@@ -195,6 +214,9 @@ impl Lives {
             }
         };
         self.summary.digest.add(&format!("{fate:?} {outcome:?}"));
+        // A disk fault counts only if the member has met it.
+        *self.counts.entry(fate.name()).or_default() += u64::from(!fate.excuses_halt() || outcome.is_err());
+        *self.counts.entry("lives with a quota").or_default() += u64::from(self.shape.has_quota());
         match outcome {
             Ok(()) => {}
             Err(Stop::Halted(reason)) if fate.excuses_halt() && is_one_line(&reason) => {

@@ -393,6 +393,15 @@ impl Machine {
                 RuntimeEvent::Member(MemberEvent::AutoDefragStarted { .. }) => {
                     self.observed.counts.push("automatic defragmentations");
                 }
+                RuntimeEvent::Member(MemberEvent::SlowDiskTransfer { .. }) => {
+                    self.observed.counts.push("slow-disk transfers")
+                }
+                RuntimeEvent::Member(MemberEvent::PriorityTransfer { .. }) => {
+                    self.observed.counts.push("priority transfers")
+                }
+                RuntimeEvent::Member(MemberEvent::ConfChangeApplied { kind, .. }) => {
+                    self.observed.counts.push(kind.as_str_name())
+                }
                 _ => {}
             }
         }

@@ -48,6 +48,9 @@ struct Arguments {
     /// Runs clusters whose members are restored to copies of different ages.
     #[arg(long, group = "mode", conflicts_with = "plant")]
     history: bool,
+    /// Runs clusters whose members lose their WAL and replace themselves.
+    #[arg(long, group = "mode", conflicts_with = "plant")]
+    rejoin: bool,
     /// Restores from continuous backups after wrong clocks, copies of the cluster and faults of the target.
     #[arg(long, group = "mode", conflicts_with = "plant")]
     backup: bool,
@@ -113,6 +116,8 @@ fn main() -> ExitCode {
         counting_clusters(&arguments, &mut progress, "rot", sim::cluster::rot::run)
     } else if arguments.history {
         counting_clusters(&arguments, &mut progress, "history", sim::cluster::history::run)
+    } else if arguments.rejoin {
+        counting_clusters(&arguments, &mut progress, "rejoin", sim::cluster::rejoin::run)
     } else if arguments.backup {
         counting_clusters(&arguments, &mut progress, "backup", sim::backup::run)
     } else if arguments.standby {
@@ -149,11 +154,7 @@ fn seeds(arguments: &Arguments) -> impl Iterator<Item = u64> {
     let deadline = arguments.minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
     let count = arguments.count.unwrap_or(if is_one { 1 } else { 1000 });
     let count = if deadline.is_some() { u64::MAX } else { count };
-    let stored = arguments.plant.as_deref().and_then(|name| {
-        let planted = Planted::ALL.into_iter().find(|planted| planted.name() == name);
-        if arguments.cluster { bug(name).map(Bug::seed) } else { planted.map(Planted::seed) }
-    });
-    let first = arguments.seed.or(stored).unwrap_or(1);
+    let first = arguments.seed.unwrap_or(1);
     let seeds = (0..count).map(move |number| first.wrapping_add(number));
     seeds.take_while(move |_| deadline.is_none_or(|deadline| Instant::now() < deadline))
 }
@@ -210,7 +211,10 @@ fn counting_clusters(
     for seed in seeds(arguments) {
         let counts = run(seed)
             .map_err(|what| Found { what, replay: format!("cargo xtask sim --{mode} --seed {seed}") })?;
-        counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
+        counts
+            .into_iter()
+            .chain([("seeds", 1)])
+            .for_each(|(what, count)| *total.entry(what).or_default() += count);
         progress.show(|| format!("seed {seed}"));
     }
     Ok(total.iter().map(|(what, count)| format!("{count} {what}")).collect::<Vec<_>>().join(", "))

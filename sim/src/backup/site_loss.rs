@@ -27,6 +27,7 @@ pub fn run(seed: u64) -> Result<Counts, String> {
     let mut world = World::new(seed);
     world.settings.base_interval_ns = 20 * SECOND_NS;
     world.settings.retention_ns = [0, 30][world.rng.below(2) as usize] * SECOND_NS;
+    world.counts.insert("runs with retention", (world.settings.retention_ns > 0).into());
     let second = Second::new(world.store.clone(), world.rng.next_u64());
     let (mut sites, mut incidents) = (Sites { world, second }, Vec::new());
     let mut run = || {
@@ -128,6 +129,7 @@ impl Sites {
                 // A long one outlasts the primary's WAL.
                 self.world.load = [10, 100][self.world.rng.below(2) as usize];
                 self.world.store.set(fault);
+                self.world.count(fault.name());
                 self.pass(2 * seconds)?;
                 self.world.store.set(Fault::None);
                 Ok("target faults")
@@ -286,14 +288,26 @@ impl Sites {
 
 #[cfg(test)]
 mod tests {
+    use super::Fault;
+    use crate::sweep::{assert_occurred, sweep};
+
     #[test]
     fn a_promoted_standby_has_a_prefix_of_the_primarys_history() {
-        let mut total = super::Counts::new();
-        for seed in 1..=170 {
-            let counts = super::run(seed)
-                .unwrap_or_else(|error| panic!("{error}\nagain: cargo xtask sim --standby --seed {seed}"));
-            counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
-        }
+        let total = sweep("--standby", 1..=170, super::run);
+        assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);
+        assert_occurred(&total, [Fault::Down, Fault::Full, Fault::Flaky].map(Fault::name));
+        assert_occurred(
+            &total,
+            [
+                "absences of the standby",
+                "corrupt segments",
+                "crashes of the standby",
+                "idle primaries",
+                "power losses",
+                "rejected writes",
+                "restarts of the primary",
+            ],
+        );
         assert!(total["site losses"] >= 100 && total["bases installed"] > 200, "{total:?}");
         assert!(total["switchovers"] > 10 && total["forks"] > 10, "{total:?}");
     }

@@ -19,6 +19,20 @@ pub(crate) enum Fault {
     Flaky,
 }
 
+impl Fault {
+    /// The name under which it is counted.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::None => "healthy targets",
+            Self::Down => "unreachable targets",
+            Self::Full => "full targets",
+            Self::Flaky => "flaky targets",
+            Self::LosesResponses => "targets that lose responses",
+            Self::RejectsBases => "targets that reject bases",
+        }
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Objects {
     pub objects: Mutex<BTreeMap<String, Bytes>>,

@@ -31,6 +31,7 @@ mod watches;
 mod world;
 
 use crate::cluster::faults::Plan;
+use crate::cluster::sim_node::SimNode;
 use crate::cluster::{Cluster, ELECTION_NS, SECOND_NS, Text};
 use crate::crash::guarded;
 pub use bugs::Bug;
@@ -95,10 +96,22 @@ pub fn run(seed: u64, bug: Option<Bug>) -> Result<Summary, String> {
     let outcome = guarded(|| cluster.run_api(&world, plan));
     world.shut_down();
     outcome.map_err(|Text(what)| format!("API seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
-    Ok(world.summary.take())
+    let mut summary = world.summary.take();
+    summary.reached.extend(cluster.counts);
+    Ok(summary)
 }
 
 impl Cluster {
+    /// A member that is still comparing its history serves no client, so it has not recovered from the last fault.
+    fn await_slow_hashes(&mut self) -> Result<(), Text> {
+        if self.plan.features.hash_ns == 0 {
+            return Ok(());
+        }
+        let until = self.now + 10 * SECOND_NS + self.plan.features.hash_rounds_ns();
+        self.run_until_done(until, |cluster| cluster.members().all(SimNode::serves))
+            .map_err(|text| self.explain(text, "slow hashes keep a member from serving"))
+    }
+
     fn run_api(&mut self, world: &Rc<World>, faulty: Plan) -> Result<(), Text> {
         self.heal();
         self.plan.has_false_alarms = false;
@@ -120,7 +133,8 @@ impl Cluster {
         world.executor.spawn(overload::flood(world.clone()));
         self.run_until(self.now + 2 * SECOND_NS)?;
         if faulty.members >= 3 {
-            (0..SINGLE_FAULTS).try_for_each(|_| self.single_fault(world))?;
+            (0..SINGLE_FAULTS)
+                .try_for_each(|_| self.await_slow_hashes().and_then(|()| self.single_fault(world)))?;
         }
 
         world.enter(Phase::Chaos);
@@ -142,6 +156,7 @@ impl Cluster {
         if self.leader().is_none() && self.waits_for_unaware_voter() {
             return Ok(());
         }
+        self.await_slow_hashes()?;
         world.enter(Phase::Calm);
         let calm_since = self.now;
         self.run_until(self.now + 3 * SECOND_NS)?;
@@ -155,7 +170,7 @@ impl Cluster {
                 .map_err(|text| self.explain(text, "a large revision does not arrive"))?;
         }
         world.executor.spawn(rbac::tear_down(world.clone()));
-        self.run_until_done(self.now + 30 * SECOND_NS, |cluster| {
+        self.run_until_done(self.now + 30 * SECOND_NS + self.plan.features.hash_rounds_ns(), |cluster| {
             world.executor.is_idle() && cluster.is_converged()
         })
         .map_err(|text| self.explain(text, "the members do not converge"))?;

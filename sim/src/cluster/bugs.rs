@@ -86,22 +86,10 @@ impl Bug {
         }
     }
 
-    /// A seed that shows it soon.
+    /// The first seed to try.
+    #[deprecated(since = "0.4.0", note = "every bug is found from seed 1 on")]
     pub fn seed(self) -> u64 {
-        match self {
-            Self::ReplyBeforeSync
-            | Self::LocalReads
-            | Self::ResentProposal
-            | Self::MemberDiffers
-            | Self::ReturnedAndDelivered => 1,
-            Self::IndexApartFromData | Self::UncheckedVote => 2,
-            Self::OldImage | Self::SnapshotsMixed | Self::SnapshotReplaysEvents => 9,
-            Self::DeadRenewal => 50,
-            Self::EarlierAnswer => 41,
-            Self::RemovalForgotten => 42,
-            Self::LateLeaderRevokes => 159,
-            Self::PromotionForgotten => 279,
-        }
+        1
     }
 
     /// As a bug of each single member.

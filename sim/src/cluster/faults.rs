@@ -86,37 +86,110 @@ const PROMOTION_LAG: u64 = 20;
 /// Nodes at most, the empty ones included.
 const NODES_MAX: usize = 9;
 
+/// A fault, or an operator's action.
+pub struct Fault {
+    /// The name under which it is counted.
+    pub name: &'static str,
+    kind: Kind,
+    victim: Victim,
+    /// How often it is drawn, relative to the others.
+    weight: usize,
+}
+
+enum Kind {
+    Crash,
+    Partition,
+    Reconnect,
+    Pause { least_ns: u64 },
+    DiskError,
+    SlowWal,
+    Stop,
+    Transfer,
+    Membership,
+    Compaction,
+    Maintenance,
+}
+
+/// The member that a fault needs. Without one, nothing happens and nothing is counted.
+enum Victim {
+    Any,
+    Running,
+    Leader,
+}
+
+const fn fault(name: &'static str, kind: Kind, victim: Victim, weight: usize) -> Fault {
+    Fault { name, kind, victim, weight }
+}
+
+pub const FAULTS: [Fault; 15] = [
+    fault("crashes", Kind::Crash, Victim::Running, 3),
+    fault("partitions", Kind::Partition, Victim::Any, 1),
+    fault("reconnections", Kind::Reconnect, Victim::Any, 2),
+    fault("pauses", Kind::Pause { least_ns: 0 }, Victim::Running, 1),
+    fault("pauses of the leader", Kind::Pause { least_ns: 0 }, Victim::Leader, 1),
+    // Its successor renews leases meanwhile, which expire by its own clock.
+    fault("pauses of the leader beyond a TTL", Kind::Pause { least_ns: 3 * SECOND_NS }, Victim::Leader, 1),
+    fault("disk errors", Kind::DiskError, Victim::Running, 1),
+    fault("slow WALs", Kind::SlowWal, Victim::Running, 1),
+    fault("slow WALs of the leader", Kind::SlowWal, Victim::Leader, 1),
+    fault("shutdowns", Kind::Stop, Victim::Running, 1),
+    fault("shutdowns of the leader", Kind::Stop, Victim::Leader, 1),
+    fault("leadership transfers", Kind::Transfer, Victim::Leader, 2),
+    fault("membership requests", Kind::Membership, Victim::Leader, 3),
+    fault("compactions", Kind::Compaction, Victim::Leader, 1),
+    fault("defragmentations and flushes", Kind::Maintenance, Victim::Running, 2),
+];
+
 impl Cluster {
     /// Does something bad, or something that an operator does.
     pub(super) fn disturb(&mut self) -> Result<(), Text> {
         self.fault_at = Some(self.now + self.plan.disturbance.draw(&mut self.rng));
         self.summary.disturbances += 1;
         let place = usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("few nodes");
-        let is_running = self.nodes[place].machine.is_some();
-        match self.rng.below(20) {
-            0..3 if is_running => self.crash(place),
-            3 => self.cut_off(place),
-            4 | 5 => self.cut.clear(),
-            6 if is_running => self.nodes[place].paused_until = self.now + self.rng.below(3 * SECOND_NS),
-            7 if is_running => {
-                let node = &mut self.nodes[place];
-                let op = node.disk.op_count() + 1 + self.rng.below(200);
-                let kind = if self.rng.chance(1, 2) { ErrorKind::Other } else { ErrorKind::NoSpace };
-                node.disk.fail_at(op, kind);
-                node.has_faults = true;
+        // An operator who has added a learner soon tries to promote it.
+        if self.has_learner() && self.rng.chance(1, 2) {
+            self.change_membership()?;
+        }
+        let weighted = FAULTS.iter().flat_map(|fault| std::iter::repeat_n(fault, fault.weight));
+        let fault = pick(&mut self.rng, &weighted.collect::<Vec<_>>());
+        let victim = match fault.victim {
+            Victim::Any => Some(place),
+            Victim::Running => self.nodes[place].machine.is_some().then_some(place),
+            Victim::Leader => self.leader(),
+        };
+        let Some(place) = victim else { return Ok(()) };
+        self.count(fault.name);
+        match fault.kind {
+            Kind::Crash => self.crash(place),
+            Kind::Partition => self.cut_off(place),
+            Kind::Reconnect => self.cut.clear(),
+            Kind::Pause { least_ns } => {
+                self.nodes[place].paused_until = self.now + least_ns + self.rng.below(3 * SECOND_NS)
             }
-            8 | 9 => return self.hand_over(),
-            10 | 11 => return self.change_membership(),
-            12 => return self.compact(),
-            13 => self.hold_up_leader(),
-            14 if is_running => return self.stop(place),
-            16 | 17 => return self.keep_up(place),
-            15 => return self.leader().map_or(Ok(()), |leader| self.stop(leader)),
-            18 => self.slow_wal(place),
-            19 => self.slow_wal(self.leader().unwrap_or(place)),
-            _ => {}
+            Kind::DiskError => self.fail_disk(place),
+            Kind::SlowWal => self.slow_wal(place),
+            Kind::Stop => self.stop(place)?,
+            Kind::Transfer => self.transfer_leadership()?,
+            Kind::Membership => self.change_membership()?,
+            Kind::Compaction => self.compact()?,
+            Kind::Maintenance => self.keep_up(place)?,
         }
         Ok(())
+    }
+
+    fn has_learner(&self) -> bool {
+        let leader = self.leader().and_then(|place| self.nodes[place].machine.as_ref());
+        leader.is_some_and(|machine| {
+            machine.member().applier().cluster().members().any(|member| member.is_learner)
+        })
+    }
+
+    fn fail_disk(&mut self, place: usize) {
+        let node = &mut self.nodes[place];
+        let op = node.disk.op_count() + 1 + self.rng.below(200);
+        let kind = if self.rng.chance(1, 2) { ErrorKind::Other } else { ErrorKind::NoSpace };
+        node.disk.fail_at(op, kind);
+        node.has_faults = true;
     }
 
     /// Makes one member's WAL trail the quorum, while its backend stays fast.
@@ -144,13 +217,6 @@ impl Cluster {
         }
         node.is_stopping = true;
         self.tell(place, Input::Stop)
-    }
-
-    /// Pauses the leader, often for longer than the others wait for it.
-    fn hold_up_leader(&mut self) {
-        if let Some(place) = self.leader() {
-            self.nodes[place].paused_until = self.now + self.rng.below(5 * SECOND_NS);
-        }
     }
 
     /// Cuts a member off, in both directions or in one; or the cluster in two.
@@ -183,7 +249,7 @@ impl Cluster {
         self.tell(place, Input::Propose { id, data: request.encode(id) })
     }
 
-    fn hand_over(&mut self) -> Result<(), Text> {
+    pub(super) fn transfer_leadership(&mut self) -> Result<(), Text> {
         let Some(place) = self.leader() else { return Ok(()) };
         let to = self.nodes[usize::try_from(self.rng.below(self.nodes.len() as u64)).expect("few nodes")].id;
         self.tell(place, Input::TransferLeader(to))

@@ -1,19 +1,30 @@
 //! The settings beyond etcd's, drawn from a seed.
 
+use super::SECOND_NS;
 use node::{Features, ScrubPace};
 use std::time::Duration;
 use stdx::prng::Prng;
+
+/// Names of the settings that only some modes draw.
+pub const BACKUP: &str = "runs with continuous backup";
+pub const PRIORITIES: &str = "runs with priorities";
+pub const NO_FAST_FAILOVER: &str = "runs without fast failover";
+pub const NO_SLOW_DISK_TRANSFER: &str = "runs without slow-disk transfer";
 
 /// The default is that of the server, without the scrub.
 #[derive(Clone, Debug)]
 pub struct Drawn {
     fast_failover: bool,
     slow_disk_transfer: bool,
-    auto_maintenance: bool,
+    pub auto_maintenance: bool,
     batch_interval: Duration,
     raft_cache_bytes_max: Option<u64>,
     scrub: Option<ScrubPace>,
     has_index_file: bool,
+    /// `--auto-rejoin`.
+    pub auto_rejoin: bool,
+    /// `--corrupt-check-time`: a member whose keys differ waits for the alarm instead of exiting.
+    pub has_corruption_checks: bool,
     /// The cap on the log that is kept for lagging members.
     pub catch_up_bytes_max: Option<u64>,
     /// All members archive to one store (`--backup-url`).
@@ -38,6 +49,8 @@ impl Default for Drawn {
             raft_cache_bytes_max: None,
             scrub: None,
             has_index_file: false,
+            auto_rejoin: false,
+            has_corruption_checks: false,
             catch_up_bytes_max: None,
             archives: false,
             has_silent_member: false,
@@ -49,8 +62,13 @@ impl Default for Drawn {
 }
 
 impl Drawn {
-    /// Its draws are independent of all others of the seed.
+    /// Without continuous backup and priorities, which only `--cluster` runs.
     pub fn draw(seed: u64) -> Self {
+        Self { archives: false, priorities: [0; 3], ..Self::draw_all(seed) }
+    }
+
+    /// Its draws are independent of all others of the seed.
+    pub fn draw_all(seed: u64) -> Self {
         let mut rng = Prng::new(!seed);
         Self {
             fast_failover: rng.chance(4, 5),
@@ -63,21 +81,21 @@ impl Drawn {
             scrub: rng
                 .chance(1, 2)
                 .then_some(ScrubPace { interval_ns: 2_000_000_000, bytes_per_second: 4 << 20 }),
-            hash_ns: 0,
             has_silent_member: rng.chance(1, 4),
             loses_history_files: rng.chance(1, 3),
             archives: rng.chance(1, 3),
             has_index_file: rng.chance(2, 3),
             catch_up_bytes_max: rng.chance(1, 2).then(|| 2048 << rng.below(6)),
-            priorities: [0; 3],
+            auto_rejoin: rng.chance(1, 2),
+            has_corruption_checks: rng.chance(1, 3),
+            // On both sides of the times after which a member counts a failed round as slow, and stops waiting for one.
+            hash_ns: [0, 0, 0, 0, 0, 1, 6, 40][rng.below(8) as usize] * SECOND_NS,
+            priorities: if rng.chance(1, 4) {
+                [(); 3].map(|()| rng.below(5).cast_signed() - 2)
+            } else {
+                [0; 3]
+            },
         }
-    }
-
-    /// With priorities for a quarter of the seeds.
-    pub fn draw_with_priorities(seed: u64) -> Self {
-        let mut rng = Prng::new(seed.rotate_left(32));
-        let priorities = [(); 3].map(|()| rng.below(5).cast_signed() - 2);
-        Self::draw(seed).with_priorities(if rng.chance(1, 4) { priorities } else { [0; 3] })
     }
 
     /// For runs that promise how soon a failed leader is replaced.
@@ -90,8 +108,65 @@ impl Drawn {
         Self { slow_disk_transfer: false, ..self }
     }
 
+    #[cfg(test)]
     pub fn with_priorities(self, priorities: [i64; 3]) -> Self {
         Self { priorities, ..self }
+    }
+
+    /// Each setting that differs between runs, and whether this run has it.
+    fn settings(&self) -> [(&'static str, bool); 16] {
+        // Without `..`, so that a new field does not compile until it is listed.
+        let Self {
+            fast_failover,
+            slow_disk_transfer,
+            auto_maintenance,
+            batch_interval,
+            raft_cache_bytes_max,
+            scrub,
+            has_index_file,
+            auto_rejoin,
+            has_corruption_checks,
+            catch_up_bytes_max,
+            archives,
+            has_silent_member,
+            loses_history_files,
+            hash_ns,
+            priorities,
+        } = *self;
+        [
+            (NO_FAST_FAILOVER, !fast_failover),
+            (NO_SLOW_DISK_TRANSFER, !slow_disk_transfer),
+            ("runs with auto-maintenance", auto_maintenance),
+            ("runs without batching", batch_interval.is_zero()),
+            ("runs with long batches", batch_interval > Self::default().batch_interval),
+            ("runs with a small Raft cache", raft_cache_bytes_max.is_some()),
+            ("runs with the scrub", scrub.is_some()),
+            ("runs with the index file", has_index_file),
+            ("runs with auto-rejoin", auto_rejoin),
+            ("runs with corruption checks", has_corruption_checks),
+            ("runs with a catch-up log", catch_up_bytes_max.is_some()),
+            (BACKUP, archives),
+            ("runs with a Go member", has_silent_member),
+            ("runs that lose history files", loses_history_files),
+            ("runs with a slow hash", hash_ns > 0),
+            (PRIORITIES, priorities != [0; 3]),
+        ]
+    }
+
+    /// The names of the settings that this run has.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
+        self.settings().into_iter().filter_map(|(name, is_set)| is_set.then_some(name))
+    }
+
+    /// The names of all settings but those that a mode never draws.
+    #[cfg(test)]
+    pub fn all_names_but(fixed: &[&str]) -> impl Iterator<Item = &'static str> {
+        Self::default().settings().into_iter().map(|(name, _)| name).filter(|name| !fixed.contains(name))
+    }
+
+    /// The time that slow hashes may add to a start: a mismatch takes two rounds, after one that is in flight.
+    pub fn hash_rounds_ns(&self) -> u64 {
+        3 * self.hash_ns
     }
 
     pub fn of_node(&self) -> Features {
@@ -103,6 +178,8 @@ impl Drawn {
         features.batch_interval = Some(self.batch_interval).filter(|it| *it != Duration::from_millis(3));
         features.raft_cache_bytes_max = self.raft_cache_bytes_max;
         features.scrub = self.scrub;
+        features.auto_rejoin = self.auto_rejoin;
+        features.has_corruption_checks = self.has_corruption_checks;
         features.index_file = self.has_index_file.then(crate::machine::index_policy);
         features.catch_up = self.catch_up_bytes_max.map(|bytes_max| {
             let mut limits = node::CatchUpLimits::default();

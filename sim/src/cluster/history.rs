@@ -14,7 +14,7 @@ use crate::crash::guarded;
 use crate::machine::Seen;
 use crate::state::range;
 use bytes::Bytes;
-use node::Input;
+use node::{Input, Standing};
 use proto::etcdserverpb::RangeRequest;
 use std::collections::{BTreeMap, BTreeSet};
 use stdx::prng::Prng;
@@ -37,6 +37,8 @@ pub(super) struct Oracle {
     reads: BTreeMap<(usize, RequestId), i64>,
     /// The members that a peer has logged as having another history.
     pub differing: BTreeSet<MemberId>,
+    /// The members that differ, and keep running for etcd's corruption checks.
+    pub awaiting_alarm: BTreeSet<MemberId>,
 }
 
 /// Runs the cluster of `seed`.
@@ -45,7 +47,9 @@ pub(super) struct Oracle {
 /// The first broken invariant.
 pub fn run(seed: u64) -> Result<Counts, String> {
     let mut rng = Prng::new(seed);
-    let (members, features) = (if rng.chance(1, 4) { 5 } else { 3 }, Drawn::draw(seed));
+    let (members, mut features) = (if rng.chance(1, 4) { 5 } else { 3 }, Drawn::draw(seed));
+    // One history is promised only for comparisons that end within 35 s (docs/history.md). Seed 91000061 fails without this.
+    features.hash_ns = features.hash_ns.min(20 * SECOND_NS);
     let plan = Plan { members, clients: 2, has_false_alarms: false, features, ..Plan::draw(&mut rng) };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
     cluster.heal();
@@ -80,6 +84,7 @@ impl Cluster {
 
     /// Elections between the copies make the restored members reuse terms, or fall behind those of a newer copy.
     fn restore_different_ages(&mut self) -> Result<(), Text> {
+        self.count("restores of different ages");
         let (places, mut copies) = (self.shuffled_places(), Vec::new());
         for place in &places {
             copies.push(self.nodes[*place].disk.kill());
@@ -108,6 +113,7 @@ impl Cluster {
     }
 
     fn roll_back_in_turn(&mut self) -> Result<(), Text> {
+        self.count("rollbacks in turn");
         let copies: Vec<_> = self.nodes.iter().map(|node| node.disk.kill()).collect();
         self.run_until(self.now + 2 * SECOND_NS)?;
         self.stop_old_clients();
@@ -128,7 +134,7 @@ impl Cluster {
         self.oracle().is_judging = true;
         // A slow client leaves the new history shorter than the one that was lost.
         let pause = if self.rng.chance(1, 2) { SECOND_NS / 50 } else { SECOND_NS / 2 };
-        let until = self.now + 20 * SECOND_NS;
+        let until = self.now + 20 * SECOND_NS + self.plan.features.hash_rounds_ns();
         while self.now < until {
             self.run_until(self.now + pause)?;
             for place in self.shuffled_places() {
@@ -148,9 +154,17 @@ impl Cluster {
                 node.is_silent
                     && cluster.rolled_back.as_ref().is_some_and(|it| it.differing.contains(&node.id))
             };
+            // etcd's corruption checks need a member whose keys differ to keep running. It must not serve them.
+            let awaits_alarm = |node: &SimNode| {
+                node.standing == Standing::Suspended
+                    && cluster.rolled_back.as_ref().is_some_and(|it| it.awaiting_alarm.contains(&node.id))
+            };
             applied.all(|other| Some(other) == first)
                 && serving.count() > cluster.nodes.len() / 2
-                && cluster.nodes.iter().all(|node| node.serves() || node.is_fenced || is_ignored(node))
+                && cluster
+                    .nodes
+                    .iter()
+                    .all(|node| node.serves() || node.is_fenced || is_ignored(node) || awaits_alarm(node))
         };
         self.run_until_done(self.now + 5 * SECOND_NS, is_settled)
             .map_err(|text| self.explain(text, "the members are neither in one history nor fenced"))?;
@@ -217,7 +231,9 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
+    use super::super::features::{BACKUP, PRIORITIES};
     use super::*;
+    use crate::sweep::{assert_occurred, sweep};
 
     #[test]
     fn a_longer_log_of_the_same_term_is_fenced_by_an_idle_quorum() {
@@ -231,16 +247,16 @@ mod tests {
 
     #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
-        let mut total = Counts::new();
-        for seed in 1..=16 {
-            let counts = run(seed)
-                .unwrap_or_else(|what| panic!("{what}\nagain: cargo xtask sim --history --seed {seed}"));
-            counts.into_iter().for_each(|(what, count)| *total.entry(what).or_default() += count);
-        }
-        for what in
-            ["differences found", "members fenced", "fences lifted", "fences upheld", "digests adopted"]
-        {
-            assert!(total.contains_key(what), "no {what}: {total:?}");
-        }
+        let total = sweep("--history", 1..=24, run);
+        let faults = ["restores of different ages", "rollbacks in turn", "slow hashes"];
+        let effects = [
+            "differences found",
+            "members fenced",
+            "fences lifted",
+            "fences upheld",
+            "digests adopted",
+            "members left to the alarm",
+        ];
+        assert_occurred(&total, Drawn::all_names_but(&[BACKUP, PRIORITIES]).chain(faults).chain(effects));
     }
 }

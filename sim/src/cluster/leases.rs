@@ -182,7 +182,8 @@ impl Cluster {
         }
         let (now, holders) = (self.now, &mut self.holders);
         let pause = holders.rng.below(PAUSE_NS);
-        let draw = holders.rng.below(20);
+        // The first holder keeps its leases for long, so that they outlive leaders.
+        let draw = holders.rng.below(if number == 0 { 80 } else { 20 });
         let holder = &mut holders.holders[number];
         holder.next_at = now + pause;
         holder.asked = None;

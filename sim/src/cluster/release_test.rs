@@ -30,6 +30,19 @@ fn nested_put(key: String) -> InternalRaftRequest {
     InternalRaftRequest { txn: Some(txn(Request::RequestTxn(txn(put)))), ..Default::default() }
 }
 
+/// Tells the running members what their peers run, as the transport does after each boot.
+fn tell_releases(cluster: &mut Cluster, common_patch: Option<bool>) {
+    let ids: Vec<_> = cluster.nodes.iter().map(|node| node.id).collect();
+    for machine in cluster.nodes.iter_mut().flat_map(|node| &mut node.machine) {
+        let release = PeerRelease::Etcd(Version::new(
+            3,
+            7,
+            u32::from(common_patch.unwrap_or(cluster.rng.chance(1, 2))),
+        ));
+        machine.member_mut().set_peer_releases(&Vec::from_iter(ids.iter().map(|id| (*id, release))));
+    }
+}
+
 /// Returns how many of the nested puts were applied, and how many were sent.
 fn run(seed: u64) -> Result<(i64, i64), Text> {
     let mut rng = Prng::new(seed);
@@ -48,15 +61,7 @@ fn run(seed: u64) -> Result<(i64, i64), Text> {
         if common_patch.is_none() {
             cluster.change = Some(ChangeUnderWay::endless());
         }
-        let ids: Vec<_> = cluster.nodes.iter().map(|node| node.id).collect();
-        for machine in cluster.nodes.iter_mut().flat_map(|node| &mut node.machine) {
-            let release = PeerRelease::Etcd(Version::new(
-                3,
-                7,
-                u32::from(common_patch.unwrap_or(cluster.rng.chance(1, 2))),
-            ));
-            machine.member_mut().set_peer_releases(&Vec::from_iter(ids.iter().map(|id| (*id, release))));
-        }
+        tell_releases(&mut cluster, common_patch);
         let has_alarm = cluster
             .leader()
             .and_then(|place| cluster.nodes[place].view.as_ref())
@@ -66,7 +71,10 @@ fn run(seed: u64) -> Result<(i64, i64), Text> {
         cluster.run_until(cluster.now + SECOND_NS / 5)?;
     }
     cluster.heal();
-    cluster.run_until(cluster.now + 15 * SECOND_NS)?;
+    for _ in 0..75 {
+        tell_releases(&mut cluster, common_patch);
+        cluster.run_until(cluster.now + SECOND_NS / 5)?;
+    }
     cluster.follow_membership();
     cluster
         .run_until_done(cluster.now + 10 * SECOND_NS, Cluster::is_converged)

@@ -25,17 +25,19 @@ pub type Counts = BTreeMap<&'static str, u64>;
 pub fn run(seed: u64) -> Result<Counts, String> {
     let mut rng = Prng::new(seed);
     let members = [3, 3, 1, 3, 2, 3, 5, 3][(seed % 8) as usize];
+    let mut features = super::features::Drawn::draw(seed);
+    features.has_silent_member = seed.is_multiple_of(5);
     let plan = Plan {
         members,
         clients: 2,
-        features: super::features::Drawn::draw(seed),
+        features,
         snapshots: (40, 10),
         has_false_alarms: false,
         ..Plan::draw(&mut rng)
     };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
     // Go members ignore repair requests.
-    cluster.nodes.iter_mut().for_each(|node| node.is_silent = seed.is_multiple_of(5));
+    cluster.nodes.iter_mut().for_each(|node| node.is_silent = cluster.plan.features.has_silent_member);
     // Only its complete WAL can save a sole member.
     cluster.shape.flags.retention.wals = usize::from(members > 1);
     cluster.heal();
@@ -159,7 +161,7 @@ impl Cluster {
     /// Runs until all members have converged; clients stop once the member serves again.
     fn await_repair(&mut self, place: usize) -> Result<(), Text> {
         let mut crashes = self.rng.below(4).saturating_sub(1);
-        for _ in 0..900 {
+        for _ in 0..900 + self.plan.features.hash_rounds_ns() / (SECOND_NS / 10) {
             self.run_until(self.now + SECOND_NS / 10)?;
             let node = &mut self.nodes[place];
             if node.recovering.is_some() {
@@ -175,5 +177,27 @@ impl Cluster {
             }
         }
         Err(self.explain(String::new().into(), "the member does not heal"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::features::{BACKUP, Drawn, PRIORITIES};
+    use crate::sweep::{assert_occurred, sweep};
+
+    #[test]
+    fn every_kind_of_rot_heals_from_every_source() {
+        let total = sweep("--rot", 1..=16, super::run);
+        let faults = [
+            "bit flips in stopped members",
+            "corruptions found while running",
+            "lost writes",
+            "misdirected writes",
+            "truncated backends",
+            "wiped backends",
+            "crashes during repair",
+        ];
+        let sources = ["repairs from a peer", "repairs from the WAL", "repairs through Raft alone"];
+        assert_occurred(&total, Drawn::all_names_but(&[BACKUP, PRIORITIES]).chain(faults).chain(sources));
     }
 }

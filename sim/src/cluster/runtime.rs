@@ -33,6 +33,13 @@ impl Cluster {
                     self.oracle().differing.insert(peer);
                     self.count("differences found");
                 }
+                HistoryEvent::AwaitsAlarm(_)
+                    if self.rolled_back.is_some() && self.plan.features.has_corruption_checks =>
+                {
+                    let id = self.nodes[place].id;
+                    self.oracle().awaiting_alarm.insert(id);
+                    self.count("members left to the alarm");
+                }
                 _ if self.rolled_back.is_some() => self.count("differences found"),
                 event => {
                     return Err(format!("{} raises a false alarm: {event:?}", self.nodes[place].name).into());
@@ -82,6 +89,9 @@ impl Cluster {
         let results = request.results(own, request.peers.iter().filter_map(of_peer).collect());
         let results = results.with_caught_up(caught_up.map(|node| node.id).collect());
         self.count("comparisons by HashKV");
+        if self.plan.features.hash_ns > 0 {
+            self.count("slow hashes");
+        }
         let Some(machine) = &mut self.nodes[place].machine else { return Ok(()) };
         machine.pass_to(self.now);
         machine.complete(Completion::Hashes(results));

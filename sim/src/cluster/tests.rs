@@ -1,4 +1,7 @@
-use super::{Bug, Summary, run};
+use super::faults::FAULTS;
+use super::features::Drawn;
+use super::{Bug, Summary, run, run_counting};
+use crate::sweep::{assert_occurred, sweep};
 
 fn check(seed: u64) -> Summary {
     run(seed, None).unwrap_or_else(|failed| panic!("{failed}\nagain: {}", failed.replay()))
@@ -7,9 +10,29 @@ fn check(seed: u64) -> Summary {
 #[test]
 fn clusters_of_many_seeds_keep_their_promises() {
     let mut total = Summary::default();
-    for seed in 1..=SEEDS {
-        total.add(&check(seed));
-    }
+    let counts = sweep("--cluster", 1..=SEEDS, |seed| {
+        let (summary, counts) = run_counting(seed, None).map_err(|failed| failed.to_string())?;
+        total.add(&summary);
+        Ok(counts)
+    });
+    let effects = [
+        "ConfChangeAddLearnerNode",
+        "ConfChangeAddNode",
+        "ConfChangeRemoveNode",
+        "ConfChangeUpdateNode",
+        "automatic defragmentations",
+        "boots from the index file",
+        "comparisons by HashKV",
+        "digests adopted",
+        "logs kept",
+        "priority transfers",
+        "scrub passes",
+        "slow hashes",
+        "slow-disk transfers",
+        "transfers resumed",
+    ];
+    assert_occurred(&counts, Drawn::all_names_but(&[]).chain(FAULTS.map(|fault| fault.name)).chain(effects));
+    assert!(total.halts > 0 && total.returned > 0 && total.expiries > 0, "{total}");
     assert!(total.answers > 500 * SEEDS, "{total}");
     assert!(total.crashes > SEEDS && total.recoveries > total.crashes / 2, "{total}");
     assert!(total.leaders > SEEDS && total.changes > SEEDS / 2, "{total}");
@@ -26,10 +49,9 @@ fn the_same_seed_is_the_same_run() {
 #[test]
 fn planted_bugs_are_found_and_replay() {
     for bug in Bug::ALL {
-        let mut seeds = bug.seed()..bug.seed() + SEEDS_WITH_BUG;
-        let found = seeds.find_map(|seed| run(seed, Some(bug)).err());
+        // These seeds are clean without the bug, as the first test shows.
+        let found = (1..=SEEDS).find_map(|seed| run(seed, Some(bug)).err());
         let failed = found.unwrap_or_else(|| panic!("{bug:?} is found"));
-        check(failed.seed);
         assert_eq!(run(failed.seed, Some(bug)), Err(failed.clone()), "the seed alone replays it");
         let command = format!("cargo xtask sim --cluster --seed {} --plant {}", failed.seed, bug.name());
         assert_eq!(failed.replay(), command);
@@ -37,8 +59,6 @@ fn planted_bugs_are_found_and_replay() {
 }
 
 const SEEDS: u64 = 60;
-/// A stored seed shows its bug at once, until members do something else in it; then one of the next does.
-const SEEDS_WITH_BUG: u64 = 60;
 
 #[test]
 fn rot_that_a_boot_from_the_index_file_skips_is_found_later() {

@@ -1,4 +1,5 @@
 use super::*;
+use crate::sweep::{assert_occurred, sweep};
 
 /// The lives of `seed`, which must be as they should.
 fn check(seed: u64) -> Summary {
@@ -8,13 +9,27 @@ fn check(seed: u64) -> Summary {
 #[test]
 fn members_of_many_seeds_live_and_lose_nothing() {
     let mut total = Summary::default();
-    for seed in 1..=SEEDS {
-        let lives = check(seed);
+    let counts = sweep("", 1..=SEEDS, |seed| {
+        let (lives, counts) = live_counting(seed, None).map_err(|failed| failed.to_string())?;
         total.lives += lives.lives;
         total.stillborn += lives.stillborn;
         total.halts += lives.halts;
         total.answers += lives.answers;
-    }
+        Ok(counts)
+    });
+    assert_occurred(
+        &counts,
+        [
+            "shutdowns",
+            "kills",
+            "power losses",
+            "power losses within a step",
+            "I/O errors",
+            "ENOSPC errors",
+            "full disks",
+            "lives with a quota",
+        ],
+    );
     assert!(total.lives > 4 * SEEDS, "{total:?}");
     assert!(total.stillborn > SEEDS / 2, "recoveries are crashed too: {total:?}");
     assert!(total.halts > SEEDS, "disks fail: {total:?}");
@@ -32,8 +47,7 @@ fn the_same_seed_lives_the_same_lives() {
 #[test]
 fn planted_bugs_are_found_within_a_few_seeds_and_replay() {
     for planted in Planted::ALL {
-        let mut seeds = planted.seed()..planted.seed() + SEEDS_WITH_BUG;
-        let found = seeds.find_map(|seed| live(seed, Some(planted)).err());
+        let found = (1..=SEEDS_WITH_BUG).find_map(|seed| live(seed, Some(planted)).err());
         let failed = found.unwrap_or_else(|| panic!("{planted:?} is found"));
         assert_eq!(live(failed.seed, Some(planted)), Err(failed.clone()), "the seed alone replays it");
         check(failed.seed);
@@ -43,5 +57,5 @@ fn planted_bugs_are_found_within_a_few_seeds_and_replay() {
 }
 
 const SEEDS: u64 = 250;
-/// A stored seed shows its bug at once, until members do something else in it. Each shows in about every third.
-const SEEDS_WITH_BUG: u64 = 12;
+/// The first of those seeds.
+const SEEDS_WITH_BUG: u64 = 28;

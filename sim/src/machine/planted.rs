@@ -66,17 +66,10 @@ impl Planted {
         }
     }
 
-    /// A seed that shows it.
+    /// The first seed to try.
+    #[deprecated(since = "0.4.0", note = "every bug is found from seed 1 on")]
     pub fn seed(self) -> u64 {
-        match self {
-            Self::ReplyBeforeSync
-            | Self::IndexApartFromData
-            | Self::ReplacedUnderWriter
-            | Self::EventsRepeated => 1,
-            Self::CompactedSkipped | Self::ProgressOvertakes | Self::EventsDropped | Self::FutureIgnored => 2,
-            Self::IndexApartInUpkeep => 16,
-            Self::DeletionCompacted => 7,
-        }
+        1
     }
 }
 

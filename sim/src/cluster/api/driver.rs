@@ -32,7 +32,10 @@ impl Cluster {
                 node.disk.evict_pages();
             }
             let overload = node.overload.take().expect("the process began with one");
-            Rc::new(SimHost::new(world, node.id, self.cluster_id(), machine.member(), overload))
+            let host = Rc::new(SimHost::new(world, node.id, self.cluster_id(), machine.member(), overload));
+            // As in the server: a member may lead before it is ready.
+            world.executor.spawn(super::v2::expire(host.clone()));
+            host
         };
         let host = world.hosts.borrow_mut().entry(place).or_insert_with(new_host).clone();
         match seen {
@@ -46,11 +49,7 @@ impl Cluster {
                 replies.iter().for_each(|reply| host.complete(reply.id, reply.result.clone()))
             }
             Seen::ReadsReady(ids) => ids.iter().for_each(|id| host.complete(*id, Ok(Answer::default()))),
-            Seen::Ready => {
-                if !host.serves_clients.replace(true) {
-                    world.executor.spawn(super::v2::expire(host));
-                }
-            }
+            Seen::Ready => host.serves_clients.set(true),
             Seen::Sent(messages) => world.invariants.borrow_mut().note_entries(messages),
             Seen::SentSnapshot(_) | Seen::OwnEntries { .. } => {}
         }

@@ -7,6 +7,17 @@ use node::Input;
 /// Longer than a lease and a request, so that waiting for the victim is no way out.
 const FAULT_NS: u64 = 8 * SECOND_NS;
 const RECOVERY_NS: u64 = 4 * SECOND_NS;
+/// In the order of their kinds.
+pub const NAMES: [&str; 8] = [
+    "single crash",
+    "single shutdown",
+    "single hung write",
+    "single hung fsync",
+    "single frozen process",
+    "single partition",
+    "single proxy restart",
+    "single leadership transfer",
+];
 
 impl Cluster {
     pub(super) fn single_fault(&mut self, world: &World) -> Result<(), Text> {
@@ -15,6 +26,8 @@ impl Cluster {
         let Some(host) = self.host(place) else { return Ok(()) };
         let (victim, until) = (self.nodes[place].id, self.now + FAULT_NS);
         let kind = world.below(8);
+        let kind = if kind == 3 && world.below(2) != 0 { 2 } else { kind };
+        self.count(NAMES[kind as usize]);
         if kind < 6 {
             host.faulty_until.set(until + RECOVERY_NS);
         }
@@ -22,14 +35,14 @@ impl Cluster {
             0 => self.crash(place),
             1 => self.stop(place)?,
             // A hung fsync blocks only the WAL.
-            3 if world.below(2) == 0 => {
+            3 => {
                 self.nodes[place]
                     .machine
                     .iter_mut()
                     .for_each(|machine| machine.slow_wal(FAULT_NS, self.now + SECOND_NS));
             }
             // A hung write blocks Raft too.
-            2 | 3 => self.nodes[place].paused_until = until,
+            2 => self.nodes[place].paused_until = until,
             4 => {
                 self.nodes[place].paused_until = until;
                 host.frozen_until.set(until);

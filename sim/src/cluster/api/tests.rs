@@ -1,4 +1,8 @@
+use super::single_faults;
 use super::{Bug, Summary, run};
+use crate::cluster::faults::FAULTS;
+use crate::cluster::features::{BACKUP, Drawn, NO_FAST_FAILOVER, NO_SLOW_DISK_TRANSFER, PRIORITIES};
+use crate::sweep::assert_occurred;
 use api::error;
 
 const SEEDS: u64 = 30;
@@ -42,9 +46,9 @@ fn every_kind_of_request_keeps_its_promises() {
     for error in [error::TIMEOUT, error::TIMEOUT_LEADER_FAILED, error::NO_LEADER, error::PERMISSION_DENIED] {
         assert!(total.failed.contains_key(error.text), "{} never occurs: {total:#?}", error.text);
     }
-    for situation in SITUATIONS {
-        assert!(total.reached.contains_key(situation), "{situation} is never reached: {total:#?}");
-    }
+    let features = Drawn::all_names_but(&[BACKUP, PRIORITIES, NO_FAST_FAILOVER, NO_SLOW_DISK_TRANSFER]);
+    let faults = FAULTS.map(|fault| fault.name).into_iter().chain(single_faults::NAMES);
+    assert_occurred(&total.reached, features.chain(faults).chain(SITUATIONS));
 }
 
 #[test]

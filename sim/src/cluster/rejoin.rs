@@ -1,12 +1,13 @@
 //! Members lose their WAL under load and replace themselves as `--auto-rejoin` does, with crashes at every step.
-//!
-//! `REJOIN_SEEDS=N` runs more seeds.
 
+use super::features::Drawn;
+use super::rot::Counts;
 use super::sim_node::SimNode;
 use super::{Cluster, Plan, SECOND_NS, Text, faults};
+use crate::crash::guarded;
 use crate::machine::{Driving, Machine, Pace};
 use crate::shape::DATA_DIR;
-use membership::bootstrap::{self, Peer, Status};
+use membership::bootstrap::{Peer, Status};
 use membership::replace::{Observation, Replacement, Step, awaits_first_start};
 use membership::{Change, Member};
 use node::lost_wal::{self, Fence};
@@ -28,6 +29,38 @@ enum Loss {
 
 const LOSSES: [Loss; 5] =
     [Loss::Wiped, Loss::WalMissing, Loss::WalCorrupt, Loss::WalRolledBack, Loss::AllRolledBack];
+
+impl Loss {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Wiped => "wiped directories",
+            Self::WalMissing => "missing WALs",
+            Self::WalCorrupt => "corrupt WALs",
+            Self::WalRolledBack => "old copies of WALs",
+            Self::AllRolledBack => "old copies of directories",
+        }
+    }
+}
+
+/// Runs the cluster of `seed`.
+///
+/// # Errors
+/// The first broken invariant.
+pub fn run(seed: u64) -> Result<Counts, String> {
+    let (mut rng, mut features) = (Prng::new(seed), Drawn::draw(seed));
+    features.auto_rejoin = true;
+    let plan = Plan {
+        members: 3 + seed % 2 * 2,
+        clients: 1,
+        has_false_alarms: false,
+        features,
+        ..Plan::draw(&mut rng)
+    };
+    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+    let outcome = guarded(|| cluster.run_rejoins((seed % LOSSES.len() as u64) as usize));
+    outcome.map_err(|Text(what)| format!("rejoin seed {seed}, at {} ms: {what}", cluster.now / 1_000_000))?;
+    Ok(cluster.counts)
+}
 
 fn text(error: impl ToString) -> Text {
     Text(error.to_string())
@@ -75,6 +108,7 @@ impl Cluster {
 
     /// Takes a member's WAL, and checks that it cannot run under its ID any more.
     fn lose_wal(&mut self, place: usize, loss: Loss, earlier: MemDisk) -> Result<(), Text> {
+        self.count(loss.name());
         self.crash(place);
         let node = &mut self.nodes[place];
         node.end(inflict(loss, node.disk.kill(), earlier).map_err(text)?, None);
@@ -173,6 +207,7 @@ impl Cluster {
         let is_complete = vfs::drive(&node.disk, job).is_ok();
         node.disk = node.disk.crash(faults::damage(&mut self.rng), &mut self.rng);
         if !is_complete {
+            self.count("power losses while files are set aside");
             return self.check_barred(place).map(|()| (place, false));
         }
         let mut learner = SimNode::new(&node.name, &[], Some(joining)).with_plan(&self.plan);
@@ -180,59 +215,6 @@ impl Cluster {
         self.nodes.push(learner);
         self.start(self.nodes.len() - 1)?;
         Ok((self.nodes.len() - 1, true))
-    }
-
-    /// The others as `place` sees them; `waiting` has those without data.
-    fn peers_of(&self, place: usize, waiting: &[(usize, Rejoining)]) -> Vec<Peer> {
-        let peer = |other: usize| {
-            let status = match waiting.iter().find(|(place, _)| *place == other) {
-                Some((_, rejoining)) => Status::Waiting(rejoining.waiting()),
-                None if self.nodes[other].machine.is_some() => Status::Running(self.known_members(other)),
-                None => Status::Silent,
-            };
-            Peer::new(&self.nodes[other].name, &self.peer_urls_of(other), status)
-        };
-        (0..self.nodes.len()).filter(|other| *other != place).map(peer).collect()
-    }
-
-    /// All members stop, `wiped` of them lose their data, and processes start and crash in any order. Returns whether one of
-    /// them founded a second cluster.
-    fn founds_again(&mut self, wiped: usize, founding: Founding) -> Result<bool, Text> {
-        let count = self.nodes.len();
-        self.heal();
-        self.run_until(3 * SECOND_NS)?;
-        let voters: Vec<_> = (0..count).map(|place| self.peer_urls_of(place)).collect();
-        let first = usize::try_from(self.rng.below(count as u64)).map_err(text)?;
-        let is_wiped = |place: usize| (first + place) % count < wiped;
-        (0..count).for_each(|place| self.crash(place));
-        let mut waiting: Vec<(usize, Rejoining)> = Vec::new();
-        for _ in 0..100 {
-            let place = usize::try_from(self.rng.below(count as u64)).map_err(text)?;
-            let peers = self.peers_of(place, &waiting);
-            if !is_wiped(place) {
-                let is_lost = bootstrap::is_quorum_lost(&voters, &peers);
-                if is_lost != (waiting.len() > count / 2) {
-                    return Err(text(format!("quorum lost: {is_lost}, by {peers:?}")));
-                }
-                if self.nodes[place].machine.is_some() {
-                    self.crash(place)
-                } else {
-                    self.start(place)?
-                }
-                continue;
-            }
-            let known = waiting.iter().position(|(other, _)| *other == place).map(|it| waiting.remove(it).1);
-            let mut rejoining = known.unwrap_or_else(|| Rejoining::of_empty(founding));
-            let mut config = self.shape.config(1);
-            config.name.clone_from(&self.nodes[place].name);
-            let step =
-                rejoining.next(&MemDisk::new(), &config, None, &voters[place], &peers).map_err(text)?;
-            if matches!(step, RejoinStep::Open | RejoinStep::Restore) {
-                return Ok(true);
-            }
-            waiting.extend(self.rng.chance(3, 4).then_some((place, rejoining)));
-        }
-        Ok(false)
     }
 
     /// The largest minority loses its WALs at once.
@@ -253,6 +235,7 @@ impl Cluster {
             pending.push((place, false));
         }
         let retired: Vec<_> = pending.iter().map(|(place, _)| self.nodes[*place].id).collect();
+        let founder = pending[0].0;
         self.plan.lost = 20;
         for round in 0..600 {
             let Some((place, has_wal)) = pending.pop() else { break };
@@ -271,48 +254,37 @@ impl Cluster {
         self.holders.stop();
         self.run_until(self.now + 8 * SECOND_NS)?;
         let is_quiet = |cluster: &Self| !cluster.has_leases() && cluster.is_converged();
-        self.run_until_done(self.now + super::leases::ALL_GONE_NS, is_quiet)
-            .map_err(|text| self.explain(text, "no convergence"))?;
+        self.run_until_done(
+            self.now + super::leases::ALL_GONE_NS + self.plan.features.hash_rounds_ns(),
+            is_quiet,
+        )
+        .map_err(|text| self.explain(text, "no convergence"))?;
         let members = self.known_members(self.leader().ok_or(text("no leader"))?);
         if members.len() != voters
             || members.iter().any(|member| member.is_learner || retired.contains(&member.id))
         {
             return Err(text(format!("the rejoin ends with {members:?}")));
         }
-        self.verify()
+        self.verify()?;
+        self.bootstrap_stale_founder(founder)
+    }
+
+    /// A replaced member is wiped again while no peer responds, and bootstraps under its first ID, which was removed. It must
+    /// leave a fence, so that its next start rejoins.
+    fn bootstrap_stale_founder(&mut self, place: usize) -> Result<(), Text> {
+        let node = &mut self.nodes[place];
+        (node.disk, node.is_gone, node.is_fenced) = (MemDisk::new(), false, false);
+        self.start(place)?;
+        self.run_until_done(self.now + 10 * SECOND_NS, |cluster| cluster.nodes[place].is_gone)
+            .map_err(|text| self.explain(text, "a stale founder keeps running"))?;
+        let disk = self.nodes[place].disk.crash(Damage::LoseAll, &mut self.rng);
+        Fence::read(&disk, Path::new(DATA_DIR))
+            .map_err(text)?
+            .ok_or(text("a stale founder leaves no fence"))?;
+        self.count("stale founders fenced");
+        Ok(())
     }
 }
 
-#[test]
-fn members_that_lose_their_wal_return_under_new_ids_and_no_write_is_lost() {
-    for number in 0..std::env::var("REJOIN_SEEDS").map_or(10, |count| count.parse().unwrap()) {
-        let seed = number as u64;
-        let mut rng = Prng::new(seed);
-        let plan =
-            Plan { members: 3 + seed % 2 * 2, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
-        if let Err(Text(what)) = Cluster::with_plan(seed, rng, plan, None).run_rejoins(number) {
-            panic!("seed {seed}: {what}");
-        }
-    }
-}
-
-#[test]
-fn wiped_members_found_a_cluster_only_if_no_member_has_data() {
-    let mut unconfirmed = 0;
-    for seed in 0..6 {
-        let members = 3 + seed % 2 * 2;
-        let run = |kept: u64, founding| {
-            let mut rng = Prng::new(seed);
-            let plan = Plan { members, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
-            let wiped = usize::try_from(members - kept).unwrap();
-            let outcome = Cluster::with_plan(seed, rng, plan, None).founds_again(wiped, founding);
-            outcome.unwrap_or_else(|Text(what)| panic!("seed {seed}: {what}"))
-        };
-        for founding in [Founding::Confirmed, Founding::Restore] {
-            assert!(!run(1, founding), "seed {seed}: {founding:?} despite a member with data");
-            assert!(run(0, founding), "seed {seed}: no {founding:?} although all are empty");
-        }
-        unconfirmed += u32::from(run(1, Founding::Unconfirmed));
-    }
-    assert!(unconfirmed > 0, "the schedules never reach the dangerous order");
-}
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,46 @@
+//! The promise of `--auto-maintenance`: every member returns the space that a compaction has freed.
+
+use super::clients::Clients;
+use super::sim_node::SimNode;
+use super::{Cluster, SECOND_NS, Text};
+use crate::request::Request;
+use node::Input;
+use proto::etcdserverpb::CompactionRequest;
+
+/// No run fills it. With a larger one, a defragmentation would have to free more.
+pub const QUOTA_BYTES: usize = 4 << 20;
+const BALLAST_BYTES: usize = QUOTA_BYTES / 4;
+
+fn has_shrunk(node: &SimNode) -> bool {
+    node.machine
+        .as_ref()
+        .is_some_and(|machine| machine.member().applier().file().size_bytes() < BALLAST_BYTES as u64)
+}
+
+impl Cluster {
+    /// Writes a large value into an idle cluster, overwrites it and compacts.
+    pub(super) fn reclaim_space(&mut self) -> Result<(), Text> {
+        for bytes in [BALLAST_BYTES, 0] {
+            self.commit(&Clients::put(&"ballast".into(), &vec![7; bytes].into()))?;
+        }
+        if self.members().any(has_shrunk) {
+            return Err("a large value does not reach the backend".to_owned().into());
+        }
+        let revision = self.agreed_state()?.view.state.store.revision();
+        self.commit(&Request::Compact(CompactionRequest { revision, physical: false }))?;
+        self.run_until_done(self.now + 120 * SECOND_NS, |cluster| {
+            cluster.is_converged() && cluster.members().all(has_shrunk)
+        })
+        .map_err(|text| self.explain(text, "auto-maintenance does not shrink every backend"))?;
+        self.agreed_state().map(drop)
+    }
+
+    fn commit(&mut self, request: &Request) -> Result<(), Text> {
+        let place = self.leader().ok_or_else(|| "an idle cluster has no leader".to_owned())?;
+        let id = self.nodes[place].machine.as_mut().expect("a leader runs").request_id();
+        self.tell(place, Input::Propose { id, data: request.encode(id) })?;
+        self.run_until(self.now + 2 * SECOND_NS)?;
+        self.run_until_done(self.now + 10 * SECOND_NS, Self::is_converged)
+            .map_err(|text| self.explain(text, "the members do not converge"))
+    }
+}

@@ -1,0 +1,90 @@
+use super::*;
+use crate::cluster::features::{BACKUP, PRIORITIES};
+use crate::sweep::{assert_occurred, sweep};
+use membership::bootstrap;
+
+impl Cluster {
+    /// The others as `place` sees them; `waiting` has those without data.
+    fn peers_of(&self, place: usize, waiting: &[(usize, Rejoining)]) -> Vec<Peer> {
+        let peer = |other: usize| {
+            let status = match waiting.iter().find(|(place, _)| *place == other) {
+                Some((_, rejoining)) => Status::Waiting(rejoining.waiting()),
+                None if self.nodes[other].machine.is_some() => Status::Running(self.known_members(other)),
+                None => Status::Silent,
+            };
+            Peer::new(&self.nodes[other].name, &self.peer_urls_of(other), status)
+        };
+        (0..self.nodes.len()).filter(|other| *other != place).map(peer).collect()
+    }
+
+    /// All members stop, `wiped` of them lose their data, and processes start and crash in any order. Returns whether one of
+    /// them founded a second cluster.
+    fn founds_again(&mut self, wiped: usize, founding: Founding) -> Result<bool, Text> {
+        let count = self.nodes.len();
+        self.heal();
+        self.run_until(3 * SECOND_NS)?;
+        let voters: Vec<_> = (0..count).map(|place| self.peer_urls_of(place)).collect();
+        let first = usize::try_from(self.rng.below(count as u64)).map_err(text)?;
+        let is_wiped = |place: usize| (first + place) % count < wiped;
+        (0..count).for_each(|place| self.crash(place));
+        let mut waiting: Vec<(usize, Rejoining)> = Vec::new();
+        for _ in 0..100 {
+            let place = usize::try_from(self.rng.below(count as u64)).map_err(text)?;
+            let peers = self.peers_of(place, &waiting);
+            if !is_wiped(place) {
+                let is_lost = bootstrap::is_quorum_lost(&voters, &peers);
+                if is_lost != (waiting.len() > count / 2) {
+                    return Err(text(format!("quorum lost: {is_lost}, by {peers:?}")));
+                }
+                if self.nodes[place].machine.is_some() {
+                    self.crash(place)
+                } else {
+                    self.start(place)?
+                }
+                continue;
+            }
+            let known = waiting.iter().position(|(other, _)| *other == place).map(|it| waiting.remove(it).1);
+            let mut rejoining = known.unwrap_or_else(|| Rejoining::of_empty(founding));
+            let mut config = self.shape.config(1);
+            config.name.clone_from(&self.nodes[place].name);
+            let step =
+                rejoining.next(&MemDisk::new(), &config, None, &voters[place], &peers).map_err(text)?;
+            if matches!(step, RejoinStep::Open | RejoinStep::Restore) {
+                return Ok(true);
+            }
+            waiting.extend(self.rng.chance(3, 4).then_some((place, rejoining)));
+        }
+        Ok(false)
+    }
+}
+
+#[test]
+fn members_that_lose_their_wal_return_under_new_ids_and_no_write_is_lost() {
+    let total = sweep("--rejoin", 0..16, run);
+    let faults = LOSSES
+        .map(Loss::name)
+        .into_iter()
+        .chain(["power losses while files are set aside", "stale founders fenced"]);
+    assert_occurred(&total, Drawn::all_names_but(&[BACKUP, PRIORITIES]).chain(faults));
+}
+
+#[test]
+fn wiped_members_found_a_cluster_only_if_no_member_has_data() {
+    let mut unconfirmed = 0;
+    for seed in 0..6 {
+        let members = 3 + seed % 2 * 2;
+        let run = |kept: u64, founding| {
+            let mut rng = Prng::new(seed);
+            let plan = Plan { members, clients: 1, has_false_alarms: false, ..Plan::draw(&mut rng) };
+            let wiped = usize::try_from(members - kept).unwrap();
+            let outcome = Cluster::with_plan(seed, rng, plan, None).founds_again(wiped, founding);
+            outcome.unwrap_or_else(|Text(what)| panic!("seed {seed}: {what}"))
+        };
+        for founding in [Founding::Confirmed, Founding::Restore] {
+            assert!(!run(1, founding), "seed {seed}: {founding:?} despite a member with data");
+            assert!(run(0, founding), "seed {seed}: no {founding:?} although all are empty");
+        }
+        unconfirmed += u32::from(run(1, Founding::Unconfirmed));
+    }
+    assert!(unconfirmed > 0, "the schedules never reach the dangerous order");
+}
