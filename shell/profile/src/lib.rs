@@ -292,13 +292,18 @@ mod tests {
         assert_eq!(of_filler(), [allocations, bytes, 0, 0]);
     }
 
+    #[inline(never)]
+    fn contend_for(lock: &Mutex<()>) {
+        drop(lock.lock());
+    }
+
     #[test]
     fn a_thread_that_waits_for_a_lock_is_seen_and_one_that_sleeps_is_not() {
         let _guard = ONE_AT_A_TIME.lock();
         let lock = Mutex::new(());
         let profile = std::thread::scope(|scope| {
             let held = lock.lock();
-            scope.spawn(|| drop(lock.lock()));
+            scope.spawn(|| contend_for(&lock));
             let (stop, stopped) = std::sync::mpsc::channel::<()>();
             scope.spawn(move || stopped.recv().is_err());
             let profile = lock_waits(Duration::from_millis(300), &AtomicBool::new(false));
@@ -306,8 +311,10 @@ mod tests {
             decode(&profile.expect("nobody else makes one"))
         });
         let stacks = stacks(&profile);
-        let nanoseconds: i64 = stacks.iter().map(|(_, values)| values[1]).sum();
-        assert!((50_000_000..500_000_000).contains(&nanoseconds), "{nanoseconds}");
+        // The other tests wait for a lock too: `ONE_AT_A_TIME`.
+        let own = stacks.iter().filter(|(names, _)| names.iter().any(|name| name.contains("contend_for")));
+        let nanoseconds: i64 = own.map(|(_, values)| values[1]).sum();
+        assert!((50_000_000..=profile.duration_nanos).contains(&nanoseconds), "{nanoseconds}");
         assert!(!stacks.iter().any(|(names, _)| names.iter().any(|name| name.contains("recv"))));
     }
 

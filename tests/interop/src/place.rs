@@ -3,10 +3,14 @@
 use crate::directory::Scratch;
 use crate::program::Programs;
 use crate::server::Server;
-use std::net::TcpListener;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::Mutex;
 
 /// A data directory with two local ports that belong to it.
 pub struct Place {
@@ -93,21 +97,43 @@ impl Place {
     }
 }
 
-/// Ports that nobody listens on at this moment, below those that the kernel gives to outgoing connections: a port must
-/// still be free when the next program starts here.
+/// Ports that are free now and that no other test gets, also not one in another process. They lie below those that the kernel
+/// gives to outgoing connections, so they are still free when a member restarts.
 ///
 /// # Panics
 /// If there are none.
 pub fn free_ports<const N: usize>() -> [u16; N] {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id() * 61; // two runs side by side begin at different ports
+    static UNUSED: Mutex<Range<u16>> = Mutex::new(0..0);
+    let mut unused = UNUSED.lock().expect("the ports have not run out");
     std::array::from_fn(|_| {
-        (0..PORTS.len())
-            .map(|_| PORTS.start + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % (PORTS.end - PORTS.start))
-            .filter_map(|port| u16::try_from(port).ok())
-            .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
-            .expect("one of the ports is free")
+        loop {
+            match unused.find(|port| can_bind(*port)) {
+                Some(port) => return port,
+                None => *unused = claim_ports(),
+            }
+        }
     })
 }
 
-const PORTS: std::ops::Range<u32> = 12_000..30_000;
+/// Claims a block of ports until this process exits. The claim is an abstract socket name, which is unique in a network namespace.
+fn claim_ports() -> Range<u16> {
+    for first in PORTS.step_by(BLOCK.into()) {
+        let name = SocketAddr::from_abstract_name(format!("oxetcd-test-ports-{first}"));
+        if let Ok(claim) = name.and_then(|name| UnixDatagram::bind_addr(&name)) {
+            std::mem::forget(claim);
+            return first..first + BLOCK;
+        }
+    }
+    panic!("tests have claimed all ports in {PORTS:?}");
+}
+
+/// It does not listen: a process that another thread is just starting would hold a copy of the listener, and so the port.
+fn can_bind(port: u16) -> bool {
+    let socket = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None);
+    let socket = socket.expect("a socket can be created");
+    sockopt::set_socket_reuseaddr(&socket, true).expect("a TCP socket has SO_REUSEADDR");
+    bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, port)).is_ok()
+}
+
+const PORTS: Range<u16> = 12_000..30_000;
+const BLOCK: u16 = 100;
