@@ -17,7 +17,7 @@ use crate::run::{Extent, OPERATIONS_PER_SECOND, Run};
 use crate::scenarios::{SCENARIOS, Scenario, names};
 use crate::scratch::Scratch;
 use crate::tools::{self, Tools};
-use crate::{overload, page};
+use crate::{budgets, overload, page};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("seconds", |seconds| seconds
@@ -95,6 +95,8 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
         page::publish(path, &rows)?;
     }
     ensure!(failed.is_empty(), "these have failed: {}", failed.join(", "));
+    let misses = budgets::misses(&rows, compare.short);
+    ensure!(misses.is_empty(), "over budget:\n{}", misses.join("\n"));
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Consensus alone: three members in one process with instant disks, ours beside Go's raft library.
 
+use crate::budgets::RAFT_CPU;
 use crate::process::{self, Pid};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -20,9 +21,10 @@ const SHAPES: [(u64, u64); 3] = [(1, 100_000), (16, 400_000), (256, 1_000_000)];
 /// Runs both sides in turn and prints the table of docs/internals/performance.md.
 ///
 /// # Errors
-/// If one of them does not commit everything.
+/// If one of them does not commit everything, or oxetcd exceeds its budget.
 pub(crate) fn compare(theirs: &Path, rounds: usize) -> anyhow::Result<()> {
     println!("| Batch | oxetcd, entries per CPU-second | Go | Ratio |\n|---|---|---|---|");
+    let mut worst = 0.0_f64;
     for (batch, entries) in SHAPES {
         let (mut own, mut other) = (Vec::new(), Vec::new());
         for round in 0..rounds {
@@ -37,7 +39,9 @@ pub(crate) fn compare(theirs: &Path, rounds: usize) -> anyhow::Result<()> {
         let per_second = |seconds: Vec<f64>| entries as f64 / median(seconds);
         let (own, other) = (per_second(own), per_second(other));
         println!("| {batch} | {own:.0} | {other:.0} | {:.1} |", own / other);
+        worst = worst.max(other / own);
     }
+    ensure!(worst <= RAFT_CPU, "over budget: CPU per entry is {worst:.2} of Go's, above {RAFT_CPU}");
     Ok(())
 }
 

@@ -6,6 +6,7 @@
 
 mod agree;
 mod backup;
+mod budgets;
 mod cgroup;
 mod client;
 mod cluster;

@@ -41,7 +41,11 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
         ("compact", Chore::Compact { revision: i64::try_from(revisions)? }),
         ("defragment again", Chore::Defragment),
     ];
-    chores.into_iter().try_for_each(|(part, chore)| measure(run, part, &server, chore))
+    chores.into_iter().try_for_each(|(part, chore)| measure(run, part, &server, chore))?;
+    let baseline = run.figures.get("baseline: p99.9, ms").context("the baseline was not measured")?;
+    chores
+        .into_iter()
+        .try_for_each(|(part, _)| run.require_at_most(&format!("{part}: p99.9, ms"), 2.0 * baseline))
 }
 
 /// Only the defragmentation, of a copy of shared data on a RAM disk, where the disk's own stalls do not count.

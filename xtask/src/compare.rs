@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Scenarios that together use every part of the instrument.
-const CI_SCENARIOS: &str = "put,objects,get-tls,mixed,watch,keep-alive,ranges,keys,overload";
+const CI_SCENARIOS: &str =
+    "start,put,objects,get-tls,mixed,watch,watch-beside,keep-alive,ranges,keys,upkeep,overload";
 
 /// Measures oxetcd as `cargo xtask dist` compiles it, or the programs in `OXETCD_BIN`, and Go etcd in turn, and updates docs/benchmarks.md with its data file and plots.
 /// `arguments` are those of `bench compare`.

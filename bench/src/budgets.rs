@@ -1,0 +1,86 @@
+//! The ratios to Go etcd that `compare` fails above. docs/internals/performance.md lists them.
+
+use crate::data::{Row, shown};
+use crate::keys::FIRST_READ;
+use crate::results::P50;
+use crate::run::ANONYMOUS_MIB;
+
+const CPU: &str = "server CPU, us per operation";
+const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
+
+/// Scenario, figure, and the highest median ratio. A leading `*` stands for a size, which depends on the flags.
+const BUDGETS: &[(&str, &str, f64)] = &[
+    ("put", CPU, 0.7),
+    ("get", CPU, 0.7),
+    ("watch", CPU, 0.5),
+    ("keep-alive", CPU, 0.5),
+    ("put-three", CPU, 0.5),
+    ("spread-steady", CLUSTER_CPU, 0.5),
+    ("spread-light", CLUSTER_CPU, 0.42),
+    ("spread-steady", P50, 1.0),
+    ("spread-light", P50, 1.0),
+    ("put", "half load: bytes written per operation", 1.2),
+    ("watch-beside", "put to event: p99, ms", 0.1),
+    ("start", FIRST_READ, 0.33),
+    ("start", ANONYMOUS_MIB, 0.5),
+    ("restart", ANONYMOUS_MIB, 0.5),
+    ("restart", FIRST_READ, 0.5),
+    ("start", "idle context switches per second", 0.2),
+    ("ranges", "everything: peak extra memory, MiB", 0.25),
+    ("ranges", "count only: time, ms", 0.2),
+    ("ranges", "keys only: time, ms", 0.2),
+    ("cluster", "SIGKILL of the leader until writes, ms", 0.3),
+    ("cluster", "SIGTERM of the leader until writes, ms", 1.0),
+    ("cluster", "* MB missed: until the follower serves reads, ms", 0.5),
+];
+
+/// The same for the CPU time per entry in `bench consensus`.
+pub(crate) const RAFT_CPU: f64 = 0.33;
+
+/// The budgets that the scenarios in `rows` miss. A figure that its scenario did not report is a miss, and the only one in a smoke test.
+pub(crate) fn misses(rows: &[Row], is_smoke_test: bool) -> Vec<String> {
+    let mut misses = Vec::new();
+    for &(scenario, figure, budget) in BUDGETS {
+        let mut measured = rows.iter().filter(|row| row.scenario == scenario).peekable();
+        if measured.peek().is_none() {
+            continue;
+        }
+        let is_it = |row: &&Row| {
+            figure.strip_prefix('*').map_or(row.figure == figure, |end| row.figure.ends_with(end))
+        };
+        let Some(row) = measured.find(is_it) else {
+            misses.push(format!("{scenario}, {figure}: not measured"));
+            continue;
+        };
+        // There is no ratio if Go's figure is 0.
+        let ratio = row.ratio.unwrap_or(if row.oxetcd > 0.0 { f64::INFINITY } else { 0.0 });
+        if ratio > budget && !is_smoke_test {
+            misses.push(format!("{scenario}, {}: {} of Go's, above {budget}", row.figure, shown(ratio)));
+        }
+    }
+    misses
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::tests::row;
+
+    #[test]
+    fn a_ratio_above_its_budget_or_a_missing_figure_is_a_miss() {
+        let rows =
+            |p50| [row("spread-light", CLUSTER_CPU, [0.4; 3]), row("spread-light", P50, [0.5, p50, 2.0])];
+        assert_eq!(misses(&rows(1.0), false), [""; 0]);
+        assert_eq!(misses(&rows(1.1), false), ["spread-light, p50, ms: 1.10 of Go's, above 1"]);
+        assert_eq!(misses(&rows(1.0)[..1], true), ["spread-light, p50, ms: not measured"]);
+    }
+
+    #[test]
+    fn budgets_name_scenarios_and_figures_that_exist() {
+        for (scenario, ..) in BUDGETS {
+            assert!(crate::scenarios::SCENARIOS.iter().any(|it| it.name == *scenario), "{scenario}");
+        }
+        let published = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/benchmarks/results.csv");
+        assert_eq!(misses(&crate::data::read(published.as_ref()).unwrap(), true), [""; 0]);
+    }
+}
