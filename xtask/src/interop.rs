@@ -131,11 +131,12 @@ pub fn restores(count: u64, seed: u64) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// When it cannot be built, or fails.
-pub fn site_losses(count: u64, seconds: u64, keys: u64) -> anyhow::Result<()> {
+pub fn site_losses(count: u64, seconds: u64, keys: u64, bound_ms: u64) -> anyhow::Result<()> {
     let mut test = prepare()?;
     test.env("OXETCD_SITE_LOSSES", count.to_string()).env("OXETCD_SITE_LOSS_SECONDS", seconds.to_string());
+    test.env("OXETCD_STANDBY_BOUND_MS", bound_ms.to_string());
     test.env("OXETCD_STANDBY_KEYS", keys.to_string()).env("CI", "true");
-    process::run(test.args(["--", "backup::site_losses::", "--nocapture", "--test-threads=1"]))
+    tally::run_tests(test.args(["--", "backup::site_losses::", "--nocapture", "--test-threads=1"]))
 }
 
 /// Runs mixed clusters, migrations and rollbacks with every pinned release of Go etcd.

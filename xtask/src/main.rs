@@ -94,7 +94,7 @@ enum Task {
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
-    /// Kills three members that archive to S3 under 1,000 puts/s, promotes their standby, and prints its lag.
+    /// Kills three members that archive to S3 under 1,000 puts/s, promotes their standby, and checks its lag.
     SiteLosses {
         /// Number of losses.
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
@@ -105,6 +105,9 @@ enum Task {
         /// Keys of the large standby whose promotion is timed.
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(100..))]
         keys: u64,
+        /// Fails if the lag at p99, or a promotion, exceeds so many milliseconds.
+        #[arg(long, default_value_t = 2000)]
+        bound_ms: u64,
     },
     /// Runs mixed clusters, migrations and rollbacks with eight releases of Go etcd, from 3.4.23 on.
     Releases,
@@ -206,7 +209,9 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Soak { minutes } => interop::soak(minutes),
         Task::LeaderLosses { losses } => interop::leader_losses(losses),
         Task::Restores { count, seed } => interop::restores(count, seed),
-        Task::SiteLosses { count, seconds, keys } => interop::site_losses(count, seconds, keys),
+        Task::SiteLosses { count, seconds, keys, bound_ms } => {
+            interop::site_losses(count, seconds, keys, bound_ms)
+        }
         Task::Releases => interop::releases(),
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Mixes(options) => mixes::run(&options),

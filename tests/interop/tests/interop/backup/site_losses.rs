@@ -19,6 +19,13 @@ fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |value| value.parse().expect("the setting is a number"))
 }
 
+/// Only `cargo xtask site-losses` sets a bound, as it has the machine to itself.
+#[track_caller]
+fn assert_within_bound(what: &str, time: Duration) {
+    let bound = Duration::from_millis(setting("OXETCD_STANDBY_BOUND_MS", u64::MAX));
+    assert!(time <= bound, "{what} was {time:.0?}, above the bound of {bound:?}");
+}
+
 /// When each revision was acknowledged by the primary, and when a read on the standby first showed each.
 #[derive(Default)]
 struct Times {
@@ -27,10 +34,13 @@ struct Times {
 }
 
 impl Times {
-    /// Of the writes that the standby has shown.
+    /// A write that the standby has not shown counts with its age at the last read, so that a stall is not left out.
     fn lags(&self) -> impl Iterator<Item = Duration> {
         self.acknowledged.iter().filter_map(|(revision, at)| {
-            let first = self.shown.get(self.shown.partition_point(|(shown, _)| shown < revision))?;
+            let first = self
+                .shown
+                .get(self.shown.partition_point(|(shown, _)| shown < revision))
+                .or(self.shown.last())?;
             Some(first.1.saturating_duration_since(*at))
         })
     }
@@ -124,6 +134,7 @@ fn each_site_loss_leaves_a_prefix_of_the_primarys_history() {
         println!(
             "loss {number} of {count}: a prefix up to revision {last}, {lost} writes lost, promoted in {took:.0?}"
         );
+        assert_within_bound("the promotion time", took);
         lags.extend(times.lags());
         (puts, elapsed) = (puts + times.acknowledged.len(), elapsed + duration);
     }
@@ -131,6 +142,7 @@ fn each_site_loss_leaves_a_prefix_of_the_primarys_history() {
     let [p50, p99, max] = [50, 99, 100].map(|percent| lags[(lags.len() - 1) * percent / 100]);
     let rate = puts as f64 / elapsed.as_secs_f64();
     println!("{rate:.0} puts/s; lag of {} writes: p50 {p50:.0?}, p99 {p99:.0?}, max {max:.0?}", lags.len());
+    assert_within_bound("the lag at p99", p99);
 }
 
 /// Writes `keys` values of 1 KB twice, and attaches each ten keys to a lease.
@@ -186,4 +198,5 @@ fn a_large_standby_is_promoted_with_all_keys_and_leases() {
     let leases = ask(&programs, &standby, &["lease", "list"]);
     assert_eq!(leases.lines().next(), Some(&*format!("found {} leases", keys / 10)));
     println!("{keys} keys, {megabytes:.0} MB: promoted in {promoted:.0?}, first write after {written:.0?}");
+    assert_within_bound("the promotion time", promoted);
 }
