@@ -7,6 +7,8 @@ permissions:
 jobs:
   test:
     uses: ./.github/workflows/ci.yml
+  qualify:
+    uses: ./.github/workflows/qualify.yml
   audit:
     uses: ./.github/workflows/audit.yml
   build:
@@ -31,7 +33,7 @@ jobs:
           name: ${{ matrix.runner }}
           path: target/dist/oxetcd*
   publish:
-    needs: [test, audit, build]
+    needs: [test, qualify, audit, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -44,6 +46,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/download-artifact@v5
         with:
+          pattern: ubuntu-*
           path: artifacts
           merge-multiple: true
       - uses: sigstore/cosign-installer@v4.0.0

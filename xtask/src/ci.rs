@@ -1,96 +1,86 @@
-//! Every check and test of the project.
-//!
-//! Tests of real servers mostly wait, and compilers and the simulator only compute, so the two kinds run side by side.
+//! The steps of `cargo xtask check` and `cargo xtask ci`, with the cheapest failures first.
 
 use crate::artifacts::Artifacts;
 use crate::prerequisites::{CLIPPY, CXX, RUSTFMT, Tool};
+use crate::steps::{self, Stage, Step};
 use crate::{
-    chart, codegen, compare, dist, fuzz, go_lint, interop, oracle, process, script_lint, tally, tidy, tools,
+    chart, codegen, compare, dist, fuzz, go_lint, interop, oracle, process, script_lint, sim, tally, tidy,
+    tools,
 };
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail};
+use std::collections::BTreeSet;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::sync::OnceLock;
 
-/// A part of the run. `name` is what `--only` takes.
-struct Step {
-    name: &'static str,
-    run: fn() -> anyhow::Result<()>,
-}
+const FMT: Step =
+    Step { name: "fmt", run: || cargo_with(&RUSTFMT, "the format check", &["fmt", "--all", "--check"]) };
+const TIDY: Step = Step { name: "tidy", run: tidy::run };
+const SCRIPTS: Step = Step { name: "scripts", run: script_lint::run };
+const CHART: Step = Step { name: "chart", run: chart::ci };
+const GO: Step = Step { name: "go", run: go_lint::run };
+const LINT: Step = Step { name: "clippy", run: clippy };
+const COMPILE: Step = Step { name: "compile", run: || test_programs().map(drop) };
+const CODEGEN: Step = Step { name: "codegen", run: codegen::check };
+const TEST: Step = Step { name: "test", run: unit_tests };
+const E2E: Step = Step { name: "e2e", run: end_to_end_tests };
+const DOC: Step = Step { name: "doc", run: doc };
 
-/// The quick checks, and the build that the interop tests wait for.
-const FIRST: &[Step] = &[
-    Step { name: "fmt", run: || cargo_with(&RUSTFMT, "the format check", &["fmt", "--all", "--check"]) },
-    Step { name: "tidy", run: tidy::run },
-    Step { name: "scripts", run: script_lint::run },
-    Step { name: "chart", run: chart::ci },
-    Step { name: "go", run: go_lint::run },
-    Step { name: "programs", run: || interop::programs().map(drop) },
-    Step { name: "codegen", run: codegen::check },
+const CHECK: &[Stage<'_>] = &[
+    Stage { foreground: &[FMT, TIDY, LINT, COMPILE, CODEGEN], background: &[SCRIPTS, CHART, GO] },
+    Stage {
+        foreground: &[TEST, E2E, Step { name: "interop-short", run: interop::short }],
+        background: &[Step { name: "sim-short", run: sim::short }],
+    },
 ];
 
-/// Steps with timeouts, which need the CPU when they ask for it.
-const WAITING: &[Step] = &[
-    Step { name: "interop", run: interop::ci },
-    Step { name: "test", run: test },
+/// A background step that holds cargo's lock would block the foreground, so those come after the simulator.
+const CI: &[Stage<'_>] = &[
+    Stage {
+        foreground: &[FMT, TIDY, SCRIPTS, CHART, LINT, COMPILE, CODEGEN, TEST],
+        background: &[GO, Step { name: "tools", run: tools::run }],
+    },
+    Stage {
+        foreground: &[
+            Step { name: "doctest", run: || tally::run_tests(tests().arg("--doc")) },
+            E2E,
+            Step { name: "programs", run: || interop::programs().map(drop) },
+            Step { name: "interop", run: interop::ci },
+        ],
+        background: &[
+            Step { name: "sim", run: simulator_tests },
+            Step { name: "oracle", run: oracle::ci },
+            DOC,
+        ],
+    },
+];
+
+/// These run only by name. `cargo xtask qualify` has them, or a longer form.
+const ON_REQUEST: &[Step] = &[
     Step { name: "bench", run: compare::ci },
     Step { name: "fuzz", run: fuzz::ci },
     Step { name: "build", run: dist::ci },
 ];
 
-/// Steps that run at the lowest priority. Those that hold cargo's lock come first, because only `interop` does without it.
-const COMPUTING: &[Step] = &[
-    Step { name: "clippy", run: clippy },
-    Step { name: "compile", run: || build_tests().and_then(|_| fuzz::build_for_ci()) },
-    Step { name: "doc", run: doc },
-    Step { name: "oracle", run: oracle::ci },
-    Step { name: "sim", run: sim },
-];
+/// What a contributor runs before a commit.
+///
+/// # Errors
+/// As [`steps::run`].
+pub fn check() -> anyhow::Result<()> {
+    steps::run(CHECK)
+}
 
-/// Runs all steps, or the one that `only` names, and ends with the counts of [`tally::finish`]. With `CI=true` it starts no
-/// step after one has failed.
+/// Runs the steps of CI, or the one that `only` names.
 ///
 /// # Errors
 /// If there is no such step.
 pub fn run(only: Option<&str>) -> anyhow::Result<()> {
-    let (start, has_failed) = (Instant::now(), AtomicBool::new(false));
-    if let Some(name) = only {
-        let steps = || FIRST.iter().chain(WAITING).chain(COMPUTING);
-        let Some(step) = steps().find(|step| step.name == name) else {
-            bail!("no step {name:?}; steps: {}", Vec::from_iter(steps().map(|step| step.name)).join(", "));
-        };
-        run_steps(std::slice::from_ref(step), &has_failed);
-        return tally::finish();
-    }
-    run_steps(FIRST, &has_failed);
-    std::thread::scope(|scope| {
-        let computing = scope.spawn(|| {
-            // On Linux this applies to the calling thread and the processes that it starts.
-            if let Err(error) = rustix::process::nice(19) {
-                eprintln!("ci: cannot lower the priority of the builds: {error}");
-            }
-            run_steps(COMPUTING, &has_failed);
-            tally::take()
-        });
-        run_steps(WAITING, &has_failed);
-        tally::add(computing.join().expect("a step reports its errors"));
-    });
-    eprintln!("ci: took {} s", start.elapsed().as_secs());
-    tally::finish()
-}
-
-fn run_steps(steps: &[Step], has_failed: &AtomicBool) {
-    for step in steps {
-        if has_failed.load(Ordering::Relaxed) && process::is_ci() {
-            return;
-        }
-        eprintln!("ci: {} ...", step.name);
-        let start = Instant::now();
-        let is_ok = tally::check(&format!("cargo xtask ci --only {}", step.name), step.run);
-        let outcome = if is_ok { "done" } else { "FAILED" };
-        eprintln!("ci: {} {outcome} in {} s", step.name, start.elapsed().as_secs());
-        has_failed.fetch_or(!is_ok, Ordering::Relaxed);
-    }
+    let Some(name) = only else { return steps::run(CI) };
+    let all = || CI.iter().chain(CHECK).flat_map(Stage::steps).chain(ON_REQUEST);
+    let Some(step) = all().find(|step| step.name == name) else {
+        let names: BTreeSet<_> = all().map(|step| step.name).collect();
+        bail!("no step {name:?}; steps: {}", Vec::from_iter(names).join(", "));
+    };
+    steps::run(&[Stage { foreground: std::slice::from_ref(step), background: &[] }])
 }
 
 fn cargo_with(tool: &Tool, check: &str, arguments: &[&str]) -> anyhow::Result<()> {
@@ -104,33 +94,37 @@ fn clippy() -> anyhow::Result<()> {
     cargo_with(&CLIPPY, "linting", &arguments)
 }
 
+/// With `-p`, cargo would compile the dependencies again, with other features.
 fn tests() -> Command {
-    process::cargo(&["test", "--profile=ci", "--workspace", "--exclude=interop"])
+    process::cargo(&["test", "--profile=ci", "--workspace"])
 }
 
-fn build_tests() -> anyhow::Result<Artifacts> {
-    Artifacts::build(tests().arg("--no-run"))
-}
-
-fn test() -> anyhow::Result<()> {
-    // Some end-to-end tests also run with Go's programs.
-    tools::go_programs()?;
-    tally::run_tests(tests().arg("--exclude=sim").args((!process::is_ci()).then_some("--no-fail-fast")))
-}
-
-/// `cargo test -p sim` would compile all its dependencies again, with other features.
-fn sim() -> anyhow::Result<()> {
-    let artifacts = build_tests()?;
-    ensure!(artifacts.tests("sim").next().is_some(), "cargo built no tests of the simulator");
-    for program in artifacts.tests("sim") {
-        let mut command = Command::new(program);
-        command.current_dir(process::root().join("sim"));
-        // The tests of `main.rs` are a program of their own, which may be empty.
-        if process::output(Command::new(program).arg("--list"))?.contains(": test") {
-            tally::run_tests(&mut command)?;
-        }
+/// Builds all tests, once.
+fn test_programs() -> anyhow::Result<&'static Artifacts> {
+    static BUILT: OnceLock<Artifacts> = OnceLock::new();
+    if let Some(artifacts) = BUILT.get() {
+        return Ok(artifacts);
     }
-    Ok(())
+    let artifacts = Artifacts::build(tests().arg("--no-run"))?;
+    Ok(BUILT.get_or_init(|| artifacts))
+}
+
+/// All tests but those of the packages that have a step of their own.
+fn unit_tests() -> anyhow::Result<()> {
+    let mut command = tests();
+    command.args(["--tests", "--exclude=interop", "--exclude=oxetcd", "--exclude=sim"]);
+    tally::run_tests(command.args((!process::is_ci()).then_some("--no-fail-fast")))
+}
+
+fn end_to_end_tests() -> anyhow::Result<()> {
+    // Some also run with Go's programs.
+    tools::go_programs()?;
+    tally::run_tests(interop::side_by_side(tests().arg("--test=e2e")))
+}
+
+fn simulator_tests() -> anyhow::Result<()> {
+    let program = test_programs()?.tests("sim").next().context("cargo built no tests of the simulator")?;
+    tally::run_tests(Command::new(program).current_dir(process::root().join("sim")))
 }
 
 fn doc() -> anyhow::Result<()> {

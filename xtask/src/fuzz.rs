@@ -49,7 +49,7 @@ const TARGETS: &[Target] = &[
 
 /// The feature that the targets need.
 pub const FEATURE: &str = "--features=fuzz/libfuzzer";
-/// How long each target runs as a step of CI, in seconds.
+/// How long each target runs without coverage, in seconds.
 const CI_SECONDS: u64 = 10;
 /// From when on an input counts as a hang, in seconds.
 const INPUT_SECONDS_MAX: u64 = 10;
@@ -76,23 +76,12 @@ pub enum Mode {
     Blind,
 }
 
-/// The step of CI: a short run of each target.
+/// `cargo xtask ci --only fuzz`: a short run of each target, without coverage.
 ///
 /// # Errors
 /// As [`run`].
 pub fn ci() -> anyhow::Result<()> {
     run(None, Mode::Blind)
-}
-
-/// Compiles what [`ci`] needs.
-///
-/// # Errors
-/// When the build fails.
-pub fn build_for_ci() -> anyhow::Result<()> {
-    if CXX.is_fit() {
-        build(&Vec::from_iter(TARGETS), Mode::Blind)?;
-    }
-    Ok(())
 }
 
 /// Runs all targets, or the one that `only` names, as many at once as there are processors.

@@ -8,6 +8,47 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 
+/// What `cargo xtask check` runs: quick tests that need only Go, of the stored formats, mixed clusters and recovery.
+const SHORT: [&str; 11] = [
+    "backup::restore::",
+    "differ::random_scripts_leave",
+    "flag_reference::",
+    "forwarding::",
+    "go_client::",
+    "history::",
+    "hops::",
+    "lifecycle::",
+    "promises::",
+    "rejoin::",
+    "repair::",
+];
+
+/// Tests that run at once for each CPU. They spend most of their time waiting for elections, leases and timeouts.
+const TESTS_PER_CPU: usize = 3;
+
+/// Lets `tests` of real servers overlap their waits, unless `RUST_TEST_THREADS` is set.
+pub fn side_by_side(tests: &mut Command) -> &mut Command {
+    let threads = TESTS_PER_CPU * std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    tests.env(
+        "RUST_TEST_THREADS",
+        std::env::var("RUST_TEST_THREADS").unwrap_or_else(|_| threads.min(16).to_string()),
+    )
+}
+
+/// Runs the tests of [`SHORT`].
+///
+/// # Errors
+/// When a build or a test fails, or a name there matches no test.
+pub fn short() -> anyhow::Result<()> {
+    tools::go_programs()?;
+    let bin = set_aside(&build_programs()?)?;
+    let names = process::output(tests().args(["--", "--list"]))?;
+    if let Some(stale) = SHORT.iter().find(|filter| !names.contains(**filter)) {
+        anyhow::bail!("no interop test matches {stale:?}; update SHORT in xtask/src/interop.rs");
+    }
+    run_or_skip(tests().env("OXETCD_BIN", bin).arg("--").args(SHORT))
+}
+
 /// Builds everything that the tests start, then runs those whose name contains `filter`.
 ///
 /// `OXETCD_BIN` names a directory with other `etcd`, `etcdctl` and `etcdutl` to be judged; with Go's own the tests
@@ -71,7 +112,7 @@ fn set_aside(built: &std::path::Path) -> anyhow::Result<PathBuf> {
 
 fn run_or_skip(test: &mut Command) -> anyhow::Result<()> {
     if CURL.is_available()? {
-        return tally::run_tests(test);
+        return tally::run_tests(side_by_side(test));
     }
     let names = process::output(test.arg("--list"))?;
     tally::skip(names.lines().filter(|line| line.ends_with(": test")).count(), "the interop tests need curl")
@@ -93,7 +134,7 @@ pub fn run(filter: Option<&str>) -> anyhow::Result<()> {
 pub fn soak(minutes: u64) -> anyhow::Result<()> {
     let mut test = prepare()?;
     test.env("OXETCD_SOAK_MINUTES", minutes.to_string());
-    process::run(test.args(["--", "soak::", "--nocapture"]))
+    tally::run_tests(test.args(["--", "soak::", "--nocapture"]))
 }
 
 /// Keeps leases alive through so many leader losses, on the programs of `./build` unless `OXETCD_BIN` names another.
@@ -113,7 +154,7 @@ pub fn leader_losses(losses: u32) -> anyhow::Result<()> {
     let mut test = tests();
     // With CI set, a skip is a failure.
     test.env("OXETCD_BIN", bin).env("OXETCD_LEADER_LOSSES", losses.to_string()).env("CI", "true");
-    process::run(test.args(["--", "leader_losses::", "--nocapture"]))
+    tally::run_tests(test.args(["--", "leader_losses::", "--nocapture"]))
 }
 
 /// Compares `count` point-in-time restores with the cluster that was archived.
@@ -124,7 +165,7 @@ pub fn restores(count: u64, seed: u64) -> anyhow::Result<()> {
     let mut test = prepare()?;
     test.env("OXETCD_RESTORES", count.to_string()).env("OXETCD_RESTORES_SEED", seed.to_string());
     // With CI set, a skip is a failure.
-    process::run(test.env("CI", "true").args(["--", "backup::acceptance::", "--nocapture"]))
+    tally::run_tests(test.env("CI", "true").args(["--", "backup::acceptance::", "--nocapture"]))
 }
 
 /// Runs the test of site losses at full size.
@@ -147,7 +188,7 @@ pub fn releases() -> anyhow::Result<()> {
     let mut test = prepare()?;
     // With CI set, a skip is a failure.
     test.env("OXETCD_RELEASES", tools::releases()?.join(" ")).env("CI", "true");
-    process::run(test.args(["--", "releases::", "release_rules::", "differ::random_scripts_leave"]))
+    tally::run_tests(test.args(["--", "releases::", "release_rules::", "differ::random_scripts_leave"]))
 }
 
 fn tests() -> Command {

@@ -1,6 +1,6 @@
 //! Project tasks, run as `cargo xtask <task>`.
 //!
-//! Layer: above everything; no crate depends on it. Each task is a module; `ci` runs the checks among them.
+//! Layer: above everything; no crate depends on it. Each task is a module; `check`, `ci` and `qualify` run the others.
 //! Nothing here is part of the product.
 
 mod advisories;
@@ -23,11 +23,14 @@ mod oracle;
 mod patroni;
 mod prerequisites;
 mod process;
+mod qualify;
 mod robustness;
 mod script_lint;
 mod semver;
 mod sim;
+mod steps;
 mod suites;
+mod table;
 mod tally;
 mod tidy;
 mod tools;
@@ -45,6 +48,16 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
+    /// Before a commit: lints, unit tests, every simulator mode, and a selection of the tests against Go etcd.
+    Check,
+    /// Runs every check and test that CI runs.
+    Ci {
+        /// Runs only this step.
+        #[arg(long)]
+        only: Option<String>,
+    },
+    /// Before a release: the long suites. Resumes after an interruption. Needs root.
+    Qualify(qualify::Options),
     /// Writes the Rust sources of the .proto files; they are committed.
     Codegen {
         /// Writes nothing; fails if the committed sources are not what would be written.
@@ -145,6 +158,12 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+    /// Runs every mode of the simulator.
+    SimAll {
+        /// For each mode: --seed, and --count or --minutes.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
+        arguments: Vec<String>,
+    },
     /// Compares our consensus with Go's raft library, step by step; `cargo xtask oracle --help` has its options.
     #[command(disable_help_flag = true)]
     Oracle {
@@ -178,12 +197,6 @@ enum Task {
     Robustness(robustness::Options),
     /// Tests the Helm chart and the image on a one-node Kubernetes in its own namespaces. Needs root.
     Chart(chart::Options),
-    /// Runs every check and test that CI runs.
-    Ci {
-        /// Runs only this step.
-        #[arg(long)]
-        only: Option<String>,
-    },
 }
 
 fn main() -> ExitCode {
@@ -226,6 +239,9 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Profile { arguments } => compare::profile(&arguments),
         Task::Suites { filter, all } => suites::run(&suites::Selection { filter, all }),
         Task::Robustness(options) => robustness::run(&options),
+        Task::SimAll { arguments } => sim::run_all(&arguments),
+        Task::Check => ci::check(),
+        Task::Qualify(options) => qualify::run(&options),
         Task::Ci { only } => ci::run(only.as_deref()),
     }
 }

@@ -13,17 +13,18 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Versions and their commits.
-const RELEASES: [(&str, &str); 2] = [("0.1.0", "5a6fe8d"), ("0.2.0", "943d14a")];
+const RELEASES: [(&str, &str); 3] = [("0.1.0", "5a6fe8d"), ("0.2.0", "943d14a"), ("0.3.0", "ab015a4")];
 /// The directories of the crates that programs may depend on.
 const PROMISED: [&str; 3] = ["core", "shell", "oxetcd"];
 const TOOL: &str = "cargo-semver-checks";
+const TOOL_VERSION: &str = "0.51.0";
 
 /// Checks the crates `only`, or all if that is empty.
 ///
 /// # Errors
-/// When the tool is missing, a crate is in no release, or a release's API is broken.
+/// When the tool cannot be installed, a crate is in no release, or a release's API is broken.
 pub fn run(only: &[String]) -> anyhow::Result<()> {
-    ensure!(process::is_installed(TOOL), "{TOOL} is not in PATH: cargo install --locked {TOOL}@0.51.0");
+    let tool = install_tool()?;
     let directory = process::target().join("semver");
     let current = Tree::new(process::root(), directory.join("current"))?;
     let (mut checked, mut broken) = (BTreeSet::new(), Vec::new());
@@ -36,7 +37,7 @@ pub fn run(only: &[String]) -> anyhow::Result<()> {
         broken.extend(names.difference(&current.libraries).map(|name| format!("{name} {version} (removed)")));
         let (before, after) = (release.document(&kept)?, current.document(&kept)?);
         for ((name, before), after) in kept.into_iter().zip(before).zip(after) {
-            match compare(&before, &after).with_context(|| format!("{name} {version}"))? {
+            match compare(&tool, &before, &after).with_context(|| format!("{name} {version}"))? {
                 Verdict::Compatible { checks } => eprintln!("semver: {name} {version}: {checks} checks pass"),
                 Verdict::Broken => broken.push(format!("{name} {version}")),
             }
@@ -49,6 +50,22 @@ pub fn run(only: &[String]) -> anyhow::Result<()> {
     ensure!(!checked.is_empty(), "found no library crate");
     ensure!(broken.is_empty(), "the API of these releases is broken: {}", broken.join(", "));
     Ok(())
+}
+
+/// The tool from `PATH`, or else from crates.io, installed into `target/tools`.
+fn install_tool() -> anyhow::Result<PathBuf> {
+    if process::is_installed(TOOL) {
+        return Ok(TOOL.into());
+    }
+    let root = process::target().join("tools").join(format!("{TOOL}-{TOOL_VERSION}"));
+    let tool = root.join("bin").join(TOOL);
+    if !tool.exists() {
+        let mut install = process::cargo(&["install", "--locked", TOOL, "--version", TOOL_VERSION, "--root"]);
+        // Full optimization takes longer to compile than it saves.
+        install.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1").env("CARGO_PROFILE_RELEASE_LTO", "off");
+        process::run(install.arg(root))?;
+    }
+    Ok(tool)
 }
 
 /// Writes the files of `commit` below `output`, once, and returns their directory.
@@ -144,8 +161,8 @@ enum Verdict {
 }
 
 /// Runs the tool on two rustdoc files, and prints its findings.
-fn compare(before: &Path, after: &Path) -> anyhow::Result<Verdict> {
-    let mut command = Command::new(TOOL);
+fn compare(tool: &Path, before: &Path, after: &Path) -> anyhow::Result<Verdict> {
+    let mut command = Command::new(tool);
     // From the version numbers it would conclude that 0.2 to 0.3 may break anything, and skip every check.
     command.args(["semver-checks", "--release-type=minor", "--color=never"]);
     let output =

@@ -1,8 +1,24 @@
 //! Starts the simulator, optimised and with all assertions.
 
 use crate::process;
-use anyhow::Context;
+use anyhow::{Context, ensure};
+use std::num::NonZero;
 use std::process::Command;
+
+/// The flags of each mode, and its number of seeds in `cargo xtask check`. The first is a single member. A seed of the last two
+/// is a workload that fails at each of its disk operations.
+const MODES: [(&str, u64); 10] = [
+    ("", 50),
+    ("--cluster", 15),
+    ("--api", 8),
+    ("--rot", 16),
+    ("--history", 12),
+    ("--rejoin", 16),
+    ("--backup", 40),
+    ("--standby", 50),
+    ("--crash-points --requests=30", 1),
+    ("--faults --requests=30", 1),
+];
 
 /// Runs the simulator with `arguments`. Where it fails it has said everything itself, its status becomes ours.
 ///
@@ -15,4 +31,54 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
         std::process::exit(status.code().unwrap_or(1));
     }
     Ok(())
+}
+
+/// The step of `cargo xtask check`: the first seeds of every mode.
+///
+/// # Errors
+/// As [`run_all`].
+pub fn short() -> anyhow::Result<()> {
+    run_modes(|count| vec![format!("--count={count}")])
+}
+
+/// Runs every mode with `arguments`, as many at once as there are CPUs.
+///
+/// # Errors
+/// The modes that failed, each with its finding.
+pub fn run_all(arguments: &[String]) -> anyhow::Result<()> {
+    run_modes(|_| arguments.to_vec())
+}
+
+fn run_modes(arguments: impl Fn(u64) -> Vec<String>) -> anyhow::Result<()> {
+    let (program, mut findings) = (process::build(&["--bin=sim"])?.join("sim"), String::new());
+    for modes in MODES.chunks(std::thread::available_parallelism().map_or(1, NonZero::get)) {
+        let mut running = Vec::new();
+        for (mode, count) in modes {
+            let mut command = Command::new(&program);
+            command
+                .args(mode.split_whitespace())
+                .args(arguments(*count))
+                .stdout(std::process::Stdio::piped());
+            running.push((mode, command.spawn().context("cannot start the simulator")?));
+        }
+        for (mode, child) in running {
+            let output = child.wait_with_output()?;
+            let text = String::from_utf8_lossy(&output.stdout);
+            println!("sim {mode}: {}", text.lines().last().unwrap_or_default());
+            if !output.status.success() {
+                findings += &format!("\nsim {mode}, {}: {text}", output.status);
+            }
+        }
+    }
+    ensure!(findings.is_empty(), "the simulator failed:{findings}");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_mode_of_the_simulator_is_listed() {
+        let flags = include_str!("../../sim/src/main.rs").matches(r#"group = "mode""#).count();
+        assert_eq!(super::MODES.len(), 1 + flags);
+    }
 }

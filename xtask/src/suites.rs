@@ -6,7 +6,7 @@
 use crate::go_tests::{GoTests, Outcome, go};
 use crate::prerequisites::GO;
 use crate::{process, tools};
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -54,6 +54,7 @@ pub fn run(selection: &Selection) -> anyhow::Result<()> {
     if let Some(filter) = &selection.filter {
         tests.retain(|test| test.contains(filter));
     }
+    ensure!(!tests.is_empty(), "no test has such a name; see tests/suites/expected.txt, or pass --all");
     let (mut broken, mut new, mut counts, mut again) = (Vec::new(), Vec::new(), [0; 3], Vec::new());
     for (test, mut result) in suites.run_all(&tests, RUNNERS, |test| run_and_tell(&suites, test))? {
         let test = test.as_str();

@@ -149,13 +149,14 @@ pub fn run_tests(command: &mut Command) -> anyhow::Result<()> {
     let before = with(|tally| tally.total());
     command.env("OXETCD_SKIPS", &skips).stdout(Stdio::piped());
     let mut tests = command.spawn().context("cannot start the tests")?;
-    let mut report = Vec::new();
+    let (mut report, mut is_in_report) = (Vec::new(), false);
     for line in BufReader::new(tests.stdout.take().context("its output is piped")?).split(b'\n') {
         let line = line?;
         std::io::stdout().write_all(&[&line[..], b"\n"].concat())?;
         let line = String::from_utf8_lossy(&line);
         with(|tally| tally.read_result(&line));
-        if line == "failures:" || (1..REPORT_LINES_MAX).contains(&report.len()) {
+        is_in_report = line == "failures:" || is_in_report && !line.starts_with("test result:");
+        if is_in_report && report.len() < REPORT_LINES_MAX {
             report.push(line.into_owned());
         }
     }

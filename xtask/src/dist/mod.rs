@@ -136,7 +136,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The step of `cargo xtask ci`.
+/// `cargo xtask ci --only build`: the packages of the test build, and their tests.
 ///
 /// # Errors
 /// As [`run`].

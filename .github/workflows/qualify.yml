@@ -1,0 +1,88 @@
+name: Qualify
+on:
+  schedule:
+    - cron: "43 1 * * *"
+  workflow_dispatch:
+  workflow_call:
+permissions:
+  contents: read
+jobs:
+  shard:
+    name: ${{ matrix.steps }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # The steps of a shard share a build, and their time limits add up to less than the job's.
+        include:
+          - steps: bench patroni site-losses restores releases
+            build: test
+          - steps: bit-flips robustness soak
+            build: test
+          - steps: suites sim
+            build: test
+          - steps: chart
+            build: test
+            # Its kubelet needs cgroup v1, which GitHub's own runners do not have.
+            runner: ${{ vars.CGROUP_V1_RUNNER }}
+          - steps: semver
+            build: semver
+          - steps: build leader-losses mixes
+            build: quick
+          - steps: fuzz
+            build: fuzz
+          - steps: packages kubernetes
+            build: release
+          - steps: cargo-install
+            build: none
+    runs-on: ${{ matrix.runner || 'ubuntu-24.04' }}
+    timeout-minutes: 355
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --cgroupns=host --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The semver step reads the releases.
+          fetch-depth: 0
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache-dependency-path: tests/**/go.sum
+      - uses: mamba-org/setup-micromamba@v2
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: Swatinem/rust-cache@v2
+        with:
+          shared-key: qualify-${{ matrix.build }}
+          cache-on-failure: true
+      # After rust-cache, so that it is saved before rust-cache prunes target/.
+      - uses: actions/cache@v4
+        with:
+          key: qualify-tools-${{ matrix.steps }}-${{ github.sha }}
+          restore-keys: qualify-tools-${{ matrix.steps }}-
+          path: |
+            target/tools
+            target/fuzz/corpus
+      - run: rm -rf target/qualify && cargo xtask qualify ${{ matrix.steps }}
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: qualify-${{ strategy.job-index }}
+          overwrite: true
+          path: |
+            target/qualify
+            target/fuzz/findings
+            target/*/logs/*.log
+  report:
+    needs: shard
+    if: ${{ !cancelled() }}
+    runs-on: ubuntu-24.04
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: qualify-*
+          path: target
+          merge-multiple: true
+      - run: cargo xtask qualify --report >>"$GITHUB_STEP_SUMMARY"
