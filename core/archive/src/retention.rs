@@ -68,7 +68,11 @@ impl Births {
         };
         let sound = (0..bases.partition_point(|base| *base <= newest))
             .rfind(|it| is_in_order(it) && !is_contested(it));
-        sound.map(|it| bases[it]).max(self.newest_of_age(retention_us.saturating_mul(2), now))
+        // Doubt must not stop expiry. But the points to retain must never depend on a contested base.
+        let overdue = self.newest_of_age(retention_us.saturating_mul(2), now);
+        let fallback = (0..bases.partition_point(|base| Some(*base) <= overdue))
+            .rfind(|it| bases[*it] < newest || !is_contested(it));
+        sound.max(fallback).map(|it| bases[it])
     }
 
     /// Whether `timeline` has lost its oldest known base although no member can have found that expired.
