@@ -17,6 +17,8 @@ use vfs::{Disk, Job, drive};
 
 /// Restores after each incident, besides those of the newest state.
 const SAMPLES: u64 = 18;
+/// Each incident may add a clone's branch to a timeline.
+const BRANCHES_MAX: usize = 1 + super::INCIDENTS as usize;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct State {
@@ -166,7 +168,8 @@ impl World {
         let range = timelines[0].ranges().pop().ok_or("a timeline with a base has no range")?;
         let back = self.rng.below(1 + (range.last.revision - range.first.revision).cast_unsigned());
         let target = Target::Revision(range.last.revision - back.cast_signed());
-        let mut attempts = (0..3).map(|branch| restore_on(&disk, &self.store, (timelines, branch), target));
+        let mut attempts =
+            (0..=BRANCHES_MAX).map(|branch| restore_on(&disk, &self.store, (timelines, branch), target));
         let (_, restoration) =
             attempts.find_map(Result::ok).ok_or_else(|| format!("{target:?} does not restore"))?;
         let boot = Shape::small().config(0);
@@ -202,8 +205,8 @@ impl World {
             (Err(error), Newest::Ambiguous | Newest::Either) if error.cause() == Cause::SeveralHistories => {
                 self.count("refusals for several histories");
                 let own = all.iter().filter(|it| self.sites[self.production].timelines.contains(&it.name));
-                let mut choices =
-                    own.flat_map(|it| (0..3).map(move |branch| (std::slice::from_ref(it), branch)));
+                let mut choices = own
+                    .flat_map(|it| (0..=BRANCHES_MAX).map(move |branch| (std::slice::from_ref(it), branch)));
                 let current = state_at(&self.sites[self.production], self.now);
                 if !choices.any(|it| {
                     restore_on(&MemDisk::new(), &self.store, it, Target::Latest)
