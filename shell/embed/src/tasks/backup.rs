@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use tokio::sync::mpsc::unbounded_channel;
+use tokio::sync::oneshot;
 use v3rpc::Local;
 
 /// How long a stopping member waits for its last upload.
@@ -99,10 +100,15 @@ impl OpenedBackup {
             });
             drop(running);
         })?;
-        let backup = Backup { stop, ended, feed: feed.clone() };
+        let (serving, member_stopped) = oneshot::channel();
+        let backup = Backup { stop, serving, ended, feed: feed.clone() };
         Ok((backup, move |local| {
             drop(unwind::spawn_local(pulse(feed.clone())));
-            drop(unwind::spawn_local(serve(local, received, feed, max_lag)));
+            // A read that begins after the member has stopped never ends, so from then on requests fail at once.
+            let serve = service::wait::unless(serve(local, received, feed, max_lag), async {
+                drop(member_stopped.await)
+            });
+            drop(unwind::spawn_local(serve));
         }))
     }
 }
@@ -127,6 +133,8 @@ fn run(
 /// The running threads.
 pub(crate) struct Backup {
     stop: Sender<()>,
+    /// The archiver's requests are served until this is dropped.
+    serving: oneshot::Sender<()>,
     ended: Receiver<()>,
     feed: Arc<Feed>,
 }
@@ -134,7 +142,7 @@ pub(crate) struct Backup {
 impl Backup {
     /// After the member has stopped. A thread that the target blocks is left behind; it holds no file of the member.
     pub fn finish(self) {
-        drop(self.stop);
+        drop((self.stop, self.serving));
         let _ended_or_timed_out = self.ended.recv_timeout(STOP_TIMEOUT);
         self.feed.unpin();
         let status = self.feed.status(monotonic_ns());

@@ -7,6 +7,7 @@ use super::fixture::{
 use crate::clusters::{ask, check_hashes};
 use crate::monitoring::get;
 use interop::{Cluster, Outcome, Place, Programs, Server, ours};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
 
@@ -164,6 +165,38 @@ fn a_switchover_keeps_revisions_and_watchers_and_the_cluster_grows_with_go_membe
     server.kill();
     let _go = second.start(&programs.path("etcd-3.7"), &[]);
     assert_eq!((hash(&standby), revision(&standby)), (hash(&cluster.endpoint(0)), last + 1));
+}
+
+#[test]
+fn a_member_notes_its_shutdown_although_the_archive_is_ahead_of_it() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+    let start_two_and_write = |cluster: &mut Cluster| {
+        (1..3).for_each(|index| cluster.spawn(index, &ours("etcd"), &archive.variables()));
+        (1..3).for_each(|index| cluster.server(index).wait_for(READY));
+        put(&programs, &cluster.endpoint(1), "k");
+        archived(&cluster.endpoint(1));
+    };
+    start_two_and_write(&mut cluster);
+    // It lists the archive so rarely that it takes its last entry for unarchived.
+    let rarely = [archive.variables(), vec![("ETCD_BACKUP_MAX_LAG", "10m")]].concat();
+    cluster.run_with_variables(0, &ours("etcd"), &rarely);
+    cluster.server(0).wait_for("continuing a backup timeline");
+    put(&programs, &cluster.endpoint(0), "k");
+
+    cluster.server(0).signal(Signal::STOP);
+    (1..3).for_each(|index| cluster.kill(index));
+    start_two_and_write(&mut cluster);
+    (1..3).for_each(|index| cluster.kill(index));
+    cluster.server(0).signal(Signal::CONT);
+    cluster.stop(0);
+    let objects = interop::contents(&archive.path());
+    assert!(
+        objects.keys().any(|path| path.to_string_lossy().contains("/note/stopped_")),
+        "{:?}",
+        objects.keys()
+    );
 }
 
 #[test]
