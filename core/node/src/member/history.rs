@@ -192,7 +192,8 @@ impl History {
                 Admission::NoContact if may_be_go => {
                     Admission::Waits(now + screen::UNKNOWN_PEER_TICKS * replica.settings.timing.tick_ns)
                 }
-                Admission::Waits(until) if may_be_go && until <= now => Admission::Admitted,
+                // Another process may come back on the next connection.
+                Admission::Waits(_) if previous.is_some() && previous != since => Admission::NoContact,
                 unchanged => unchanged,
             };
             if peer.lapses_at.is_some_and(|at| at <= now) {
@@ -401,7 +402,7 @@ impl History {
         let is_urgent = self.caught_up.is_some() && !self.is_verified || self.disputed_since.is_some();
         let mut due = Vec::new();
         for (id, peer) in &mut self.peers {
-            let is_awaited = matches!(peer.admission, Admission::Waits(_));
+            let is_awaited = matches!(peer.admission, Admission::Waits(until) if now < until);
             let is_present = peer.connected_since.is_some() || leader == Some(*id) || is_awaited;
             if is_present && now >= peer.report_at {
                 let is_frequent = is_awaited || is_urgent && !self.is_suspended;
