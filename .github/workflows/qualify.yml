@@ -71,6 +71,7 @@ jobs:
           path: |
             target/qualify
             target/fuzz/findings
+            target/chart/log
             target/*/logs/*.log
   report:
     needs: shard

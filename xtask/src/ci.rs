@@ -7,7 +7,7 @@ use crate::{
     chart, codegen, compare, dist, fuzz, go_lint, interop, oracle, process, script_lint, sim, tally, tidy,
     tools,
 };
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::sync::OnceLock;
@@ -117,6 +117,14 @@ fn unit_tests() -> anyhow::Result<()> {
 }
 
 fn end_to_end_tests() -> anyhow::Result<()> {
+    // `unit_tests` leaves these packages out, so a further test program there would never run.
+    for (directory, programs) in [("oxetcd/tests", 1), ("tests/interop/tests", 1), ("sim/tests", 0)] {
+        let found = std::fs::read_dir(process::root().join(directory)).map_or(0, Iterator::count);
+        ensure!(
+            found == programs,
+            "no step runs the new tests in {directory}; make them a module of the existing ones"
+        );
+    }
     // Some also run with Go's programs.
     tools::go_programs()?;
     tally::run_tests(interop::side_by_side(tests().arg("--test=e2e")))

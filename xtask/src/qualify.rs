@@ -6,6 +6,7 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
+use crate::prerequisites::MICROMAMBA;
 use crate::{process, table};
 use anyhow::{Context, ensure};
 use record::{Outcome, Record, Subject};
@@ -42,18 +43,19 @@ pub struct Options {
 /// Runs the chosen steps that have not passed on this commit, also after one has failed, and prints the table of all steps.
 ///
 /// # Errors
-/// Unless all chosen steps have passed.
+/// Unless all chosen steps have passed on the unmodified commit.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let is_chosen =
         |step: &&Step| options.steps.is_empty() || options.steps.iter().any(|name| name == step.name);
-    let mut open: Vec<&Step> = STEPS.iter().filter(is_chosen).collect();
+    let chosen: Vec<&Step> = STEPS.iter().filter(is_chosen).collect();
     if options.list {
         let row =
             |step: &Step| [step.name.into(), table::minutes(step.limit_seconds), step.commands.join("; ")];
-        print!("{}", table::render(["Step", "Limit", "Commands"], open.into_iter().map(row)));
+        print!("{}", table::render(["Step", "Limit", "Commands"], chosen.into_iter().map(row)));
         return Ok(());
     }
     let (results, subject) = (Results(process::target().join("qualify")), Subject::current()?);
+    let mut open = chosen.clone();
     open.retain(|step| options.again || !results.has_passed(step, &subject));
     if subject.is_modified {
         eprintln!("qualify: with uncommitted changes or OXETCD_BIN, no result counts for the commit");
@@ -61,16 +63,31 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if !options.report && !open.is_empty() {
         let _lock = results.lock()?;
         if !options.no_install {
-            process::run(&mut Command::new(process::root().join(".ci/install"))).context(
-                "cannot install the tools; install them by hand (CONTRIBUTING.md) and pass --no-install",
-            )?;
+            install()?;
         }
-        open = results.run(&open, Subject::current)?;
+        results.run(&open, Subject::current)?;
     }
     print!("\n{}", results.table(STEPS));
-    let names: Vec<_> = open.iter().map(|step| step.name).collect();
-    ensure!(names.is_empty(), "not passed on {subject}: {}", names.join(" "));
+    let subject = Subject::current()?;
+    let names: Vec<_> =
+        chosen.iter().filter(|step| !results.has_passed(step, &subject)).map(|step| step.name).collect();
+    ensure!(
+        names.is_empty(),
+        "these steps have not passed on the unmodified commit {:.8}: {}",
+        subject.commit,
+        names.join(" ")
+    );
     Ok(())
+}
+
+/// Also finds what would otherwise fail a step hours later.
+fn install() -> anyhow::Result<()> {
+    let remedy = "prepare the machine as CONTRIBUTING.md says, or pass --no-install to run the steps anyway";
+    ensure!(rustix::process::geteuid().is_root(), "most steps need root; {remedy}");
+    ensure!(MICROMAMBA.is_fit(), "most steps need micromamba, which is not in PATH; {remedy}");
+    let mut install = Command::new("timeout");
+    install.args(["--foreground", "60m"]).arg(process::root().join(".ci/install"));
+    process::run(&mut install).with_context(|| format!("cannot install the tools; {remedy}"))
 }
 
 /// The directory with a record and a log for each step.
@@ -95,13 +112,12 @@ impl Results {
         Record::read(&self.path(step, "json")).is_some_and(|record| record.qualifies(subject))
     }
 
-    /// Runs `steps`, and returns those that did not pass.
-    fn run<'a>(
+    /// Runs `steps`, and records their results.
+    fn run(
         &self,
-        steps: &[&'a Step],
+        steps: &[&Step],
         mut current: impl FnMut() -> anyhow::Result<Subject>,
-    ) -> anyhow::Result<Vec<&'a Step>> {
-        let mut failed = Vec::new();
+    ) -> anyhow::Result<()> {
         for (number, step) in (1..).zip(steps) {
             let (path, log, began) = (self.path(step, "json"), self.path(step, "log"), Instant::now());
             eprintln!("qualify: [{number}/{}] {}, logging to {}", steps.len(), step.name, log.display());
@@ -114,7 +130,6 @@ impl Results {
             record.write(&path)?;
             if record.outcome != Outcome::Passed {
                 process::run(Command::new("tail").arg(format!("--lines={LINES_SHOWN}")).arg(&log))?;
-                failed.push(*step);
             }
             eprintln!(
                 "qualify: {} {} after {}",
@@ -123,7 +138,7 @@ impl Results {
                 table::minutes(record.seconds)
             );
         }
-        Ok(failed)
+        Ok(())
     }
 
     fn table(&self, steps: &[Step]) -> String {

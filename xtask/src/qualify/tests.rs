@@ -18,8 +18,7 @@ fn commit(hash: &str) -> Subject {
 #[test]
 fn a_failure_stops_its_step_but_not_the_run_and_only_a_pass_is_skipped_later() {
     let results = results("failure");
-    let failed = results.run(&[&FAILING, &PASSING], || Ok(commit("a"))).unwrap();
-    assert_eq!(Vec::from_iter(failed.iter().map(|step| step.name)), ["failing"]);
+    results.run(&[&FAILING, &PASSING], || Ok(commit("a"))).unwrap();
     assert!(results.has_passed(&PASSING, &commit("a")) && !results.has_passed(&FAILING, &commit("a")));
     let table = results.table(&[FAILING, PASSING, Step { name: "unknown", ..PASSING }]);
     for row in
@@ -55,7 +54,7 @@ fn a_step_that_hangs_times_out_and_leaves_no_process() {
     // All its processes inherit the lock on its log.
     let commands = &["flock 1", "(trap '' TERM; sleep 600) &", "sleep 600"];
     let (results, step) = (results("hang"), Step { name: "hanging", limit_seconds: 1, commands });
-    assert_eq!(results.run(&[&step], || Ok(commit("a"))).unwrap().len(), 1);
+    results.run(&[&step], || Ok(commit("a"))).unwrap();
     process::run(Command::new("flock").arg("--wait=60").arg(results.path(&step, "log")).arg("true")).unwrap();
     assert!(results.table(&[step]).contains("TIMED OUT"));
 }
