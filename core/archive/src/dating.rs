@@ -287,9 +287,11 @@ impl<'a> Search<'a> {
         };
         let (mut low, doubtful) = (self.items[earlier].mark.index, &self.items[earlier + 1..self.later]);
         let is_exact = self.times[earlier].1 == self.time_us && self.fall.is_none();
-        // A heartbeat that may precede the time does not show that the archive reaches it.
-        let may_reach = doubtful.iter().any(|item| item.kind != Kind::Heartbeat);
-        let Some(mut high) = is_exact.then_some(low).or(next).or(may_reach.then_some(end.max(low))) else {
+        // What may have been recorded before the time does not show that the archive reaches it.
+        let reaches = doubtful.iter().any(|Item { mark, kind, .. }| {
+            self.doubts.interval(mark.index, mark.time_us, *kind, self.time_us).0 > self.time_us
+        });
+        let Some(mut high) = is_exact.then_some(low).or(next).or(reaches.then_some(end.max(low))) else {
             return Place::After(last_seen(self.history));
         };
         let has_restart = doubtful.iter().any(|item| item.mark.is_late);

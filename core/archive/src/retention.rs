@@ -52,7 +52,7 @@ impl Births {
     }
 
     /// The oldest base to keep. If its time is out of order, an older one stays too, for up to another `retention_us`:
-    /// only its neighbours show that the time is wrong. The same holds for a base that may be a clone's.
+    /// only its neighbours show that the time is wrong. A base that may be a clone's never becomes the oldest.
     pub fn kept(&self, history: &History, retention_us: u64, now: Now) -> Option<BaseName> {
         let (bases, times) = (&history.timeline.bases, dating::base_times(history));
         let newest = self.newest_of_age(retention_us, now).filter(|_| retention_us > 0)?;
@@ -66,13 +66,10 @@ impl Births {
             let index = bases[*it].at.link.index;
             overlapping.iter().any(|segment| segment.from_index < index && index <= segment.to.link.index)
         };
-        let sound = (0..bases.partition_point(|base| *base <= newest))
-            .rfind(|it| is_in_order(it) && !is_contested(it));
-        // Doubt must not stop expiry. But the points to retain must never depend on a contested base.
         let overdue = self.newest_of_age(retention_us.saturating_mul(2), now);
-        let fallback = (0..bases.partition_point(|base| Some(*base) <= overdue))
-            .rfind(|it| bases[*it] < newest || !is_contested(it));
-        sound.max(fallback).map(|it| bases[it])
+        let may_be_oldest =
+            |it: &usize| !is_contested(it) && (is_in_order(it) || Some(bases[*it]) <= overdue);
+        (0..bases.partition_point(|base| *base <= newest)).rfind(may_be_oldest).map(|it| bases[it])
     }
 
     /// Whether `timeline` has lost its oldest known base although no member can have found that expired.

@@ -13,7 +13,7 @@ const OUTLIER_FACTOR: u64 = 10;
 /// The corrections of one history.
 pub(super) struct Doubts {
     all: Vec<Correction>,
-    /// That of the last item.
+    /// That of the last item, unless its own clock was stepped.
     last: Option<Mark>,
 }
 
@@ -37,7 +37,12 @@ impl Doubts {
                 .iter()
                 .any(|new| (new.from_us, new.to_us) == (it.from_us, it.to_us) && new.serial > it.serial)
         });
-        let mut doubts = Self { all, last: items.last().map(|item| item.mark) };
+        let is_shifted = |item: &Item| {
+            all.iter()
+                .any(|it| it.shift_us != 0 && applies(it, item.mark.index, item.mark.time_us, item.kind))
+        };
+        let last = items.last().filter(|item| !is_shifted(item)).map(|item| item.mark);
+        let mut doubts = Self { all, last };
         for position in 0..doubts.all.len() {
             let it = doubts.all[position];
             // A later clock that continues the old setting outvotes the step, unless it was stepped itself.
