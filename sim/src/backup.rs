@@ -220,6 +220,7 @@ impl World {
                 self.halt(self.production);
                 let now = self.now;
                 self.site().doubt(began, now, 0);
+                self.site().has_uncorrected_times = true;
                 self.reboot(Error::NONE)?;
                 // Only a later change shows that the clock was wrong.
                 let (now, production) = (self.now + 1000, self.production);
@@ -285,7 +286,7 @@ mod tests {
         // timeline, and a timeline whose notes expire.
         let rarer = [
             93_001_413, 93_001_970, 91_004_041, 91_000_030, 91_002_242, 91_000_688, 96_000_378, 97_000_459,
-            93_001_367, 91_000_568,
+            93_001_367, 91_000_568, 98_000_011,
         ];
         let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);

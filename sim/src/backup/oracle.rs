@@ -305,6 +305,12 @@ impl World {
         let begun: Vec<_> = sites.iter().filter(|site| site.born <= at).collect();
         let is_doubtful =
             sites.iter().flat_map(|site| &site.doubts).any(|doubt| (doubt.0..=doubt.1).contains(&at));
+        // Uncorrected times are recognized by a right time before them. The oldest base gives none if another wrong clock
+        // repeated its time.
+        let lacks_right_time = sites.iter().filter(|site| site.has_uncorrected_times).any(|site| {
+            let mut oldest = timelines.iter().filter_map(|timeline| timeline.bases.first());
+            oldest.any(|base| site.repeated_us.iter().any(|times| times.contains(&base.at.time_us)))
+        });
         let has_left_out = timelines.len() < self.timelines()?.len();
         // By revisions alone: some timeline has the state before the time and a later one, or is still being written.
         let is_held = timelines.iter().any(|timeline| {
@@ -337,7 +343,9 @@ impl World {
                 Ok("exact restores")
             }
             Err(error) => match error.cause() {
-                Cause::UncertainTime if is_doubtful => Ok("refusals for an uncertain time"),
+                Cause::UncertainTime if is_doubtful || lacks_right_time => {
+                    Ok("refusals for an uncertain time")
+                }
                 Cause::UncertainTime | Cause::NotHeld | Cause::NotYetHeld { .. } if !is_held => {
                     Ok("refusals of points outside the archive")
                 }

@@ -14,6 +14,7 @@ use proto::etcdserverpb::{
 };
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use stdx::prng::Prng;
@@ -68,6 +69,10 @@ pub(super) struct Site {
     pub doubts: Vec<(u64, u64)>,
     /// The times that a clock showed while it was ahead, and that it shows again later.
     pub shown_twice: Vec<(u64, u64)>,
+    /// The wall times, in microseconds, that a clock showed again while it was behind.
+    pub repeated_us: Vec<RangeInclusive<u64>>,
+    /// Whether a process ran with a wrong clock until it stopped, so that the archive has no correction for it.
+    pub has_uncorrected_times: bool,
     /// Since when a crash has left changes unarchived.
     undated_since: Option<u64>,
 }
@@ -152,6 +157,8 @@ impl Site {
             copied_on: None,
             doubts,
             shown_twice: Vec::new(),
+            repeated_us: Vec::new(),
+            has_uncorrected_times: false,
             undated_since: None,
         }
     }
@@ -165,6 +172,8 @@ impl Site {
             states,
             doubts,
             shown_twice: self.shown_twice.clone(),
+            repeated_us: self.repeated_us.clone(),
+            has_uncorrected_times: self.has_uncorrected_times,
             copied_on,
             undated_since,
             ..Self::with_disk(number, self.disk.kill())
@@ -259,7 +268,10 @@ impl Site {
 
     /// Corrects a clock that has been wrong since `began`.
     pub fn correct_clock(&mut self, began: u64, now: u64) {
-        let Error { seconds, has_peers } = std::mem::replace(&mut self.clock, Error::NONE);
+        let wrong @ Error { seconds, has_peers } = std::mem::replace(&mut self.clock, Error::NONE);
+        if seconds < 0 && !has_peers {
+            self.repeated_us.push(wrong.wall_us(began)..=wrong.wall_us(now));
+        }
         if seconds > 0 && !has_peers {
             let ahead_ns = seconds.cast_unsigned() * SECOND_NS;
             self.shown_twice.push((began + ahead_ns, now + ahead_ns));
