@@ -89,6 +89,7 @@ struct Inner {
     op_count: u64,
     faults: BTreeMap<u64, ErrorKind>,
     crash_after: Option<u64>,
+    has_failed_sync: bool,
     trace: Option<Vec<Op>>,
     images: Option<Vec<(u64, Tree)>>,
     changed: bool,
@@ -157,6 +158,7 @@ impl Inner {
         if let Err(error) = self.count("sync", kind, path) {
             if !self.has_crashed() {
                 self.sync(node, is_dir, mark, Standing::Doubtful);
+                self.has_failed_sync = true;
             }
             return Err(error);
         }
@@ -189,6 +191,7 @@ impl MemDisk {
             op_count: 0,
             faults: BTreeMap::new(),
             crash_after: None,
+            has_failed_sync: false,
             trace: None,
             images: None,
             changed: false,
@@ -267,6 +270,11 @@ impl MemDisk {
         let mut tree = self.inner.lock().tree.clone();
         tree.end_processes();
         Self::of(tree)
+    }
+
+    /// Whether an injected fault has hit an fsync. No later fsync makes up for that one.
+    pub fn has_failed_sync(&self) -> bool {
+        self.inner.lock().has_failed_sync
     }
 
     /// Makes everything durable, without counting: for building the start of a scenario.

@@ -30,6 +30,12 @@ fn every_failure_of_its_disk_is_survived_by_a_member() {
 }
 
 #[test]
+fn a_kill_right_after_a_failed_fsync_is_survived() {
+    let workload = MemberWorkload::new(298_098_904, 30);
+    unwrap(&workload, enumerate_faults(&workload, &FaultPlan::ALL, &mut |_, _| {}));
+}
+
+#[test]
 fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
     let digest = |seed| {
         let workload = MemberWorkload::new(seed, 25);
