@@ -8,6 +8,11 @@ fn check(seed: u64) -> Summary {
 }
 
 #[test]
+fn a_backup_resumes_at_once_however_often_the_wal_outruns_it() {
+    check(298_099_386);
+}
+
+#[test]
 fn clusters_of_many_seeds_keep_their_promises() {
     let mut total = Summary::default();
     let counts = sweep("--cluster", 1..=SEEDS, |seed| {

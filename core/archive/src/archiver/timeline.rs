@@ -116,8 +116,9 @@ impl Archiver {
         if self.head.is_some() {
             (self.pinned, self.notes.is_unborn) = (Some(pinned), false);
             host.record(Event::TimelineStarted(name, head.end));
-            // A target that lists nothing would otherwise get a timeline at each step.
-            let is_repeated = host.now() < self.next_start.0.saturating_add(self.round_ns());
+            // A target that lists nothing would otherwise get a timeline at each step. If the previous one is listed, a
+            // longer pause would only leave changes unarchived.
+            let is_repeated = has_lost_log && host.now() < self.next_start.0.saturating_add(self.round_ns());
             let pause_ns =
                 if is_repeated { 2 * self.next_start.1 } else { 0 }.max(self.tenths(10)).min(self.round_ns());
             self.next_start = (host.now().saturating_add(pause_ns), pause_ns);
