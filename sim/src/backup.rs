@@ -285,8 +285,18 @@ mod tests {
         // Two wrong clocks that showed the same times, heartbeats on either side of a step, a clone's base in the original's
         // timeline, and a timeline whose notes expire.
         let rarer = [
-            93_001_413, 93_001_970, 91_004_041, 91_000_030, 91_002_242, 91_000_688, 96_000_378, 97_000_459,
-            93_001_367, 91_000_568, 98_000_011,
+            93_001_413,
+            93_001_970,
+            91_004_041,
+            91_000_030,
+            91_002_242,
+            91_000_688,
+            96_000_378,
+            97_000_459,
+            93_001_367,
+            91_000_568,
+            98_000_011,
+            298_099_201,
         ];
         let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);

@@ -211,6 +211,7 @@ impl<'a> Search<'a> {
             (if item.mark.is_late { 0 } else { low }, high)
         };
         let mut times: Vec<_> = items.iter().map(dated).collect();
+        doubts.narrow_bases(items, &mut times);
         // Without one stretch of outliers, its neighbour may be plainly right.
         let has_outlier = (0..OUTLIER_ROUNDS).take_while(|_| doubt::undate_outliers(&mut times)).count() > 0;
         let (mut highest, mut earlier, mut fall) = (0_u64, None, None);

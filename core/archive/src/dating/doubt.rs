@@ -101,6 +101,20 @@ impl Doubts {
         readings.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))).unwrap_or((time_us, time_us))
     }
 
+    /// A base has two readings if a wrong clock repeated its time. By either, its state precedes the next entry, which must
+    /// not be taken for an outlier because it is earlier than the second reading.
+    pub fn narrow_bases(&self, items: &[Item], times: &mut [Interval]) {
+        for (position, Item { mark, kind, .. }) in items.iter().enumerate() {
+            if *kind == Kind::Base
+                && self.find(mark.index, mark.time_us, *kind).is_some_and(|it| it.is_certain)
+                && let Some(&(_, next_us)) = times.get(position + 1)
+                && (mark.time_us..times[position].1).contains(&next_us)
+            {
+                times[position].1 = next_us;
+            }
+        }
+    }
+
     /// The lowest and the highest last entry before a step back that leaves `target_us` on either side of it. Either the clock showed that time
     /// twice, or the member restarted around it, perhaps with the old setting, before the new one had made up for the step.
     /// `found` is the last entry that seems to precede the time, with its own.
