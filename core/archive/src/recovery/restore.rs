@@ -108,9 +108,11 @@ impl Recovery<'_> {
             [chosen] => chosen,
             _ => {
                 let choices = self.choices(candidates.iter().map(|it| &all[*it]));
+                let clock =
+                    if dated.is_empty() { "" } else { ", or if a wrong clock dated the start of one" };
                 let text = format!(
-                    "several timelines hold {name}, as after a restore drill or an empty start with the same --backup-url: \
-                     choose one with --timeline{choices}"
+                    "several timelines hold {name}, as after a restore drill or an empty start with the same \
+                     --backup-url{clock}: choose one with --timeline{choices}"
                 );
                 return Err(Error::new(Cause::SeveralHistories, text));
             }

@@ -1,6 +1,6 @@
 //! Restores to a time when clocks were wrong.
 
-use crate::world::{Content, SECOND, World};
+use crate::world::{Content, Fault, SECOND, World};
 use archive::{Host, Target};
 
 const HOUR_US: i64 = 3_600_000_000;
@@ -152,4 +152,29 @@ fn a_clock_that_was_behind_is_not_believed_because_the_archive_has_nothing_older
         assert!(world.store.restore(Target::Time(time_us)).is_err(), "{time_us}");
     }
     assert_exact(&world, &after[1..]);
+}
+
+#[test]
+fn a_timeline_that_began_while_the_clock_was_behind_leaves_earlier_times_to_the_operators_choice() {
+    let mut world = World::new(|it| {
+        it.node.now.set(1_000_000 * SECOND);
+        (it.config.snapshot_count, it.config.retention.wals) = (5, 2);
+    });
+    let before = write(&mut world, 0, 20);
+    *world.store.fault.lock() = Fault::Unreachable;
+    write(&mut world, 0, 100);
+    world.restart();
+    world.node.clock_error_us = -HOUR_US;
+    world.pass(1);
+    *world.store.fault.lock() = Fault::None;
+    world.pass(20);
+    let after = write(&mut world, 0, 10);
+    world.pass(20);
+
+    let (timelines, (time_us, content)) = (world.store.timelines(), &before[5]);
+    let error = world.store.restore(Target::Time(*time_us)).unwrap_err();
+    assert!(error.contains("a wrong clock dated the start of one: choose one with --timeline"), "{error}");
+    assert_eq!(world.store.restore_from(&timelines[..1], Target::Time(*time_us)).as_ref(), Ok(content));
+    assert!(world.store.restore_from(&timelines[1..], Target::Time(*time_us)).is_err());
+    assert_exact(&world, &after);
 }
