@@ -297,6 +297,8 @@ mod tests {
             91_000_568,
             98_000_011,
             298_099_201,
+            412_281_176,
+            412_281_572,
         ];
         let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);

@@ -9,6 +9,7 @@ use node::{Member, View};
 use prost::Message;
 use proto::mvccpb::KeyValue;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -147,6 +148,17 @@ fn states_of(site: &Site, revision: i64) -> impl DoubleEndedIterator<Item = &Sta
 
 fn holds(timeline: &Timeline, revision: i64) -> bool {
     timeline.ranges().iter().any(|range| (range.first.revision..=range.last.revision).contains(&revision))
+}
+
+/// The wall times between which each of `timelines` may have begun, if a clock of `site` that was behind showed the time of its
+/// oldest base. The archive does not record whether that clock dated the base, or the right one had done so earlier.
+fn doubtful_starts(site: &Site, timelines: &[Timeline]) -> Vec<RangeInclusive<u64>> {
+    let mut starts = Vec::new();
+    for base in timelines.iter().filter_map(|timeline| timeline.bases.first()) {
+        let repeated = site.repeated_us.iter().filter(|(shown_us, _)| shown_us.contains(&base.at.time_us));
+        starts.extend(repeated.map(|(_, corrected_at)| base.at.time_us..=wall_us(*corrected_at)));
+    }
+    starts
 }
 
 impl World {
@@ -307,10 +319,13 @@ impl World {
             sites.iter().flat_map(|site| &site.doubts).any(|doubt| (doubt.0..=doubt.1).contains(&at));
         // Uncorrected times are recognized by a right time before them. The oldest base gives none if another wrong clock
         // repeated its time.
-        let lacks_right_time = sites.iter().filter(|site| site.has_uncorrected_times).any(|site| {
-            let mut oldest = timelines.iter().filter_map(|timeline| timeline.bases.first());
-            oldest.any(|base| site.repeated_us.iter().any(|times| times.contains(&base.at.time_us)))
-        });
+        let lacks_right_time = sites
+            .iter()
+            .any(|site| site.has_uncorrected_times && !doubtful_starts(site, timelines).is_empty());
+        let may_have_begun = sites
+            .iter()
+            .flat_map(|site| doubtful_starts(site, timelines))
+            .any(|start| start.contains(&wall_us(at)));
         let has_left_out = timelines.len() < self.timelines()?.len();
         // By revisions alone: some timeline has the state before the time and a later one, or is still being written.
         let is_held = timelines.iter().any(|timeline| {
@@ -353,10 +368,11 @@ impl World {
                     Ok("refusals of points outside the archive")
                 }
                 // Two clusters had begun, and one never replaced the other, or the timeline that links them was left out.
-                // Or a wrong clock hides which of them ran at the time.
+                // Or a wrong clock hides which of them ran at the time, or whether a later timeline had begun.
                 Cause::SeveralHistories
                     if begun.len() > 1 && (self.has_had_rivals || has_left_out)
-                        || sites.len() > 1 && is_doubtful =>
+                        || sites.len() > 1 && is_doubtful
+                        || timelines.len() > 1 && may_have_begun =>
                 {
                     Ok("refusals for several histories")
                 }

@@ -69,8 +69,8 @@ pub(super) struct Site {
     pub doubts: Vec<(u64, u64)>,
     /// The times that a clock showed while it was ahead, and that it shows again later.
     pub shown_twice: Vec<(u64, u64)>,
-    /// The wall times, in microseconds, that a clock showed again while it was behind.
-    pub repeated_us: Vec<RangeInclusive<u64>>,
+    /// The wall times, in microseconds, that a clock showed again while it was behind, and when it was corrected.
+    pub repeated_us: Vec<(RangeInclusive<u64>, u64)>,
     /// Whether a process ran with a wrong clock until it stopped, so that the archive has no correction for it.
     pub has_uncorrected_times: bool,
     /// Since when a crash has left changes unarchived.
@@ -270,7 +270,7 @@ impl Site {
     pub fn correct_clock(&mut self, began: u64, now: u64) {
         let wrong @ Error { seconds, has_peers } = std::mem::replace(&mut self.clock, Error::NONE);
         if seconds < 0 && !has_peers {
-            self.repeated_us.push(wrong.wall_us(began)..=wrong.wall_us(now));
+            self.repeated_us.push((wrong.wall_us(began)..=wrong.wall_us(now), now));
         }
         if seconds > 0 && !has_peers {
             let ahead_ns = seconds.cast_unsigned() * SECOND_NS;
