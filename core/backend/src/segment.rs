@@ -38,6 +38,9 @@ pub struct Segment {
     records: RwLock<Records>,
 }
 
+// Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
+impl std::panic::UnwindSafe for Segment {}
+
 /// The two interleave.
 #[derive(Debug, Default)]
 struct Records {

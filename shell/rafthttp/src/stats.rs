@@ -14,6 +14,9 @@ pub struct PeerStats(
     Series<MemberId, AtomicBool, 64>,
 );
 
+// Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
+impl std::panic::RefUnwindSafe for PeerStats {}
+
 /// Snapshots in flight to and from one peer, and what could not be received from it.
 #[derive(Debug)]
 #[non_exhaustive]

@@ -57,6 +57,9 @@ pub struct Stats {
     pub repair: RepairStats,
 }
 
+// Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
+impl std::panic::UnwindSafe for Stats {}
+
 /// Counters of backend corruption.
 #[derive(Debug, Default)]
 #[non_exhaustive]
