@@ -15,9 +15,6 @@ use types::{LogIndex, Term};
 /// Beyond this, as in an outage, marks are thinned evenly.
 const MARKS_MAX: usize = 1 << 16;
 
-/// A follower without a leader for this long may have missed entries, which it then applies late.
-const CUT_OFF_NS: u64 = 5_000_000_000;
-
 const FROZEN_NS: u64 = 2_000_000_000;
 
 /// The state of a member's backup.
@@ -64,7 +61,8 @@ struct State {
     health: Health,
     clock: Clock,
     progress: Option<Progress>,
-    leaderless_since: Option<u64>,
+    /// A follower without a leader cannot tell whether the others commit entries, which it then applies late.
+    is_leaderless: bool,
     /// Until when a follower that was cut off is taken to be catching up.
     catches_up_until: u64,
     /// When the process was last known to run, if its driver says so.
@@ -90,9 +88,8 @@ impl State {
         let backlog = self.backlog.filter(|(commit, _)| applied < *commit);
         self.backlog = backlog.or((applied < raft.commit).then_some((raft.commit, now)));
         if raft.leader.is_none() {
-            self.leaderless_since.get_or_insert(now);
-        } else if self.leaderless_since.take().is_some_and(|since| now.saturating_sub(since) >= CUT_OFF_NS)
-            && raft.own_term_start > raft.last
+            self.is_leaderless = true;
+        } else if std::mem::take(&mut self.is_leaderless) && raft.own_term_start > raft.last
             || now < self.catches_up_until && applied < raft.commit
         {
             self.catches_up_until = now + 1000 * TOLERANCE_US;

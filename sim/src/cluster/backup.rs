@@ -143,3 +143,51 @@ impl Cluster {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::features::Drawn;
+    use crate::cluster::slow_disk_test::{calm_with, run};
+    use archive::Cause;
+
+    /// Gives the member at `place` a store of its own, as if its peers were Go etcd.
+    fn archive_alone(cluster: &mut Cluster, place: usize) -> Arc<Objects> {
+        cluster.archive = Some(Arc::default());
+        for node in &mut cluster.nodes {
+            node.backup.get_or_insert_default().feed.booted(node.machine.as_ref().unwrap().member());
+        }
+        // An archiver keeps the store of its first step.
+        cluster.nodes[place].paused_until = u64::MAX;
+        assert!(cluster.step_archivers().is_ok());
+        cluster.nodes[place].paused_until = 0;
+        cluster.archive.insert(Arc::default()).clone()
+    }
+
+    #[test]
+    fn a_follower_does_not_date_what_it_missed_in_a_short_partition() {
+        let (mut cluster, leader) = calm_with(Drawn::default());
+        let [follower, third] = [1, 2].map(|step| (leader + step) % 3);
+        let store = archive_alone(&mut cluster, follower);
+        run(&mut cluster, 8);
+        let id = |place: usize| cluster.nodes[place].id;
+        cluster.cut = [leader, third].map(|peer| (id(peer), id(follower))).into();
+        run(&mut cluster, 3);
+        let during = cluster.now;
+        run(&mut cluster, 1);
+        cluster.cut.clear();
+        run(&mut cluster, 4);
+        let after = cluster.now;
+        run(&mut cluster, 4);
+
+        let restore = |now: u64| {
+            let timelines = archive::timelines(&*store).unwrap();
+            Recovery::new(&*store, Arc::new(MemDisk::new()), Path::new("/restored"), &mut Quiet::default())
+                .restore_to(&timelines, Target::Time(wall_ns(now, follower) / 1000))
+                .map(|restoration| restoration.point.revision)
+                .map_err(|error| error.cause())
+        };
+        assert_eq!(restore(during), Err(Cause::UncertainTime));
+        restore(after).unwrap();
+    }
+}
