@@ -74,6 +74,10 @@ pub fn run(seed: u64) -> Result<Counts, String> {
             world.pass(SETTLE_SECONDS, SETTLE_SECONDS)?;
             world.check_restores()?;
         }
+        if world.rng.chance(1, 3) {
+            incidents.push("a clone of the idle cluster".into());
+            world.clone_idle_production()?;
+        }
         Ok(())
     };
     run().map_err(|error: String| format!("seed {seed}, after {}: {error}", incidents.join(", ")))?;
@@ -229,6 +233,22 @@ impl World {
         }
     }
 
+    /// The clone continues the timeline, and production writes nothing that would conflict with it.
+    fn clone_idle_production(&mut self) -> Result<(), String> {
+        self.count("clones of an idle cluster");
+        let copy = self.sites[self.production].copy(self.sites.len());
+        let copy = self.found(copy, Error::NONE)?;
+        self.sites[copy].put(self.now + 1000, &mut self.rng)?;
+        let began = self.now + SECOND_NS;
+        self.pass(3, 2 * SETTLE_SECONDS)?;
+        let ended = self.now;
+        self.halt(copy);
+        self.pass(2 * SETTLE_SECONDS, 2 * SETTLE_SECONDS)?;
+        (self.newest, self.has_had_rivals) = (Newest::Either, true);
+        self.check_restores()?;
+        self.check_no_other_cluster_is_restored(began..ended)
+    }
+
     fn copy_incident(&mut self) -> Result<&'static str, String> {
         let (kind, number, old) = (self.rng.below(5), self.sites.len(), self.production);
         match kind {
@@ -314,6 +334,7 @@ mod tests {
                 "clocks wrong for a moment",
                 "clocks wrong until a restart",
                 "clones",
+                "clones of an idle cluster",
                 "drills",
                 "empty restarts",
                 "paused writers",

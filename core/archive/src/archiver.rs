@@ -16,6 +16,7 @@ use crate::feed::Feed;
 use crate::health::Problem;
 use crate::log_reader::LogReader;
 use crate::name::{Link, Point, SegmentName, TimelineName};
+use crate::note::Departure;
 use crate::origin::Origin;
 use crate::progress::Progress;
 use crate::store::{Store, StoreError, StoreResult};
@@ -83,6 +84,8 @@ pub enum Event {
     ClockOverruled(i64),
     /// Other members encrypt this archive, and this one has no recipients.
     Unencrypted,
+    /// Another history has continued this member's timeline after the point, so the member leaves it.
+    TimelineTaken(TimelineName, Point),
 }
 
 /// The member and its `--backup-*` flags.
@@ -143,6 +146,8 @@ pub struct Archiver {
     origin: Option<Origin>,
     /// The one that its cluster followed before that.
     predecessor: Option<TimelineName>,
+    /// Where it left a timeline to another history, until it has noted that in its next one.
+    departure: Option<Departure>,
     /// The newest timeline whose relation to this member's is settled.
     checked: Option<TimelineName>,
     notes: notes::Outbox,
@@ -190,6 +195,7 @@ impl Archiver {
             trusts_peers: false,
             checked: None,
             predecessor: None,
+            departure: None,
             notes: notes::Outbox::default(),
             is_alone: false,
             has_just_joined: false,

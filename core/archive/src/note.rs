@@ -26,6 +26,16 @@ pub(crate) struct Stop {
     pub voters: u64,
 }
 
+/// A running member had followed `timeline` up to `index`, and then found it continued to `foreign`, which is not in its history.
+///
+/// Until its cluster commits another entry, its log is a prefix of the other cluster's. Only this tells the two apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Departure {
+    pub timeline: TimelineName,
+    pub index: u64,
+    pub foreign: Link,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Note {
     /// The timeline's creator records its parent, if it has one.
@@ -71,6 +81,7 @@ pub(crate) enum Note {
     /// The cluster has v2 keys.
     V2,
     Stopped(Stop),
+    Left(Departure),
 }
 
 impl Note {
@@ -80,6 +91,9 @@ impl Note {
             Self::Parent { timeline, end, revision } => format!("parent_{timeline}_{end}_{revision}"),
             Self::Follows { timeline, end } => format!("follows_{timeline}_{end}"),
             Self::Contains { timeline, index } => format!("contains_{timeline}_{index}"),
+            Self::Left(Departure { timeline, index, foreign }) => {
+                format!("left_{timeline}_{index}_{}_{}", foreign.index, foreign.hash)
+            }
             Self::Saw(number) => format!("saw_{number}"),
             Self::Alive(Heartbeat { at, time_us, interval_us, member }) => {
                 format!("alive_{}_{}_{time_us}_{interval_us}_{member}", at.index, at.hash)
@@ -115,6 +129,11 @@ impl Note {
             },
             "follows" => Self::Follows { timeline: TimelineName::parse(it.next()?)?, end: next(it)? },
             "contains" => Self::Contains { timeline: TimelineName::parse(it.next()?)?, index: next(it)? },
+            "left" => Self::Left(Departure {
+                timeline: TimelineName::parse(it.next()?)?,
+                index: next(it)?,
+                foreign: Link { index: next(it)?, hash: next(it)? },
+            }),
             "saw" => Self::Saw(next(it)?),
             "alive" => Self::Alive(Heartbeat {
                 at: Link { index: next(it)?, hash: next(it)? },
@@ -184,6 +203,14 @@ impl Notes {
 
     pub fn corrections(&self) -> impl Iterator<Item = Correction> {
         self.0.iter().filter_map(|note| if let Note::Clock(it) = note { Some(*it) } else { None })
+    }
+
+    /// Where this timeline's members left `timeline` to another history.
+    pub fn departures(&self, timeline: TimelineName) -> impl Iterator<Item = Departure> {
+        self.0.iter().filter_map(move |note| match note {
+            Note::Left(it) if it.timeline == timeline => Some(*it),
+            _ => None,
+        })
     }
 
     /// The timelines that this one names as its parent.

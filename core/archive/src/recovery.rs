@@ -16,6 +16,7 @@ use crate::cipher::Identities;
 use crate::dating;
 use crate::history::History;
 use crate::name::{Point, SegmentName};
+use crate::note::Departure;
 use crate::select::Target;
 use crate::store::Store;
 use std::collections::BTreeMap;
@@ -108,7 +109,13 @@ impl<'a> Recovery<'a> {
         for history in histories {
             let (label, ranges) = (history.label(), history.timeline.ranges());
             let origin =
-                history.notes.parents().max().map(|it| format!(", begun from timeline {}", it.number));
+                history.notes.parents().max().map(|parent| match history.notes.departures(parent).min() {
+                    Some(Departure { index, .. }) => format!(
+                        ", begun when another cluster had continued timeline {} after Raft index {index}",
+                        parent.number
+                    ),
+                    None => format!(", begun from timeline {}", parent.number),
+                });
             let (origin, seen) = (origin.unwrap_or_default(), self.report.time(dating::last_seen(history)));
             let spans = ranges.iter().map(|it| {
                 format!("from {} to {}", self.point(history, it.first), self.point(history, it.last))

@@ -107,5 +107,15 @@ pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> V
             left.retain(|it| *it != own);
         }
     }
-    left
+    // A cluster that left its timeline to another was running before its next one began. The archive does not date what it
+    // changed meanwhile, so every time that may follow their last common entry is in doubt.
+    let ran_beside = |other: usize, own: usize| match places[own] {
+        Place::Between(_, high) => {
+            all[other].notes.departures(all[own].name()).any(|it| it.index < high.index)
+        }
+        _ => false,
+    };
+    let unborn = (0..all.len()).filter(|it| places[*it] == Place::Before);
+    let hidden: Vec<_> = unborn.filter(|other| left.iter().any(|own| ran_beside(*other, *own))).collect();
+    [left, hidden].concat()
 }

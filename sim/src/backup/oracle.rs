@@ -9,7 +9,7 @@ use node::{Member, View};
 use prost::Message;
 use proto::mvccpb::KeyValue;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,8 +18,8 @@ use vfs::{Disk, Job, drive};
 
 /// Restores after each incident, besides those of the newest state.
 const SAMPLES: u64 = 18;
-/// Each incident may add a clone's branch to a timeline.
-const BRANCHES_MAX: usize = 1 + super::INCIDENTS as usize;
+/// Each incident may add a clone's branch to a timeline, and so may the clone after the last.
+const BRANCHES_MAX: usize = 2 + super::INCIDENTS as usize;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct State {
@@ -254,6 +254,20 @@ impl World {
             self.count(outcome.map_err(|error| format!("from timelines {names:?}, {error}"))?);
         }
         self.check_damage(&all)
+    }
+
+    /// Production ran during `times`, so a restore without `--timeline` gives its state or fails.
+    pub(super) fn check_no_other_cluster_is_restored(&mut self, times: Range<u64>) -> Result<(), String> {
+        let all = self.timelines()?;
+        for _ in 0..3 {
+            let at = times.start + self.rng.below(times.end - times.start) / 1000 * 1000;
+            if let Ok((state, restoration)) = restore(&self.store, &all, Target::Time(wall_us(at)))
+                && state_at(&self.sites[self.production], at) != Some(&state)
+            {
+                return Err(format!("time {} ms: {restoration:?} is not production's state", at / 1_000_000));
+            }
+        }
+        Ok(())
     }
 
     fn check_revision(&self, timelines: &[Timeline], revision: i64) -> Result<&'static str, String> {

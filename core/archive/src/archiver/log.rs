@@ -1,9 +1,10 @@
 //! Following the archived log, and appending to it.
 
-use super::{Archiver, Host};
+use super::{Archiver, Event, Host};
 use crate::attach::{Head, Relation, relate};
 use crate::base::failed;
 use crate::name::{Point, SegmentName};
+use crate::note::Departure;
 use crate::segment::Segment;
 use crate::store::StoreResult;
 use crate::{catalog, cipher};
@@ -85,7 +86,14 @@ impl Archiver {
                     self.pause(host, 1);
                     return Ok(false);
                 }
-                Relation::Other | Relation::Unknown => {
+                Relation::Other => {
+                    let (timeline, index) = (head.name, head.end.link.index);
+                    self.departure = Some(Departure { timeline, index, foreign: last.to.link });
+                    host.record(Event::TimelineTaken(timeline, head.end));
+                    self.detach();
+                    return Ok(false);
+                }
+                Relation::Unknown => {
                     self.detach();
                     return Ok(false);
                 }

@@ -95,6 +95,7 @@ impl Archiver {
         let has_lost_log =
             parent.map(|it| Head::list(&*self.store, it.timeline)).transpose()?.flatten().is_none();
         let mut notes: Vec<_> = [Note::Start].into_iter().chain(descent).collect();
+        notes.extend(self.departure.map(Note::Left));
         // By restoring, the operator has chosen between the timelines that there were. So has a failback, whose parent may be
         // in the other site's archive.
         let is_promoted = parent.is_some_and(|it| it.revision > 0) && self.feed.promoted_at().is_some();
@@ -114,7 +115,7 @@ impl Archiver {
         // The first segment, even if empty, shows the timeline to the other members while its base is uploaded.
         self.write_segment(head, self.feed.applied().0.0, true, host)?;
         if self.head.is_some() {
-            (self.pinned, self.notes.is_unborn) = (Some(pinned), false);
+            (self.pinned, self.notes.is_unborn, self.departure) = (Some(pinned), false, None);
             host.record(Event::TimelineStarted(name, head.end));
             // A target that lists nothing would otherwise get a timeline at each step. If the previous one is listed, a
             // longer pause would only leave changes unarchived.
@@ -160,6 +161,7 @@ impl Archiver {
         {
             self.report_loss(host, format!("timeline {} has disappeared", lost.timeline));
         }
+        notes.extend(self.departure.take().filter(|it| it.timeline < head.name).map(Note::Left));
         self.notes.switch_to(head.name, notes.into_iter().filter(|note| !known.has(*note)));
         (self.unattached, self.unsent, self.pinned, self.is_writer) = (None, None, None, false);
         (self.check_at, self.streak, self.trusts_peers) = (0, (0, 0), false);
@@ -224,11 +226,7 @@ impl Archiver {
         let (mut is_settled, mut is_first) = (true, true);
         for &name in names.iter().rev().take_while(|name| Some(**name) > checked) {
             let Some(newer) = Head::list(&*self.store, name)? else { continue };
-            let relation = if name.cluster == head.name.cluster {
-                relate(newer.end.link, &mut self.log, &self.feed, host)?
-            } else {
-                Relation::Other
-            };
+            let relation = self.relate_newer(head, newer, host)?;
             let is_established = newer.base.is_some() || newer.end.time_us < quiet_since;
             match relation {
                 Relation::Same if may_move && is_established && is_first => {
@@ -251,6 +249,25 @@ impl Archiver {
             self.checked = self.checked.max(self.chores.others.last().copied());
         }
         Ok(false)
+    }
+
+    /// How a `newer` timeline relates to this member, which follows `head`.
+    fn relate_newer(&mut self, head: Head, newer: Head, host: &dyn Host) -> StoreResult<Relation> {
+        if newer.name.cluster != head.name.cluster {
+            return Ok(Relation::Other);
+        }
+        let relation = relate(newer.end.link, &mut self.log, &self.feed, host)?;
+        if relation == Relation::Same && newer.end.link.index < head.end.link.index {
+            // An idle cluster that left because of this member's entries still ends in this member's log.
+            for departure in Notes::list(&*self.store, newer.name)?.departures(head.name) {
+                match relate(departure.foreign, &mut self.log, &self.feed, host)? {
+                    Relation::Same => return Ok(Relation::Other),
+                    Relation::Later => return Ok(Relation::Later),
+                    Relation::Other | Relation::Unknown => {}
+                }
+            }
+        }
+        Ok(relation)
     }
 
     pub(super) fn report_other_history(&mut self, name: TimelineName, host: &dyn Host) {

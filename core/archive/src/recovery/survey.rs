@@ -95,11 +95,25 @@ impl Recovery<'_> {
             let (long, short) = if length(one) > length(other) { (one, other) } else { (other, one) };
             let (names, end) = ([one, other].map(|it| all[it].name()), all[short].end().link);
             let is_open = names[0] != names[1] && names[0].cluster == names[1].cluster;
-            if is_open && noted.descent(long, short) != Descent::Contains && self.holds(&all[long], end)? {
+            if is_open
+                && noted.descent(long, short) != Descent::Contains
+                && self.holds(&all[long], end)?
+                && !self.has_left(&all[short], &all[long])?
+            {
                 contained.push((long, short));
             }
         }
         Ok(Lineage::new(all, &contained))
+    }
+
+    /// Whether a member of `history` has found entries of `other` to be foreign.
+    fn has_left(&self, history: &History, other: &History) -> Result<bool, Error> {
+        for departure in history.notes.departures(other.name()) {
+            if self.holds(other, departure.foreign)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether the log of `history` passes through `link`.

@@ -88,3 +88,49 @@ fn two_histories_in_one_timeline_are_told_apart() {
     ends.sort_unstable();
     assert_eq!(ends, [second.revision(), first.revision()]);
 }
+
+/// An idle original, and a clone that has appended to its timeline. The original has archived all but `unarchived` puts.
+fn idle_original_and_clone(unarchived: usize) -> (World, World) {
+    let mut original = World::new(|_| {});
+    original.write_for(5);
+    original.pass(15);
+    (0..unarchived).for_each(|_| original.put("shared"));
+    let mut clone = World::new(|it| (it.store, it.config.now_ms) = (original.store.clone(), 7));
+    clone.node.now.set(original.node.now());
+    clone.boot(original.disk());
+    clone.write_for(10);
+    clone.pass(5);
+    original.node.now.set(clone.node.now());
+    (original, clone)
+}
+
+#[test]
+fn a_clone_that_has_stopped_does_not_take_the_place_of_an_idle_original() {
+    for unarchived in [0, 2] {
+        let (mut original, clone) = idle_original_and_clone(unarchived);
+        let during = Target::Time(clone.node.wall_us() - 10_000_000);
+        original.pass(70);
+        assert_eq!(original.store.restore(Target::Latest), Ok(original.content()));
+        assert!(original.store.restore(during).unwrap_err().contains("choose one with --timeline"));
+        original.store.restore(Target::Time(1_002_500_000)).unwrap();
+        original.write_for(10);
+        let error = original.store.restore(during).unwrap_err();
+        assert!(error.contains("another cluster had continued timeline 1 after Raft index"), "{error}");
+    }
+}
+
+#[test]
+fn a_clone_does_not_follow_an_idle_original_to_its_new_timeline() {
+    for unarchived in [0, 2] {
+        let (mut original, mut clone) = idle_original_and_clone(unarchived);
+        for _ in 0..200 {
+            original.pass(1);
+            clone.write_for(1);
+        }
+        assert_eq!(original.store.timelines().len(), 2);
+        assert!(has_warned(&clone));
+        assert!(clone.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
+        let own = &original.store.timelines()[1..];
+        assert_eq!(original.store.restore_from(own, Target::Latest), Ok(original.content()));
+    }
+}

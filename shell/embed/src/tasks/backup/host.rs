@@ -117,6 +117,12 @@ impl archive::Host for Host {
                      empty by mistake, restore it; otherwise give the other cluster its own URL and delete its timeline"
                 );
             }
+            Event::TimelineTaken(timeline, at) => tracing::warn!(
+                %timeline,
+                "after-revision" = at.revision,
+                "another cluster has continued this member's backup timeline, so this member goes on in a new one; one of \
+                 the two runs on a copy of the other's data and needs its own --backup-url"
+            ),
             Event::ClockStepped(us) => tracing::warn!(
                 "step-seconds" = seconds(us),
                 "the clock was stepped; the backup notes that, and a restore to a time that it makes ambiguous fails"
