@@ -319,6 +319,8 @@ mod tests {
             298_099_201,
             412_281_176,
             412_281_572,
+            512_290_063,
+            612_290_255,
         ];
         let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);

@@ -340,6 +340,7 @@ impl World {
             .iter()
             .flat_map(|site| doubtful_starts(site, timelines))
             .any(|start| start.contains(&wall_us(at)));
+        let precedes_clone = self.has_had_rivals && sites.iter().any(|site| site.is_copied_soon_after(at));
         let has_left_out = timelines.len() < self.timelines()?.len();
         // By revisions alone: some timeline has the state before the time and a later one, or is still being written.
         let is_held = timelines.iter().any(|timeline| {
@@ -382,11 +383,12 @@ impl World {
                     Ok("refusals of points outside the archive")
                 }
                 // Two clusters had begun, and one never replaced the other, or the timeline that links them was left out.
-                // Or a wrong clock hides which of them ran at the time, or whether a later timeline had begun.
+                // Or a wrong clock hides which of them ran at the time, or whether a later timeline had begun. Or nothing in
+                // the archive shows that the time precedes the first change that the original and its clone do not share.
                 Cause::SeveralHistories
                     if begun.len() > 1 && (self.has_had_rivals || has_left_out)
                         || sites.len() > 1 && is_doubtful
-                        || timelines.len() > 1 && may_have_begun =>
+                        || timelines.len() > 1 && (may_have_begun || precedes_clone) =>
                 {
                     Ok("refusals for several histories")
                 }
