@@ -321,6 +321,7 @@ mod tests {
             412_281_572,
             512_290_063,
             612_290_255,
+            612_290_529,
         ];
         let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);

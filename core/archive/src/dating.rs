@@ -234,10 +234,16 @@ impl<'a> Search<'a> {
         Self { history, items, doubts, times, has_outlier, time_us, earlier, later, fall }
     }
 
+    /// The time of the first item by the earlier of its readings.
+    fn earliest_start(&self) -> u64 {
+        let Some(Item { mark, kind, .. }) = self.items.first() else { return u64::MAX };
+        self.doubts.interval(mark.index, mark.time_us, *kind, self.time_us).0
+    }
+
     /// A segment whose marks may change the result.
     fn unread(&self) -> Option<usize> {
         let first = self.times.first().map_or(u64::MAX, |(_, high)| *high);
-        if first.saturating_sub(TOLERANCE_US) > self.time_us
+        if self.earliest_start().saturating_sub(TOLERANCE_US) > self.time_us
             && self.times.iter().all(|it| it.1.saturating_add(TOLERANCE_US) >= first)
         {
             return None;
@@ -276,9 +282,8 @@ impl<'a> Search<'a> {
         let end = self.history.end().link.index;
         let Some(earlier) = self.earlier else {
             let Some(first) = self.items.first() else { return Place::Before };
-            let earliest =
-                self.doubts.interval(first.mark.index, first.mark.time_us, first.kind, self.time_us).0;
-            if earliest > self.time_us && self.times.iter().all(|(_, high)| *high > self.time_us) {
+            if self.earliest_start() > self.time_us && self.times.iter().all(|(_, high)| *high > self.time_us)
+            {
                 return Place::Before;
             }
             return Place::Between(
