@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 pub(crate) const TOLERANCE_US: u64 = 1_000_000;
 /// More than two probes.
 const PEERS_SETTLE_NS: u64 = 10_000_000_000;
+/// Steps within this time may be attempts at one correction, as from a saved time and then from NTP.
+const SERIES_US: u64 = 3600 * 1_000_000;
 const SPANS_MAX: usize = 64;
 const RUNS_MAX: usize = 32;
 
@@ -142,21 +144,30 @@ impl Clock {
         let (detours, mut corrections) = (self.detours(), Vec::new());
         for (position, pair) in self.spans.windows(2).enumerate() {
             let span = pair[0];
-            let next = || {
-                let later = (position + 1..self.spans.len()).find(|later| !detours.contains_key(later));
-                self.spans[later.expect("the open span is no detour")].offset_us
-            };
-            let offset_us = detours.get(&position).copied().unwrap_or_else(next);
-            let shift_us = offset_us.saturating_sub(span.offset_us);
-            let shift_us = if are_equal(shift_us, 0) { 0 } else { shift_us };
-            let is_certain = shift_us == 0 || detours.contains_key(&position);
-            let (from_us, to_us, serial) = (span.from_us, span.to_us, self.steps);
-            let overlaps = self.runs.iter().map(|run| (run.0.max(span.after), run.1.min(pair[1].after)));
-            corrections.extend(overlaps.filter(|(after, last)| after <= last).map(|(after, last)| {
-                Correction { after, last, from_us, to_us, shift_us, is_certain, serial }
-            }));
+            let detour = detours.get(&position);
+            let offsets_us = detour.map_or_else(|| self.later_offsets(position, &detours), |it| vec![*it]);
+            for offset_us in offsets_us {
+                let shift_us = offset_us.saturating_sub(span.offset_us);
+                let shift_us = if are_equal(shift_us, 0) { 0 } else { shift_us };
+                let is_certain = shift_us == 0 || detour.is_some();
+                let (from_us, to_us, serial) = (span.from_us, span.to_us, self.steps);
+                let overlaps = self.runs.iter().map(|run| (run.0.max(span.after), run.1.min(pair[1].after)));
+                corrections.extend(overlaps.filter(|(after, last)| after <= last).map(|(after, last)| {
+                    Correction { after, last, from_us, to_us, shift_us, is_certain, serial }
+                }));
+            }
         }
         corrections
+    }
+
+    /// The offsets that may be the right ones for the span at `position`: the next, and the one that a series of steps ended with.
+    fn later_offsets(&self, position: usize, detours: &BTreeMap<usize, i64>) -> Vec<i64> {
+        let later = (position + 1..self.spans.len()).filter(|later| !detours.contains_key(later));
+        let mut later = later.map(|later| self.spans[later]);
+        let next = later.next().expect("the open span is no detour");
+        let last = later.rfind(|span| span.began_us.saturating_sub(next.began_us) < SERIES_US);
+        let last_us = last.map(|span| span.offset_us).filter(|last_us| !are_equal(*last_us, next.offset_us));
+        std::iter::once(next.offset_us).chain(last_us).collect()
     }
 
     /// The spans that lie between two with equal offsets, each with that offset. If the clock went back and forth, the
@@ -204,6 +215,7 @@ mod tests {
     fn only_a_clock_that_returns_proves_an_error() {
         assert_eq!(corrections(&[(0, 9)]), []);
         assert_eq!(corrections(&[(-500, 3), (0, 9)]), [(500, false)]);
+        assert_eq!(corrections(&[(-500, 3), (-90, 3), (0, 9)]), [(410, false), (500, false), (90, false)]);
         assert_eq!(corrections(&[(0, 9), (60, 90), (0, 1)]), [(0, true), (-60, true)]);
         assert_eq!(
             corrections(&[(7, 2), (0, 9), (60, 1), (-9, 1), (0, 1)]),

@@ -178,3 +178,25 @@ fn a_timeline_that_began_while_the_clock_was_behind_leaves_earlier_times_to_the_
     assert!(world.store.restore_from(&timelines[1..], Target::Time(*time_us)).is_err());
     assert_exact(&world, &after);
 }
+
+#[test]
+fn a_clock_that_is_set_in_two_steps_never_gives_a_wrong_state() {
+    for (second_us, seconds) in [(HOUR_US, 3), (-HOUR_US / 2, 3), (-HOUR_US / 2, 0), (-2 * HOUR_US, 0)] {
+        let mut world = World::new(|it| {
+            it.node.now.set(1_000_000 * SECOND);
+            it.node.clock_error_us = -HOUR_US;
+        });
+        let first = write(&mut world, -HOUR_US, 5);
+        let second = write(&mut world, second_us, seconds);
+        world.step(1);
+        let after = write(&mut world, 0, 10);
+        world.pass(20);
+        for (time_us, content) in [first, second].concat() {
+            let restored = world.store.restore(Target::Time(time_us));
+            let is_right =
+                restored.as_ref().map_or_else(|error| error.contains("exactly"), |it| *it == content);
+            assert!(is_right, "{second_us} {seconds} {time_us}");
+        }
+        assert_exact(&world, &after[1..]);
+    }
+}
