@@ -322,6 +322,7 @@ mod tests {
             512_290_063,
             612_290_255,
             612_290_529,
+            812_290_007,
         ];
         let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);

@@ -160,11 +160,15 @@ impl Clock {
         corrections
     }
 
-    /// The offsets that may be the right ones for the span at `position`: the next, and the one that a series of steps ended with.
+    /// The offsets that may be the right ones for the span at `position`: the next, and the one that a series of steps
+    /// ended with. A setting that the clock returned to is in no such series.
     fn later_offsets(&self, position: usize, detours: &BTreeMap<usize, i64>) -> Vec<i64> {
         let later = (position + 1..self.spans.len()).filter(|later| !detours.contains_key(later));
         let mut later = later.map(|later| self.spans[later]);
         let next = later.next().expect("the open span is no detour");
+        if are_equal(next.offset_us, self.spans[position].offset_us) {
+            return vec![next.offset_us];
+        }
         let last = later.rfind(|span| span.began_us.saturating_sub(next.began_us) < SERIES_US);
         let last_us = last.map(|span| span.offset_us).filter(|last_us| !are_equal(*last_us, next.offset_us));
         std::iter::once(next.offset_us).chain(last_us).collect()

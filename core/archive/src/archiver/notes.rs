@@ -68,7 +68,8 @@ impl Archiver {
         let plain: Vec<_> = corrections.iter().map(|it| Correction { serial: 0, ..*it }).collect();
         // A restore takes only the corrections of a span's highest serial, so a span is always renewed whole.
         let is_renewed = |it: &&Correction| {
-            plain.iter().any(|new| new.from_us == it.from_us && !self.notes.corrections.contains(new))
+            let is_of_span = |other: &&Correction| other.from_us == it.from_us;
+            plain.iter().filter(is_of_span).ne(self.notes.corrections.iter().filter(is_of_span))
         };
         let renewed: Vec<_> = corrections.iter().filter(is_renewed).map(|it| Note::Clock(*it)).collect();
         for note in renewed.into_iter().chain(host.has_v2_keys().then_some(Note::V2)) {
