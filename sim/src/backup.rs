@@ -323,6 +323,7 @@ mod tests {
             612_290_255,
             612_290_529,
             812_290_007,
+            912_290_302,
         ];
         let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);

@@ -340,7 +340,8 @@ impl World {
             .iter()
             .flat_map(|site| doubtful_starts(site, timelines))
             .any(|start| start.contains(&wall_us(at)));
-        let precedes_clone = self.has_had_rivals && sites.iter().any(|site| site.is_copied_soon_after(at));
+        let precedes_clone =
+            self.has_had_rivals && sites.iter().any(|site| site.is_copied_before_next_change(at));
         let has_left_out = timelines.len() < self.timelines()?.len();
         // By revisions alone: some timeline has the state before the time and a later one, or is still being written.
         let is_held = timelines.iter().any(|timeline| {

@@ -180,12 +180,12 @@ impl Site {
         }
     }
 
-    /// Whether this cluster began as a copy, before a change or a heartbeat after `at` had to be archived.
-    pub fn is_copied_soon_after(&self, at: u64) -> bool {
-        let is_soon = (at..=at + super::SETTLE_SECONDS * SECOND_NS).contains(&self.born);
+    /// Whether this cluster began as a copy, before a change after `at` had to be archived. Heartbeats are no help: the
+    /// original's next one replaces them, and contradicts the copy's entries.
+    pub fn is_copied_before_next_change(&self, at: u64) -> bool {
         let archived = at + 1..self.born.saturating_sub(super::MAX_LAG_NS);
         let has_changed = self.states.iter().any(|(changed_at, _)| archived.contains(changed_at));
-        self.copied_on.is_some() && is_soon && !has_changed
+        self.copied_on.is_some() && at <= self.born && !has_changed
     }
 
     pub fn has_changed_timeline_since(&self, copy: &Self) -> bool {
