@@ -5,10 +5,10 @@ use std::io::Write as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// The most time that a program which is run to its end may take.
-const RUN_LIMIT: Duration = Duration::from_secs(120);
+/// Ends a program that hangs. It must not judge speed, so it is ten times what the longest needs while other tests share its CPUs.
+const RUN_LIMIT: Duration = Duration::from_secs(900);
 
 /// The programs that a test needs, each by its name in `target/interop/bin`, or `etcd`, `etcdctl`, `etcdutl` for ours.
 pub struct Programs(());
@@ -155,16 +155,17 @@ pub(crate) fn run(command: &mut Command, input: &str) -> Outcome {
     let process = child.id();
     let (ended, has_ended) = std::sync::mpsc::channel::<()>();
     let guard = std::thread::spawn(move || {
-        if has_ended.recv_timeout(RUN_LIMIT) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
+        let hangs = has_ended.recv_timeout(RUN_LIMIT) == Err(std::sync::mpsc::RecvTimeoutError::Timeout);
+        if hangs {
             crate::server::signal(process, rustix::process::Signal::KILL);
         }
+        hangs
     });
-    let start = Instant::now();
     let Output { stdout, stderr, status } =
         child.wait_with_output().expect("the output of a child can be read");
     drop(ended);
-    guard.join().expect("the guard does not panic");
-    assert!(start.elapsed() < RUN_LIMIT, "{shown} did not end within {RUN_LIMIT:?}");
+    let was_killed = guard.join().expect("the guard does not panic");
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+    assert!(!was_killed, "{shown} did not end within {RUN_LIMIT:?}\n{}", text(stderr));
     Outcome { stdout: text(stdout), stderr: text(stderr), status, shown }
 }
