@@ -246,6 +246,10 @@ fn a_standby_takes_a_new_base_after_its_log_has_expired_and_stops_at_a_fork() {
         put(&programs, &primary, "k");
         archive.ranges().first().is_some_and(|(first, _)| *first > 20)
     });
+    // With the short retention, the base that the standby takes and the revision to restore could expire too.
+    server.stop();
+    let server = archive.start(&first, &[]);
+    put(&programs, &primary, "k");
     let following = archive.start_standby(&second, &[]);
     let last = archived(&primary);
     followed(&standby, last);

@@ -3,6 +3,8 @@
 use super::fixture::{Archive, PROGRAMS, archived, content, content_at, put, to_revision, wait_until};
 use crate::clusters::{ask, id_of};
 use interop::{Cluster, Place, Programs, ours};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 #[test]
 fn kills_and_restarts_leave_one_gapless_timeline() {
@@ -104,17 +106,20 @@ fn retention_deletes_old_history_but_not_that_of_another_cluster() {
     let server = archive.start(&place, &["--backup-base-interval=500ms", "--backup-retention=1s"]);
     let endpoint = place.endpoint();
     archived(&endpoint);
+    let mut sent_at = BTreeMap::new();
     wait_until("old revisions expire", || {
+        let now = Instant::now();
         put(&programs, &endpoint, "key");
-        archived(&endpoint);
+        sent_at.insert(archived(&endpoint), now);
         archive.ranges().get(1).is_some_and(|(first, _)| *first > 2)
     });
     server.stop();
+    let stopped_at = Instant::now();
 
     let _server = place.start(&ours("etcd"), &[]);
     archive.run("verify", &[]).expect_success();
-    let [(1, 2), (first, last)] = archive.ranges()[..] else { panic!("{:?}", archive.list(&[])) };
-    assert!(first < last, "the window is kept");
+    let [(1, 2), (first, _)] = archive.ranges()[..] else { panic!("{:?}", archive.list(&[])) };
+    assert!(stopped_at - sent_at[&first] >= Duration::from_secs(1), "the whole retention period is kept");
     assert_eq!(
         archive.content(&["--timeline=2", &to_revision(first)]),
         content_at(&programs, &endpoint, first)
