@@ -8,8 +8,8 @@ use std::fmt::{self, Display};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
-/// The most lines of a test program's failure report that are repeated before the summary.
-const REPORT_LINES_MAX: usize = 100;
+/// The most lines of each panic that are repeated before the summary.
+const PANIC_LINES_MAX: usize = 15;
 
 /// The results of one thread.
 #[derive(Debug, Default)]
@@ -156,7 +156,7 @@ pub fn run_tests(command: &mut Command) -> anyhow::Result<()> {
         let line = String::from_utf8_lossy(&line);
         with(|tally| tally.read_result(&line));
         is_in_report = line == "failures:" || is_in_report && !line.starts_with("test result:");
-        if is_in_report && report.len() < REPORT_LINES_MAX {
+        if is_in_report {
             report.push(line.into_owned());
         }
     }
@@ -165,11 +165,28 @@ pub fn run_tests(command: &mut Command) -> anyhow::Result<()> {
     with(|tally| tally.read_skips(&skipped));
     std::fs::remove_file(skips)?;
     if !status.success() {
-        with(|tally| tally.reports.extend(report));
+        with(|tally| tally.reports.extend(panics(report)));
         bail!("the tests failed: {status}");
     }
     ensure!(with(|tally| tally.total()) > before, "no test has such a name");
     Ok(())
+}
+
+/// The start of each panic message in libtest's report. Backtraces and other output would push the causes out of a log's tail.
+fn panics(report: Vec<String>) -> Vec<String> {
+    let (mut kept, mut room) = (Vec::new(), 0);
+    for line in report {
+        if line.starts_with("thread '") && line.contains(" panicked at ") {
+            room = PANIC_LINES_MAX;
+        } else if ["stack backtrace:", "---- ", "failures:"].iter().any(|end| line.starts_with(end)) {
+            room = 0;
+        }
+        if room > 0 && !line.is_empty() {
+            room -= 1;
+            kept.push(line);
+        }
+    }
+    kept
 }
 
 /// Prints the summary, and exits with status 1 if anything failed, so that no other line follows it.
@@ -197,6 +214,24 @@ mod tests {
         assert!(!is_ok);
         add(results);
         assert_eq!(take().to_string(), "there: broken\nfailed: there\n1 passed, 1 failed, 0 skipped");
+    }
+
+    #[test]
+    fn the_summary_has_the_cause_of_every_failure() {
+        let (noise, frames) = ("output\n".repeat(200), "   0: frame\n".repeat(200));
+        let report = format!(
+            "failures:\n\n---- a stdout ----\n{noise}thread 'a' (7) panicked at a.rs:1:1:\nfirst\nstack backtrace:\n{frames}\
+             ---- b stdout ----\n\nthread 'b' (8) panicked at b.rs:2:2:\nsecond\n\nfailures:\n    a\n    b\n"
+        );
+        assert_eq!(
+            panics(report.lines().map(String::from).collect()),
+            [
+                "thread 'a' (7) panicked at a.rs:1:1:",
+                "first",
+                "thread 'b' (8) panicked at b.rs:2:2:",
+                "second"
+            ]
+        );
     }
 
     #[test]
