@@ -20,13 +20,16 @@ const CHART: Step = Step { name: "chart", run: chart::ci };
 const GO: Step = Step { name: "go", run: go_lint::run };
 const LINT: Step = Step { name: "clippy", run: clippy };
 const COMPILE: Step = Step { name: "compile", run: || test_programs().map(drop) };
+/// `check` runs the simulator's program, and its tests would compile that crate a second time.
+const COMPILE_SHORT: Step =
+    Step { name: "compile-short", run: || process::run(tests().args(["--no-run", "--exclude=sim"])) };
 const CODEGEN: Step = Step { name: "codegen", run: codegen::check };
 const TEST: Step = Step { name: "test", run: unit_tests };
 const E2E: Step = Step { name: "e2e", run: end_to_end_tests };
 const DOC: Step = Step { name: "doc", run: doc };
 
 const CHECK: &[Stage<'_>] = &[
-    Stage { foreground: &[FMT, TIDY, LINT, COMPILE, CODEGEN], background: &[SCRIPTS, CHART, GO] },
+    Stage { foreground: &[FMT, TIDY, LINT, COMPILE_SHORT, CODEGEN], background: &[SCRIPTS, CHART, GO] },
     Stage {
         foreground: &[TEST, E2E, Step { name: "interop-short", run: interop::short }],
         background: &[Step { name: "sim-short", run: sim::short }],
@@ -41,7 +44,7 @@ const CI: &[Stage<'_>] = &[
     },
     Stage {
         foreground: &[
-            Step { name: "doctest", run: || tally::run_tests(tests().arg("--doc")) },
+            Step { name: "doctest", run: doc_tests },
             E2E,
             Step { name: "programs", run: || interop::programs().map(drop) },
             Step { name: "interop", run: interop::ci },
@@ -128,6 +131,11 @@ fn end_to_end_tests() -> anyhow::Result<()> {
     // Some also run with Go's programs.
     tools::go_programs()?;
     tally::run_tests(interop::side_by_side(tests().arg("--test=e2e")))
+}
+
+/// `--doc` overrides `doctest = false`, and would build these libraries only to find no example in them.
+fn doc_tests() -> anyhow::Result<()> {
+    tally::run_tests(tests().args(["--doc", "--exclude=sim", "--exclude=fuzz"]))
 }
 
 fn simulator_tests() -> anyhow::Result<()> {
