@@ -306,9 +306,11 @@ fn decode_base64(text: &str) -> Option<Vec<u8>> {
         let config = GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
         GeneralPurpose::new(alphabet, config.with_decode_padding_mode(mode)).decode(text).ok()
     };
-    let alphabet = if text.contains(['-', '_']) { &alphabet::URL_SAFE } else { &alphabet::STANDARD };
+    // A search for one byte uses memchr. One for a set of characters decodes each character of a value of megabytes.
+    let has = |byte: u8| text.as_bytes().contains(&byte);
+    let alphabet = if has(b'-') || has(b'_') { &alphabet::URL_SAFE } else { &alphabet::STANDARD };
     let is_padded = text.len().is_multiple_of(4);
-    if !text.contains(['\r', '\n']) {
+    if !has(b'\r') && !has(b'\n') {
         return decode(text, alphabet, is_padded);
     }
     let joined = text.replace(['\r', '\n'], "");
