@@ -40,11 +40,12 @@ func large(args arguments) error {
 		return err
 	}
 	defer client.Close()
-	ctx, cancel := requestContext()
-	defer cancel()
 	for number := range largeValues {
 		value := strings.Repeat("v", largeBytes)
-		if _, err := client.Put(ctx, fmt.Sprintf("%s%d", largePrefix, number), value); err != nil {
+		ctx, cancel := requestContext()
+		_, err := client.Put(ctx, fmt.Sprintf("%s%d", largePrefix, number), value)
+		cancel()
+		if err != nil {
 			return err
 		}
 	}
@@ -53,6 +54,8 @@ func large(args arguments) error {
 			return err
 		}
 	}
+	ctx, cancel := requestContext()
+	defer cancel()
 	return deleteLarge(ctx, client)
 }
 

@@ -45,7 +45,9 @@ func hashes(args arguments) error {
 		return err
 	}
 	for revision := max(now.CompactRevision, 1); revision <= now.Header.Revision; revision++ {
+		ctx, cancel := requestContext()
 		response, err := client.HashKV(ctx, args.endpoint, revision)
+		cancel()
 		if err != nil {
 			return fmt.Errorf("hash at %d: %w", revision, err)
 		}
