@@ -28,7 +28,8 @@ impl Session<'_> {
     /// Runs every command of `script` on a new member of `server`; returns what is to be compared of each.
     fn run(&mut self, server: &str, script: &str) -> Vec<String> {
         let data = self.directory.join("data");
-        let command = self.place.command_on(&self.programs.path(server), &data, &[]);
+        // A login must fit into etcdctl's dial timeout of 2 s, however busy the CPUs are.
+        let command = self.place.command_on(&self.programs.path(server), &data, &["--bcrypt-cost=4"]);
         let mut server = Some(Server::start(command, self.place.path()));
         let shown = commands(script).map(|line| {
             if line == "stop" {
