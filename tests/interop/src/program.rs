@@ -126,7 +126,7 @@ impl Outcome {
     /// # Panics
     /// Otherwise, with everything that is known.
     pub fn expect_success(self) -> String {
-        assert!(self.status.success(), "{}: {}\n{}{}", self.shown, self.status, self.stdout, self.stderr);
+        assert!(self.status.success(), "{}: {}\n{}{}", self.shown, self.status, self.stderr, self.stdout);
         self.stdout
     }
 
