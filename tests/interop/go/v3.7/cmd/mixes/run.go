@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"oxetcd.interop/v3.7/internal/cgroup"
 )
 
 // A program is one of the two servers.
@@ -30,12 +32,12 @@ func runMix(ctx context.Context, m mix, p program, data string) (result outcome,
 	if output, err := exec.Command("cp", "-a", "--sparse=always", data, copied).CombinedOutput(); err != nil {
 		return result, fmt.Errorf("copying the data set: %w: %s", err, output)
 	}
-	limit, err := newCgroup(m.limit)
+	limit, err := cgroup.New("mixes", m.limit)
 	if err != nil {
 		return result, err
 	}
-	defer func() { err = errors.Join(err, limit.remove()) }()
-	s, err := startServer(limit.command(p.path), copied, filepath.Join(*directory, fmt.Sprintf("%d-%s.log", m.seed, p.name)))
+	defer func() { err = errors.Join(err, limit.Remove()) }()
+	s, err := startServer(limit.Command(p.path), copied, filepath.Join(*directory, fmt.Sprintf("%d-%s.log", m.seed, p.name)))
 	if err != nil {
 		return result, err
 	}
@@ -53,7 +55,7 @@ func runMix(ctx context.Context, m mix, p program, data string) (result outcome,
 	switch {
 	case ctx.Err() != nil:
 		return result, context.Cause(ctx)
-	case limit.hadOOMKill():
+	case limit.HadOOMKill():
 		result.status, result.reason = killed, either(startErr == nil, "out of memory", "out of memory at the start")
 	case startErr != nil:
 		return result, startErr

@@ -1,4 +1,5 @@
-package main
+// Package cgroup runs servers under a memory limit, with cgroup v1 or v2.
+package cgroup
 
 import (
 	"errors"
@@ -13,27 +14,28 @@ import (
 
 var oomKills = regexp.MustCompile(`(?m)^oom_kill [1-9]`)
 
-// A cgroup limits the memory of one server, and allows no swap.
-type cgroup struct {
+// A Group limits the memory of one server, and allows no swap.
+type Group struct {
 	path string
 	v1   bool
 }
 
-func newCgroup(limit int) (cgroup, error) {
+// New creates a cgroup with a limit in bytes. The name must be unique within this process.
+func New(name string, limit int) (Group, error) {
 	parent, v1, err := parentCgroup()
 	if err != nil {
-		return cgroup{}, err
+		return Group{}, err
 	}
-	c := cgroup{filepath.Join(parent, fmt.Sprint("oxetcd-mixes-", os.Getpid())), v1}
+	c := Group{filepath.Join(parent, fmt.Sprintf("oxetcd-%s-%d", name, os.Getpid())), v1}
 	if err := os.Mkdir(c.path, 0o755); err != nil {
 		return c, fmt.Errorf("creating a cgroup, which needs root: %w", err)
 	}
-	err = c.set(either(v1, "memory.limit_in_bytes", "memory.max"), limit)
+	err = c.set(c.file("memory.limit_in_bytes", "memory.max"), limit)
 	if err == nil {
-		err = c.set(either(v1, "memory.swappiness", "memory.swap.max"), 0)
+		err = c.set(c.file("memory.swappiness", "memory.swap.max"), 0)
 	}
 	if err != nil {
-		return c, errors.Join(err, c.remove())
+		return c, errors.Join(err, c.Remove())
 	}
 	return c, nil
 }
@@ -63,20 +65,29 @@ func parentCgroup() (path string, v1 bool, err error) {
 	return "", false, errors.New("no cgroup has the memory controller")
 }
 
-func (c cgroup) set(file string, value int) error {
+func (c Group) file(v1, v2 string) string {
+	if c.v1 {
+		return v1
+	}
+	return v2
+}
+
+func (c Group) set(file string, value int) error {
 	return os.WriteFile(filepath.Join(c.path, file), []byte(strconv.Itoa(value)), 0o644)
 }
 
-// command enters the cgroup before it executes the program, which reads its limit at the start.
-func (c cgroup) command(program string) []string {
+// Command enters the cgroup before it executes the program, which reads its limit at the start.
+func (c Group) Command(program string) []string {
 	return []string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(c.path, "cgroup.procs"), program}
 }
 
-func (c cgroup) hadOOMKill() bool {
-	events, _ := os.ReadFile(filepath.Join(c.path, either(c.v1, "memory.oom_control", "memory.events")))
+// HadOOMKill returns whether the kernel has killed a process for exceeding the limit.
+func (c Group) HadOOMKill() bool {
+	events, _ := os.ReadFile(filepath.Join(c.path, c.file("memory.oom_control", "memory.events")))
 	return oomKills.Match(events)
 }
 
-func (c cgroup) remove() error {
+// Remove requires that all processes have exited.
+func (c Group) Remove() error {
 	return os.Remove(c.path)
 }
