@@ -28,6 +28,8 @@ jobs:
             build: semver
           - steps: build leader-losses mixes
             build: quick
+          - steps: footprint
+            build: quick
           - steps: fuzz
             build: fuzz
           - steps: packages kubernetes
@@ -73,6 +75,7 @@ jobs:
             target/fuzz/findings
             target/chart/log
             target/*/logs/*.log
+            target/footprint/logs
   report:
     needs: shard
     if: ${{ !cancelled() }}

@@ -4,8 +4,8 @@ use crate::artifacts::Artifacts;
 use crate::prerequisites::{CLIPPY, CXX, RUSTFMT, Tool};
 use crate::steps::{self, Stage, Step};
 use crate::{
-    chart, codegen, compare, dist, fuzz, go_lint, interop, oracle, process, script_lint, sim, tally, tidy,
-    tools,
+    chart, codegen, compare, dist, footprint, fuzz, go_lint, interop, oracle, process, script_lint, sim,
+    tally, tidy, tools,
 };
 use anyhow::{Context, bail, ensure};
 use std::collections::BTreeSet;
@@ -48,6 +48,7 @@ const CI: &[Stage<'_>] = &[
             E2E,
             Step { name: "programs", run: || interop::programs().map(drop) },
             Step { name: "interop", run: interop::ci },
+            Step { name: "footprint", run: footprint::ci },
         ],
         background: &[
             Step { name: "sim", run: simulator_tests },

@@ -70,7 +70,7 @@ pub fn test(filter: Option<&str>) -> anyhow::Result<()> {
 /// The test program and the directory of the programs that it starts.
 pub struct Programs {
     test: PathBuf,
-    bin: PathBuf,
+    pub bin: PathBuf,
 }
 
 /// Builds everything that [`ci`] needs, once.

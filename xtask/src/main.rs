@@ -13,6 +13,7 @@ mod compare;
 mod conda;
 mod debian;
 mod dist;
+mod footprint;
 mod fuzz;
 mod go_lint;
 mod go_tests;
@@ -128,6 +129,8 @@ enum Task {
     BitFlips(bit_flips::Options),
     /// Runs seeded mixes of clients against the etcd of ./build (or OXETCD_BIN) and Go etcd in memory cgroups. Needs root.
     Mixes(mixes::Options),
+    /// Runs seeded workloads on Go etcd, then on the etcd of ./build (or OXETCD_BIN) with the space and memory that Go needed. Needs root.
+    Footprint(footprint::Options),
     /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
     Patroni,
     /// Migrates the cluster of a real kube-apiserver from Go etcd to the dist build (or OXETCD_BIN) and back, under load.
@@ -228,6 +231,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Releases => interop::releases(),
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Mixes(options) => mixes::run(&options),
+        Task::Footprint(options) => footprint::run(&options),
         Task::Chart(options) => chart::run(&options),
         Task::Patroni => patroni::run(),
         Task::Kubernetes { from, standby } => kubernetes::run(from, standby),

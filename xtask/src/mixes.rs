@@ -38,7 +38,11 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     process::run(command.args(go_on_failure.then_some("--go-on-failure")))
 }
 
-fn programs() -> anyhow::Result<PathBuf> {
+/// The directory `OXETCD_BIN`, or that of the programs of `./build`.
+///
+/// # Errors
+/// When the build fails.
+pub fn programs() -> anyhow::Result<PathBuf> {
     if let Some(bin) = std::env::var_os("OXETCD_BIN") {
         return Ok(std::path::absolute(bin)?);
     }

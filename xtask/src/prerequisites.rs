@@ -51,6 +51,11 @@ pub const INSTALL_TESTS: Tool = Tool {
     name: "skopeo, umoci, jq, socat, dnsmasq and systemd",
     probe: "skopeo --version && umoci --version && jq --version && socat -V && dnsmasq --version && systemd-analyze --version",
 };
+pub const RESOURCE_LIMITS: Tool = Tool {
+    name: "root, with loop devices, namespaces, memory cgroups, e2fsprogs and iproute2",
+    probe: "unshare --mount --net ip link && mkfs.ext4 -V && losetup --find \
+            && { test -w /sys/fs/cgroup/memory || grep -w memory /sys/fs/cgroup/cgroup.subtree_control; }",
+};
 
 impl Tool {
     /// Whether it is installed and fit.

@@ -63,10 +63,11 @@ const BENCHMARK_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "kubernetes-driver", module: "kubernetes", package: "." },
 ];
 
-/// Not part of CI, so built on demand.
+/// Built by the task that runs them.
 const ON_DEMAND_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "bitflips", module: "interop/go/v3.7", package: "./cmd/bitflips" },
     GoProgram { name: "mixes", module: "interop/go/v3.7", package: "./cmd/mixes" },
+    GoProgram { name: "footprint", module: "interop/go/v3.7", package: "./cmd/footprint" },
     GoProgram { name: "chart", module: "interop/go/v3.7", package: "./cmd/chart" },
 ];
 

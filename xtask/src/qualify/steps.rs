@@ -31,6 +31,11 @@ pub const STEPS: &[Step] = &[
     step("build", 45, &["tests/install/build.sh ."]),
     step("leader-losses", 75, &["cargo xtask leader-losses"]),
     step("mixes", 180, &["cargo xtask mixes --seed $SEED --go-on-failure"]),
+    step(
+        "footprint",
+        180,
+        &["cargo xtask footprint --seed $SEED", "cargo xtask footprint --seed $SEED --count 3 --scale 10"],
+    ),
     step("fuzz", 120, &["cargo xtask ci --only fuzz", "cargo xtask fuzz --seconds 60"]),
     step("packages", 120, &["cargo xtask dist --test"]),
     step("kubernetes", 120, &["cargo xtask kubernetes", "cargo xtask kubernetes --standby"]),
