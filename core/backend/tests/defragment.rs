@@ -260,7 +260,7 @@ fn a_disk_that_the_new_file_would_fill_is_left_alone() {
     fixture.submit_records(1000);
     fixture.finish();
     let used = fixture.file.size_bytes();
-    fixture.disk.set_capacity(Some(2 * used + (1 << 14)));
+    fixture.disk.set_capacity(Some(2 * used - (1 << 15)));
     fixture.defragment(8000);
     let Some(Event::NotDefragmented { error }) = fixture.event(|_| {}) else { panic!("it has no room") };
     assert!(error.to_string().contains("no space left on device: the new file needs"), "{error}");

@@ -62,6 +62,12 @@ impl Machine {
         self.member.applier().file().size_bytes()
     }
 
+    pub fn leave_free(&self, bytes: u64) {
+        self.disk.set_capacity(Some(1 << 40));
+        let used = (1 << 40) - self.disk.free_bytes("/".as_ref()).unwrap();
+        self.disk.set_capacity(Some(used + bytes));
+    }
+
     fn segments(&self) -> usize {
         wal::segments(&self.disk, "/data/member/wal".as_ref()).unwrap().len()
     }
@@ -94,9 +100,9 @@ fn without_compaction_history_and_alarm_stay_and_one_warning_is_logged() {
 fn an_idle_member_returns_what_a_compaction_freed_once_the_disk_has_room() {
     let mut machine = maintained(None);
     (0..20).for_each(|_| machine.write(50_000).unwrap());
-    machine.disk.set_capacity(Some(64 << 20));
     let slow_reader = machine.view.take();
     machine.compact(21);
+    machine.leave_free(20_000);
     machine.idle(5);
     drop(slow_reader);
     let events = machine.idle(100);
