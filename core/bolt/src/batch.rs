@@ -49,7 +49,7 @@ impl Batch {
 
     /// Sets how full pages of `bucket` are left when this batch splits them, in percent, within 10 and 100.
     ///
-    /// 90 suits keys that are appended, as etcd does for revisions; for other keys a page half empty takes the next
+    /// 100 suits keys that are appended, such as revisions; for other keys a page half empty takes the next
     /// ones without another split.
     pub fn set_fill_percent(&mut self, bucket: &[u8], percent: u32) {
         self.bucket(bucket).fill_percent = percent.clamp(10, 100);

@@ -30,6 +30,7 @@ mod batch;
 mod checksum_file;
 mod checksums;
 mod cursor;
+mod cuts;
 mod db;
 mod diagnose;
 mod error;

@@ -1,12 +1,12 @@
-//! New pages: where a sequence of elements is cut, and how it becomes bytes.
+//! New pages: how a sequence of elements becomes bytes.
 
 use crate::checksums::records::{Salt, WrittenLeaves};
+use crate::cuts::Cuts;
 use crate::format::{
     BUCKET_HEADER_LEN, ELEMENT_LEN, FLAG_BRANCH, FLAG_LEAF, PAGE_HEADER_LEN, PageHeader, PageId, TxId,
 };
 use crate::page::LeafElement;
 use crate::space::Space;
-use std::ops::Range;
 
 /// An element of a branch: a child and a key not above its first one.
 #[derive(Clone, Copy, Debug)]
@@ -37,21 +37,32 @@ pub(crate) struct Output<'s> {
 impl Output<'_> {
     /// Writes leaf pages of `elements`, at least one; returns the elements of the branch above.
     pub fn leaves<'a>(&mut self, elements: &[LeafElement<'a>]) -> Vec<BranchElement<'a>> {
-        let cuts = self.cuts(elements.len(), 1);
-        let pages = cuts.ranges(|index| leaf_element_len(&elements[index]));
-        pages.into_iter().map(|range| self.leaf(&elements[range])).collect()
+        self.cut_leaves(elements, Cuts::of_growing_leaves(self.page_size, self.fill_percent))
+    }
+
+    /// As [`Output::leaves`], as densely as possible: for what remains after deletions.
+    pub fn shrunk_leaves<'a>(&mut self, elements: &[LeafElement<'a>]) -> Vec<BranchElement<'a>> {
+        self.cut_leaves(elements, Cuts::of_shrunk_leaves(self.page_size))
+    }
+
+    fn cut_leaves<'a>(&mut self, elements: &[LeafElement<'a>], cuts: Cuts) -> Vec<BranchElement<'a>> {
+        let lens: Vec<_> = elements.iter().map(leaf_element_len).collect();
+        let (mut leaves, mut start) = (Vec::new(), 0);
+        loop {
+            let end = start + cuts.first(&lens[start..], self.space.longest_free_run() as usize);
+            leaves.push(self.leaf(&elements[start..end]));
+            if end == elements.len() {
+                return leaves;
+            }
+            start = end;
+        }
     }
 
     /// Writes branch pages of `elements`, at least one of two or more elements; returns the elements of the branch above.
     pub fn branches<'a>(&mut self, elements: &[BranchElement<'a>]) -> Vec<BranchElement<'a>> {
-        let cuts = self.cuts(elements.len(), 2);
-        let pages = cuts.ranges(|index| branch_element_len(&elements[index]));
+        let lens: Vec<_> = elements.iter().map(branch_element_len).collect();
+        let pages = Cuts::of_branches(self.page_size, self.fill_percent).ranges(&lens);
         pages.into_iter().map(|range| self.branch(&elements[range])).collect()
-    }
-
-    fn cuts(&self, count: usize, keys_min: usize) -> Cuts {
-        let threshold = self.page_size * self.fill_percent as usize / 100;
-        Cuts { count, keys_min, page_size: self.page_size, threshold }
     }
 
     fn leaf<'a>(&mut self, elements: &[LeafElement<'a>]) -> BranchElement<'a> {
@@ -130,7 +141,7 @@ pub(crate) fn leaf_len(elements: &[LeafElement<'_>]) -> usize {
     PAGE_HEADER_LEN + elements.iter().map(leaf_element_len).sum::<usize>()
 }
 
-fn leaf_element_len(element: &LeafElement<'_>) -> usize {
+pub(crate) fn leaf_element_len(element: &LeafElement<'_>) -> usize {
     ELEMENT_LEN + element.key.len() + element.value.len()
 }
 
@@ -161,63 +172,10 @@ fn word(number: usize) -> [u8; 4] {
     u32::try_from(number).expect("a page is cut long before it has that many bytes").to_le_bytes()
 }
 
-/// How a sequence of elements is cut into pages.
-struct Cuts {
-    count: usize,
-    /// Least number of elements of a page.
-    keys_min: usize,
-    page_size: usize,
-    /// A page that is cut ends before it gets larger than this.
-    threshold: usize,
-}
-
-impl Cuts {
-    /// A page of one element is cut only if the second would make it larger than this number of pages. Below, two large
-    /// elements share what their last page leaves empty; above, that is little, and appending rewrites less.
-    const PAIR_PAGES_MAX: usize = 8;
-
-    /// Returns the ranges of the pages: one for as long as all fits a page.
-    fn ranges(&self, len_of: impl Fn(usize) -> usize) -> Vec<Range<usize>> {
-        let mut rest = PAGE_HEADER_LEN + (0..self.count).map(&len_of).sum::<usize>();
-        let mut ranges = Vec::new();
-        let mut start = 0;
-        while rest > self.page_size && self.count - start >= 2 * self.keys_min {
-            let (end, len) = self.page_end(start, &len_of);
-            ranges.push(start..end);
-            rest -= len;
-            start = end;
-        }
-        ranges.push(start..self.count);
-        ranges
-    }
-
-    /// Where the page that begins at element `start` ends, and the length of its elements.
-    fn page_end(&self, start: usize, len_of: impl Fn(usize) -> usize) -> (usize, usize) {
-        let (mut end, mut len) = (start, 0);
-        while end < self.count - self.keys_min {
-            let next = len + len_of(end);
-            let (keys, page) = (end - start, PAGE_HEADER_LEN + next);
-            let is_pair = keys >= 2 || page > Self::PAIR_PAGES_MAX * self.page_size;
-            if page > self.threshold && keys >= self.keys_min && is_pair {
-                break;
-            }
-            len = next;
-            end += 1;
-        }
-        (end, len)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::walk::PageSet;
-
-    fn cut(lens: &[usize], keys_min: usize, fill_percent: usize) -> Vec<usize> {
-        let cuts =
-            Cuts { count: lens.len(), keys_min, page_size: 4096, threshold: 4096 * fill_percent / 100 };
-        cuts.ranges(|index| lens[index]).into_iter().map(|range| range.len()).collect()
-    }
 
     #[test]
     fn a_branch_has_the_bytes_of_the_reference_and_a_zero_tail() {
@@ -250,24 +208,5 @@ mod tests {
              6b30306b31376b33346b35316b3638"
         );
         assert_eq!(tail, &[0; 4096 - 111]);
-    }
-
-    #[test]
-    fn pages_are_cut_as_the_reference_cuts_them() {
-        // 100 keys of 3 bytes with values of 100 bytes.
-        assert_eq!(cut(&[119; 100], 1, 50), [17, 17, 17, 17, 32]);
-        assert_eq!(cut(&[340; 12], 1, 90), [12]);
-        assert_eq!(cut(&[340; 13], 1, 90), [10, 3]);
-    }
-
-    #[test]
-    fn no_page_is_left_with_too_few_keys() {
-        assert_eq!(cut(&[], 1, 50), [0]);
-        assert_eq!(cut(&[1_500_000], 1, 50), [1]);
-        assert_eq!(cut(&[1_500_000; 3], 1, 50), [1, 1, 1]);
-        assert_eq!(cut(&[5000; 5], 1, 50), [2, 2, 1]);
-        assert_eq!(cut(&[32_784; 7], 2, 50), [2, 2, 3]);
-        assert_eq!(cut(&[32_784; 3], 2, 50), [3]);
-        assert_eq!(cut(&[30, 1_500_000, 30], 1, 50), [1, 1, 1]);
     }
 }

@@ -14,6 +14,8 @@ pub(crate) struct Space {
     free: Spans,
     /// In the order of `freed_by`.
     pending: Vec<Pending>,
+    /// The pages in `pending`.
+    pending_pages: u64,
     /// Who allocated a page, by its first page; missing if that was no later than the oldest reader.
     allocated: BTreeMap<PageId, TxId>,
     oldest_pin: TxId,
@@ -46,7 +48,14 @@ impl Space {
             }
         }
         free.add_new(start, high_water.0.saturating_sub(start.0));
-        Self { free, pending: Vec::new(), allocated: BTreeMap::new(), oldest_pin: TxId(0), high_water }
+        Self {
+            free,
+            pending: Vec::new(),
+            pending_pages: 0,
+            allocated: BTreeMap::new(),
+            oldest_pin: TxId(0),
+            high_water,
+        }
     }
 
     /// Begins a transaction: frees what no reader uses any more. `pins` are the transactions that are being read,
@@ -64,6 +73,7 @@ impl Space {
             let is_read =
                 |span: &PendingSpan| pins[..below].last().is_some_and(|pin| *pin >= span.allocated_by);
             for span in group.spans.extract_if(.., |span| !is_read(span)) {
+                self.pending_pages -= span.count;
                 self.free.add(span.first, span.count)?;
             }
         }
@@ -91,6 +101,7 @@ impl Space {
     pub fn free(&mut self, by: TxId, first: PageId, count: u64) {
         let allocated_by = self.allocated.remove(&first).unwrap_or(TxId(0));
         let span = PendingSpan { first, count, allocated_by };
+        self.pending_pages += count;
         match self.pending.last_mut() {
             Some(group) if group.freed_by == by => group.spans.push(span),
             _ => self.pending.push(Pending { freed_by: by, pins_below: None, spans: vec![span] }),
@@ -118,9 +129,14 @@ impl Space {
         self.free.total
     }
 
+    /// The most adjacent pages that the next allocation can take without growing the file.
+    pub fn longest_free_run(&self) -> u64 {
+        self.free.by_len.last().map_or(0, |(len, _)| *len)
+    }
+
     /// Number of pages that are replaced but may still be read.
     pub fn pending_pages(&self) -> u64 {
-        self.pending.iter().flat_map(|group| &group.spans).map(|span| span.count).sum()
+        self.pending_pages
     }
 }
 

@@ -1,15 +1,16 @@
 //! Merging sorted changes into a tree.
 //!
 //! The pages that changes fall into are loaded as drafts: lists of elements that borrow from pages and batch. Changes
-//! are merged into the drafts of leaves; on the way back up, drafts that have become too small are joined with a
-//! neighbour and empty ones vanish; at last all drafts are cut into new pages from the leaves up, so that every branch
+//! are merged into the drafts of leaves; on the way back up, drafts that have shrunk are joined with their
+//! neighbours and empty ones vanish; at last all drafts are cut into new pages from the leaves up, so that every branch
 //! names its children by their first keys.
 
 use crate::arena::Arena;
 use crate::batch::Change;
-use crate::error::Result;
+use crate::cuts::Cuts;
+use crate::error::{Error, Result};
 use crate::format::{ELEMENT_BUCKET, ELEMENT_LEN, MAX_DEPTH, PAGE_HEADER_LEN, PageId};
-use crate::output::{BranchElement, Output, encode_inline, leaf_len};
+use crate::output::{BranchElement, Output, encode_inline, leaf_element_len, leaf_len};
 use crate::page::{Content, Kind, LeafElement, NodePage, Pages};
 use crate::root::{BucketRoot, Place};
 use bytes::Bytes;
@@ -90,14 +91,13 @@ impl Draft<'_> {
         }
     }
 
-    /// Whether it should be joined with a neighbour.
-    fn is_too_small(&self, page_size: usize) -> bool {
-        let is_small = |len: usize| len < page_size / 4;
-        self.has_shrunk
-            && match &self.content {
-                Nodes::Leaf(elements) => is_small(leaf_len(elements)),
-                Nodes::Branch(children) => children.len() < 2 || is_small(branch_len(children)),
-            }
+    fn is_shrunk_leaf(&self) -> bool {
+        self.has_shrunk && matches!(self.content, Nodes::Leaf(_))
+    }
+
+    fn is_small_branch(&self, page_size: usize) -> bool {
+        let Nodes::Branch(children) = &self.content else { return false };
+        self.has_shrunk && (children.len() < 2 || branch_len(children) < page_size / 4)
     }
 }
 
@@ -139,7 +139,7 @@ impl<'a> Update<'a, '_, '_> {
             Nodes::Branch(children) => {
                 let count = children.len();
                 self.merge_children(children, changes, depth)?;
-                self.join_small(children)?;
+                self.rebalance(children)?;
                 draft.has_shrunk |= children.len() < count;
             }
         }
@@ -171,25 +171,94 @@ impl<'a> Update<'a, '_, '_> {
         Ok(())
     }
 
-    /// Drops empty drafts and joins the ones that are too small with the child to the left, the first with its right.
-    fn join_small(&mut self, children: &mut Vec<Child<'a>>) -> Result<()> {
+    /// Drops empty drafts, and joins those that have shrunk with their neighbours.
+    fn rebalance(&mut self, children: &mut Vec<Child<'a>>) -> Result<()> {
         children.retain(|child| !child.draft.as_ref().is_some_and(Draft::is_empty));
+        self.join_small_branches(children)?;
+        self.join_shrunk_leaves(children)
+    }
+
+    /// A small branch is joined with the child to its left, the first with its right.
+    fn join_small_branches(&mut self, children: &mut Vec<Child<'a>>) -> Result<()> {
         let page_size = self.output.page_size;
         let mut index = 0;
         while index < children.len() && children.len() > 1 {
-            if children[index].draft.as_ref().is_some_and(|draft| draft.is_too_small(page_size)) {
+            if children[index].draft.as_ref().is_some_and(|draft| draft.is_small_branch(page_size)) {
                 index = index.saturating_sub(1);
-                let mut right = children.remove(index + 1);
-                self.load(&mut right)?;
-                let right = right.draft.expect("just loaded");
-                let page = children[index].page;
-                let left = self.load(&mut children[index])?;
-                self.join(left, right, page)?;
+                self.join_next(children, index)?;
             } else {
                 index += 1;
             }
         }
         Ok(())
+    }
+
+    /// Adjacent leaves that have shrunk are rewritten anyway, so they are cut as one sequence. One leaf before and one after them
+    /// are rewritten too if that saves space. More would make a small commit need many new pages.
+    fn join_shrunk_leaves(&mut self, children: &mut Vec<Child<'a>>) -> Result<()> {
+        let has_shrunk = |child: &Child<'_>| child.draft.as_ref().is_some_and(Draft::is_shrunk_leaf);
+        let mut index = 0;
+        while index < children.len() {
+            if has_shrunk(&children[index]) {
+                while children.get(index + 1).is_some_and(has_shrunk) {
+                    self.join_next(children, index)?;
+                }
+                if index > 0 && self.saves_space(&children[index - 1], &children[index])? {
+                    index -= 1;
+                    self.join_next(children, index)?;
+                }
+                if index + 1 < children.len() && self.saves_space(&children[index], &children[index + 1])? {
+                    self.join_next(children, index)?;
+                    if children.get(index + 1).is_some_and(has_shrunk) {
+                        continue;
+                    }
+                }
+            }
+            index += 1;
+        }
+        Ok(())
+    }
+
+    /// Whether two leaves take fewer pages together, or as many in fewer leaves: a later join then has more to choose from.
+    fn saves_space(&self, left: &Child<'a>, right: &Child<'a>) -> Result<bool> {
+        let cuts = Cuts::of_shrunk_leaves(self.output.page_size);
+        let (mut lens, mut apart) = (Vec::new(), (0, 0));
+        for child in [left, right] {
+            let start = lens.len();
+            let (pages, leaves) = match &child.draft {
+                Some(Draft { content: Nodes::Leaf(elements), .. }) => {
+                    lens.extend(elements.iter().map(leaf_element_len));
+                    cuts.cost(&lens[start..])
+                }
+                Some(_) => return Err(self.mixed_siblings(child.page)),
+                // Only its lengths are used; a join verifies it.
+                None => {
+                    let page = self.pages.node(child.page)?;
+                    if page.kind() != Kind::Leaf {
+                        return Err(self.mixed_siblings(child.page));
+                    }
+                    for element in 0..page.count() {
+                        lens.push(leaf_element_len(&page.leaf(element)?));
+                    }
+                    (page.page_count() as usize, 1)
+                }
+            };
+            apart = (apart.0 + pages, apart.1 + leaves);
+        }
+        Ok(cuts.cost(&lens) < apart)
+    }
+
+    /// Appends the child after `index` to the one at `index`.
+    fn join_next(&mut self, children: &mut Vec<Child<'a>>, index: usize) -> Result<()> {
+        let mut right = children.remove(index + 1);
+        self.load(&mut right)?;
+        let page = children[index].page;
+        let left = self.load(&mut children[index])?;
+        self.join(left, right.draft.expect("just loaded"), page)
+    }
+
+    fn mixed_siblings(&self, page: PageId) -> Error {
+        self.pages.corrupt(page, "a leaf page has a branch page as its sibling")
     }
 
     /// Appends `right` to `left`, which came from page `page`.
@@ -200,10 +269,10 @@ impl<'a> Update<'a, '_, '_> {
             (Nodes::Branch(left), Nodes::Branch(mut right)) => {
                 left.append(&mut right);
                 // An only child had no neighbour to be joined with before.
-                self.join_small(left)?;
+                self.rebalance(left)?;
             }
             (Nodes::Leaf(_), Nodes::Branch(_)) | (Nodes::Branch(_), Nodes::Leaf(_)) => {
-                return Err(self.pages.corrupt(page, "a leaf page has a branch page as its sibling"));
+                return Err(self.mixed_siblings(page));
             }
         }
         Ok(())
@@ -251,7 +320,11 @@ impl<'a> Update<'a, '_, '_> {
     fn write(&mut self, draft: Draft<'a>, appended: &[BranchElement<'a>]) -> Vec<BranchElement<'a>> {
         match draft.content {
             Nodes::Leaf(elements) => {
-                let mut leaves = self.output.leaves(&elements);
+                let mut leaves = if draft.has_shrunk {
+                    self.output.shrunk_leaves(&elements)
+                } else {
+                    self.output.leaves(&elements)
+                };
                 leaves.extend_from_slice(appended);
                 leaves
             }
