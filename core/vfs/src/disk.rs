@@ -54,6 +54,11 @@ pub trait File: Send + Sync {
     fn append_at(&self, offset: u64, data: &[u8]) -> Result<()> {
         self.write_at(offset, data)
     }
+    /// Whether a write that failed for lack of space may be repeated. On NFS its error can be that of an earlier write,
+    /// which is lost and which no fsync reports again.
+    fn may_repeat_writes(&self) -> bool {
+        false
+    }
     /// Length in bytes.
     fn len(&self) -> Result<u64>;
     /// Cuts or extends (with zeros, sparse) to `len` bytes.
@@ -137,8 +142,14 @@ pub trait Disk: Send + Sync {
     fn create_dir_all(&self, path: &Path, mode: u32) -> Result<()>;
     /// Renames a file or directory, replacing a file of the new name. **For drivers only** (contract C1).
     fn rename(&self, from: &Path, to: &Path) -> Result<()>;
-    /// Bytes that can still be written below a directory, about.
+    /// Bytes that can still be written below a directory, about; `u64::MAX` if the file system reports no size.
     fn free_bytes(&self, dir: &Path) -> Result<u64>;
+    /// As [`Disk::free_bytes`], for work that a member needs: with fewer than `wanted_bytes` it first frees what it can, and
+    /// may block for that. The result includes space that is reserved for this user.
+    fn make_room(&self, dir: &Path, wanted_bytes: u64) -> Result<u64> {
+        let _ = wanted_bytes;
+        self.free_bytes(dir)
+    }
     /// Removes a file.
     fn remove_file(&self, path: &Path) -> Result<()>;
     /// Removes a directory with everything in it.

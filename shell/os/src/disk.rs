@@ -1,6 +1,6 @@
 //! The real disk.
 
-use crate::deferred_close::{free_aside, is_unlinked};
+use crate::deferred_close::{self, free_aside, is_unlinked};
 use crate::errno::error;
 use crate::lock;
 use crate::map::MappedView;
@@ -8,7 +8,7 @@ use crate::page_tail::PageTail;
 use crate::path_check::PathCheck;
 use crate::write_back::{Unsynced, begin_write_back, write_back};
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, Mode, OFlags};
+use rustix::fs::{FallocateFlags, Mode, OFlags, StatVfs};
 use rustix::io::{Errno, retry_on_intr};
 use std::fs;
 use std::io;
@@ -64,7 +64,8 @@ impl RealDisk {
             OpenMode::Truncate { mode } => (OFlags::RDWR | OFlags::CREATE | OFlags::EXCL, mode),
         };
         let flags = flags | OFlags::CLOEXEC;
-        let try_open = || retry_on_intr(|| rustix::fs::open(path, flags, Mode::from_raw_mode(bits)));
+        let try_open =
+            || retry_with_room(|| true, || rustix::fs::open(path, flags, Mode::from_raw_mode(bits)));
         let opened = match try_open() {
             // Only the name is ours: the file may be a link into a backup.
             Err(Errno::EXIST) if flags.contains(OFlags::EXCL) => {
@@ -95,6 +96,29 @@ impl RealDisk {
 
 fn is_directory(stat: &rustix::fs::Stat) -> bool {
     rustix::fs::FileType::from_raw_mode(stat.st_mode).is_dir()
+}
+
+fn free_bytes(dir: &Path, blocks: impl Fn(&StatVfs) -> u64) -> Result<u64> {
+    match retry_on_intr(|| rustix::fs::statvfs(dir)) {
+        // As ramfs, tmpfs with size=0, and FUSE without statfs do.
+        Ok(StatVfs { f_blocks: 0, .. }) | Err(Errno::NOSYS | Errno::OPNOTSUPP) => Ok(u64::MAX),
+        Ok(stat) => Ok(blocks(&stat).saturating_mul(stat.f_frsize)),
+        Err(cause) => Err(error("stat", dir, cause)),
+    }
+}
+
+/// Makes a system call that needs disk space. On a full disk it is repeated once the removed files are gone.
+fn retry_with_room<T>(
+    may_repeat: impl Fn() -> bool,
+    mut call: impl FnMut() -> rustix::io::Result<T>,
+) -> rustix::io::Result<T> {
+    match retry_on_intr(&mut call) {
+        Err(Errno::NOSPC | Errno::DQUOT) if may_repeat() => {
+            deferred_close::finish();
+            retry_on_intr(call)
+        }
+        result => result,
+    }
 }
 
 impl Disk for RealDisk {
@@ -147,8 +171,20 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self, dir: &Path) -> Result<u64> {
-        let stat = retry_on_intr(|| rustix::fs::statvfs(dir)).map_err(|cause| error("stat", dir, cause))?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        free_bytes(dir, |stat| stat.f_bavail)
+    }
+
+    fn make_room(&self, dir: &Path, wanted_bytes: u64) -> Result<u64> {
+        // ext4 keeps 5% for root.
+        let is_root = rustix::process::geteuid().is_root();
+        let usable =
+            || free_bytes(dir, |stat| if is_root { stat.f_bfree.max(stat.f_bavail) } else { stat.f_bavail });
+        let free = usable()?;
+        if free >= wanted_bytes {
+            return Ok(free);
+        }
+        deferred_close::finish();
+        usable()
     }
 
     fn sync_dir(&self, dir: &Path) -> Result<()> {
@@ -258,7 +294,10 @@ impl RealFile {
         while done < data.len() {
             let at = offset.saturating_add(done as u64);
             let piece = &data[done..data.len().min(done + WRITE_BYTES)];
-            match retry_on_intr(|| rustix::io::pwrite(self.open.fd(), piece, at)) {
+            match retry_with_room(
+                || self.may_repeat_writes(),
+                || rustix::io::pwrite(self.open.fd(), piece, at),
+            ) {
                 Ok(0) => {
                     let detail = "write returned 0 bytes";
                     return Err(Error::new("write", self.open.path(), ErrorKind::Other, detail));
@@ -308,6 +347,13 @@ impl File for RealFile {
         self.tail.lock().append((offset, data), len, |offset, bytes| self.write(offset, bytes))
     }
 
+    fn may_repeat_writes(&self) -> bool {
+        /// ext4, XFS, Btrfs, ZFS, F2FS, tmpfs and overlayfs.
+        const LOCAL: [u32; 7] =
+            [0xef53, 0x5846_5342, 0x9123_683e, 0x2fc1_2fc1, 0xf2f5_2010, 0x0102_1994, 0x794c_7630];
+        rustix::fs::fstatfs(self.open.fd()).is_ok_and(|system| LOCAL.contains(&(system.f_type as u32)))
+    }
+
     fn len(&self) -> Result<u64> {
         self.open.refresh_len()
     }
@@ -325,7 +371,8 @@ impl File for RealFile {
         if len == 0 {
             return Ok(());
         }
-        match retry_on_intr(|| rustix::fs::fallocate(self.open.fd(), FallocateFlags::empty(), 0, len)) {
+        let allocate = || rustix::fs::fallocate(self.open.fd(), FallocateFlags::empty(), 0, len);
+        match retry_with_room(|| self.may_repeat_writes(), allocate) {
             Ok(()) => Ok(()),
             Err(Errno::OPNOTSUPP | Errno::NOSYS) if self.len()? < len => self.set_len(len),
             Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
@@ -381,7 +428,7 @@ impl File for RealFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::deferred_close::is_on_local_disk;
+    use crate::deferred_close::is_freed_in_pieces;
     use std::time::Duration;
 
     /// A handle that shows the length without having the file open.
@@ -411,7 +458,7 @@ mod tests {
         let file = observer(&path);
         RealDisk::new().remove_file(&path).unwrap();
         assert!(!path.exists());
-        while is_on_local_disk(file.as_fd()) && file.metadata().unwrap().len() > SMALL_BYTES {
+        while is_freed_in_pieces(file.as_fd(), 0) && file.metadata().unwrap().len() > SMALL_BYTES {
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -429,7 +476,7 @@ mod tests {
         drop(file);
         assert_eq!(other.metadata().unwrap().len(), 2 * SMALL_BYTES, "a view may be read to its end");
         drop(view);
-        while is_on_local_disk(other.as_fd()) && other.metadata().unwrap().len() > SMALL_BYTES {
+        while is_freed_in_pieces(other.as_fd(), 0) && other.metadata().unwrap().len() > SMALL_BYTES {
             std::thread::sleep(Duration::from_millis(1));
         }
         drop(fs::remove_dir_all(&dir));

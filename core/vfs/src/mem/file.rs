@@ -85,6 +85,10 @@ impl File for MemFile {
         if inner.tree.write(self.node, offset, data) { Ok(()) } else { Err(self.no_space("write")) }
     }
 
+    fn may_repeat_writes(&self) -> bool {
+        true
+    }
+
     fn len(&self) -> Result<u64> {
         self.operate("stat", OpKind::Len, |tree| Ok(tree.file(self.node).cached.len()))
     }

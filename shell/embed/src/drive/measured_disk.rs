@@ -107,6 +107,10 @@ impl Disk for MeasuredDisk {
         self.disk.free_bytes(dir)
     }
 
+    fn make_room(&self, dir: &Path, wanted_bytes: u64) -> Result<u64> {
+        self.disk.make_room(dir, wanted_bytes)
+    }
+
     fn remove_file(&self, path: &Path) -> Result<()> {
         let _operation = self.in_flight.begin(Instant::now());
         self.disk.remove_file(path)?;
@@ -174,6 +178,10 @@ impl File for MeasuredFile {
 
     fn append_at(&self, offset: u64, data: &[u8]) -> Result<()> {
         self.measure_write(data, || self.file.append_at(offset, data))
+    }
+
+    fn may_repeat_writes(&self) -> bool {
+        self.file.may_repeat_writes()
     }
 
     fn len(&self) -> Result<u64> {
