@@ -317,14 +317,10 @@ impl Applier {
         Err(Refusal::NoSpace)
     }
 
-    /// An alarm of a standby's own would reject writes that the primary has applied.
+    /// Only the file counts, as in etcd (contract C7). An alarm of a standby's own would reject writes that the primary has
+    /// applied.
     pub(crate) fn fits(&self, cost: u64) -> bool {
-        self.options.quota.allows(self.used_bytes(), cost) || self.is_standby()
-    }
-
-    /// File and buffers together, in bytes (contract C7).
-    fn used_bytes(&self) -> u64 {
-        self.file.size_bytes() + self.buffered_bytes()
+        self.options.quota.allows(self.file.size_bytes(), cost) || self.is_standby()
     }
 
     /// Bytes that wait in buffers.
@@ -458,6 +454,11 @@ impl Applier {
         self.frozen.push_back(frozen.clone());
         self.rebuild_data();
         frozen
+    }
+
+    /// See [`Buffer::hurry_maintenance`].
+    pub fn hurry_maintenance(&mut self) {
+        self.buffer.hurry_maintenance();
     }
 
     /// The oldest frozen buffer, whose last entry is `index`, is durable in `file`.

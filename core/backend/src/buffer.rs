@@ -50,6 +50,7 @@ pub struct Buffer {
     operations: usize,
     bytes: usize,
     borrowed_bytes: usize,
+    hurries: bool,
 }
 
 impl Buffer {
@@ -90,6 +91,11 @@ impl Buffer {
         self.changes.entry(bucket).or_default().insert(key, value);
     }
 
+    /// From the commit of this buffer to the next one, compactions and defragmentations do not pause.
+    pub fn hurry_maintenance(&mut self) {
+        self.hurries = true;
+    }
+
     /// The shared part.
     pub fn segment(&self) -> &Arc<Segment> {
         &self.segment
@@ -123,8 +129,8 @@ impl Buffer {
         if let Some(json) = &consistent.conf_state {
             meta.insert(META_CONF_STATE.into(), Some(json.clone()));
         }
-        let Self { segment, changes, bytes, borrowed_bytes, .. } = taken;
-        Arc::new(Frozen { segment, changes, bytes, borrowed_bytes, consistent })
+        let Self { segment, changes, bytes, borrowed_bytes, hurries, .. } = taken;
+        Arc::new(Frozen { segment, changes, bytes, borrowed_bytes, hurries, consistent })
     }
 }
 
@@ -139,6 +145,8 @@ pub struct Frozen {
     changes: Changes,
     bytes: usize,
     borrowed_bytes: usize,
+    /// See [`Buffer::hurry_maintenance`].
+    pub(crate) hurries: bool,
     /// The last entry in it.
     pub consistent: Consistent,
 }
@@ -207,7 +215,7 @@ impl Frozen {
                 ControlFlow::Continue(())
             }
         });
-        // Revisions only ascend, so pages of this bucket are filled, as etcd does.
+        // Revisions only ascend, so no later record needs room in a page of this bucket.
         batch.set_fill_percent(name, KEY_FILL_PERCENT);
         (batch, records)
     }
@@ -218,4 +226,4 @@ const RECORD_OVERHEAD: usize = 33;
 /// More than [`Limits::operations`] by default.
 const BATCH_RECORDS_MAX: usize = 16_384;
 const BATCH_COPIED_BYTES_MAX: usize = 1 << 20;
-const KEY_FILL_PERCENT: u32 = 90;
+const KEY_FILL_PERCENT: u32 = 100;

@@ -16,7 +16,7 @@ pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 pub struct FileState {
     /// Its pages, pinned.
     pub root: bolt::Root,
-    /// Bytes of it that are in use: high-water mark less free pages.
+    /// Bytes of the pages that this state uses. Replaced pages do not count, even while a reader keeps them from being reused.
     pub in_use_bytes: u64,
 }
 
@@ -25,7 +25,8 @@ impl FileState {
     pub fn of(db: &bolt::Db) -> Self {
         let stats = db.stats();
         let root = db.root();
-        let in_use_bytes = root.size_bytes() - stats.free_pages * u64::from(stats.page_size);
+        let in_use_bytes =
+            root.size_bytes() - (stats.free_pages + stats.pending_pages) * u64::from(stats.page_size);
         Self { root, in_use_bytes }
     }
 

@@ -5,6 +5,7 @@
 //! reaches the end copies the other buckets as well, and before the next commit the new file has taken the place of the
 //! old one.
 
+use crate::data::FileState;
 use crate::schema::Bucket;
 use crate::{Error, Result};
 use bytes::Bytes;
@@ -16,8 +17,8 @@ use vfs::{Cx, Disk};
 const TEMPORARY_NAME: &str = "db.tmp.defragment";
 /// How full its pages are, in percent: revisions come behind them, hardly between them.
 const FILL_PERCENT: u32 = 100;
-/// So large a part of the new file must be free beside it.
-const SPARE_PART: u64 = 4;
+/// What a leaf needs for a pair besides its key and value.
+const ELEMENT_BYTES: usize = 16;
 
 /// How a defragmentation is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ pub async fn defragment(
     let copied: Result<bolt::Db, Trouble> = async {
         let mut copy = Box::new(Copy::begin(cx, disk, db).await?);
         loop {
-            match copy.step(cx, db, how.step_bytes).await? {
+            match copy.step(cx, db, how.step_bytes, None).await? {
                 Progress::Part(next) => copy = next,
                 Progress::Replaced(new) => return Ok(*new),
             }
@@ -78,6 +79,13 @@ pub(crate) struct Copy {
     next: Vec<u8>,
 }
 
+/// The disk space that a copy leaves free.
+#[derive(Clone, Copy)]
+pub(crate) struct Spare<'a> {
+    pub disk: &'a dyn Disk,
+    pub bytes: u64,
+}
+
 /// Where a copy stands after a step.
 pub(crate) enum Progress {
     /// There is more to copy.
@@ -103,24 +111,27 @@ impl From<Error> for Trouble {
 impl Copy {
     /// An empty copy of `db`.
     pub async fn begin(cx: &Cx, disk: &Arc<dyn Disk>, db: &bolt::Db) -> Result<Self> {
-        check_space(&**disk, db)?;
         let copy = db.create_successor(cx, disk, &temporary_path(db.path())).await?;
         Ok(Self { db: copy, next: Vec::new() })
     }
 
     /// Copies the next `step_bytes` of `db`, which is the last step if that reaches the end. The caller makes no commit
-    /// meanwhile.
+    /// meanwhile. A running member passes its `spare` disk space; a tool may fill the disk.
     pub async fn step(
         mut self: Box<Self>,
         cx: &Cx,
         db: &bolt::Db,
         step_bytes: usize,
+        spare: Option<Spare<'_>>,
     ) -> Result<Progress, Trouble> {
         let root = db.root();
         let mut batch = bolt::Batch::new();
-        let is_last = self.copy_records(&root, step_bytes, &mut batch)?;
+        let (mut bytes, is_last) = self.copy_records(&root, step_bytes, &mut batch)?;
         if is_last {
-            copy_other_buckets(&root, &mut batch)?;
+            bytes += copy_other_buckets(&root, &mut batch)?;
+        }
+        if let Some(spare) = spare {
+            self.check_room(db, bytes as u64, spare)?;
         }
         self.db.commit(cx, batch).await.map_err(Error::from)?;
         if !is_last {
@@ -135,13 +146,30 @@ impl Copy {
         Ok(Progress::Replaced(Box::new(self.db)))
     }
 
-    /// Adds the next records to `batch`; returns whether there are no more.
+    /// Gives up before a step of `bytes` fills the disk, because a failed write of the WAL would stop the member.
+    fn check_room(&self, db: &bolt::Db, bytes: u64, spare: Spare<'_>) -> Result<()> {
+        // Pages are at least two thirds full.
+        let wanted = bytes + bytes / 2 + spare.bytes;
+        let free = spare.disk.make_room(parent(db.path()), wanted).map_err(bolt::Error::from)?;
+        if free >= wanted {
+            return Ok(());
+        }
+        let needed = FileState::of(db).in_use_bytes.max(self.db.root().size_bytes() + wanted);
+        let free = free + self.db.root().size_bytes();
+        let detail = format!(
+            "no space left on device: the new file needs up to {needed} bytes, and {free} are free; free disk space, or delete keys and compact"
+        );
+        Err(bolt::Error::from(vfs::Error::new("defragment", db.path(), vfs::ErrorKind::NoSpace, detail))
+            .into())
+    }
+
+    /// Adds the next records to `batch`; returns their bytes, and whether there are no more.
     fn copy_records(
         &mut self,
         root: &bolt::Root,
         step_bytes: usize,
         batch: &mut bolt::Batch,
-    ) -> Result<bool> {
+    ) -> Result<(usize, bool)> {
         let name = Bucket::Key.name();
         batch.ensure_bucket(name.as_bytes());
         batch.set_fill_percent(name.as_bytes(), FILL_PERCENT);
@@ -152,19 +180,18 @@ impl Copy {
         while let Some((key, value)) = cursor.next()? {
             if bytes >= step_bytes {
                 self.next = key.to_vec();
-                pairs.put_into(batch, name.as_bytes());
-                return Ok(false);
+                return Ok((pairs.put_into(batch, name.as_bytes()), false));
             }
             bytes += key.len() + value.len();
             pairs.push(key, value);
         }
-        pairs.put_into(batch, name.as_bytes());
-        Ok(true)
+        Ok((pairs.put_into(batch, name.as_bytes()), true))
     }
 }
 
-/// Adds all buckets but `key` to `batch`, whole.
-fn copy_other_buckets(root: &bolt::Root, batch: &mut bolt::Batch) -> Result<()> {
+/// Adds all buckets but `key` to `batch`, whole; returns their bytes.
+fn copy_other_buckets(root: &bolt::Root, batch: &mut bolt::Batch) -> Result<usize> {
+    let mut bytes = 0;
     for name in root.bucket_names().filter(|name| *name != Bucket::Key.name().as_bytes()) {
         batch.ensure_bucket(name);
         batch.set_fill_percent(name, FILL_PERCENT);
@@ -173,22 +200,9 @@ fn copy_other_buckets(root: &bolt::Root, batch: &mut bolt::Batch) -> Result<()> 
         while let Some((key, value)) = cursor.next()? {
             pairs.push(key, value);
         }
-        pairs.put_into(batch, name);
+        bytes += pairs.put_into(batch, name);
     }
-    Ok(())
-}
-
-/// Refuses a copy that could fill the disk: the log must go on.
-fn check_space(disk: &dyn Disk, db: &bolt::Db) -> Result<()> {
-    let stats = db.stats();
-    let needed = (stats.high_water.0 - stats.free_pages) * u64::from(stats.page_size);
-    let free = disk.free_bytes(parent(db.path())).map_err(bolt::Error::from)?;
-    if free >= needed + needed / SPARE_PART {
-        return Ok(());
-    }
-    let detail = format!("no space left on device: the new file needs {needed} bytes, and {free} are free");
-    let error = vfs::Error::new("defragment", db.path(), vfs::ErrorKind::NoSpace, detail);
-    Err(bolt::Error::from(error).into())
+    Ok(bytes)
 }
 
 /// Removes the new file of a copy that was given up. What stays is removed at the next boot, or written over.
@@ -200,7 +214,7 @@ fn temporary_path(path: &Path) -> PathBuf {
     path.with_file_name(TEMPORARY_NAME)
 }
 
-fn parent(path: &Path) -> &Path {
+pub(crate) fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
@@ -220,12 +234,15 @@ impl Pairs {
         self.ends.push((key_end, self.bytes.len()));
     }
 
-    fn put_into(self, batch: &mut bolt::Batch, bucket: &[u8]) {
+    /// Returns the bytes that they take in leaves.
+    fn put_into(self, batch: &mut bolt::Batch, bucket: &[u8]) -> usize {
+        let len = self.bytes.len() + self.ends.len() * ELEMENT_BYTES;
         let bytes = Bytes::from(self.bytes);
         let mut start = 0;
         for (key_end, value_end) in self.ends {
             batch.put(bucket, bytes.slice(start..key_end), bytes.slice(key_end..value_end));
             start = value_end;
         }
+        len
     }
 }

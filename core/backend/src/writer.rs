@@ -2,15 +2,21 @@
 
 use crate::buffer::Frozen;
 use crate::data::FileState;
-use crate::defragment::{Copy, Defragmentation, Progress as Copied, Trouble, remove_temporary};
+use crate::defragment::{
+    Copy, Defragmentation, Progress as Copied, Spare, Trouble, parent, remove_temporary,
+};
 use crate::hash::{CompactionHash, CompactionHasher};
 use crate::schema::{Bucket, META_FINISHED_COMPACT};
 use crate::{Error, Result};
 use bytes::Bytes;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 use types::{LogIndex, Revision};
-use vfs::{Cx, Disk, Effect, Job, Step};
+use vfs::{Cx, Disk, Effect, File, Job, Step};
+
+/// The longest pause between two steps of a defragmentation. It leaves disk time to the WAL.
+const COPY_PAUSE: Duration = Duration::from_millis(10);
 
 /// A task for the writer. Commits go first, in their order; the others one after the other.
 #[derive(Debug)]
@@ -32,8 +38,8 @@ pub struct Compaction {
     pub keep: Vec<Revision>,
     /// Records looked at in one transaction (`--compaction-batch-limit`), above zero.
     pub batch_limit: usize,
-    /// The revision compacted at before (-1: none), if a hash is wanted. All deletes of that compaction must be done
-    /// when this one begins.
+    /// The revision compacted at before (-1: none), if a hash is wanted. If `keep` is empty, all deletes of that
+    /// compaction must be done when this one begins.
     pub hashes_from: Option<i64>,
 }
 
@@ -84,8 +90,7 @@ pub enum WriterStep {
     Perform(Effect),
     /// Tell apply, then step again.
     Event(Event),
-    /// A compaction or a defragmentation rests: step again after the pause (`--compaction-sleep-interval`), or at once
-    /// after a submit.
+    /// A compaction or a defragmentation rests: step again after [`Writer::pause`], or at once after a submit.
     Pause,
     /// Nothing to do until the next submit.
     Idle,
@@ -125,11 +130,12 @@ enum Work {
 struct Done {
     event: Option<Event>,
     rest: Option<Chore>,
+    replaced: Option<Weak<dyn File>>,
 }
 
 impl Done {
     fn whole(event: Event) -> Self {
-        Self { event: Some(event), rest: None }
+        Self { event: Some(event), rest: None, replaced: None }
     }
 }
 
@@ -143,6 +149,10 @@ pub struct Writer {
     committed_bytes: usize,
     job: Option<Job<(bolt::Db, Result<Done>)>>,
     rests: bool,
+    /// See [`crate::Buffer::hurry_maintenance`].
+    hurries: bool,
+    /// The file that a defragmentation has replaced. It takes disk space until its last reader has gone.
+    replaced: Option<Weak<dyn File>>,
 }
 
 impl Writer {
@@ -156,12 +166,29 @@ impl Writer {
             committed_bytes: 0,
             job: None,
             rests: false,
+            hurries: false,
+            replaced: None,
         }
     }
 
     /// See [`bolt::Db::pinned_states`]; `None` during a commit.
     pub fn pinned_states(&self) -> Option<usize> {
         self.db.as_ref().map(bolt::Db::pinned_states)
+    }
+
+    /// How long the last [`WriterStep::Pause`] lasts, with this `--compaction-sleep-interval`.
+    pub fn pause(&self, compaction_pause: Duration) -> Duration {
+        match self.chores.front() {
+            _ if self.replaced.is_some() && !self.commits.is_empty() => COPY_PAUSE,
+            _ if self.hurries => Duration::ZERO,
+            Some(Chore::Compact(_)) => compaction_pause,
+            _ => compaction_pause.min(COPY_PAUSE),
+        }
+    }
+
+    /// The commits, and the compactions and defragmentations, that wait for their next step.
+    pub fn queued(&self) -> (usize, usize) {
+        (self.commits.len(), self.chores.len())
     }
 
     /// Queues a task. The queue is bounded by apply, which stops at the buffer's hard limit.
@@ -181,7 +208,7 @@ impl Writer {
                 let rests = std::mem::take(&mut self.rests);
                 match self.next_work(rests) {
                     Some(work) => self.start(work),
-                    None if self.chores.is_empty() => return WriterStep::Idle,
+                    None if self.queued() == (0, 0) => return WriterStep::Idle,
                     None => return WriterStep::Pause,
                 }
             }
@@ -201,13 +228,31 @@ impl Writer {
     }
 
     fn next_work(&mut self, rests: bool) -> Option<Work> {
+        let is_copying = matches!(self.chores.front(), Some(Chore::Defragment(_, Some(_))));
+        // Counted first: its space may return between that and the look at the disk.
+        let is_released = self.replaced.as_ref().is_some_and(|file| file.strong_count() == 0);
+        // Two files share the disk. If a commit might not fit besides them, it waits until one is gone, as in etcd.
+        if (is_copying || self.replaced.is_some()) && self.next_commit_lacks_room() {
+            self.replaced.take_if(|_| is_released);
+            return if is_copying { self.next_chore() } else { None };
+        }
         if let Some(frozen) = self.commits.pop_front() {
+            self.replaced.take_if(|_| is_released);
             self.committed_bytes = self.committed_bytes.saturating_add(frozen.bytes());
+            self.hurries = frozen.hurries;
             return Some(Work::Commit(frozen));
         }
-        if rests {
-            return None;
-        }
+        if rests { None } else { self.next_chore() }
+    }
+
+    fn next_commit_lacks_room(&self) -> bool {
+        let (Some(frozen), Some(db)) = (self.commits.front(), &self.db) else { return false };
+        // Its leaves may be half empty, and each changed bucket needs a path of branches.
+        let wanted = 2 * frozen.bytes() as u64 + 32 * u64::from(db.root().page_size());
+        self.disk.make_room(parent(db.path()), wanted).is_ok_and(|free| free < wanted)
+    }
+
+    fn next_chore(&mut self) -> Option<Work> {
         Some(match self.chores.pop_front()? {
             Chore::Compact(progress) => Work::Batch(progress),
             Chore::Defragment(how, copy) => {
@@ -228,7 +273,7 @@ impl Writer {
                 Work::Commit(frozen) => commit(&mut db, &cx, &frozen).await,
                 Work::Batch(progress) => compact_batch(&mut db, &cx, progress).await,
                 Work::Copy { how, copy, step_bytes } => {
-                    let copied = copy_step(&db, &cx, &disk, copy, step_bytes).await;
+                    let copied = copy_step(&db, &cx, &disk, (how, copy), step_bytes).await;
                     take_copied(&mut db, &*disk, how, copied)
                 }
             };
@@ -239,7 +284,8 @@ impl Writer {
     /// What a job that has ended leads to, if anybody is to be told.
     fn finish(&mut self, result: Result<Done>) -> Option<WriterStep> {
         match result {
-            Ok(Done { event, rest }) => {
+            Ok(Done { event, rest, replaced }) => {
+                self.replaced = replaced.or(self.replaced.take());
                 if let Some(rest) = rest {
                     // Somebody waits for a defragmentation.
                     self.rests = !self.chores.iter().any(|chore| matches!(chore, Chore::Defragment(..)));
@@ -256,14 +302,14 @@ async fn copy_step(
     db: &bolt::Db,
     cx: &Cx,
     disk: &Arc<dyn Disk>,
-    copy: Option<Box<Copy>>,
+    (how, copy): (Defragmentation, Option<Box<Copy>>),
     step_bytes: usize,
 ) -> Result<Copied, Trouble> {
     let copy = match copy {
         Some(copy) => copy,
         None => Box::new(Copy::begin(cx, disk, db).await?),
     };
-    copy.step(cx, db, step_bytes).await
+    copy.step(cx, db, step_bytes, Some(Spare { disk: &**disk, bytes: how.step_bytes as u64 / 4 })).await
 }
 
 /// Puts a new file that is whole in the place of `db`.
@@ -274,10 +320,13 @@ fn take_copied(
     copied: Result<Copied, Trouble>,
 ) -> Result<Done> {
     match copied {
-        Ok(Copied::Part(copy)) => Ok(Done { event: None, rest: Some(Chore::Defragment(how, Some(copy))) }),
+        Ok(Copied::Part(copy)) => {
+            Ok(Done { event: None, rest: Some(Chore::Defragment(how, Some(copy))), replaced: None })
+        }
         Ok(Copied::Replaced(new)) => {
+            let replaced = Some(db.root().weak_file());
             *db = *new;
-            Ok(Done::whole(Event::Defragmented { file: FileState::of(db) }))
+            Ok(Done { replaced, ..Done::whole(Event::Defragmented { file: FileState::of(db) }) })
         }
         Err(Trouble::GivenUp(error)) => {
             remove_temporary(disk, db.path());
@@ -337,6 +386,7 @@ async fn compact_batch(db: &mut bolt::Db, cx: &Cx, mut progress: Progress) -> Re
         Done {
             event: Some(Event::CompactionBatch { file, revision, deleted }),
             rest: Some(Chore::Compact(progress)),
+            replaced: None,
         }
     })
 }

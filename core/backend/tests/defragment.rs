@@ -8,6 +8,7 @@ use backend::{
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use types::{LogIndex, Revision, Term};
 use vfs::mem::{Damage, MemDisk, OpKind};
 use vfs::{Disk, Effect, ErrorKind, Job, LockKind, OpenMode, drive};
@@ -109,6 +110,12 @@ impl Fixture {
 
     fn defragment(&mut self, step_bytes: usize) {
         self.writer.submit(Task::Defragment(Defragmentation { step_bytes }));
+    }
+
+    fn leave_free(&self, bytes: u64) {
+        self.disk.set_capacity(Some(1 << 40));
+        let used = (1 << 40) - self.disk.free_bytes(Path::new("/")).unwrap();
+        self.disk.set_capacity(Some(used + bytes));
     }
 
     fn free_pages(&self) -> u64 {
@@ -269,6 +276,71 @@ fn a_disk_that_the_new_file_would_fill_is_left_alone() {
     fixture.disk.set_capacity(Some(3 * used));
     fixture.defragment(8000);
     assert!(matches!(fixture.event(|_| {}), Some(Event::Defragmented { .. })));
+}
+
+#[test]
+fn a_copy_that_fits_is_made_also_if_the_bytes_in_use_would_not() {
+    let mut fixture = Fixture::new();
+    fixture.submit_records(1000);
+    fixture.finish();
+    let reader = fixture.file.clone();
+    let all = Compaction { revision: 990, keep: Vec::new(), batch_limit: 1000, hashes_from: None };
+    fixture.writer.submit(Task::Compact(all));
+    fixture.finish();
+    fixture.leave_free(reader.in_use_bytes / 8);
+    fixture.defragment(8000);
+    assert!(matches!(fixture.event(|_| {}), Some(Event::Defragmented { .. })));
+}
+
+#[test]
+fn a_commit_without_room_besides_two_files_waits_until_one_is_gone() {
+    let mut fixture = Fixture::new();
+    fixture.submit_records(1000);
+    fixture.finish();
+    let mut reader = Some(fixture.file.clone());
+    fixture.leave_free(fixture.file.in_use_bytes + (40 << 10));
+    fixture.defragment(8000);
+    let mut steps = 0;
+    let first = fixture.event(|fixture| {
+        steps += 1;
+        if steps == 30 {
+            fixture.submit_records(500);
+        }
+    });
+    assert!(matches!(first, Some(Event::Defragmented { .. })));
+    drop(first);
+    let mut pauses = 0;
+    let second = fixture.event(|_| {
+        pauses += 1;
+        reader.take_if(|_| pauses == 5);
+    });
+    assert!(matches!(second, Some(Event::Committed { .. })) && pauses >= 5);
+    assert_eq!(fixture.found(Damage::LoseAll), fixture.expected);
+}
+
+#[test]
+fn the_compaction_sleep_interval_slows_only_a_compaction_that_nothing_waits_for() {
+    let interval = Duration::from_secs(5);
+    let longest_pause = |task: Task, hurries: bool| {
+        let mut fixture = Fixture::new();
+        fixture.submit_records(100);
+        let mut buffer = Buffer::default();
+        if hurries {
+            buffer.hurry_maintenance();
+        }
+        let consistent = Consistent { index: LogIndex(200), term: None, conf_state: None };
+        fixture.writer.submit(Task::Commit(buffer.freeze(consistent)));
+        fixture.writer.submit(task);
+        let mut longest = None;
+        while fixture.event(|it| longest = longest.max(Some(it.writer.pause(interval)))).is_some() {}
+        longest.unwrap()
+    };
+    let compact =
+        || Task::Compact(Compaction { revision: 90, keep: Vec::new(), batch_limit: 10, hashes_from: None });
+    let defragment = || Task::Defragment(Defragmentation { step_bytes: 2000 });
+    assert_eq!(longest_pause(compact(), false), interval);
+    assert_eq!(longest_pause(defragment(), false), Duration::from_millis(10));
+    assert_eq!([compact(), defragment()].map(|task| longest_pause(task, true)), [Duration::ZERO; 2]);
 }
 
 #[test]

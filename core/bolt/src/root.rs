@@ -94,6 +94,11 @@ impl Root {
         self.state
     }
 
+    /// A reference that can be upgraded for as long as any state of this file, or its writer, keeps the file open.
+    pub fn weak_file(&self) -> std::sync::Weak<dyn File> {
+        Arc::downgrade(&self.state.file)
+    }
+
     /// The transaction that committed this state.
     pub fn txid(&self) -> TxId {
         self.state.meta.txid

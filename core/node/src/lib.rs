@@ -35,6 +35,7 @@ pub use member::io::{
 };
 pub use member::log::Retention;
 pub use member::log_retention::{CatchUpLimits, ReleaseReason};
+pub use member::queues::Queues;
 pub use member::scrub::{ScrubPace, ScrubProgress, Scrubber};
 pub use member::wal_repair::LiveWal;
 pub use offline::backup::{BackupConfig, backup};

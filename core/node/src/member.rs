@@ -11,12 +11,14 @@ pub(crate) mod carry_over;
 pub(crate) mod catch_up;
 pub(crate) mod changes;
 pub(crate) mod commit_updates;
+pub(crate) mod compactions;
 pub(crate) mod corruption;
 pub(crate) mod early_reads;
 pub(crate) mod event;
 pub(crate) mod failover;
 pub(crate) mod features;
 pub(crate) mod forwarded;
+pub(crate) mod growth;
 pub(crate) mod history;
 pub(crate) mod internal_proposals;
 pub(crate) mod io;
@@ -29,7 +31,9 @@ pub(crate) mod priority;
 pub(crate) mod proposals;
 pub(crate) mod publisher;
 pub(crate) mod quarantine;
+pub(crate) mod queues;
 pub(crate) mod reads;
+pub(crate) mod reclaiming_disk;
 pub(crate) mod release_markers;
 pub(crate) mod replica;
 pub(crate) mod scrub;
@@ -372,7 +376,7 @@ impl Member {
     /// The writer of the index file, for this boot. Send [`Input::Wake`] when it finds corruption.
     pub fn index_writer(&self, policy: bolt::IndexPolicy) -> bolt::IndexWriter {
         crate::recovery::index_file::writer(
-            self.persistence.disk(),
+            self.persistence.stage().expendable.plain_disk(),
             &self.persistence.files().snap_dir,
             policy,
         )
@@ -558,6 +562,10 @@ impl Member {
 
     fn run_apply(&mut self, now: u64) -> Result<(), String> {
         let replica = &mut self.replica;
+        // The backend has had its last commit.
+        if replica.phase() == Phase::Closing {
+            return Ok(());
+        }
         let mut replies = replica.apply.run(now).map_err(|error| error.to_string())?;
         self.internal.take_own_reply(replica, now, &mut replies);
         replica.outbox.reply(replies);
@@ -576,10 +584,12 @@ impl Member {
         replica.apply.tick(now);
         self.transfers.send_snapshots(replica, now);
         // One step between two inputs: they must not wait for a whole compaction, nor for a very large entry.
-        let is_held_up = replica.apply.is_held_up() || self.internal.markers.holds_up_apply(replica);
-        let has_more = replica.apply.has_entries() && !is_held_up;
-        if !replica.outbox.has_yielded() && (replica.apply.step_compaction(now) || has_more) {
-            replica.outbox.yield_to_inputs();
+        if !replica.outbox.has_yielded() {
+            let is_compacting = replica.apply.step_compaction(now);
+            let is_held_up = replica.apply.is_held_up() || self.internal.markers.holds_up_apply(replica);
+            if is_compacting || replica.apply.has_entries() && !is_held_up {
+                replica.outbox.yield_to_inputs();
+            }
         }
         if matches!(replica.phase(), Phase::Stopping | Phase::Draining) {
             replica.apply.cut_rest();
@@ -587,7 +597,9 @@ impl Member {
         for task in replica.apply.take_tasks(replica.raft.durable_index()) {
             replica.outbox.push(Output::Backend(task));
         }
-        if let Some(snapshot) = replica.apply.take_snapshot() {
+        if !self.persistence.stage().has_queued_snapshot()
+            && let Some(snapshot) = replica.apply.take_snapshot()
+        {
             let mut hard_state = replica.raft.hard_state_of_log();
             hard_state.commit = hard_state.commit.max(snapshot.metadata.index);
             let index = LogIndex(snapshot.metadata.index);
@@ -650,8 +662,10 @@ impl Member {
         let is_complete = status.last == status.commit || !self.replica.raft.is_sole_voter();
         let is_applied =
             is_complete && status.commit == self.replica.applied() && !self.proposals.has_parked();
-        // The next boot applies an entry that waits for its release marker.
-        let is_applied = is_applied || self.internal.markers.holds_up_apply(&self.replica);
+        // The next boot applies an entry that waits for its release marker, or for a compaction that may take minutes.
+        let is_applied = is_applied
+            || self.internal.markers.holds_up_apply(&self.replica)
+            || self.replica.apply.waits_for_maintenance() && !self.replica.raft.is_sole_voter();
         is_applied && self.replica.apply.is_settled() && self.persistence.is_idle()
     }
 }

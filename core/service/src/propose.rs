@@ -91,8 +91,7 @@ pub async fn check_quota(host: &impl Host, cost: u64) -> Result<()> {
         Box::pin(crate::overload::admit_data(host)).await?;
     }
     let (view, settings) = (host.view()?, host.settings());
-    let used = view.state.store.data().file().size_bytes() + view.state.buffered_bytes;
-    if settings.quota.allows(used, cost) {
+    if settings.quota.allows(view.state.store.data().file().size_bytes(), cost) {
         return Ok(());
     }
     let is_active =

@@ -32,9 +32,6 @@ impl Default for Options {
     }
 }
 
-/// See [`Wal::close_before`].
-const OPEN_SEGMENTS_MAX: usize = 8;
-
 /// A log open for writing, at its end.
 ///
 /// Invariants:
@@ -298,11 +295,10 @@ impl Wal {
     }
 
     /// Closes old segments that opening at a snapshot of `index` does not need, but keeps them for [`Wal::read_back`]. A long
-    /// log would otherwise use up the file descriptors.
+    /// log would otherwise use up the file descriptors, and removing a segment would not free its space.
     pub fn close_before(&mut self, index: LogIndex) {
         let first_needed = self.segments.iter().rposition(|segment| segment.name.first_index <= index);
-        let count = first_needed.unwrap_or(0).min(self.segments.len().saturating_sub(OPEN_SEGMENTS_MAX));
-        self.closed.extend(self.segments.drain(..count).map(|segment| segment.name));
+        self.closed.extend(self.segments.drain(..first_needed.unwrap_or(0)).map(|segment| segment.name));
     }
 
     /// Removes released segments, oldest first, while there are more than `keep` in all; `keep` 0 removes none.

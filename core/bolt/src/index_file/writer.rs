@@ -174,6 +174,16 @@ impl IndexWriter {
         [path, &temporary(path)].into_iter().try_for_each(|path| remove_if_there(disk, path))
     }
 
+    /// As [`IndexWriter::remove`], but frees the space also while a writer has the files open. Returns whether there was any.
+    pub fn discard(disk: &dyn Disk, path: &Path) -> bool {
+        let discard = |path: &Path| {
+            let file = disk.open(path, OpenMode::ReadWrite)?;
+            disk.remove_file(path)?;
+            file.set_len(0)
+        };
+        discard(path).is_ok() | discard(&temporary(path)).is_ok()
+    }
+
     /// Does a part of what is due. `root` is the newest state of the database.
     ///
     /// # Errors
@@ -219,10 +229,12 @@ impl IndexWriter {
             Phase::Loading(log, _) | Phase::Waiting(log, _) | Phase::Summarizing(log, _) => log.end,
             Phase::Pruning { new, old, .. } => new.end + old.len()?,
         };
-        if free < self.policy.free_bytes_min {
+        let was_discarded = len > 0 && !self.disk.exists(&self.path)?;
+        let has_room = free >= self.policy.free_bytes_min && !was_discarded;
+        if !has_room {
             self.outgrown_bytes = len;
         }
-        Ok(free >= self.policy.free_bytes_min)
+        Ok(has_room)
     }
 
     fn is_behind(&self, root: &Root, table: &Checksums, last: &Checksums) -> bool {

@@ -1,30 +1,22 @@
 //! The apply stage: committed entries into the state machine, and when to cut, commit, compact and snapshot.
 
+use crate::member::compactions::Compactions;
 use crate::member::event::{Event, Events};
+use crate::member::growth::{Growth, Sizes, Wait};
 use crate::member::history::digest::{Digest, Lineage, Point};
 use crate::member::io::{Failure, Reply, Settings};
+use crate::member::queues::Queues;
 use crate::member::wal_budget::WalBudget;
 use apply::{Answer, Applier, Effect, Refusal, TokensOf};
 use auth::Tokens;
-use backend::{Compaction, CompactionHash, FileState, Task};
+use backend::{CompactionHash, FileState, Task};
 use lease::Lessor;
-use mvcc::IndexCompaction;
 use prost::Message;
 use proto::etcdserverpb::LeaseTimeToLiveResponse;
 use proto::raftpb::{self, ConfChange, ConfState, Entry, EntryType, SnapshotMetadata};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use types::{LeaseId, LogIndex, RequestId, Term};
-
-/// A compaction whose index part is in progress or queued.
-struct PendingCompaction {
-    revision: i64,
-    /// The one before, unless it is not known what that has deleted.
-    previous: Option<i64>,
-    index_part: IndexCompaction,
-    /// Since when it waits for deferred responses of earlier entries, and when that was last checked.
-    held: Option<(u64, u64)>,
-}
 
 /// A snapshot that waits for the backend to hold its state durably.
 struct PendingSnapshot {
@@ -51,6 +43,8 @@ struct Defragmentations {
     under_way: Vec<RequestId>,
     /// They came later, so that their turn is the next one.
     waiting: Vec<RequestId>,
+    /// The compacted revision when the last of those came.
+    after_revision: i64,
 }
 
 /// The stage.
@@ -62,10 +56,11 @@ pub struct ApplyStage {
     commits_under_way: usize,
     /// Time at which the oldest change in the buffer was made, in nanoseconds; `None` while it is empty.
     dirty_since: Option<u64>,
-    compactions: VecDeque<PendingCompaction>,
-    physical_waits: Vec<(i64, RequestId)>,
-    /// The hashes of the last compactions, oldest first.
-    hashes: Arc<[CompactionHash]>,
+    compactions: Compactions,
+    /// `None` in tools, which commit after each step anyway.
+    pub(crate) growth: Option<Growth>,
+    /// Whether the last commit has asked the writer not to pause.
+    has_hurried: bool,
     snapshot: Option<PendingSnapshot>,
     barriers: VecDeque<Barrier>,
     image: Option<(raftpb::Snapshot, FileState)>,
@@ -109,9 +104,9 @@ impl ApplyStage {
             tasks: Vec::new(),
             commits_under_way: 0,
             dirty_since: None,
-            compactions: VecDeque::new(),
-            physical_waits: Vec::new(),
-            hashes: Arc::default(),
+            compactions: Compactions::default(),
+            growth: None,
+            has_hurried: false,
             snapshot: None,
             barriers: VecDeque::new(),
             image: None,
@@ -150,7 +145,7 @@ impl ApplyStage {
         self.applier.is_amid_entry() || !self.waiting.is_empty()
     }
 
-    /// Applies what waits, as far as the buffer's hard limit lets it, and no more after [`STEP_OPERATIONS`]; returns the
+    /// Applies what waits, until [`ApplyStage::is_held_up`], and no more after [`STEP_OPERATIONS`]; returns the
     /// replies.
     ///
     /// # Errors
@@ -220,6 +215,7 @@ impl ApplyStage {
             self.events.push(Event::Auth(*event));
         }
         self.wal_budget.applied(&entry);
+        self.growth.iter_mut().for_each(|growth| growth.applied(LogIndex(entry.index)));
         self.digest.push(&entry, self.applier.revision());
         let cost = (effort, entry.data.as_ref().map_or(0, |data| data.len()));
         if self.costliest.as_ref().is_none_or(|(most, _)| cost > *most) {
@@ -236,12 +232,36 @@ impl ApplyStage {
         self.last_snapshot
     }
 
-    /// Whether apply takes no entries until a commit is done (contract C7). One that was begun can only be committed as a
-    /// whole.
+    /// Whether apply takes no entries until the backend writer has made progress (contract C7). One that was begun can only be
+    /// committed as a whole.
     pub fn is_held_up(&self) -> bool {
-        !self.applier.is_amid_entry()
-            && (self.applier.buffered_bytes() >= self.settings.limits.bytes_hard as u64
-                || self.borrows_much())
+        !self.applier.is_amid_entry() && (self.is_buffer_full() || self.growth_wait().is_some())
+    }
+
+    fn is_buffer_full(&self) -> bool {
+        self.applier.buffered_bytes() >= self.settings.limits.bytes_hard as u64 || self.borrows_much()
+    }
+
+    fn growth_wait(&self) -> Option<Wait> {
+        let next = self.waiting.front().filter(|_| !self.applier.is_amid_entry())?;
+        let entry_bytes = next.data.as_ref().map_or(0, |data| data.len() as u64);
+        self.growth.as_ref()?.wait(Sizes::of(&self.applier), entry_bytes, self.has_maintenance())
+    }
+
+    pub fn waits_for_maintenance(&self) -> bool {
+        self.growth_wait() == Some(Wait::Maintenance)
+    }
+
+    /// Whether a compaction or a defragmentation is about to free space.
+    pub fn has_maintenance(&self) -> bool {
+        self.compactions.will_free_pages() || !self.defragmentations.under_way.is_empty()
+    }
+
+    /// The entries up to `commit` were committed before this member had them, or before it started.
+    pub fn catches_up_to(&mut self, commit: LogIndex) {
+        if let Some(growth) = self.growth.as_mut().filter(|_| commit > self.applier.applied().0) {
+            growth.catches_up_to(commit, Sizes::of(&self.applier));
+        }
     }
 
     /// Whether the index must not change until a commit is done, because that could copy too much of it.
@@ -254,7 +274,16 @@ impl ApplyStage {
         if !self.applier.is_amid_entry() {
             self.cut_if_due(now);
             self.snapshot_if_due(now);
+            if !self.has_hurried && self.is_in_a_hurry() {
+                self.cut();
+            }
         }
+    }
+
+    /// Whether entries or a client's defragmentation wait for work that the writer does with pauses.
+    fn is_in_a_hurry(&self) -> bool {
+        let is_queued = !self.defragmentations.waiting.is_empty() && self.compactions.is_in_backend();
+        is_queued || self.waits_for_maintenance()
     }
 
     /// When [`ApplyStage::tick`] is due, in nanoseconds.
@@ -262,40 +291,46 @@ impl ApplyStage {
         // While a commit is in progress its end wakes the stage.
         let cut_at = self.dirty_since.filter(|_| self.commits_under_way == 0);
         let cut_at = cut_at.map(|since| since + self.settings.limits.interval_ns);
-        let held = self.compactions.front().and_then(|pending| pending.held);
-        cut_at.into_iter().chain(held.map(|(_, checked)| checked + HOLD_CHECK_NS)).min()
+        cut_at.into_iter().chain(self.compactions.wake_at()).min()
     }
 
     /// Does a bounded part of a compaction's index work; true while more is left (contract C9).
     pub fn step_compaction(&mut self, now: u64) -> bool {
-        let borrows_much = self.borrows_much();
-        let Some(pending) = self.compactions.front_mut() else { return false };
-        let since = pending.held.take().map_or(now, |(since, _)| since);
-        if borrows_much || self.applier.delays_compaction(pending.revision, now - since >= HOLD_NS_MAX) {
-            pending.held = Some((since, now));
-            return false;
+        self.begin_next_compaction();
+        let limits = (self.borrows_much(), self.settings.compaction_batch_limit);
+        if let Some(task) = self.compactions.step(&mut self.applier, &mut self.events, limits, now) {
+            self.tasks.push(Task::Compact(task));
+            self.start_defragmentation();
         }
-        self.events.push(Event::IndexCompactionStep);
-        let Some(keep) = pending.index_part.step(self.applier.index(), INDEX_STEP_KEYS) else { return true };
-        let (revision, hashes_from) = (pending.revision, pending.previous);
-        self.compactions.pop_front();
-        let batch_limit = self.settings.compaction_batch_limit;
-        self.tasks.push(Task::Compact(Compaction { revision, keep, batch_limit, hashes_from }));
-        self.start_defragmentation();
-        !self.compactions.is_empty()
+        self.compactions.has_index_work()
     }
 
-    /// Starts the index part of a compaction that was accepted after one at `previous` (`None`: at boot, because it was
-    /// interrupted).
-    pub fn start_compaction(&mut self, revision: i64, previous: Option<i64>) {
-        self.events.push(Event::CompactionStarted { revision, is_resumed: previous.is_none() });
-        let index_part = IndexCompaction::new(revision);
-        self.compactions.push_back(PendingCompaction { revision, previous, index_part, held: None });
+    /// At boot: repeats a compaction that was interrupted.
+    pub fn resume_compaction(&mut self, revision: i64) {
+        self.compactions.accept(revision, None, LogIndex(0), None);
+        self.begin_next_compaction();
+    }
+
+    fn begin_next_compaction(&mut self) {
+        if self.applier.is_amid_entry() {
+            return;
+        }
+        let Some(entry) = self.compactions.begin_next(&mut self.events) else { return };
+        // The commit of the compaction's own entry goes first (contract C6).
+        if self.applier.frozen_index() < entry {
+            self.cut();
+        }
+        self.maintenance_begins();
+    }
+
+    fn maintenance_begins(&mut self) {
+        self.growth.iter_mut().for_each(|growth| growth.maintenance_begins(Sizes::of(&self.applier)));
     }
 
     /// Defragments the backend, after the compactions accepted so far.
     pub fn defragment(&mut self, id: RequestId) {
         self.defragmentations.waiting.push(id);
+        self.defragmentations.after_revision = self.applier.compact_revision();
         self.start_defragmentation();
     }
 
@@ -304,10 +339,14 @@ impl ApplyStage {
     }
 
     fn start_defragmentation(&mut self) {
-        let Defragmentations { under_way, waiting } = &mut self.defragmentations;
-        if self.compactions.is_empty() && under_way.is_empty() && !waiting.is_empty() {
+        let Defragmentations { under_way, waiting, after_revision } = &mut self.defragmentations;
+        if under_way.is_empty()
+            && !waiting.is_empty()
+            && self.compactions.are_submitted_up_to(*after_revision)
+        {
             *under_way = std::mem::take(waiting);
             self.tasks.push(Task::Defragment(self.settings.defragmentation));
+            self.maintenance_begins();
         }
     }
 
@@ -320,15 +359,7 @@ impl ApplyStage {
 
     /// The hashes of the last compactions, oldest first.
     pub fn compaction_hashes(&self) -> &Arc<[CompactionHash]> {
-        &self.hashes
-    }
-
-    /// Keeps the hash of a compaction, and the newest of those before. At revision 0 there is no history to compare.
-    fn keep_hash(&mut self, hash: CompactionHash) {
-        if hash.revision > 0 {
-            let first = (self.hashes.len() + 1).saturating_sub(HASHES_KEPT);
-            self.hashes = self.hashes[first..].iter().copied().chain([hash]).collect();
-        }
+        self.compactions.hashes()
     }
 
     /// Takes an event of the writer; returns replies that waited for it.
@@ -336,7 +367,11 @@ impl ApplyStage {
         match event {
             backend::Event::Committed { file, index } => {
                 self.commits_under_way -= 1;
+                let (before, has_maintenance) = (Sizes::of(&self.applier), self.has_maintenance());
                 self.applier.committed(file, index);
+                if let Some(growth) = self.growth.as_mut().filter(|_| has_maintenance) {
+                    growth.committed(before, Sizes::of(&self.applier));
+                }
                 self.pass_barriers()
             }
             backend::Event::CompactionBatch { file, revision, .. } => {
@@ -345,17 +380,13 @@ impl ApplyStage {
             }
             backend::Event::Compacted { file, revision, hash, .. } => {
                 self.applier.compacted(file, revision);
-                hash.into_iter().for_each(|hash| self.keep_hash(hash));
-                let answer = self.empty_answer();
-                let (done, waits) = std::mem::take(&mut self.physical_waits)
-                    .into_iter()
-                    .partition(|(wanted, _)| *wanted <= revision);
-                self.physical_waits = waits;
-                let done: Vec<(i64, RequestId)> = done;
-                done.into_iter().map(|(_, id)| Reply { id, result: Ok(answer.clone()) }).collect()
+                let (done, answer) = (self.compactions.finished(revision, hash), self.empty_answer());
+                done.into_iter().map(|id| Reply { id, result: Ok(answer.clone()) }).collect()
             }
             backend::Event::Defragmented { file } => {
                 self.applier.file_replaced(file);
+                // A compaction may follow, in a file of another size.
+                self.maintenance_begins();
                 self.end_defragmentation(Ok(self.empty_answer()))
             }
             backend::Event::NotDefragmented { error } => {
@@ -451,6 +482,21 @@ impl ApplyStage {
         self.commits_under_way == 0
     }
 
+    /// Its part of [`crate::Member::queues`].
+    pub fn queues(&self) -> Queues {
+        let bytes = |entry: &Entry| entry.data.as_ref().map_or(0, |data| data.len() as u64);
+        let Defragmentations { under_way, waiting, .. } = &self.defragmentations;
+        Queues {
+            committed_bytes: self.waiting.iter().rev().skip(1).map(bytes).sum(),
+            buffered_bytes: self.applier.buffered_bytes(),
+            buffered_bytes_max: self.settings.limits.bytes_hard as u64,
+            commits: self.commits_under_way,
+            waiting_requests: self.barriers.len() + under_way.len() + waiting.len(),
+            maintenance_tasks: self.tasks.iter().filter(|task| !matches!(task, Task::Commit(_))).count(),
+            ..Queues::default()
+        }
+    }
+
     /// The state machine.
     pub fn applier(&self) -> &Applier {
         &self.applier
@@ -502,10 +548,8 @@ impl ApplyStage {
         for effect in self.applier.take_effects() {
             match effect {
                 Effect::Compact { revision, previous, waits } => {
-                    // The commit of the compaction's own entry goes first (contract C6).
-                    self.cut();
-                    self.start_compaction(revision, Some(previous));
-                    self.physical_waits.extend(waits.map(|id| (revision, id)));
+                    self.compactions.accept(revision, Some(previous), self.applier.applied().0, waits);
+                    self.begin_next_compaction();
                 }
                 Effect::RaiseNoSpace => self.wants_no_space_alarm = true,
                 Effect::ConfApplied(change) => self.changes.push(change),
@@ -531,13 +575,19 @@ impl ApplyStage {
         let is_large = self.applier.buffered_operations() >= limits.operations
             || self.applier.buffered_bytes() >= limits.bytes_soft as u64;
         // One commit at a time is enough: what comes meanwhile becomes the next one, unless it grows too large.
-        if (is_old || is_large) && self.commits_under_way == 0 || self.is_held_up() {
+        if self.commits_under_way == 0 && (is_old || is_large || self.growth_wait().is_some())
+            || self.is_buffer_full()
+        {
             self.cut();
         }
     }
 
     /// Starts a backend commit, even of an empty buffer. Not amid an entry.
     pub fn cut(&mut self) {
+        self.has_hurried = self.is_in_a_hurry();
+        if self.has_hurried {
+            self.applier.hurry_maintenance();
+        }
         let frozen = self.applier.freeze();
         self.dirty_since = None;
         self.commits_under_way += 1;
@@ -579,14 +629,5 @@ impl ApplyStage {
     }
 }
 
-/// Hashes of compactions that are kept, as in etcd.
-const HASHES_KEPT: usize = 10;
-
-/// How long a compaction waits for deferred responses, which then fail.
-const HOLD_NS_MAX: u64 = 30_000_000_000;
-const HOLD_CHECK_NS: u64 = 10_000_000;
-
-/// Keys of the index looked at between two batches of entries.
-const INDEX_STEP_KEYS: usize = 2000;
 /// Keys read or written after which the remaining entries wait for the member's next pass.
 const STEP_OPERATIONS: usize = 5000;

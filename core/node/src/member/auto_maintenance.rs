@@ -20,10 +20,7 @@ const SECOND: u64 = 1_000_000_000;
 const MINUTE: u64 = 60 * SECOND;
 /// The least time between checks. An idle member wakes for one only every second.
 const CHECK_NS: u64 = SECOND / 10;
-const RECOUNT_PAUSE_MAX_NS: u64 = 20 * MINUTE;
 const WARNING_REPEAT_NS: u64 = 10 * MINUTE;
-/// Disk space that a defragmentation leaves for concurrent writes: a WAL segment, and a growth step of either file.
-const DISK_RESERVE_BYTES: u64 = 96 << 20;
 /// Above what the write buffer and a large request need.
 const HEADROOM_BYTES_MAX: u64 = 64 << 20;
 
@@ -70,9 +67,6 @@ pub(crate) struct AutoMaintenance {
     backend_dir: PathBuf,
     checked_at: u64,
     warned_at: Option<u64>,
-    /// When to make an empty commit, and the pause after it. Pages that a compaction frees count as in use until a commit
-    /// finds that their last reader has gone, and an idle or blocked cluster makes none.
-    recount: Option<(u64, u64)>,
     defrag: DefragSchedule,
     disarm: DisarmSchedule,
 }
@@ -84,7 +78,6 @@ impl AutoMaintenance {
             backend_dir,
             checked_at: 0,
             warned_at: None,
-            recount: None,
             defrag: DefragSchedule::new(replica.apply.applier().compact_revision() > 0),
             disarm: DisarmSchedule::default(),
         }
@@ -103,7 +96,6 @@ impl AutoMaintenance {
             backend::Event::Compacted { deleted, .. } => {
                 self.defrag.deleted(*deleted);
                 self.defrag.compacted(now);
-                self.recount = Some((now, SECOND));
             }
             backend::Event::Defragmented { file } => {
                 self.defrag.succeeded(file.size_bytes(), now);
@@ -127,10 +119,6 @@ impl AutoMaintenance {
         if replica.apply.is_defragmenting() || alarms::is_active(replica, AlarmType::Corrupt) {
             return;
         }
-        if let Some((_, pause)) = self.recount.filter(|(at, _)| *at <= now) {
-            self.recount = (pause <= RECOUNT_PAUSE_MAX_NS).then_some((now + pause, 2 * pause));
-            replica.apply.cut();
-        }
         if self.defrag.is_due(&usage, now) {
             self.defragment(replica, &usage, now);
         } else if self.disarm.is_due(&usage, now) && alarms::disarm(replica, replica.settings.own) {
@@ -149,12 +137,11 @@ impl AutoMaintenance {
     }
 
     fn defragment(&mut self, replica: &mut Replica, usage: &Usage, now: u64) {
-        let reserve = if usage.are_writes_blocked { 0 } else { DISK_RESERVE_BYTES };
-        let needed = usage.in_use + usage.in_use / 4 + reserve;
-        // The backend writer asks again, and reports an error of the disk.
-        if let Some(free) = self.disk.free_bytes(&self.backend_dir).ok().filter(|free| *free < needed) {
+        // The backend writer reports an error of the disk.
+        let free = self.disk.make_room(&self.backend_dir, 0).unwrap_or(u64::MAX);
+        if !self.defrag.is_worth_trying(usage, free) {
             let retry = Duration::from_nanos(self.defrag.lacked_room(now));
-            return replica.events.push(Event::AutoDefragLacksRoom { needed, free, retry });
+            return replica.events.push(Event::AutoDefragLacksRoom { needed: usage.in_use, free, retry });
         }
         self.defrag.started(usage, now);
         replica.events.push(Event::AutoDefragStarted { size: usage.size, in_use: usage.in_use });

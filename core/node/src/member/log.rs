@@ -1,5 +1,6 @@
 //! The WAL stage: one batch at a time into the segments, and the WAL's part of a local snapshot (contract C2).
 
+use crate::member::reclaiming_disk::{Expendable, ReclaimingDisk};
 use crate::member::wal_repair::{Finding, LogFiles};
 use parking_lot::Mutex;
 use proto::raftpb::{self, Entry, HardState, SnapshotMetadata};
@@ -84,6 +85,7 @@ type Done = (Box<Wal>, Result<LogEvent, String>);
 /// The stage. Invariant: `wal` is here exactly while no job runs.
 pub struct LogStage {
     pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) expendable: Arc<Expendable>,
     pub(crate) files: Arc<LogFiles>,
     /// The newest corrupt segment that is still part of the WAL.
     corrupt: Option<SegmentName>,
@@ -96,7 +98,7 @@ pub struct LogStage {
 impl LogStage {
     /// The stage that writes to `wal`, which was opened `at` a snapshot, and to `.snap` files in `snap_dir`.
     pub fn new(
-        disk: Arc<dyn Disk>,
+        expendable: Arc<Expendable>,
         snap_dir: PathBuf,
         retention: Retention,
         wal: Wal,
@@ -110,7 +112,8 @@ impl LogStage {
             findings: Mutex::default(),
         });
         Self {
-            disk,
+            disk: Arc::new(ReclaimingDisk(expendable.clone())),
+            expendable,
             files,
             corrupt: None,
             retention,
@@ -135,6 +138,16 @@ impl LogStage {
         self.corrupt.is_some()
     }
 
+    /// The tasks that wait.
+    pub fn queued(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// Whether a local snapshot waits for its turn.
+    pub fn has_queued_snapshot(&self) -> bool {
+        self.queue.iter().any(|task| matches!(task, LogTask::Snapshot { .. }))
+    }
+
     /// Whether nothing runs and nothing waits.
     pub fn is_idle(&self) -> bool {
         self.job.is_none() && self.queue.is_empty()
@@ -154,10 +167,9 @@ impl LogStage {
                 self.job = None;
                 *self.files.synced.lock() = wal.synced();
                 self.wal = Some(wal);
-                if let Ok(LogEvent::SnapshotSaved { set_aside, .. }) = &result
-                    && *set_aside == self.corrupt
-                {
-                    self.corrupt = None;
+                if let Ok(LogEvent::SnapshotSaved { metadata, set_aside, .. }) = &result {
+                    self.expendable.snapshot_saved(LogIndex(metadata.index));
+                    self.corrupt.take_if(|corrupt| Some(*corrupt) == *set_aside);
                 }
                 match result {
                     Ok(event) => LogStep::Event(event),
@@ -181,6 +193,8 @@ impl LogStage {
                 let entries = match wal.read_back(&cx, &wal::Wanted { from, until, bytes_max, terms }).await {
                     // Purged, after a snapshot.
                     Err(wal::Error::NoSegment { .. }) => Ok(Vec::new()),
+                    // Removed just now, because the disk is full.
+                    Err(wal::Error::Disk(error)) if error.kind == vfs::ErrorKind::NotFound => Ok(Vec::new()),
                     // A follower gets a snapshot instead.
                     Err(error) => Finding::of_wal(&error).ok_or(error).map(|finding| {
                         files.findings.lock().push(finding);

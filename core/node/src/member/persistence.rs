@@ -44,6 +44,10 @@ impl Persistence {
         self.stage.disk.clone()
     }
 
+    pub fn stage(&self) -> &LogStage {
+        &self.stage
+    }
+
     pub fn is_idle(&self) -> bool {
         self.stage.is_idle() && self.waits.is_none()
     }

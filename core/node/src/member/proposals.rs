@@ -80,6 +80,10 @@ impl Proposals {
         }
     }
 
+    pub fn parked_bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Whether anything waits for a leader.
     pub fn has_parked(&self) -> bool {
         !self.queue.is_empty()

@@ -137,6 +137,9 @@ impl Replica {
     /// Hands a peer's message to Raft. An invalid message is dropped, unless it shows that the Raft log is corrupt.
     pub fn step(&mut self, message: proto::raftpb::Message) {
         let bar = Bar::lost_entries(&message);
+        if message.r#type() == MessageType::MsgApp && message.commit > self.raft.status().last.0 {
+            self.apply.catches_up_to(LogIndex(message.commit));
+        }
         if let Err(error) = self.raft.step(message)
             && error.is_fatal()
         {

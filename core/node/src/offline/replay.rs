@@ -88,7 +88,7 @@ impl Replay {
         let mut applier = Applier::new(options, scan.into_state(auth, cluster, Term(0), &db));
         applier.ignore_unknown_members();
         let mut stage = ApplyStage::new(applier, settings(), index, Lessor::new(false));
-        interrupted.into_iter().for_each(|revision| stage.start_compaction(revision, None));
+        interrupted.into_iter().for_each(|revision| stage.resume_compaction(revision));
         Ok(Self { stage, writer: Writer::new(disk.clone(), db), disk })
     }
 

@@ -7,8 +7,10 @@ use crate::member::alarms::OrphanedAlarms;
 use crate::member::apply_stage::ApplyStage;
 use crate::member::carry_over::CarryOver;
 use crate::member::event::Event;
+use crate::member::growth::Growth;
 use crate::member::io::{Policy, Settings, Timing};
 use crate::member::log::{LogStage, Retention};
+use crate::member::reclaiming_disk::{Expendable, ReclaimingDisk};
 use crate::member::wal_budget::WalBudget;
 use crate::member::{Member, UNAPPLIED_BYTES_MAX};
 use crate::recovery::checksums;
@@ -318,6 +320,7 @@ async fn open(
 ) -> Result<Booted, BootError> {
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
     if wal::exists(&*disk, &paths.wal)? {
+        let (expendable, disk) = reclaiming(disk, config, &paths);
         if !config.forces_new_cluster {
             lost_wal::check(&*disk, &paths)?;
         }
@@ -340,12 +343,18 @@ async fn open(
         {
             create_buckets(cx, &mut db, &mut scan).await?;
         }
-        let mut booted = restart(cx, disk, config, demands, &paths, (db, scan, log)).await?;
+        let mut booted = restart(cx, expendable, config, demands, &paths, (db, scan, log)).await?;
         recovered.into_iter().chain(indexed).for_each(|event| booted.member.record(event));
         Ok(booted)
     } else {
         create(cx, disk, config, demands, &paths, false).await
     }
+}
+
+/// The disk through which a member opens its backend and its WAL.
+fn reclaiming(disk: Arc<dyn Disk>, config: &BootConfig, paths: &Paths) -> (Arc<Expendable>, Arc<dyn Disk>) {
+    let expendable = Expendable::new(disk, paths.snap.clone(), paths.wal.clone(), config.retention.wals);
+    (expendable.clone(), Arc::new(ReclaimingDisk(expendable)))
 }
 
 /// The lock of the backend file is held from the first read on: two programs cannot both make a member here.
@@ -358,6 +367,7 @@ async fn create(
     is_standby: bool,
 ) -> Result<Booted, BootError> {
     let identity = Identity::of_new_member(config)?;
+    let (expendable, disk) = reclaiming(disk, config, paths);
     let mut made = make_dirs(&*disk, &paths.snap)?;
     let (mut db, mut scan) = open_backend(cx, &disk, config, paths).await?;
     // A crash between backend and WAL leaves an empty file; anything else has lost its WAL.
@@ -380,7 +390,7 @@ async fn create(
     let (hard_state, entries) = identity.bootstrap();
     drop(Wal::create_with(cx, &disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?);
     let log = read_log(&*disk, paths)?;
-    let mut booted = restart(cx, disk, config, demands, paths, (db, scan, log)).await?;
+    let mut booted = restart(cx, expendable, config, demands, paths, (db, scan, log)).await?;
     booted.info.is_restart = false;
     Ok(booted)
 }
@@ -399,12 +409,13 @@ pub(crate) fn check_backend_file(disk: &dyn Disk, paths: &Paths) -> Result<(), B
 
 async fn restart(
     cx: &Cx,
-    disk: Arc<dyn Disk>,
+    expendable: Arc<Expendable>,
     config: &BootConfig,
     demands: &Demands,
     paths: &Paths,
     opened: (bolt::Db, Scan, LogContent),
 ) -> Result<Booted, BootError> {
+    let disk: Arc<dyn Disk> = Arc::new(ReclaimingDisk(expendable.clone()));
     // Up to the checks everything is only read.
     let (mut db, mut scan, mut log) = opened;
     let (consistent, now) = (scan.consistent(), config.now_ns());
@@ -461,7 +472,7 @@ async fn restart(
         replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
     log.repaired = gap.map(|gap| gap.to_string()).or(torn);
     let mut booted = assemble(
-        disk,
+        expendable,
         config,
         paths,
         Opened { db, scan, auth, cluster, log, raft, wal, v2, corrected_members },
@@ -662,7 +673,7 @@ fn find_unreadable(log: &mut LogContent, applied: LogIndex, version: Option<Vers
 }
 
 fn assemble(
-    disk: Arc<dyn Disk>,
+    expendable: Arc<Expendable>,
     config: &BootConfig,
     paths: &Paths,
     opened: Opened,
@@ -698,13 +709,16 @@ fn assemble(
     for entry in log.entries.iter().take_while(|entry| entry.index <= index.0) {
         stage.wal_budget.applied(entry);
     }
+    let log_stage = LogStage::new(expendable, paths.snap.clone(), config.retention, wal, &log.snapshot);
+    let disk = log_stage.disk.clone();
+    stage.growth = Some(Growth::new(disk.clone(), paths.snap.clone(), config.segment_size_bytes));
+    stage.catches_up_to(LogIndex(log.hard_state.commit));
     let orphaned_alarms = OrphanedAlarms::at_boot(log.snapshot.term, &log.entries, stage.applier().alarms());
     if let Some(compacted) = interrupted {
         // Interrupted: its index part is redone as well, which changes nothing that is done already.
-        stage.start_compaction(compacted, None);
+        stage.resume_compaction(compacted);
     }
     let history = history::restore(&disk, paths, &log, &mut stage, config.now_ms)?;
-    let log_stage = LogStage::new(disk.clone(), paths.snap.clone(), config.retention, wal, &log.snapshot);
     let info = BootInfo {
         member: own,
         cluster: ClusterId(log.metadata.cluster_id),

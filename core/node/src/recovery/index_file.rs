@@ -1,5 +1,6 @@
 //! The index file of a member's backend: what boot needs of each record of the `key` bucket, without the value (contract C22).
 
+use crate::member::reclaiming_disk::INDEX_FILE_NAME;
 use crate::recovery::paths::Paths;
 use bolt::{IndexPolicy, IndexWriter};
 use mvcc::RecordHead;
@@ -8,11 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use vfs::Disk;
 
-/// In `member/`, like the checksum file.
-const FILE_NAME: &str = "db.index";
-
 pub(crate) fn path(paths: &Paths) -> PathBuf {
-    paths.member.join(FILE_NAME)
+    paths.member.join(INDEX_FILE_NAME)
 }
 
 /// Makes the next boot read and verify every page.
@@ -23,7 +21,7 @@ pub(crate) fn forget(disk: &dyn Disk, paths: &Paths) {
 
 pub(crate) fn writer(disk: Arc<dyn Disk>, snap_dir: &Path, policy: IndexPolicy) -> IndexWriter {
     let bucket = backend::Bucket::Key.name().as_bytes();
-    IndexWriter::new(disk, &snap_dir.with_file_name(FILE_NAME), bucket, summarize, policy)
+    IndexWriter::new(disk, &snap_dir.with_file_name(INDEX_FILE_NAME), bucket, summarize, policy)
 }
 
 fn summarize(_revision: &[u8], value: &[u8], out: &mut Vec<u8>) -> bool {

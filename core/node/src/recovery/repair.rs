@@ -209,7 +209,7 @@ impl Repair {
             return Ok(None);
         }
         // A file system that does not tell counts as having room.
-        let free = self.disk.free_bytes(&self.paths.snap).unwrap_or(u64::MAX);
+        let free = self.disk.make_room(&self.paths.snap, 0).unwrap_or(u64::MAX);
         self.pacing.free_bytes =
             free.saturating_add(SnapshotReceiver::reserved_bytes(&*self.disk, &self.paths.snap));
         self.sources.lacks_room = self.pacing.lacks_room();

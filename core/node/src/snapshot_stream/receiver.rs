@@ -4,6 +4,7 @@
 //! verification and is removed, and the next transfer starts from nothing.
 
 use super::{BEGIN, CHUNK, CHUNKS_MAX, DATA, END, FRAME_LEN, HeldChunks};
+use crate::member::reclaiming_disk::INDEX_FILE_NAME;
 use crate::recovery::verify_database::verify_received;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -88,6 +89,12 @@ impl SnapshotReceiver {
         {
             Self::discard(disk, dir);
         }
+    }
+
+    /// Removes it unless a transfer is in progress. Returns whether that has freed space.
+    pub(crate) fn discard_if_idle(disk: &dyn Disk, dir: &Path) -> bool {
+        let is_idle = Self::reserved_bytes(disk, dir) > 0 && disk.exists(&dir.join(MARKER)) == Ok(false);
+        is_idle && [DIGESTS, DATABASE].map(|name| disk.remove_file(&dir.join(name)).is_ok())[1]
     }
 
     /// The disk space that the next transfer does not need again.
@@ -229,7 +236,13 @@ impl SnapshotReceiver {
         self.digests.set_len(encoded.len() as u64)?;
         self.digests.write_at(0, &encoded)?;
         // Reserving more than is free would fill the disk under the running member before it fails.
-        let (needed, free) = (size_bytes.saturating_sub(len), self.disk.free_bytes(&self.dir)?);
+        let needed = size_bytes.saturating_sub(len);
+        let mut free = self.disk.make_room(&self.dir, needed)?;
+        // The index file is of no use to the new database.
+        if needed > free && bolt::IndexWriter::discard(&*self.disk, &self.dir.with_file_name(INDEX_FILE_NAME))
+        {
+            free = self.disk.make_room(&self.dir, needed)?;
+        }
         if needed > free {
             let detail =
                 format!("no space left on device: {needed} more bytes are needed and {free} are free");

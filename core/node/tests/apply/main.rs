@@ -15,4 +15,5 @@ mod poison;
 mod release_markers;
 mod requests;
 mod scrub;
+mod space;
 mod v2;

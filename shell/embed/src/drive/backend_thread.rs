@@ -87,7 +87,7 @@ pub(crate) fn spawn(
                     // Commits go between the parts of long work, also when that does not rest.
                     queue.wait(Some(Duration::ZERO), &mut writer, &mut times)
                 }
-                WriterStep::Pause => queue.wait(Some(pause), &mut writer, &mut times),
+                WriterStep::Pause => queue.wait(Some(writer.pause(pause)), &mut writer, &mut times),
                 WriterStep::Idle => queue.wait(None, &mut writer, &mut times),
                 WriterStep::Failed(error) => {
                     member.proposer.complete(node::Completion::WriterFailed(error.to_string()));

@@ -29,6 +29,8 @@ struct Observation {
 pub(super) struct DefragSchedule {
     /// Revisions were deleted since the last defragmentation.
     has_deleted: bool,
+    /// One has failed, and nothing was deleted since.
+    has_failed: bool,
     compacted_at: Option<u64>,
     compaction_interval: Option<u64>,
     observation: Option<Observation>,
@@ -50,6 +52,7 @@ impl DefragSchedule {
 
     pub fn deleted(&mut self, revisions: usize) {
         self.has_deleted |= revisions > 0;
+        self.has_failed &= revisions == 0;
     }
 
     pub fn compacted(&mut self, now: u64) {
@@ -98,6 +101,12 @@ impl DefragSchedule {
         usage.size.saturating_sub(seen.high.max(in_use + growth)) >= gain_min(usage)
     }
 
+    /// The copy may be much smaller than the bytes in use, and the disk may make room. But an attempt that fails fills the disk
+    /// for other programs, so only an urgent one is made against the estimate, and only once.
+    pub fn is_worth_trying(&self, usage: &Usage, free_disk_bytes: u64) -> bool {
+        free_disk_bytes >= usage.in_use || is_urgent(usage) && !self.has_failed
+    }
+
     pub fn started(&mut self, usage: &Usage, now: u64) {
         self.started_at = Some(now);
         if !is_urgent(usage) {
@@ -112,11 +121,11 @@ impl DefragSchedule {
         // Compactions have waited, and get at least as much time.
         self.not_before = now + self.started_at.take().map_or(0, |at| now - at);
         (self.has_deleted, self.last, self.backoff) = (false, Some((now, size)), 0);
-        (self.observation, self.wanted_since) = (None, None);
+        (self.observation, self.wanted_since, self.has_failed) = (None, None, false);
     }
 
     pub fn failed(&mut self, now: u64) {
-        self.started_at = None;
+        (self.started_at, self.has_failed) = (None, true);
         self.back_off(now, 10 * SECOND, 30 * MINUTE);
     }
 
@@ -219,6 +228,20 @@ mod tests {
             schedule.deleted(1);
             assert_eq!(due_at(&mut schedule, full, 3000), Some(3000));
         }
+    }
+
+    #[test]
+    fn against_the_estimate_only_an_urgent_one_is_tried_and_once_per_compaction() {
+        let (mut schedule, routine) = (DefragSchedule::new(true), usage(900, 500, 2048));
+        let urgent = alarmed(routine);
+        assert!(
+            schedule.is_worth_trying(&routine, 500 * MB) && !schedule.is_worth_trying(&routine, 300 * MB)
+        );
+        assert!(schedule.is_worth_trying(&urgent, 300 * MB));
+        schedule.failed(0);
+        assert!(schedule.is_worth_trying(&urgent, 500 * MB) && !schedule.is_worth_trying(&urgent, 300 * MB));
+        schedule.deleted(1);
+        assert!(schedule.is_worth_trying(&urgent, 300 * MB));
     }
 
     #[test]

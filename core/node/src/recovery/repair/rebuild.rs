@@ -62,7 +62,7 @@ pub(super) async fn run(
         ApplyStage::new(applier, settings, LogIndex(0), Lessor::new(config.policy.checkpoints_leases));
     let mut writer = Writer::new(disk.clone(), db);
     stage.take(entries);
-    while stage.has_entries() {
+    while stage.has_entries() || stage.has_maintenance() {
         // The release marker of an entry may follow the snapshot.
         if !stage.prepare_next(&[])
             && !stage.prepare_next(&wal::read_only(&**disk, &paths.wal, &log.snapshot)?.entries)
