@@ -23,6 +23,7 @@ pub mod rejoin;
 pub mod rot;
 mod runtime;
 mod sim_node;
+mod space;
 mod users;
 mod watchers;
 
@@ -244,6 +245,8 @@ struct Cluster {
     counts: rot::Counts,
     /// The backup target, in the runs that have one.
     archive: Option<std::sync::Arc<backup::Objects>>,
+    /// The size of each member's disk, in the runs that limit it.
+    disk_bytes: Option<u64>,
     summary: Summary,
 }
 
@@ -252,7 +255,8 @@ impl Cluster {
         let mut rng = Prng::new(seed);
         let plan = Plan { features: features::Drawn::draw_all(seed), ..Plan::draw(&mut rng) };
         let archive = plan.features.archives.then(Default::default);
-        let mut cluster = Self { archive, ..Self::with_plan(seed, rng, plan, bug) };
+        let mut cluster =
+            Self { archive, disk_bytes: Some(space::DISK_BYTES), ..Self::with_plan(seed, rng, plan, bug) };
         cluster.shape.flags.quota_bytes = maintenance::QUOTA_BYTES as i64;
         cluster
     }
@@ -289,6 +293,7 @@ impl Cluster {
             world: None,
             rolled_back: None,
             archive: None,
+            disk_bytes: None,
             summary: Summary::default(),
         }
     }
@@ -354,6 +359,8 @@ impl Cluster {
         // Not always: its compaction leaves the last check less history to compare.
         if self.plan.features.auto_maintenance && self.rng.chance(1, 4) {
             self.reclaim_space()?;
+        } else if self.rng.chance(1, 4) {
+            self.miss_compactions()?;
         }
         self.lose_all_but_one()
     }
@@ -561,6 +568,7 @@ impl Cluster {
         let node = &mut self.nodes[place];
         self.summary.recoveries += u64::from(node.disk.op_count() > 0 || !node.disk.files().is_empty());
         node.must_reach = Some(if node.forces_new_cluster { 0 } else { self.checker.last_committed() });
+        self.disk_bytes.inspect(|bytes| node.disk.set_capacity(Some(*bytes)));
         self.lose_history_file(place)?;
         self.limit_clients(place);
         let driving = self.driving();

@@ -4,6 +4,7 @@
 //! back. How long that takes is drawn from a seed, so that syncs of the log and of the backend end in any order, the
 //! writer's news come late, and requests arrive in between. Nothing here waits: time jumps to what is due next.
 
+mod bounds;
 mod index_file;
 mod planted;
 mod scrub;
@@ -182,6 +183,7 @@ pub struct Machine {
     runtime: Runtime,
     pub(crate) observed: Observed,
     writer_syncs: bool,
+    is_stopping: bool,
     /// See [`Machine::slow_wal`].
     slow_wal: (u64, u64),
     /// The commits that the writer was given and whose news are to come; true for those that the member does not know of.
@@ -240,6 +242,7 @@ impl Machine {
             runtime,
             observed: Observed::default(),
             writer_syncs: false,
+            is_stopping: false,
             slow_wal: (0, 0),
             commits: VecDeque::new(),
             defragments: false,
@@ -341,12 +344,13 @@ impl Machine {
 
     /// Hands the member any other input.
     pub fn tell(&mut self, input: Input) {
+        self.is_stopping |= matches!(input, Input::Stop);
         self.runtime.handle(input);
     }
 
     /// Asks the member to stop.
     pub fn stop(&mut self) {
-        self.runtime.handle(Input::Stop);
+        self.tell(Input::Stop);
     }
 
     /// Lets the member work and begins what it asks for, up to the next thing that clients can notice. Call it until
@@ -362,6 +366,7 @@ impl Machine {
             }
             let Some(action) = action else {
                 self.assert_no_lost_wake_up();
+                self.assert_bounded_queues();
                 break;
             };
             let seen = self.act(action);
@@ -561,7 +566,8 @@ impl Machine {
                     self.push(self.news_at, Due::News(event));
                 }
                 WriterStep::Pause => {
-                    let at = self.now + self.draw(|pace| pace.pause);
+                    let configured = std::time::Duration::from_nanos(self.draw(|pace| pace.pause));
+                    let at = self.now + self.writer.pause(configured).as_nanos() as u64;
                     return self.push(at, Due::WriterRested);
                 }
                 WriterStep::Idle => return,

@@ -154,6 +154,50 @@ fn the_log_is_released_when_the_disk_has_no_room_for_a_defragmentation() {
 }
 
 #[test]
+fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
+    for defragments in [false, true] {
+        let (mut cluster, [leader, away, _]) = grown(Some(u64::MAX));
+        take_away(&mut cluster, away, 2);
+        let disk = cluster.nodes[leader].disk.clone();
+        let segments = || wal::segments(&disk, "/data/member/wal".as_ref()).unwrap().len();
+        let kept = segments();
+        let machine = cluster.nodes[leader].machine.as_mut().unwrap();
+        let (id, file) = (machine.request_id(), machine.member().applier().file().clone());
+        disk.set_capacity(Some(1 << 40));
+        let used = (1 << 40) - vfs::Disk::free_bytes(&disk, std::path::Path::new("/")).unwrap();
+        if defragments {
+            cluster.clients.have_stopped = true;
+            disk.set_capacity(Some(used + file.in_use_bytes));
+            cluster.tell(leader, node::Input::Defragment(id)).map_err(|text| text.0).unwrap();
+        } else {
+            disk.set_capacity(Some(used));
+        }
+        cluster.run_until(cluster.now + SECOND_NS / 4).map_err(|text| text.0).unwrap();
+        assert!(segments() < kept && cluster.leader() == Some(leader), "{kept}");
+        let now = cluster.nodes[leader].machine.as_ref().unwrap().member().applier().file();
+        assert_eq!(!now.root.weak_file().ptr_eq(&file.root.weak_file()), defragments);
+        disk.set_capacity(None);
+        assert!(bring_back(&mut cluster, away) > 0);
+    }
+}
+
+#[test]
+fn a_member_that_replays_compactions_stays_as_small_as_its_peers() {
+    for seed in 1..=6 {
+        let mut rng = Prng::new(seed);
+        let plan =
+            Plan { members: 3, snapshots: (1_000_000, 0), has_false_alarms: false, ..Plan::draw(&mut rng) };
+        let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+        cluster.heal();
+        cluster.clients.have_stopped = true;
+        cluster.holders.stop();
+        run(&mut cluster, 10);
+        cluster.miss_compactions().map_err(|text| text.0).unwrap();
+        assert_eq!((cluster.summary.snapshots, cluster.counts[super::space::RETURNS]), (0, 1));
+    }
+}
+
+#[test]
 fn random_runs_reach_the_index_file_the_kept_log_and_resumed_transfers() {
     let (wanted, mut counts) =
         (["boots from the index file", "logs kept", "transfers resumed"], rot::Counts::new());

@@ -31,6 +31,7 @@ fn clusters_of_many_seeds_keep_their_promises() {
         "digests adopted",
         "logs kept",
         "priority transfers",
+        super::space::RETURNS,
         "scrub passes",
         "slow hashes",
         "slow-disk transfers",
