@@ -13,7 +13,7 @@ jobs:
     # The tests run as root on Debian 12: they use namespaces, loop devices and Debian packages.
     container:
       image: rust:1.95-bookworm
-      options: --privileged --init --volume /dev:/dev
+      options: --privileged --init --cgroupns=host --volume /dev:/dev
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
