@@ -30,7 +30,8 @@ pub struct Origin<'a> {
 pub struct Clients {
     budget: Arc<MemoryBudget>,
     rates: RateLimits,
-    leases_max: Option<u64>,
+    /// `u64::MAX` is no limit.
+    leases_max: AtomicU64,
     table: Mutex<Table>,
     rejections: [AtomicU64; Rejection::REASONS.len()],
 }
@@ -84,7 +85,7 @@ impl Class {
         if is_first { Self::FirstEvents } else { Self::Events }
     }
 
-    fn tier(self) -> Tier {
+    pub fn tier(self) -> Tier {
         match self {
             Self::Small => Tier::Small,
             Self::Large => Tier::Large,
@@ -113,6 +114,7 @@ impl Clients {
     /// `None` is no limit.
     pub fn new(budget_bytes: Option<u64>, rates: RateLimits, leases_max: Option<u64>) -> Self {
         let budget = Arc::new(MemoryBudget::new(budget_bytes));
+        let leases_max = AtomicU64::new(leases_max.unwrap_or(u64::MAX));
         Self { budget, rates, leases_max, table: Mutex::default(), rejections: Default::default() }
     }
 
@@ -126,6 +128,11 @@ impl Clients {
     /// The default of `--max-leases` for a budget: leases then take about a quarter as much again.
     pub fn default_leases_max(budget_bytes: u64) -> u64 {
         (budget_bytes >> 10).max(LEASES_MAX_MIN)
+    }
+
+    /// Changes the limit on leases; `None` is no limit. Those that exist stay.
+    pub fn set_leases_max(&self, leases_max: Option<u64>) {
+        self.leases_max.store(leases_max.unwrap_or(u64::MAX), Relaxed);
     }
 
     /// The memory budget.
@@ -187,7 +194,7 @@ impl Clients {
     /// # Errors
     /// [`Rejection::Leases`].
     pub fn admit_lease(&self, client: &Client, leases: u64) -> Result<(), Rejection> {
-        let Some(limit) = self.leases_max else { return Ok(()) };
+        let limit = self.leases_max.load(Relaxed);
         let Some(scarce) = leases.checked_sub(limit - limit / 4) else {
             client.scarce_leases.store(0, Relaxed);
             return Ok(());
@@ -272,7 +279,7 @@ impl Client {
     }
 
     /// Unread events must leave room for the client's reads.
-    fn events_fit(&self, bytes: u64, class: Class) -> bool {
+    pub(crate) fn events_fit(&self, bytes: u64, class: Class) -> bool {
         class.events_divisor().is_none_or(|divisor| {
             let held = self.events.load(SeqCst) + self.shared.load(SeqCst);
             held == 0 || held + bytes <= self.budget.work.capacity() / divisor
@@ -294,7 +301,7 @@ impl Client {
         self.count_taken(bytes, class);
     }
 
-    fn count_taken(&self, bytes: u64, class: Class) {
+    pub(crate) fn count_taken(&self, bytes: u64, class: Class) {
         self.work.fetch_add(bytes, SeqCst);
         if class.events_divisor().is_some() {
             self.events.fetch_add(bytes, SeqCst);

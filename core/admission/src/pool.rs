@@ -18,7 +18,9 @@ pub const BUDGET_BYTES_MIN: u64 = 32 << 20;
 /// same rule. Both shrink when the process runs short of memory ([`MemoryBudget::fit_into`]).
 #[derive(Debug)]
 pub struct MemoryBudget {
-    bytes: Option<u64>,
+    is_limited: bool,
+    bytes: AtomicU64,
+    has_larger_intake: bool,
     pub(crate) work: Pool,
     pub(crate) intake: Pool,
     /// The part of `work` that is [`crate::SharedMemory`].
@@ -33,7 +35,7 @@ pub struct MemoryBudget {
 #[derive(Debug)]
 pub(crate) struct Pool {
     /// The capacity while the process has room for it.
-    full: u64,
+    full: AtomicU64,
     capacity: AtomicU64,
     used: AtomicU64,
 }
@@ -51,7 +53,17 @@ pub(crate) enum Tier {
 
 impl Pool {
     fn new(full: u64) -> Self {
-        Self { full, capacity: AtomicU64::new(full), used: AtomicU64::new(0) }
+        Self { full: AtomicU64::new(full), capacity: AtomicU64::new(full), used: AtomicU64::new(0) }
+    }
+
+    fn full(&self) -> u64 {
+        self.full.load(SeqCst)
+    }
+
+    /// A restriction for lack of memory stays.
+    fn set_full(&self, full: u64) {
+        let is_short = self.capacity() < self.full.swap(full, SeqCst);
+        self.capacity.store(if is_short { self.capacity().min(full) } else { full }, SeqCst);
     }
 
     pub fn capacity(&self) -> u64 {
@@ -70,9 +82,9 @@ impl Pool {
 
     /// Returns whether it is below its full capacity.
     fn resize(&self, room: u64, floor: u64) -> bool {
-        let capacity = self.used().saturating_add(room).max(floor).min(self.full);
+        let capacity = self.used().saturating_add(room).max(floor).min(self.full());
         self.capacity.store(capacity, SeqCst);
-        capacity < self.full
+        capacity < self.full()
     }
 
     pub fn subtract(&self, bytes: u64) {
@@ -83,7 +95,9 @@ impl Pool {
 impl MemoryBudget {
     pub(crate) fn new(bytes: Option<u64>) -> Self {
         Self {
-            bytes,
+            is_limited: bytes.is_some(),
+            bytes: AtomicU64::new(bytes.unwrap_or(0)),
+            has_larger_intake: false,
             work: Pool::new(bytes.map_or(UNLIMITED, |bytes| bytes / 4 * 3)),
             intake: Pool::new(bytes.unwrap_or(UNLIMITED)),
             shared: AtomicU64::new(0),
@@ -95,7 +109,17 @@ impl MemoryBudget {
     }
 
     pub(crate) fn with_larger_intake(self) -> Self {
-        Self { intake: Pool::new(self.intake.full.saturating_add(self.intake.full / 2)), ..self }
+        Self { intake: Pool::new(larger_intake(self.intake.full())), has_larger_intake: true, ..self }
+    }
+
+    /// Changes the whole budget, if there is one. Clients keep what they hold.
+    pub fn resize(&self, bytes: u64) {
+        if self.is_limited {
+            self.bytes.store(bytes, Relaxed);
+            self.work.set_full(bytes / 4 * 3);
+            self.intake.set_full(if self.has_larger_intake { larger_intake(bytes) } else { bytes });
+            self.queue.serve();
+        }
     }
 
     /// The budget of a process that may use `memory_bytes`: half of it.
@@ -105,7 +129,7 @@ impl MemoryBudget {
 
     /// The whole budget; `None` if there is none.
     pub fn bytes(&self) -> Option<u64> {
-        self.bytes
+        self.is_limited.then(|| self.bytes.load(Relaxed))
     }
 
     /// What all clients hold, the intake included.
@@ -141,7 +165,7 @@ impl MemoryBudget {
     /// Limits further growth to what a process has left that uses `used_bytes` of `memory_bytes`. That covers what nobody is
     /// charged for, such as a large key index. Returns whether it is a restriction, which only a later call lifts.
     pub fn fit_into(&self, memory_bytes: u64, used_bytes: u64) -> bool {
-        if self.bytes.is_none() {
+        if !self.is_limited {
             return false;
         }
         // The last eighth is for the kernel's socket buffers and the pages of the database that are being read.
@@ -155,7 +179,7 @@ impl MemoryBudget {
     /// Decides [`MemoryBudget::is_memory_full`] for a process that uses `used_bytes` of `memory_bytes`, and returns it.
     pub fn check_stored(&self, memory_bytes: u64, used_bytes: u64) -> bool {
         let stored = used_bytes.saturating_sub(self.used_bytes());
-        let is_full = self.bytes.is_some() && stored > memory_bytes / 4 * 3;
+        let is_full = self.is_limited && stored > memory_bytes / 4 * 3;
         self.is_memory_full.store(is_full, Relaxed);
         is_full
     }
@@ -167,7 +191,7 @@ impl MemoryBudget {
 
     /// The most that one request can reserve: half of the budget.
     pub fn share_bytes(&self) -> u64 {
-        self.work.full / 3 * 2
+        self.work.full() / 3 * 2
     }
 
     /// The same at present.
@@ -186,7 +210,7 @@ impl MemoryBudget {
     }
 
     pub(crate) fn too_large(&self, share: u64) -> Rejection {
-        Rejection::TooLarge { share, budget: self.bytes.unwrap_or_default() }
+        Rejection::TooLarge { share, budget: self.bytes.load(Relaxed) }
     }
 
     /// Adds `bytes` to one of its pools, if a client that then holds `held` may have them.
@@ -206,6 +230,10 @@ impl MemoryBudget {
             self.growth_waker.get().into_iter().for_each(Waker::wake_by_ref);
         }
     }
+}
+
+fn larger_intake(bytes: u64) -> u64 {
+    bytes.saturating_add(bytes / 2)
 }
 
 const UNLIMITED: u64 = u64::MAX / 64;
