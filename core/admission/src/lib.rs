@@ -11,6 +11,7 @@
 
 mod account;
 mod audit;
+mod bypass;
 mod clients;
 mod deprecated;
 mod fair_queue;

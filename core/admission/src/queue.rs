@@ -2,9 +2,15 @@
 //!
 //! Each client has one line per class, in order of arrival. Freed memory goes to the client that holds the least. It is
 //! granted by the thread that frees it, so a waiter that is not polled delays no other.
+//!
+//! That alone would let a stream of small requests take every freed byte, so the lines take turns at priority. Others may
+//! overtake the waiter that has it, but share only what the pool has beyond its need, and do not count against it. It is
+//! therefore served at the latest when all that was held at the start of its turn has been given back.
 
 use crate::Rejection;
+use crate::bypass::{Bypass, Pass};
 use crate::clients::{Class, Client};
+use crate::pool::Tier;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -24,12 +30,23 @@ struct State {
     /// By client ID. None is empty.
     lines: BTreeMap<(u64, Class), Line>,
     /// By ticket, until the waiter takes it.
-    outcomes: BTreeMap<u64, Result<(), Rejection>>,
+    outcomes: BTreeMap<u64, Result<Pass, Rejection>>,
+    /// Numbers tickets and turns.
     last_ticket: u64,
+    priority: Option<Priority>,
+}
+
+/// The first waiter of the line whose turn it is.
+struct Priority {
+    ticket: u64,
+    bytes: u64,
+    bypass: Arc<Bypass>,
 }
 
 struct Line {
     client: Arc<Client>,
+    /// The line with the lowest has the next turn.
+    turn: u64,
     /// By ticket.
     waiters: BTreeMap<u64, Waiter>,
 }
@@ -51,7 +68,7 @@ struct Place<'a> {
 ///
 /// # Errors
 /// [`Rejection::Memory`] if the process is so short of memory that they would not fit an idle member.
-pub(crate) async fn take(client: &Arc<Client>, bytes: u64, class: Class) -> Result<(), Rejection> {
+pub(crate) async fn take(client: &Arc<Client>, bytes: u64, class: Class) -> Result<Pass, Rejection> {
     let queue = &client.budget.queue;
     let place = Place { client, class, ticket: queue.join(client, bytes, class), bytes };
     queue.serve();
@@ -77,7 +94,11 @@ impl Queue {
         let state = &mut *self.state.lock();
         state.last_ticket += 1;
         let line = state.lines.entry((client.id, class));
-        let line = line.or_insert_with(|| Line { client: client.clone(), waiters: BTreeMap::new() });
+        let line = line.or_insert_with(|| Line {
+            client: client.clone(),
+            turn: state.last_ticket,
+            waiters: BTreeMap::new(),
+        });
         line.waiters.insert(state.last_ticket, Waiter { bytes, waker: None });
         client.waiting[class as usize].fetch_add(1, SeqCst);
         self.len.fetch_add(1, SeqCst);
@@ -89,10 +110,33 @@ impl Queue {
         let waiter = line.waiters.remove(&ticket)?;
         line.client.waiting[key.1 as usize].fetch_sub(1, SeqCst);
         self.len.fetch_sub(1, SeqCst);
+        if state.priority.take_if(|priority| priority.ticket == ticket).is_some() {
+            state.last_ticket += 1;
+            line.turn = state.last_ticket;
+        }
         if line.waiters.is_empty() {
             state.lines.remove(&key);
         }
         Some(waiter)
+    }
+
+    /// Takes `bytes` for a request that is not in a line, if there is room.
+    #[inline]
+    pub fn try_take(&self, client: &Client, bytes: u64, class: Class) -> Option<Pass> {
+        if self.len() == 0 {
+            return client.try_take(bytes, class).then(Pass::default);
+        }
+        self.state.lock().try_overtake(client, bytes, class)
+    }
+
+    /// Whether [`Queue::try_take`] would succeed.
+    pub fn fits(&self, client: &Client, bytes: u64, class: Class) -> bool {
+        client.fits(bytes, class) && (self.len() == 0 || self.state.lock().may_overtake(client, bytes, class))
+    }
+
+    /// Notes that `client` has taken `bytes` without asking.
+    pub fn note_taken(&self, client: &Client, bytes: u64) -> Pass {
+        if self.len() == 0 { Pass::default() } else { self.state.lock().pass(client, bytes) }
     }
 
     /// Hands memory to those who now fit. To be called after anything that may let one.
@@ -106,12 +150,14 @@ impl Queue {
     #[cold]
     fn hand_over(&self) -> Vec<Waker> {
         let (state, mut wakers) = (&mut *self.state.lock(), Vec::new());
-        while let Some((key, ticket, bytes)) = state.next() {
+        loop {
+            state.choose_priority();
+            let Some((key, ticket, bytes)) = state.next() else { return wakers };
             let client = &state.lines[&key].client;
             let outcome = if bytes > client.budget.present_share_bytes() {
                 Err(Rejection::Memory)
-            } else if client.try_take(bytes, key.1) {
-                Ok(())
+            } else if let Some(pass) = state.try_grant(client, ticket, bytes, key.1) {
+                Ok(pass)
             } else {
                 // Another thread was faster.
                 continue;
@@ -119,7 +165,6 @@ impl Queue {
             state.outcomes.insert(ticket, outcome);
             wakers.extend(self.remove(state, key, ticket).and_then(|waiter| waiter.waker));
         }
-        wakers
     }
 
     /// The name of a client that waits although there is memory for it.
@@ -132,12 +177,78 @@ impl Queue {
 impl State {
     /// The line, ticket and bytes of the waiter that is due an outcome.
     fn next(&self) -> Option<((u64, Class), u64, u64)> {
-        let due = self.lines.iter().filter_map(|(key, Line { client, waiters })| {
+        let due = self.lines.iter().filter_map(|(key, Line { client, waiters, .. })| {
             let (&ticket, &Waiter { bytes, .. }) = waiters.first_key_value()?;
-            let is_due = client.fits(bytes, key.1) || bytes > client.budget.present_share_bytes();
+            let fits = match self.priority_of(ticket) {
+                Some(priority) => client.fits(bytes, key.1) || priority.fits(client, key.1),
+                None => client.fits(bytes, key.1) && self.may_overtake(client, bytes, key.1),
+            };
+            let is_due = fits || bytes > client.budget.present_share_bytes();
             is_due.then(|| (client.work_bytes(), ticket, *key, bytes))
         });
         due.min().map(|(_, ticket, key, bytes)| (key, ticket, bytes))
+    }
+
+    /// A stream that waits for its own client to read gains nothing by a turn.
+    fn choose_priority(&mut self) {
+        if self.priority.is_some() {
+            return;
+        }
+        let firsts = self.lines.iter().filter_map(|((id, class), line)| {
+            let (&ticket, &Waiter { bytes, .. }) = line.waiters.first_key_value()?;
+            line.client.events_fit(bytes, *class).then_some((line.turn, ticket, bytes, *id))
+        });
+        if let Some((_, ticket, bytes, client)) = firsts.min() {
+            self.last_ticket += 1;
+            self.priority = Some(Priority { ticket, bytes, bypass: Bypass::new(self.last_ticket, client) });
+        }
+    }
+
+    fn priority_of(&self, ticket: u64) -> Option<&Priority> {
+        self.priority.as_ref().filter(|priority| priority.ticket == ticket)
+    }
+
+    fn try_grant(&self, client: &Client, ticket: u64, bytes: u64, class: Class) -> Option<Pass> {
+        let Some(priority) = self.priority_of(ticket) else { return self.try_overtake(client, bytes, class) };
+        let budget = &client.budget;
+        if priority.fits(client, class) && budget.try_add(&budget.work, bytes, bytes, Tier::Small) {
+            client.count_taken(bytes, class);
+            return Some(Pass::default());
+        }
+        client.try_take(bytes, class).then(Pass::default)
+    }
+
+    fn try_overtake(&self, client: &Client, bytes: u64, class: Class) -> Option<Pass> {
+        let is_taken = self.may_overtake(client, bytes, class) && client.try_take(bytes, class);
+        is_taken.then(|| self.pass(client, bytes))
+    }
+
+    /// Those that overtake share what is left by the usual rule, so that one client cannot take all of it.
+    fn may_overtake(&self, client: &Client, bytes: u64, class: Class) -> bool {
+        self.priority.as_ref().is_none_or(|priority| {
+            let used = priority.need_bytes() + priority.bypass.bytes() + bytes;
+            client.budget.work.allows(client.work_bytes() + bytes, used, class.tier())
+        })
+    }
+
+    fn pass(&self, client: &Client, bytes: u64) -> Pass {
+        self.priority.as_ref().map(|priority| priority.bypass.enter(client.id, bytes)).unwrap_or_default()
+    }
+}
+
+impl Priority {
+    /// Its bytes, and as much as any small request must leave free.
+    fn need_bytes(&self) -> u64 {
+        self.bytes + (3 * self.bytes).div_ceil(Tier::Small as u64)
+    }
+
+    /// Whether it would fit its client's share without those that have overtaken it, and fits the pool with them.
+    fn fits(&self, client: &Client, class: Class) -> bool {
+        let (pool, Self { bytes, bypass, .. }) = (&client.budget.work, self);
+        let (held, used) = (client.work_bytes().saturating_sub(bypass.own_bytes()), pool.used());
+        client.events_fit(*bytes, class)
+            && pool.allows(held + bytes, used.saturating_sub(bypass.bytes()) + bytes, class.tier())
+            && pool.allows(*bytes, used + bytes, Tier::Small)
     }
 }
 
@@ -151,7 +262,8 @@ impl Drop for Place<'_> {
                 state.outcomes.remove(&self.ticket),
             )
         };
-        if outcome == Some(Ok(())) {
+        if let Some(Ok(pass)) = outcome {
+            drop(pass);
             self.client.give_back(self.bytes, self.class);
         } else if left.is_some() {
             queue.serve();
@@ -174,6 +286,7 @@ impl std::fmt::Debug for Queue {
 mod tests {
     use crate::reservation::tests::{MIB, account, clients, reserve};
     use crate::{Account, Rejection, Reservation};
+    use std::collections::VecDeque;
     use std::pin::Pin;
     use std::rc::Rc;
     use std::sync::Arc;
@@ -229,6 +342,54 @@ mod tests {
     }
 
     #[test]
+    fn a_steady_stream_of_smaller_requests_does_not_starve_a_large_one() {
+        for (users, mib, count) in
+            [(&["user"][..], 1, 400), (&["a", "b", "c"], 1, 400), (&["a", "b"], 20, 30)]
+        {
+            let clients = clients();
+            let mut users = users.iter().map(|user| account(&clients, user)).cycle();
+            let mut small = move || Request::new(&users.next().unwrap(), mib * MIB);
+            let mut stream: VecDeque<_> = (0..count).map(|_| small()).collect();
+            let mut large = Request::new(&account(&clients, "user"), 256 * MIB);
+            assert!(!large.is_served());
+            for _ in 0..count {
+                let oldest = stream.iter_mut().position(Request::is_served).expect("the stream goes on");
+                stream.remove(oldest);
+                stream.push_back(small());
+                clients.audit().unwrap();
+                assert!(clients.budget().used_bytes() < clients.budget().capacity_bytes());
+            }
+            assert!(large.is_served(), "it waits although all that came before it have ended");
+        }
+    }
+
+    #[test]
+    fn a_steady_stream_of_events_does_not_starve_a_large_request() {
+        let clients = clients();
+        let watchers = ["a", "b"].map(|user| account(&clients, user));
+        let event = |number: usize| crate::SharedMemory::new(MIB).try_hold(&watchers[number % 2], false);
+        let mut unread: VecDeque<_> = (0..400).map(event).collect();
+        let mut large = Request::new(&account(&clients, "user"), 256 * MIB);
+        assert!(!large.is_served());
+        for number in 0..400 {
+            unread.pop_front();
+            unread.push_back(event(number));
+        }
+        assert!(large.is_served() && unread.iter().any(Option::is_some));
+    }
+
+    #[test]
+    fn a_client_with_many_large_waiters_delays_another_by_one_of_them() {
+        let clients = clients();
+        let [hog, other] = ["hog", "other"].map(|user| account(&clients, user));
+        let mut line: VecDeque<_> = (0..10).map(|_| Request::new(&hog, 250 * MIB)).collect();
+        let mut large = Request::new(&other, 250 * MIB);
+        assert!(reserve(&other, MIB).is_ok());
+        line.drain(..2);
+        assert!(large.is_served());
+    }
+
+    #[test]
     fn freed_memory_goes_to_the_client_that_holds_least() {
         let clients = clients();
         let [hog, busy, quiet] = ["hog", "busy", "quiet"].map(|user| account(&clients, user));
@@ -249,6 +410,21 @@ mod tests {
         assert!(first.is_served() && !second.is_served());
         assert!(!clients.budget().fit_into(1024 * MIB, 100 * MIB));
         assert!(second.is_served());
+    }
+
+    #[test]
+    fn a_resized_budget_serves_or_rejects_its_waiters() {
+        let clients = clients();
+        let (account, budget) = (account(&clients, "user"), clients.budget());
+        let [_first, mut second] = [200, 200].map(|mib| Request::new(&account, mib * MIB));
+        assert!(!second.is_served());
+        budget.resize(1024 * MIB);
+        assert!(second.is_served());
+        assert_eq!((budget.bytes(), budget.share_bytes()), (Some(1024 * MIB), 512 * MIB));
+        let mut third = Request::new(&account, 200 * MIB);
+        budget.resize(128 * MIB);
+        assert!(!third.is_served() && third.outcome.is_some());
+        assert_eq!(budget.capacity_bytes(), 96 * MIB);
     }
 
     #[test]

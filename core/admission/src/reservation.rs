@@ -1,5 +1,6 @@
 //! Memory that is asked for before it is used.
 
+use crate::bypass::Pass;
 use crate::clients::{Class, Client};
 use crate::pool::Tier;
 use crate::{Account, Rejection, queue};
@@ -13,6 +14,7 @@ pub struct Reservation {
     account: Rc<Account>,
     bytes: u64,
     purpose: Purpose,
+    pass: Pass,
     /// For how long the deprecated methods have polled.
     pub(crate) polled_us: u32,
 }
@@ -30,6 +32,7 @@ pub struct Hold {
     client: Arc<Client>,
     bytes: u64,
     purpose: Purpose,
+    pass: Pass,
 }
 
 impl Purpose {
@@ -51,6 +54,7 @@ impl Purpose {
 
 impl Drop for Hold {
     fn drop(&mut self) {
+        self.pass.shrink_to(0);
         self.purpose.give_back(&self.client, self.bytes);
     }
 }
@@ -75,7 +79,7 @@ impl Reservation {
 
     #[inline]
     fn with_purpose(account: &Rc<Account>, purpose: Purpose) -> Self {
-        Self { account: account.clone(), bytes: 0, purpose, polled_us: 0 }
+        Self { account: account.clone(), bytes: 0, purpose, pass: Pass::default(), polled_us: 0 }
     }
 
     /// What it holds.
@@ -102,14 +106,13 @@ impl Reservation {
     pub fn try_add(&mut self, bytes: u64) -> Result<(), Rejection> {
         let client = self.account.client();
         let is_modest = (client.watchers() + 1).saturating_mul(bytes) <= client.budget.share_bytes() / 16;
-        let is_taken = match self.purpose {
-            Purpose::Intake => client.try_take_intake(bytes, Tier::Small),
-            Purpose::Request => client.try_take(bytes, if is_modest { Class::Small } else { Class::Large }),
-            events => client.try_take(bytes, events.class(bytes)),
+        let take = |class| client.budget.queue.try_take(client, bytes, class);
+        let pass = match self.purpose {
+            Purpose::Intake => client.try_take_intake(bytes, Tier::Small).then(Pass::default),
+            Purpose::Request => take(if is_modest { Class::Small } else { Class::Large }),
+            events => take(events.class(bytes)),
         };
-        if !is_taken {
-            return Err(Rejection::Memory);
-        }
+        self.pass.merge(pass.ok_or(Rejection::Memory)?);
         self.bytes += bytes;
         Ok(())
     }
@@ -131,12 +134,13 @@ impl Reservation {
         assert_eq!(self.account.client_id(), other.account.client_id(), "memory stays with its client");
         assert_eq!(self.purpose, other.purpose, "memory stays in its pool");
         self.bytes += std::mem::take(&mut other.bytes);
+        self.pass.merge(std::mem::take(&mut other.pass));
     }
 
     /// For the owner of a buffer that leaves the thread.
     pub fn into_hold(mut self) -> Hold {
         let (client, bytes) = (self.account.shared_client().clone(), std::mem::take(&mut self.bytes));
-        Hold { client, bytes, purpose: self.purpose }
+        Hold { client, bytes, purpose: self.purpose, pass: std::mem::take(&mut self.pass) }
     }
 
     fn grow(&mut self, bytes: u64) -> Result<(), Rejection> {
@@ -148,9 +152,11 @@ impl Reservation {
             return Err(client.budget.too_large(client.budget.share_bytes()));
         }
         // One that holds something has had its turn.
-        if self.bytes == 0 && client.has_waiters(class) || !client.try_take(bytes - self.bytes, class) {
+        if self.bytes == 0 && client.has_waiters(class) {
             return Err(Rejection::Memory);
         }
+        self.pass
+            .merge(client.budget.queue.try_take(client, bytes - self.bytes, class).ok_or(Rejection::Memory)?);
         self.bytes = bytes;
         Ok(())
     }
@@ -167,7 +173,8 @@ impl Reservation {
         }
         self.shrink_to(0);
         // Boxed, so that a request that does not wait has no room for it.
-        Box::pin(queue::take(self.account.shared_client(), bytes, self.purpose.class(bytes))).await?;
+        self.pass =
+            Box::pin(queue::take(self.account.shared_client(), bytes, self.purpose.class(bytes))).await?;
         self.bytes = bytes;
         Ok(())
     }
@@ -189,6 +196,7 @@ impl Reservation {
     #[inline]
     pub fn shrink_to(&mut self, bytes: u64) {
         if bytes < self.bytes {
+            self.pass.shrink_to(bytes);
             self.purpose.give_back(self.account.client(), self.bytes - bytes);
             self.bytes = bytes;
         }

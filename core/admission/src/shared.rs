@@ -1,5 +1,6 @@
 //! Watch events that several streams send from one buffer.
 
+use crate::bypass::Pass;
 use crate::clients::{Class, Client};
 use crate::{Account, MemoryBudget};
 use std::sync::Arc;
@@ -17,6 +18,7 @@ pub struct SharedMemory {
 struct Counted {
     budget: Arc<MemoryBudget>,
     bytes: u64,
+    pass: Pass,
 }
 
 /// One client's hold on a [`SharedMemory`].
@@ -38,7 +40,11 @@ impl SharedMemory {
         let counted = self.counted.get_or_insert_with(|| {
             client.budget.shared.fetch_add(bytes, SeqCst);
             client.budget.add(&client.budget.work, bytes);
-            Arc::new(Counted { budget: client.budget.clone(), bytes })
+            Arc::new(Counted {
+                budget: client.budget.clone(),
+                bytes,
+                pass: client.budget.queue.note_taken(&client, bytes),
+            })
         });
         client.shared.fetch_add(bytes, SeqCst);
         SharedHold { counted: counted.clone(), client }
@@ -47,7 +53,7 @@ impl SharedMemory {
     /// Holds it if the client has room and none of its streams waits. See [`crate::Reservation::for_events`].
     pub fn try_hold(&mut self, account: &Account, is_first: bool) -> Option<SharedHold> {
         let (client, class) = (account.client(), Class::of_events(is_first));
-        let fits = || !client.has_waiters(class) && client.fits(self.bytes, class);
+        let fits = || !client.has_waiters(class) && client.budget.queue.fits(client, self.bytes, class);
         (self.bytes <= crate::reservation::UNRESERVED_BYTES_MAX || fits()).then(|| self.hold(account))
     }
 }
@@ -61,6 +67,7 @@ impl Drop for SharedHold {
 
 impl Drop for Counted {
     fn drop(&mut self) {
+        self.pass.shrink_to(0);
         self.budget.shared.fetch_sub(self.bytes, SeqCst);
         self.budget.work.subtract(self.bytes);
         self.budget.queue.serve();
