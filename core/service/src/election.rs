@@ -1,6 +1,7 @@
 //! Election: the client with the oldest key under a name leads, and the key's value is what it proclaims.
 
-use crate::queue::{Place, first, is_of, new_lease, op, plain, prefix_of, txn};
+use crate::place::Place;
+use crate::queue::{first, is_of, new_lease, op, plain, prefix_of, txn};
 use crate::{Caller, Error, Host, Result};
 use api::Code;
 use apply::Access;
@@ -16,17 +17,20 @@ use proto::v3electionpb::{
 /// Waits until the caller leads. Dropping the future leaves the queue.
 pub async fn campaign(caller: &Caller<impl Host>, request: CampaignRequest) -> Result<CampaignResponse> {
     let CampaignRequest { name, lease, value } = request;
-    let place = Place::take(caller, &name, lease, value.clone()).await.map_err(plain)?;
-    let leader = LeaderKey { name, key: place.key.clone(), rev: place.revision, lease: place.lease };
-    if place.value != value {
-        put(caller, &leader, value).await?;
+    loop {
+        let mut place = Place::take(caller, &name, lease, value.clone()).await.map_err(plain)?;
+        let leader =
+            LeaderKey { name: name.clone(), key: place.key(), rev: place.revision, lease: place.lease };
+        if place.value != value {
+            put(caller, &leader, value.clone()).await?;
+        }
+        // etcd elects a caller whose key has gone, and the next one too (docs/compat.md).
+        if place.is_first || place.wait_for_turn(caller).await.map_err(plain)?.is_some() {
+            let header = place.header;
+            place.keep();
+            return Ok(CampaignResponse { header, leader: Some(leader) });
+        }
     }
-    if !place.is_first {
-        place.wait_for_turn().await.map_err(plain)?;
-    }
-    let header = place.header;
-    place.keep();
-    Ok(CampaignResponse { header, leader: Some(leader) })
 }
 
 /// Changes the leader's value without an election.

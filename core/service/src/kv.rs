@@ -234,10 +234,30 @@ pub async fn stream_txn(
         caller.record(Event::ReadTxn { request, is_ok: response.is_ok(), took: caller.since(began) });
         return response;
     }
+    let memory = reserve_txn(caller, request, copied_max).await?;
+    write(caller, Command::Txn, message, copied_max, memory).await
+}
+
+/// [`txn`] for one that writes, in two steps. Nothing is proposed until the returned future is polled, which may outlive the RPC.
+pub(crate) async fn admit_txn<H: Host>(
+    caller: &Caller<H>,
+    message: TxnMessage,
+) -> Result<impl Future<Output = Result<Answer>> + use<H>> {
+    let request = message.request()?;
+    check_quota(caller.host(), txn_cost(request)).await?;
+    check::txn(request, caller.settings().txn_ops_max)?;
+    let (memory, caller) = (reserve_txn(caller, request, usize::MAX).await?, caller.clone());
+    Ok(async move { write(&caller, Command::Txn, &message, usize::MAX, memory).await?.into_answer() })
+}
+
+async fn reserve_txn(
+    caller: &Caller<impl Host>,
+    request: &TxnRequest,
+    copied_max: usize,
+) -> Result<Reservation> {
     let leases = Leases::default();
     caller.catch_up_before_rejection(Access::Txn(request, &leases)).await?;
-    let memory = Forecast::of_txn(request).reserve(caller, Access::Txn(request, &leases), copied_max).await?;
-    write(caller, Command::Txn, message, copied_max, memory).await
+    Forecast::of_txn(request).reserve(caller, Access::Txn(request, &leases), copied_max).await
 }
 
 /// Proposes a request whose response `memory` was reserved for, and reads what apply has left out of it.

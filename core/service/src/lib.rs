@@ -32,6 +32,7 @@ mod metered;
 pub mod observe;
 pub mod overload;
 pub mod peer;
+mod place;
 mod promote;
 pub mod propose;
 pub mod queue;

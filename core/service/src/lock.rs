@@ -1,27 +1,37 @@
 //! Lock: the client with the oldest key under a name holds the lock.
 
-use crate::queue::{Place, delete, plain, range};
+use crate::place::Place;
+use crate::queue::{delete, plain};
 use crate::{Caller, Error, Host, Result};
-use api::Code;
-use proto::etcdserverpb::{RangeRequest, RangeResponse};
+use api::{Code, error};
+use bytes::Bytes;
 use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
 /// Waits for the lock. Dropping the future leaves the queue.
 pub async fn lock(caller: &Caller<impl Host>, request: LockRequest) -> Result<LockResponse> {
-    let place = Place::take(caller, &request.name, request.lease, Default::default()).await.map_err(plain)?;
-    let (key, mut header) = (place.key.clone(), place.header);
-    if !place.is_first {
-        place.wait_for_turn().await.map_err(plain)?;
-        // Its lease may have ended meanwhile.
-        let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-        let RangeResponse { header: newest, kvs, .. } = range(caller, own).await.map_err(plain)?;
-        if kvs.is_empty() {
-            return Err(Error::new(Code::Unknown, "mutex: session is expired"));
+    let expired = || Error::new(Code::Unknown, "mutex: session is expired");
+    let mut has_waited = false;
+    loop {
+        let mut place = match Place::take(caller, &request.name, request.lease, Bytes::new()).await {
+            Err(error) if has_waited && error == error::LEASE_NOT_FOUND => return Err(expired()),
+            place => place.map_err(plain)?,
+        };
+        let mut header = place.header;
+        if !place.is_first {
+            match place.wait_for_turn(caller).await.map_err(plain)? {
+                newest @ Some(_) => header = newest,
+                // The RPC that made the key may have removed it when it gave up.
+                None if place.is_adopted => {
+                    has_waited = true;
+                    continue;
+                }
+                None => return Err(expired()),
+            }
         }
-        header = newest;
+        let key = place.key();
+        place.keep();
+        return Ok(LockResponse { header, key });
     }
-    place.keep();
-    Ok(LockResponse { header, key })
 }
 
 /// Releases a lock by its key.

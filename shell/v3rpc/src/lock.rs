@@ -30,7 +30,8 @@ mod tests {
     use super::*;
     use crate::harness::Harness;
     use grpc::Code;
-    use proto::etcdserverpb::RangeRequest;
+    use node::Failure;
+    use proto::etcdserverpb::{LeaseGrantRequest, RangeRequest};
     use service::queue::{oldest, prefix_of, range};
     use std::pin::pin;
     use std::time::Duration;
@@ -70,6 +71,74 @@ mod tests {
             drop(third);
             tokio::task::yield_now().await;
             harness.run(unlock(UnlockRequest { key: holder.key }, caller)).await.unwrap();
+            assert_eq!(waiting(&mut harness).await, 1);
+        };
+        LocalSet::new().run_until(test).await;
+    }
+
+    async fn with_lease(harness: &mut Harness, lease: i64) -> LockRequest {
+        let (caller, grant) = (harness.caller.clone(), LeaseGrantRequest { ttl: 3600, id: lease });
+        harness.run(async { service::lease::grant(&caller, grant).await.map_err(status) }).await.unwrap();
+        LockRequest { lease, ..request() }
+    }
+
+    /// Runs the member and the tasks that cancelled callers have left.
+    async fn settle(harness: &mut Harness) {
+        for _ in 0..100 {
+            harness
+                .run(async {
+                    tokio::time::sleep(LONG / 50).await;
+                    Ok(())
+                })
+                .await
+                .unwrap();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_that_gives_up_leaves_no_key_whatever_becomes_of_its_proposals() {
+        let test = async {
+            let mut harness = Harness::new(0);
+            let (caller, holder) = (harness.caller.clone(), with_lease(&mut harness, 1).await);
+            harness.run(take(holder, caller.clone())).await.unwrap();
+            let waiter = with_lease(&mut harness, 2).await;
+            // The member is slow: the caller's deadline passes, or the proposal's.
+            for deadline in [LONG / 5, 2 * crate::harness::REQUEST_TIMEOUT] {
+                let outcome = timeout(deadline, take(waiter.clone(), caller.clone())).await;
+                assert!(!matches!(outcome, Ok(Ok(_))));
+                settle(&mut harness).await;
+                assert_eq!(waiting(&mut harness).await, 1, "after {deadline:?}");
+            }
+            for failure in [Failure::TooManyRequests, Failure::NoLeader, Failure::LeaderChanged] {
+                assert!(timeout(LONG, harness.run(take(waiter.clone(), caller.clone()))).await.is_err());
+                for _ in 0..3 {
+                    tokio::time::sleep(LONG / 5).await;
+                    harness.fail_queued(&failure);
+                }
+                settle(&mut harness).await;
+                assert_eq!(waiting(&mut harness).await, 1, "after {failure:?}");
+            }
+        };
+        LocalSet::new().run_until(test).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_cleanup_takes_nothing_from_a_retry_with_the_same_lease() {
+        let test = async {
+            let mut harness = Harness::new(0);
+            let caller = harness.caller.clone();
+            let (first, second) = (with_lease(&mut harness, 1).await, with_lease(&mut harness, 2).await);
+            assert!(timeout(LONG / 5, take(first.clone(), caller.clone())).await.is_err());
+            let key = harness.run(take(first, caller.clone())).await.unwrap().key;
+            settle(&mut harness).await;
+            assert_eq!(waiting(&mut harness).await, 1, "the retry holds the lock");
+
+            assert!(timeout(LONG / 5, take(second.clone(), caller.clone())).await.is_err());
+            let mut retry = pin!(take(second, caller.clone()));
+            assert!(timeout(LONG, harness.go_on(&mut retry)).await.is_err(), "it is held");
+            settle(&mut harness).await;
+            harness.run(unlock(UnlockRequest { key }, caller)).await.unwrap();
+            harness.go_on(&mut retry).await.unwrap();
             assert_eq!(waiting(&mut harness).await, 1);
         };
         LocalSet::new().run_until(test).await;
