@@ -183,15 +183,31 @@ impl Member {
         }
         self.write_batch.is_fixed |= given_ns.is_some();
         if let Some(bytes_max) = features.raft_cache_bytes_max {
-            self.replica.apply.wal_budget.limit_replay(bytes_max.saturating_mul(4));
-            self.replica.raft.limit_cache(bytes_max);
-            // An entry stays after its client has given up, and so has no reservation.
-            self.replica.raft.limit_uncommitted(bytes_max.saturating_mul(8).max(UNCOMMITTED_BYTES_MIN));
+            self.resize_raft_cache(bytes_max);
         }
         if let Some((responses, reads)) = features.offload.clone() {
             self.replica.apply.defer_responses(responses);
             self.lookahead = Some(Lookahead::new(reads));
         }
+    }
+
+    /// See [`Features::raft_cache_bytes_max`].
+    pub(crate) fn resize_raft_cache(&mut self, bytes_max: u64) {
+        let Replica { apply, raft, settings, .. } = &mut self.replica;
+        apply.wal_budget.limit_replay(bytes_max.saturating_mul(4));
+        // An entry stays after its client has given up, and so has no reservation.
+        let uncommitted = bytes_max.saturating_mul(8).clamp(UNCOMMITTED_BYTES_MIN, UNAPPLIED_BYTES_MAX);
+        raft.set_memory_limits(bytes_max.min(raft::Config::new(settings.own).cache_bytes_max), uncommitted);
+    }
+
+    pub(crate) fn limit_buffer(&mut self, limits: backend::Limits) {
+        self.replica.settings.limits = limits;
+        self.replica.apply.limit_buffer(limits);
+    }
+
+    /// Whether it has applied all that was committed before this boot.
+    pub fn has_caught_up(&self) -> bool {
+        self.catch_up.reached(&self.replica).is_some()
     }
 
     /// Tells the member that its driver performs [`HashRequest`]s. At the start of the process it also screens its peers.

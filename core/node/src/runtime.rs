@@ -209,6 +209,9 @@ impl Runtime {
 
     /// Takes the result of work on another thread. That of an earlier boot is dropped.
     pub fn complete(&mut self, completion: Completion) {
+        if let Completion::Resized { buffer, raft_cache_bytes_max } = completion {
+            (self.config.limits, self.features.raft_cache_bytes_max) = (buffer, Some(raft_cache_bytes_max));
+        }
         let State::Running(member) = &mut self.state else { return };
         match completion {
             Completion::Wal(result) => member.handle(Input::LogPerformed(result)),
@@ -220,6 +223,11 @@ impl Runtime {
             Completion::WriterFailed(_) | Completion::CorruptionFound => member.handle(Input::Wake),
             Completion::PrimaryEntries(entries) => {
                 member.following.take_entries(entries);
+                member.handle(Input::Wake);
+            }
+            Completion::Resized { buffer, raft_cache_bytes_max } => {
+                member.limit_buffer(buffer);
+                member.resize_raft_cache(raft_cache_bytes_max);
                 member.handle(Input::Wake);
             }
             Completion::Base(base) => {

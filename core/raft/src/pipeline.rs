@@ -61,6 +61,13 @@ impl Raft {
         self.config.uncommitted_bytes_max = self.config.uncommitted_bytes_max.min(bytes_max);
     }
 
+    /// Sets both of these limits, and drops from the cache what it no longer has room for.
+    pub fn set_memory_limits(&mut self, cache_bytes_max: u64, uncommitted_bytes_max: u64) {
+        self.config.cache_bytes_max = cache_bytes_max;
+        self.config.uncommitted_bytes_max = uncommitted_bytes_max;
+        self.evict();
+    }
+
     /// The last entry that a restart would find in the WAL; 0 while a snapshot replaces the log.
     pub fn durable_index(&self) -> LogIndex {
         LogIndex(if self.log.has_incoming_snapshot() { 0 } else { self.log.durable() })

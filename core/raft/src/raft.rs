@@ -610,7 +610,7 @@ impl Raft {
     }
 
     /// Drops from memory what is on disk and not needed soon.
-    fn evict(&mut self) {
+    pub(crate) fn evict(&mut self) {
         let bytes_max = self.config.cache_bytes_max;
         // Nobody needs to catch up from a member without others.
         let is_alone = self.tracker.members().len() <= 1 && bytes_max != u64::MAX;

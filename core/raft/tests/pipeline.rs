@@ -138,6 +138,21 @@ fn apply_passes_the_local_wal_but_not_with_a_configuration_change_or_unbounded_m
 }
 
 #[test]
+fn the_cache_follows_its_limit_up_and_down_without_a_further_entry() {
+    let mut group = Group::new(3, 0);
+    group.members[0].set_memory_limits(1 << 20, u64::MAX);
+    for _ in 0..30 {
+        group.members[0].propose(vec![0; 1000].into()).unwrap();
+        group.settle(CommitUpdates::All);
+        let index = group.members[0].take_committed().last().unwrap().index;
+        group.members[0].applied(LogIndex(index));
+    }
+    assert!(group.members[0].cached_entries() >= 30);
+    group.members[0].set_memory_limits(5000, u64::MAX);
+    assert!(group.members[0].cached_entries() <= 5);
+}
+
+#[test]
 fn a_follower_with_a_hung_disk_takes_bounded_memory_and_catches_up_later() {
     let mut group = Group::new(3, 0);
     group.stalled = Some(2);

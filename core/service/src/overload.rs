@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// What the threads of a member share to protect it from its clients. It outlives a snapshot install.
@@ -17,7 +18,7 @@ pub struct Overload {
     /// Their limits, and what they hold.
     pub clients: Clients,
     /// The hard limit of the write buffer, if large writes are to keep clear of it.
-    buffer_bytes: Option<u64>,
+    buffer_bytes: Option<AtomicU64>,
     pub(crate) responses: Arc<DeferredResponses>,
     pub(crate) early_reads: Arc<EarlyReads>,
 }
@@ -25,8 +26,13 @@ pub struct Overload {
 impl Overload {
     /// With the limits of `clients`, for a member whose write buffer has `buffer`.
     pub fn new(clients: Clients, buffer: &backend::Limits) -> Self {
-        let buffer_bytes = clients.budget().bytes().map(|_| buffer.bytes_hard as u64);
+        let buffer_bytes = clients.budget().bytes().map(|_| AtomicU64::new(buffer.bytes_hard as u64));
         Self { clients, buffer_bytes, ..Self::default() }
+    }
+
+    /// Follows a change of the write buffer's limits.
+    pub fn set_buffer(&self, buffer: &backend::Limits) {
+        self.buffer_bytes.iter().for_each(|bytes| bytes.store(buffer.bytes_hard as u64, Relaxed));
     }
 
     /// For [`node::Features::offload`].
@@ -113,7 +119,10 @@ impl<H: Host> Caller<H> {
         let (bytes, mut message) = (bytes as u64, Incoming::new(self.account.clone()));
         message.try_set(bytes).map_err(|rejection| self.reject(rejection))?;
         let mut place = None;
-        if let Some(buffer_bytes) = self.overload().buffer_bytes.filter(|_| bytes >= LARGE_WRITE_BYTES) {
+        if let Some(buffer_bytes) =
+            self.overload().buffer_bytes.as_ref().filter(|_| bytes >= LARGE_WRITE_BYTES)
+        {
+            let buffer_bytes = buffer_bytes.load(Relaxed);
             self.await_window(place.insert(QueuedWrite::new(&self.account, bytes)), buffer_bytes).await;
         }
         // A request of any size that is received can be served, if need be alone.

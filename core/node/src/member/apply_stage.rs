@@ -87,6 +87,10 @@ pub struct ApplyStage {
 }
 
 impl ApplyStage {
+    pub fn limit_buffer(&mut self, limits: backend::Limits) {
+        self.settings.limits = limits;
+    }
+
     /// The stage over `applier`; the newest snapshot in the WAL is at `last_snapshot`. `lessor` knows no lease yet.
     pub fn new(applier: Applier, settings: Settings, last_snapshot: LogIndex, lessor: Lessor) -> Self {
         for lease in applier.leases().iter() {

@@ -18,6 +18,8 @@ const RETRY_NS: u64 = 30_000_000_000;
 /// A position is the number of bytes applied since the snapshot that the member booted from.
 #[derive(Debug)]
 pub(crate) struct WalBudget {
+    /// `snapshot_bytes` with ample memory.
+    snapshot_bytes_max: u64,
     snapshot_bytes: u64,
     catch_up_bytes: u64,
     position: u64,
@@ -36,6 +38,7 @@ impl WalBudget {
         // The oldest and the newest segment are used only in part.
         let segments = if max_wals == 0 { u64::MAX } else { max_wals.saturating_sub(2).max(1) as u64 };
         Self {
+            snapshot_bytes_max: snapshot_bytes,
             snapshot_bytes,
             catch_up_bytes: snapshot_bytes.saturating_mul(segments),
             position: 0,
@@ -49,7 +52,7 @@ impl WalBudget {
 
     /// A boot holds the entries since the last snapshot in memory, so a member with little takes snapshots more often.
     pub fn limit_replay(&mut self, bytes: u64) {
-        self.snapshot_bytes = self.snapshot_bytes.min(bytes.max(SNAPSHOT_BYTES_MIN));
+        self.snapshot_bytes = self.snapshot_bytes_max.min(bytes.max(SNAPSHOT_BYTES_MIN));
     }
 
     pub fn unlimited() -> Self {

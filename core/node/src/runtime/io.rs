@@ -88,6 +88,13 @@ pub enum Completion {
     PrimaryEntries(Vec<bytes::Bytes>),
     /// It has prepared this base.
     Base(Box<crate::standby::Base>),
+    /// The memory limit has changed, and with it these settings, also for later boots.
+    Resized {
+        /// [`crate::BootConfig::limits`].
+        buffer: backend::Limits,
+        /// [`crate::Features::raft_cache_bytes_max`].
+        raft_cache_bytes_max: u64,
+    },
 }
 
 /// What a runtime reports for the server log.
