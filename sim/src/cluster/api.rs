@@ -6,6 +6,7 @@
 //! none. Throughout: reads are linearizable, a revoked permission holds at once, locks exclude, no lease expires before
 //! its TTL, corruption checks raise no false alarm, and a write that failed with a retryable error is never applied.
 //! Watchers get each event once, and none after a revocation. Limits are drawn from the seed, and all memory is returned.
+//! Small requests starve no large one, and callers that give up on a lock leave no key.
 
 mod bugs;
 mod bulk;
@@ -112,6 +113,27 @@ impl Cluster {
             .map_err(|text| self.explain(text, "slow hashes keep a member from serving"))
     }
 
+    /// As a resize of their containers does to the members' buffers.
+    fn change_memory_limits(&mut self, world: &World) {
+        for machine in
+            self.nodes.iter_mut().flat_map(|node| &mut node.machine).filter(|_| world.below(4) == 0)
+        {
+            let (mut buffer, shift) = (self.shape.flags.limits, world.below(4));
+            buffer.bytes_soft = buffer.bytes_soft << shift >> 2;
+            buffer.bytes_hard = buffer.bytes_hard << shift >> 2;
+            machine
+                .complete(node::Completion::Resized { buffer, raft_cache_bytes_max: 1 << world.below(28) });
+            world.reach("changed memory limit");
+        }
+    }
+
+    /// Runs a client, and all that it spawns, to the end.
+    fn run_alone(&mut self, world: &World, client: impl Future<Output = ()> + 'static) -> Result<(), Text> {
+        world.executor.spawn(client);
+        self.run_until_done(self.now + 120 * SECOND_NS, |_| world.executor.is_idle())
+            .map_err(|text| self.explain(text, "requests do not end"))
+    }
+
     fn run_api(&mut self, world: &Rc<World>, faulty: Plan) -> Result<(), Text> {
         self.heal();
         self.plan.has_false_alarms = false;
@@ -138,6 +160,7 @@ impl Cluster {
         }
 
         world.enter(Phase::Chaos);
+        self.change_memory_limits(world);
         (self.pace, self.fault_at) = (faulty.pace, Some(self.now));
         self.nodes
             .iter_mut()
@@ -163,6 +186,9 @@ impl Cluster {
         world.has_stopped.set(true);
         self.run_until_done(self.now + 120 * SECOND_NS, |_| world.executor.is_idle())
             .map_err(|text| self.explain(text, "requests do not end"))?;
+        self.run_alone(world, overload::turnover(world.clone()))?;
+        self.run_alone(world, locks::herd(world.clone()))?;
+        self.run_alone(world, locks::check_herd(world.clone()))?;
         // Last, because its megabytes slow the checks down.
         if world.below(LARGE_REVISION_ONE_IN) == 0 {
             world.executor.spawn(watches::large_revision(world.clone()));

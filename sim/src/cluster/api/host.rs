@@ -51,6 +51,8 @@ pub struct SimHost {
     pub silent_until: Cell<u64>,
     /// Requests that it received before may fail.
     pub faulty_until: Cell<u64>,
+    /// Proposals are rejected, as while too many are unapplied.
+    pub backlogged_until: Cell<u64>,
     is_dead: Cell<bool>,
 }
 
@@ -92,6 +94,7 @@ impl SimHost {
             frozen_until: Cell::default(),
             silent_until: Cell::default(),
             faulty_until: Cell::default(),
+            backlogged_until: Cell::default(),
             is_dead: Cell::default(),
         }
     }
@@ -203,6 +206,9 @@ impl Host for SimHost {
     }
 
     async fn submit(&self, id: RequestId, submission: Submission) -> Reply {
+        if matches!(submission, Submission::Propose(_)) && self.backlogged_until.get() > self.now() {
+            return Err(Failure::TooManyRequests);
+        }
         if matches!(submission, Submission::Propose(_) | Submission::ProposeChange(_))
             && let Some(rpc) = self.world.rpcs.borrow_mut().get_mut(&self.world.executor.current())
         {

@@ -3,11 +3,13 @@
 use super::World;
 use super::host::SimHost;
 use admission::{BUDGET_BYTES_MIN, Charge, Clients, Origin, Rejection, Reservation};
+use service::wait::timeout;
 use service::watch::WatchHost;
 use service::{Clock, Host};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use std::time::Duration;
 use stdx::prng::Prng;
 
 /// The only user with a rate limit.
@@ -154,6 +156,42 @@ pub async fn flood(world: Rc<World>) {
             host.admitted.full_since.set(budget.check_stored(1 << 30, 0).then(|| host.now()));
         }
     }
+}
+
+/// Small requests that each end soon keep the budget of a member full. A large request is served all the same.
+pub async fn turnover(world: Rc<World>) {
+    const STREAMS: u64 = 64;
+    const HOLD_MS: u64 = 50;
+    let Some(host) = world.pick(world.hosts.borrow().values().cloned()) else { return };
+    let Some(budget_bytes) = world.limits.budget_bytes else { return };
+    let open = |number: u64| {
+        let user = format!("stream{number}");
+        host.overload().clients.open(Origin { user: Some(&user), ..Origin::default() }, host.now())
+    };
+    let (users, has_ended) = (1 + world.below(4), Rc::new(Cell::new(false)));
+    for number in 0..STREAMS {
+        let (world, account, has_ended) = (world.clone(), open(number % users), has_ended.clone());
+        host.spawn(async move {
+            while !has_ended.get() {
+                let mut memory = Reservation::new(&account);
+                let _ = memory.wait_for((1 << 20) - world.below(1 << 19)).await;
+                world.think(HOLD_MS).await;
+            }
+        });
+    }
+    world.think(HOLD_MS).await;
+    // Of one of those clients, or of another.
+    let (mut memory, bytes) =
+        (Reservation::new(&open(world.below(2 * users))), budget_bytes / 2 - world.below(8 << 20));
+    // Each line of waiters may have one turn before it.
+    let bound = Duration::from_millis((users + 2) * HOLD_MS);
+    match timeout(&*host, bound, memory.wait_for(bytes)).await {
+        Some(Ok(())) => world.reach("large request among small ones"),
+        outcome => {
+            world.violate(format!("a request for {bytes} bytes starves among small ones: {outcome:?}"))
+        }
+    }
+    has_ended.set(true);
 }
 
 fn fill(host: &SimHost) -> (Vec<Reservation>, Option<Charge>) {

@@ -6,7 +6,10 @@ use crate::sweep::assert_occurred;
 use api::error;
 
 const SEEDS: u64 = 30;
-const SITUATIONS: [&str; 20] = [
+const SITUATIONS: [&str; 23] = [
+    "changed memory limit",
+    "lock herd",
+    "large request among small ones",
     "offloaded read",
     "cold piece",
     "full memory",
