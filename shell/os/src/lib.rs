@@ -5,6 +5,8 @@
 //!
 //! Linux only. `unsafe` is confined to the modules that say so.
 
+mod allocator;
+mod cgroup;
 pub mod clock;
 mod deferred_close;
 mod direct_read;
@@ -20,6 +22,7 @@ pub mod notify;
 mod page_tail;
 mod path_check;
 pub mod process;
+pub mod progress;
 mod purge;
 mod sampler;
 mod sigbus;
@@ -34,5 +37,5 @@ pub use errno::words;
 pub use names::{addresses, name_of, own_address, resolve, services};
 pub use purge::purge_heap;
 pub use sampler::{Sample, Sampler};
-pub use workers::workers;
+pub use workers::{thread_count, workers};
 pub use write_back::SteadyWriteBack;

@@ -12,10 +12,11 @@ use crate::deferred_close::drop_aside;
 use crate::disk::OpenFile;
 use crate::errno::error;
 use crate::sigbus::{Registration, register};
-use rustix::io::Errno;
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use rustix::mm::{MapFlags, MlockFlags, ProtFlags, mlock_with, mmap, munmap};
 use rustix::process::{Resource, getrlimit};
 use std::ffi::c_void;
+use std::io::IoSliceMut;
 use std::ops::Range;
 use std::ptr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -118,6 +119,8 @@ pub(crate) struct MappedView {
     file: Arc<OpenFile>,
     reservation_bytes: u64,
     mappings: Mappings,
+    /// systemd's `@system-service` does not allow `mincore`.
+    may_call_mincore: bool,
 }
 
 type Mappings = [OnceLock<Option<Mapping>>; MAPPING_COUNT_MAX];
@@ -159,7 +162,8 @@ impl MappedView {
                 _ => HAS_LOCKED.store(true, Ordering::Relaxed),
             }
         }
-        let view = Self { file, reservation_bytes, mappings: no_mappings() };
+        let may_call_mincore = !crate::process::is_filtered();
+        let view = Self { file, reservation_bytes, mappings: no_mappings(), may_call_mincore };
         view.mappings[0].get_or_init(|| first);
         Ok(view)
     }
@@ -209,8 +213,21 @@ impl View for MappedView {
 
     fn is_cached(&self, offset: u64, len: u64) -> bool {
         let end = offset.saturating_add(len);
+        if !self.may_call_mincore {
+            return reads_without_waiting(&self.file, offset..end);
+        }
         self.mapping_to(end).is_none_or(|mapping| mapping.is_cached(offset as usize..end as usize))
     }
+}
+
+/// As [`Mapping::is_cached`], by samples. A miss may start a read, and fewer file systems tell.
+fn reads_without_waiting(file: &OpenFile, range: Range<u64>) -> bool {
+    const STRIDE_BYTES: usize = 64 << 10;
+    let last = range.clone().next_back().filter(|last| last / 4096 != range.start / 4096);
+    range.step_by(STRIDE_BYTES).chain(last).all(|offset| {
+        let read = preadv2(file.fd(), &mut [IoSliceMut::new(&mut [0])], offset, ReadWriteFlags::NOWAIT);
+        read != Err(Errno::AGAIN)
+    })
 }
 
 /// What memory hands to the processor at a time.
@@ -257,7 +274,10 @@ mod tests {
         // Nothing has read or written the hole.
         file.set_len(4 << 20).unwrap();
         file.write_at(0, &vec![1; 2 << 20]).unwrap();
-        let view = file.view().unwrap();
+        let mut view = MappedView::new(file.shared()).unwrap();
+        view.may_call_mincore = false;
+        assert!(view.is_cached(100, (2 << 20) - 100));
+        view.may_call_mincore = true;
         assert!(view.is_cached(100, (2 << 20) - 100));
         assert!(!view.is_cached(100, (4 << 20) - 100));
         assert!(view.page(0, 4 << 20).unwrap().iter().step_by(4096).all(|byte| *byte <= 1));

@@ -1,63 +1,60 @@
 //! How much memory the process uses, and may use.
 
-use std::path::Path;
+use crate::allocator;
+use crate::cgroup::{Cgroup, read_file};
 
 /// The RAM, or the lowest memory limit of the process's cgroup and its ancestors (v1 or v2).
 pub fn limit_bytes() -> u64 {
-    let system = rustix::system::sysinfo();
-    let ram = system.totalram.saturating_mul(system.mem_unit.into());
-    let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    cgroup_limit(&cgroups, |path| std::fs::read_to_string(path).ok()).map_or(ram, |limit| limit.min(ram))
+    Limit::default().bytes().unwrap_or_else(ram_bytes)
 }
 
-/// The resident memory that belongs to no file; 0 if it cannot be read.
+/// [`limit_bytes`] for a caller that follows its changes.
+#[derive(Debug, Default)]
+pub struct Limit(Cgroup);
+
+impl Limit {
+    /// The present limit; `None` if it cannot be read at the moment.
+    pub fn bytes(&mut self) -> Option<u64> {
+        Some(self.0.memory_bytes(&read_file).ok()?.min(ram_bytes()))
+    }
+}
+
+fn ram_bytes() -> u64 {
+    let system = rustix::system::sysinfo();
+    system.totalram.saturating_mul(system.mem_unit.into())
+}
+
+/// The resident memory that belongs to no file. If the kernel does not tell, what jemalloc holds; else 0.
 pub fn anonymous_bytes() -> u64 {
     let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let mut pages = statm.split(' ').skip(1).map(|field| field.parse::<u64>().unwrap_or(0));
-    let (resident, shared) = (pages.next().unwrap_or(0), pages.next().unwrap_or(0));
-    resident.saturating_sub(shared) * rustix::param::page_size() as u64
+    let of_kernel = anonymous_pages(&statm).map(|pages| pages * rustix::param::page_size() as u64);
+    of_kernel
+        .or_else(|| allocator::usage().map(|usage| usage.allocated_bytes + usage.freed_bytes))
+        .unwrap_or(0)
 }
 
-/// `cgroups` is `/proc/self/cgroup`. A container may see only the last directories of its path, as the root of the mount.
-fn cgroup_limit(cgroups: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let mut files = Vec::new();
-    for line in cgroups.lines() {
-        let mut fields = line.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else { continue };
-        let (mount, names): (_, &[&str]) = match controllers {
-            "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
-            _ if controllers.split(',').any(|name| name == "memory") => {
-                ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
-            }
-            _ => continue,
-        };
-        for directory in Path::new(path.trim_start_matches('/')).ancestors() {
-            files.extend(names.iter().map(|name| Path::new(mount).join(directory).join(name)));
-        }
-    }
-    // "max" is no number.
-    files.iter().filter_map(|file| read(file)?.trim().parse().ok()).min()
+/// What the process has allocated and not freed, if its allocator is jemalloc. Pages that were never touched count too.
+pub fn allocated_bytes() -> Option<u64> {
+    allocator::usage().map(|usage| usage.allocated_bytes)
+}
+
+/// On Linux at least the program's code is shared. gVisor reports no shared page, and counts mapped files as resident.
+fn anonymous_pages(statm: &str) -> Option<u64> {
+    let mut pages = statm.split(' ').skip(1).map(|field| field.parse::<u64>().ok());
+    let (resident, shared) = (pages.next()??, pages.next()??);
+    (shared > 0).then(|| resident.saturating_sub(shared))
+}
+
+/// Turns transparent huge pages off for the process and its children. With them, the first byte of each arena and thread stack
+/// can take 2 MiB, and the kernel refills pages that the allocator has returned.
+pub fn disable_huge_pages() {
+    // A kernel that rejects this has none.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn limit(cgroups: &str, files: &[(&str, &str)]) -> Option<u64> {
-        let is = |path: &Path, name: &str| path == Path::new("/sys/fs/cgroup").join(name);
-        cgroup_limit(cgroups, |path| {
-            files.iter().find(|(name, _)| is(path, name)).map(|(_, text)| (*text).to_owned())
-        })
-    }
-
-    #[test]
-    fn the_lowest_limit_up_the_hierarchy_counts() {
-        let files =
-            [("pods/etcd/memory.max", "max\n"), ("pods/memory.max", "2000\n"), ("other/memory.max", "1\n")];
-        assert_eq!(limit("0::/pods/etcd\n", &files), Some(2000));
-        assert_eq!(limit("0::/pods/etcd\n", &[files[1], ("pods/etcd/memory.high", "1500\n")]), Some(1500));
-        assert_eq!(limit("0::/pods/etcd\n", &files[..1]), None);
-    }
 
     #[test]
     fn touched_memory_is_anonymous() {
@@ -66,9 +63,8 @@ mod tests {
     }
 
     #[test]
-    fn a_container_finds_its_limit_at_the_root_of_the_mount() {
-        assert_eq!(limit("0::/\n", &[("memory.max", "1000\n")]), Some(1000));
-        let v1 = "5:cpu,cpuacct:/docker/a\n4:memory:/docker/a\nnonsense\n";
-        assert_eq!(limit(v1, &[("memory/memory.limit_in_bytes", "3000\n")]), Some(3000));
+    fn a_kernel_that_reports_no_shared_pages_is_not_believed() {
+        assert_eq!(anonymous_pages("9000 500 200 1 0 300 0\n"), Some(300));
+        assert_eq!(["9000 500 0 0 0 0 0\n", ""].map(anonymous_pages), [None, None]);
     }
 }

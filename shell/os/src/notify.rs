@@ -1,19 +1,52 @@
 //! Telling the service manager how far we are (`sd_notify`).
 
+use parking_lot::Mutex;
 use std::env;
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+
+/// systemd's default start timeout, counted from the last progress. It never shortens the unit's own.
+const EXTENSION: &str = "EXTEND_TIMEOUT_USEC=90000000";
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Held while an extension is sent: after `READY=1` it would extend `RuntimeMaxSec=` or the stop timeout.
+static IS_READY: Mutex<bool> = Mutex::new(false);
 
 /// Sends `READY=1` to the socket that `NOTIFY_SOCKET` names; false if there is none.
 ///
 /// # Errors
 /// What the socket reports.
 pub fn ready() -> io::Result<bool> {
-    match env::var("NOTIFY_SOCKET") {
-        Ok(name) if !name.is_empty() => send(&name, "READY=1").map(|()| true),
-        _ => Ok(false),
-    }
+    *IS_READY.lock() = true;
+    socket_name().map_or(Ok(false), |name| send(&name, "READY=1").map(|()| true))
+}
+
+/// Until [`ready`], extends the service manager's start timeout whenever there was [progress](crate::progress).
+///
+/// # Errors
+/// The system cannot create a thread.
+pub fn extend_start_timeout() -> io::Result<()> {
+    let Some(name) = socket_name() else { return Ok(()) };
+    let extend = move || {
+        loop {
+            std::thread::sleep(POLL_INTERVAL);
+            let is_ready = IS_READY.lock();
+            if *is_ready {
+                return;
+            }
+            if crate::progress::poll() {
+                // `ready` reports a socket that does not work.
+                let _ = send(&name, EXTENSION);
+            }
+        }
+    };
+    unwind::spawn_thread("notify", extend).map(drop)
+}
+
+fn socket_name() -> Option<String> {
+    env::var("NOTIFY_SOCKET").ok().filter(|name| !name.is_empty())
 }
 
 /// A name that begins with `@` is in the abstract name space, every other one is a path.

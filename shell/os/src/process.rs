@@ -29,13 +29,13 @@ pub struct Usage {
 
 /// Reads usage and limits; a handful of system calls.
 pub fn usage() -> Usage {
-    let [virtual_bytes, resident_bytes, shared_bytes] = memory().unwrap_or_default();
+    let [virtual_bytes, resident_bytes] = memory().unwrap_or_default();
     Usage {
         cpu_ns: clock::process_cpu_ns(),
         fd_count: fd_count(),
         fd_limit: fd_limit(),
         resident_bytes,
-        private_bytes: resident_bytes.saturating_sub(shared_bytes),
+        private_bytes: crate::memory::anonymous_bytes(),
         thread_count: fs::read_dir("/proc/self/task").map_or(0, |entries| entries.count() as u64),
         virtual_bytes,
         virtual_limit_bytes: getrlimit(Resource::As).current.unwrap_or(u64::MAX),
@@ -80,10 +80,18 @@ pub fn raise_fd_limit() -> u64 {
     fd_limit()
 }
 
-/// Lets other threads of the machine go first from now on, where there are more than processors.
+/// Lowers the priority of this thread, unless a seccomp filter may forbid that.
 pub fn give_way() {
-    // Without it this thread is as important as the others.
-    let _ = rustix::process::nice(NICE);
+    if !is_filtered() {
+        // Without it this thread is as important as the others.
+        let _ = rustix::process::nice(NICE);
+    }
+}
+
+/// Whether this thread may have a seccomp filter. Its rules cannot be read, and it may kill the process, so system calls outside
+/// systemd's `@system-service`, or in `@resources`, are made only without one.
+pub(crate) fn is_filtered() -> bool {
+    !matches!(rustix::thread::secure_computing_mode(), Ok(rustix::thread::SecureComputingMode::Disabled))
 }
 
 /// With this the kernel gives a thread a tenth of what others get.
@@ -95,13 +103,13 @@ pub fn fd_count() -> u64 {
     fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count().saturating_sub(1) as u64)
 }
 
-/// Virtual and resident size, and what of the latter belongs to files, in bytes.
-fn memory() -> Option<[u64; 3]> {
+/// Virtual and resident size in bytes.
+fn memory() -> Option<[u64; 2]> {
     let text = fs::read_to_string("/proc/self/statm").ok()?;
     let mut pages = text.split_ascii_whitespace().map(|field| field.parse::<u64>().ok());
     let page_size = rustix::param::page_size() as u64;
     let mut bytes = || Some(pages.next()?? * page_size);
-    Some([bytes()?, bytes()?, bytes()?])
+    Some([bytes()?, bytes()?])
 }
 
 fn started_wall_ms() -> Option<u64> {
@@ -138,7 +146,7 @@ mod tests {
             give_way();
             importance()
         });
-        assert_eq!(given.join().unwrap(), (before + NICE).min(19));
+        assert_eq!(given.join().unwrap(), if is_filtered() { before } else { (before + NICE).min(19) });
         assert_eq!(importance(), before);
     }
 
