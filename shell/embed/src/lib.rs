@@ -26,6 +26,7 @@ pub use configure::from_config::options as options_from;
 pub use configure::options::{Address, Options};
 pub use configure::security::Security;
 pub use embedded::{Builder, Etcd, Extensions};
+pub use os::memory::disable_huge_pages;
 pub use program::{read_config_file, run as run_program};
 pub use running::{Ended, Running, StartError, start};
 pub use tasks::corruption::CorruptionChecks;

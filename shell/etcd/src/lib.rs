@@ -10,8 +10,11 @@ pub type Allocator = os::heap::Sampled<tikv_jemallocator::Jemalloc>;
 /// For the binary to install: a library must not.
 pub const ALLOCATOR: Allocator = os::heap::Sampled(tikv_jemallocator::Jemalloc);
 
+os::configure_jemalloc!();
+
 /// Runs a member or a proxy with the arguments and environment of the process.
 pub fn main() -> ExitCode {
+    os::memory::disable_huge_pages();
     let args: Vec<String> = std::env::args_os().skip(1).map(|arg| escape(arg.as_encoded_bytes())).collect();
     if args.first().is_some_and(|word| proxy::COMMANDS.contains(&word.as_str())) {
         return proxy::main();

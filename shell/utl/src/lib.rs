@@ -38,5 +38,6 @@ use std::process::ExitCode;
 
 /// Runs the command that the arguments of this process ask for.
 pub fn main() -> ExitCode {
+    os::memory::disable_huge_pages();
     cli::perform(cli::resolve(&tree::PROGRAM, cli::process_args()))
 }

@@ -349,7 +349,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "network-threads",
         Kind::Uint,
         "0",
-        "Threads that serve clients, at most 256; 0 means one per CPU, up to 8.",
+        "Threads that serve clients, at most 256; 0 means one per CPU, up to 8, and fewer with under 512 MiB of memory.",
     ),
     Flag::new(
         Section::Own,

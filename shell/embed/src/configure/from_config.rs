@@ -246,11 +246,10 @@ fn progress_interval(config: &Config) -> Duration {
     }
 }
 
-/// `--network-threads`. The default is capped because each thread with watchers decodes every write, and each one with
-/// waiting clients costs the Raft thread a wake-up per batch.
+/// `--network-threads`.
 fn net_threads(config: &Config) -> NonZeroUsize {
     let threads = match config.settings.uint("network-threads") {
-        0 => std::thread::available_parallelism().map_or(1, |cpus| cpus.get().min(8)),
+        0 => os::thread_count(),
         threads => threads as usize,
     };
     NonZeroUsize::new(threads).unwrap_or(NonZeroUsize::MIN)
