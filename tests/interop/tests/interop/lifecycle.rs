@@ -161,7 +161,8 @@ fn a_removed_member_exits_as_a_success_for_systemd() {
         let (status, log) = (cluster.server(index).wait(), cluster.server(index).log());
         assert!(status.success() && log.contains("permanently removed from the cluster"), "{status}: {log}");
         let mut message = [0; 7];
-        manager.recv(&mut message).unwrap();
+        // A slow start extends its timeout first.
+        while manager.recv(&mut message).is_ok() && &message == b"EXTEND_" {}
         assert_eq!(&message, b"READY=1");
     }
 }
