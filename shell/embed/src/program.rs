@@ -203,6 +203,7 @@ fn begin(
     if v2_proxy::is_selected(config) {
         return Err(v2_proxy::run(config));
     }
+    os::notify::extend_start_timeout().map_err(|error| StartError::Thread(error).to_string())?;
     crate::report::startup_log::starting(config, build);
     data_dir::look_at(&config.data_dir);
     let mut options = options(config)?;

@@ -182,7 +182,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     member.stats.debugging.snapshot_saves = disk.snapshot_saves();
     let member = Arc::new(member);
     halt_on_panic(&member);
-    crate::drive::heap_thread::spawn(&member)?;
+    crate::drive::heap_thread::spawn(&member, &options)?;
     let net = NetPool::start(options.net_threads, "net")?;
     let peers = Peers::start(&options, &member, disk.clone(), acquaintances)?;
     let (notices, received) = channel();
@@ -382,7 +382,15 @@ impl Running {
         };
         let (member, info, net) = (self.member.clone(), self.info.clone(), NetThread::of(&self.net));
         if pending.checks.at_start && self.info.is_restart {
-            net.perform("the corruption check", async |local| corruption::check_at_start(&local).await)?;
+            net.perform("the corruption check", async |local| {
+                let mut check = std::pin::pin!(corruption::check_at_start(&local));
+                // It is woken after each step of its hash.
+                std::future::poll_fn(|cx| {
+                    os::progress::advance();
+                    check.as_mut().poll(cx)
+                })
+                .await
+            })?;
         }
         let writers =
             Writers { member, info, net, root_password, opened: pending.backup, backup: self.backup.clone() };

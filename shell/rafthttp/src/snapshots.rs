@@ -279,7 +279,10 @@ async fn save(
     let (frames, arrived) = mpsc::channel(PIECES_AHEAD);
     let (complete, completed) = oneshot::channel();
     let leftover = Turn::take(transport);
+    // Transfers that keep failing here, as on a full disk, are no progress.
+    let is_progress = transport.receive_backoff.get().fail() <= Duration::from_secs(1);
     let storing = in_background(move || {
+        let _task = is_progress.then(os::progress::Task::of_this_thread);
         if let Some(turn) = turn {
             return page_transfer::store(&turn, index, arrived, completed);
         }

@@ -77,6 +77,7 @@ impl Restore {
                 os::words(&error)
             ))
         })?;
+        let _task = os::progress::Task::of_child(&child);
         let mut failure: Option<String> = None;
         for line in BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n') {
             let line = String::from_utf8_lossy(&line?).into_owned();

@@ -3,14 +3,17 @@
 use admission::{BUDGET_BYTES_MIN, Clients, MemoryBudget, RateLimits};
 use config::Config;
 use service::overload::Overload;
+use shared::Member;
 
 /// `None` is no limit.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientLimits {
-    budget_bytes: Option<u64>,
-    is_default_budget: bool,
+    /// The memory limit that the defaults derive from.
+    pub memory_bytes: u64,
+    /// `--memory-budget-bytes` and `--max-leases`: 0 is the default, and a negative value `None`.
+    budget_flag: Option<u64>,
+    leases_flag: Option<u64>,
     request_bytes_max: u64,
-    leases_max: Option<u64>,
     rates: RateLimits,
 }
 
@@ -18,70 +21,100 @@ impl ClientLimits {
     pub fn of(config: &Config) -> Result<Self, String> {
         let settings = &config.settings;
         let needed = BUDGET_BYTES_MIN.max(config.max_request_bytes.saturating_mul(BUDGET_PER_REQUEST_BYTE));
-        let budget_bytes = match u64::try_from(settings.int("memory-budget-bytes")) {
-            Err(_negative) => None,
-            Ok(0) => Some(MemoryBudget::default_bytes(os::memory::limit_bytes())),
-            Ok(bytes) if bytes >= needed => Some(bytes),
-            Ok(bytes) => {
-                return Err(format!(
-                    "--memory-budget-bytes={bytes} is too small for --max-request-bytes={}; set at least {needed}, \
-                     0 for the default, or -1 for no limit",
-                    config.max_request_bytes
-                ));
-            }
-        };
-        let leases_max = match u64::try_from(settings.int("max-leases")) {
-            Ok(0) => budget_bytes.map(Clients::default_leases_max),
-            given => given.ok(),
-        };
+        let budget_flag = u64::try_from(settings.int("memory-budget-bytes")).ok();
+        if let Some(bytes) = budget_flag.filter(|bytes| (1..needed).contains(bytes)) {
+            return Err(format!(
+                "--memory-budget-bytes={bytes} is too small for --max-request-bytes={}; set at least {needed}, \
+                 0 for the default, or -1 for no limit",
+                config.max_request_bytes
+            ));
+        }
         let rates =
             settings.text("client-rate-limits").parse::<RateLimits>().map_err(|error| error.to_string())?;
-        let is_default_budget = settings.int("memory-budget-bytes") == 0;
         Ok(Self {
-            budget_bytes,
-            is_default_budget,
+            memory_bytes: os::memory::limit_bytes(),
+            budget_flag,
+            leases_flag: u64::try_from(settings.int("max-leases")).ok(),
             request_bytes_max: config.max_request_bytes,
-            leases_max,
             rates,
         })
     }
 
+    fn budget_bytes(&self) -> Option<u64> {
+        match self.budget_flag {
+            Some(0) => Some(MemoryBudget::default_bytes(self.memory_bytes)),
+            given => given,
+        }
+    }
+
+    fn leases_max(&self) -> Option<u64> {
+        match self.leases_flag {
+            Some(0) => self.budget_bytes().map(Clients::default_leases_max),
+            given => given,
+        }
+    }
+
     pub fn start(&self, buffer: &backend::Limits) -> Overload {
+        let clients = Clients::new(self.budget_bytes(), self.rates.clone(), self.leases_max());
+        let clients = if self.budget_flag == Some(0) { clients.with_larger_intake() } else { clients };
+        self.log(clients.budget());
+        Overload::new(clients, buffer)
+    }
+
+    /// Follows a new memory limit with all that derives from it. `buffer` has the limits that the member booted with.
+    pub fn resize(&mut self, memory_bytes: u64, member: &Member, buffer: backend::Limits) {
         tracing::info!(
-            "memory-budget-bytes" = self.budget_bytes.unwrap_or(0),
-            "max-leases" = self.leases_max.unwrap_or(0),
+            "from-bytes" = self.memory_bytes,
+            "to-bytes" = memory_bytes,
+            "the memory limit has changed"
+        );
+        let (before, clients) = (self.budget_bytes(), &member.overload.clients);
+        self.memory_bytes = memory_bytes;
+        if let Some(bytes) = self.budget_bytes().filter(|bytes| Some(*bytes) != before) {
+            let backend::Limits { bytes_soft, bytes_hard, .. } = self.buffer_limits();
+            let buffer = backend::Limits { bytes_soft, bytes_hard, ..buffer };
+            let raft_cache_bytes_max = self.raft_cache_bytes_max().expect("there is a budget");
+            member.proposer.complete(node::Completion::Resized { buffer, raft_cache_bytes_max });
+            member.overload.set_buffer(&buffer);
+            clients.set_leases_max(self.leases_max());
+            clients.budget().resize(bytes);
+        }
+        self.log(clients.budget());
+    }
+
+    fn log(&self, budget: &MemoryBudget) {
+        tracing::info!(
+            "memory-budget-bytes" = self.budget_bytes().unwrap_or(0),
+            "max-leases" = self.leases_max().unwrap_or(0),
             "limiting clients"
         );
-        let clients = Clients::new(self.budget_bytes, self.rates.clone(), self.leases_max);
-        let clients = if self.is_default_budget { clients.with_larger_intake() } else { clients };
-        let (largest, memory) = (clients.budget().request_bytes_max(), os::memory::limit_bytes());
-        if self.request_bytes_max > largest {
+        if self.request_bytes_max > budget.request_bytes_max() {
             tracing::warn!(
                 "max-request-bytes" = self.request_bytes_max,
-                "largest-request-bytes" = largest,
+                "largest-request-bytes" = budget.request_bytes_max(),
                 "the memory budget is too small for the largest requests, which will be rejected; give the member more memory"
             );
         }
-        if let Some(budget) = self.budget_bytes.filter(|budget| *budget > memory / 4 * 3) {
+        if let Some(budget) = self.budget_bytes().filter(|budget| *budget > self.memory_bytes / 4 * 3) {
             tracing::warn!(
                 "memory-budget-bytes" = budget,
-                "memory-bytes" = memory,
+                "memory-bytes" = self.memory_bytes,
                 "the memory budget is close to or above the member's memory; clients will get only what is free"
             );
         }
-        Overload::new(clients, buffer)
     }
 
     /// A backend commit holds its buffer a second time, as pages.
     pub fn buffer_limits(&self) -> backend::Limits {
         let default = backend::Limits::default();
-        let part = self.budget_bytes.and_then(|bytes| usize::try_from(bytes / 16).ok()).unwrap_or(usize::MAX);
+        let part =
+            self.budget_bytes().and_then(|bytes| usize::try_from(bytes / 16).ok()).unwrap_or(usize::MAX);
         let bytes_hard = default.bytes_hard.min(part);
         backend::Limits { bytes_hard, bytes_soft: default.bytes_soft.min(bytes_hard / 2), ..default }
     }
 
     pub fn raft_cache_bytes_max(&self) -> Option<u64> {
-        self.budget_bytes.map(|bytes| bytes / 16)
+        self.budget_bytes().map(|bytes| bytes / 16)
     }
 }
 

@@ -1,8 +1,10 @@
-//! Keeps the memory budget within what the process has left, and returns freed memory to the kernel while its memory grows.
+//! Follows the memory limit, keeps the budget within what the process has left, and returns freed memory to the kernel while
+//! its memory grows.
 //!
 //! The allocator keeps freed pages for ten seconds, and for each thread. Under a load of large requests that is as much again
 //! as the memory budget.
 
+use crate::Options;
 use shared::Member;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
@@ -20,10 +22,13 @@ pub(crate) fn own_process() {
     OWNS_PROCESS.store(true, Relaxed);
 }
 
-/// Starts the thread, which sleeps while little is reserved and ends with the member.
-pub(crate) fn spawn(member: &Arc<Member>) -> std::io::Result<()> {
+/// Starts the thread, which only polls the limit while little is reserved, and ends with the member.
+pub(crate) fn spawn(member: &Arc<Member>, options: &Options) -> std::io::Result<()> {
     let (clients, member) = (&member.overload.clients, Arc::downgrade(member));
-    let Some(slack_bytes) = clients.budget().bytes().map(|bytes| bytes / 16) else { return Ok(()) };
+    if clients.budget().bytes().is_none() {
+        return Ok(());
+    }
+    let (mut limits, buffer) = (options.extensions.settings.client_limits.clone(), options.boot.limits);
     let (sender, growth) = sync_channel(1);
     let signal = Arc::new(Signal(sender));
     let mut signals = SIGNALS.lock().unwrap_or_else(PoisonError::into_inner);
@@ -34,21 +39,32 @@ pub(crate) fn spawn(member: &Arc<Member>) -> std::io::Result<()> {
     clients.budget().wake_on_growth(signal.into());
     let budget = clients.weak_budget();
     let follow = move || {
-        let (memory, mut floor, mut pause) =
-            (os::memory::limit_bytes(), os::memory::anonymous_bytes(), Duration::MAX);
+        let (mut floor, mut pause) = (os::memory::anonymous_bytes(), IDLE_PAUSE);
+        let (mut limit, mut polled_at) = (os::memory::Limit::default(), None);
         let (mut is_critical, mut warned_at) = (false, None);
         while growth.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected) {
             let Some(budget) = budget.upgrade() else { return };
-            let mut anonymous = purge_above(&mut floor, slack_bytes);
+            if polled_at.is_none_or(|at: Instant| at.elapsed() >= IDLE_PAUSE) {
+                polled_at = Some(Instant::now());
+                let changed = limit.bytes().filter(|bytes| *bytes != limits.memory_bytes);
+                if let Some((bytes, member)) = changed.and_then(|bytes| Some((bytes, member.upgrade()?))) {
+                    limits.resize(bytes, &member, buffer);
+                }
+            }
+            let memory = limits.memory_bytes;
+            let mut anonymous = purge_above(&mut floor, budget.bytes().unwrap_or(0) / 16);
             let reserved = OWNS_PROCESS.load(Relaxed).then(|| compaction_bytes(&member));
+            let mut allocated = anonymous;
             if reserved
                 .is_some_and(|more| (anonymous + more).saturating_sub(budget.used_bytes()) > memory / 4 * 3)
             {
                 os::purge_heap();
                 anonymous = os::memory::anonymous_bytes();
+                // What is allocated but was never touched takes no memory.
+                allocated = os::memory::allocated_bytes().map_or(anonymous, |bytes| bytes.min(anonymous));
             }
-            let is_short = budget.fit_into(memory, anonymous);
-            let is_full = reserved.is_some_and(|more| budget.check_stored(memory, anonymous + more));
+            budget.fit_into(memory, anonymous);
+            let is_full = reserved.is_some_and(|more| budget.check_stored(memory, allocated + more));
             let was_critical = std::mem::replace(&mut is_critical, anonymous > memory / 4 * 3);
             if is_critical
                 && !was_critical
@@ -61,11 +77,7 @@ pub(crate) fn spawn(member: &Arc<Member>) -> std::io::Result<()> {
                     "the member is short of memory; give it more, or delete keys and compact"
                 );
             }
-            pause = match (is_full, is_short) {
-                (true, _) => SHORT_PAUSE / 10,
-                (false, true) => SHORT_PAUSE,
-                (false, false) => Duration::MAX,
-            };
+            pause = if is_full { IDLE_PAUSE / 10 } else { IDLE_PAUSE };
             std::thread::sleep(PAUSE);
         }
     };
@@ -130,6 +142,6 @@ impl Wake for Signal {
 const SIGNAL_BYTES: u64 = 256 << 10;
 /// Between two checks.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Between two checks without growth, while the process is short of memory.
-const SHORT_PAUSE: Duration = Duration::from_secs(1);
+/// Between two checks without growth, and two of the limit. A write to a full member waits longer.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);

@@ -32,6 +32,7 @@ pub(crate) fn open(
     let open = async move |cx: vfs::Cx| {
         Runtime::open(&cx.with_workers(os::workers()), shared, config, features).await
     };
+    let _task = os::progress::Task::of_this_thread();
     vfs::drive(&*disk, Job::new(open))
 }
 

@@ -183,6 +183,12 @@ impl RaftLoop {
                     feed.record(node_of(runtime), os::clock::monotonic_ns(), os::clock::wall_ns());
                 }
                 *began = now;
+                // Once it has caught up, new entries bring a member no closer to readiness.
+                if !node_of(runtime).has_caught_up()
+                    && member.view().is_some_and(|shown| shown.state.applied < view.state.applied)
+                {
+                    os::progress::advance();
+                }
                 if view.state.cluster.is_removed(member.id) {
                     drop(self.driver.notices.send(Notice::Leaving));
                 }

@@ -69,6 +69,7 @@ fn recover(raft_loop: &RaftLoop, mut runtime: Runtime) -> Runtime {
         runtime.recover(&cx.with_workers(os::workers()), monotonic_ns(), wall_ms()).await;
         runtime
     });
+    let _task = os::progress::Task::of_this_thread();
     vfs::drive(&*raft_loop.driver.workers.disk, job)
 }
 
