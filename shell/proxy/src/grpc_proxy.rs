@@ -55,6 +55,8 @@ struct Settings {
     has_profiles: bool,
     /// `None` is no limit.
     budget_bytes: Option<u64>,
+    /// Whether that derives from the memory limit.
+    has_default_budget: bool,
 }
 
 /// What all calls share. It never leaves its thread.
@@ -81,6 +83,18 @@ impl Proxy {
             .client
             .on_behalf(credentials, timeout)
             .with_require_leader(identity::requires_leader(context)))
+    }
+
+    async fn keep_following_memory_limit(self: Rc<Self>) {
+        const INTERVAL: Duration = Duration::from_secs(1);
+        let mut limit = os::memory::Limit::default();
+        loop {
+            if let Some(bytes) = limit.bytes().and_then(|memory| self.budget.follow(memory)) {
+                self.cache.borrow_mut().resize(bytes);
+                tracing::info!("memory-budget-bytes" = bytes, "the memory limit has changed");
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
     }
 
     /// Calls the members that the cluster has, whichever they are, for ever.
@@ -162,6 +176,9 @@ fn proxy(settings: &Settings) -> Rc<Proxy> {
         }
         if proxy.leasing.is_some() {
             tokio::task::spawn_local(proxy.clone().keep_leasing());
+        }
+        if settings.has_default_budget {
+            tokio::task::spawn_local(proxy.clone().keep_following_memory_limit());
         }
         if !settings.members_interval.is_zero() {
             tokio::task::spawn_local(proxy.clone().keep_following_members());

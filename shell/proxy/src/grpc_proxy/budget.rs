@@ -68,6 +68,15 @@ impl Budget {
         self.0.open(Origin { user: Some("grpc-proxy"), ..Origin::default() }, 0)
     }
 
+    /// Makes it the default for `memory_bytes`, and returns that if it is a change.
+    pub(super) fn follow(&self, memory_bytes: u64) -> Option<u64> {
+        let (budget, bytes) = (self.0.budget(), MemoryBudget::default_bytes(memory_bytes));
+        (budget.bytes() != Some(bytes)).then(|| {
+            budget.resize(bytes);
+            bytes
+        })
+    }
+
     pub(super) fn used_bytes(&self) -> u64 {
         self.0.budget().used_bytes()
     }

@@ -106,6 +106,16 @@ impl Cache {
             Entry { request: request.clone(), response: response.clone(), bytes, last_use: self.clock };
         self.entries.insert(place.key, entry);
         self.bytes += bytes;
+        self.evict();
+    }
+
+    /// Follows a change of the budget.
+    pub(crate) fn resize(&mut self, budget_bytes: u64) {
+        self.budget_bytes = Some(budget_bytes);
+        self.evict();
+    }
+
+    fn evict(&mut self) {
         while self.entries.len() > ENTRIES_MAX || self.bytes > self.bytes_max() {
             let Some((_, oldest)) = self.by_use.pop_first() else { break };
             self.remove(&oldest);

@@ -301,5 +301,6 @@ fn settings(
         logs_calls: flags.bool("experimental-enable-grpc-logging"),
         has_profiles: flags.bool("enable-pprof"),
         budget_bytes,
+        has_default_budget: flags.int("memory-budget-bytes") == 0,
     })
 }
