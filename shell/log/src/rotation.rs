@@ -113,7 +113,11 @@ fn open_like(path: &Path, old: &fs::Metadata) -> io::Result<File> {
     // A file or link that another process has put there keeps its attributes.
     let Ok(file) = file else { return open(path) };
     // Only root may change the owner, and some file systems have no modes; logging continues regardless.
-    let _ = fchown(&file, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(&file, None, Some(old.gid())));
+    // A seccomp filter without `@privileged` kills the process even for a change to the same owner.
+    if !file.metadata().is_ok_and(|new| (new.uid(), new.gid()) == (old.uid(), old.gid())) {
+        let _ =
+            fchown(&file, Some(old.uid()), Some(old.gid())).or_else(|_| fchown(&file, None, Some(old.gid())));
+    }
     let _ = file.set_permissions(old.permissions());
     Ok(file)
 }
