@@ -383,13 +383,7 @@ impl Running {
         let (member, info, net) = (self.member.clone(), self.info.clone(), NetThread::of(&self.net));
         if pending.checks.at_start && self.info.is_restart {
             net.perform("the corruption check", async |local| {
-                let mut check = std::pin::pin!(corruption::check_at_start(&local));
-                // It is woken after each step of its hash.
-                std::future::poll_fn(|cx| {
-                    os::progress::advance();
-                    check.as_mut().poll(cx)
-                })
-                .await
+                os::progress::in_steps(corruption::check_at_start(&local)).await
             })?;
         }
         let writers =

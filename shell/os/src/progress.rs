@@ -16,6 +16,16 @@ pub fn advance() {
     PROGRESS.has_advanced.store(true, Relaxed);
 }
 
+/// Runs `work`, which is sure to end and is woken after each of its steps. Each is progress.
+pub async fn in_steps<T>(work: impl Future<Output = T>) -> T {
+    let mut work = std::pin::pin!(work);
+    std::future::poll_fn(|cx| {
+        advance();
+        work.as_mut().poll(cx)
+    })
+    .await
+}
+
 /// Whether there was progress since the last call.
 pub(crate) fn poll() -> bool {
     PROGRESS.poll()

@@ -11,9 +11,11 @@ const SLOW: Duration = Duration::from_secs(5);
 
 /// Performs the requests one after the other, for as long as the member runs.
 pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<HashRequest>) {
+    // Later rounds repeat for as long as the peers disagree.
+    let mut is_progress = true;
     while let Some(batch) = requests.next_batch().await {
         for request in batch {
-            let mut fetching = std::pin::pin!(fetch(&local, &request));
+            let mut fetching = std::pin::pin!(fetch(&local, &request, std::mem::take(&mut is_progress)));
             let results = match tokio::time::timeout(SLOW, &mut fetching).await {
                 Ok(results) => results,
                 Err(_) => {
@@ -31,11 +33,13 @@ pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<
     }
 }
 
-async fn fetch(local: &Local, request: &HashRequest) -> HashResults {
+async fn fetch(local: &Local, request: &HashRequest, is_progress: bool) -> HashResults {
     let cluster = local.published().map(|view| view.state.cluster.clone()).unwrap_or_default();
     let asked = request.peers.iter().filter_map(|id| cluster.member(*id));
     let peers = futures_util::future::join_all(asked.map(|peer| ask(local, peer, request)));
-    let (own, peers) = tokio::join!(service::maintenance::hash_at(local, request.revision), peers);
+    let own = service::maintenance::hash_at(local, request.revision);
+    let own = async { if is_progress { os::progress::in_steps(own).await } else { own.await } };
+    let (own, peers) = tokio::join!(own, peers);
     let caught_up =
         peers.iter().flatten().filter(|(_, is_caught_up)| *is_caught_up).map(|(hash, _)| hash.member);
     let hashes = peers.iter().flatten().map(|(hash, _)| *hash);
