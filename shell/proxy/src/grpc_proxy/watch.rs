@@ -81,7 +81,9 @@ impl Rpc {
                 Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
                 Some(RequestUnion::ProgressRequest(_)) => {
                     self.downstream.awaits_progress.set(self.downstream.has_watches());
-                    self.forward_progress_request();
+                    if let Some(upstream) = self.awaited_upstream() {
+                        upstream.request_progress(&self.downstream);
+                    }
                 }
                 None => {}
             }
@@ -98,7 +100,7 @@ impl Rpc {
                 Next::Cancellation(frame) => {
                     replies.send(frame)?;
                     // The progress request may have waited for this watch.
-                    self.forward_progress_request();
+                    self.repeat_progress_request();
                 }
                 Next::Resume => self.resume(),
             }
@@ -185,16 +187,18 @@ impl Rpc {
             parked.behind.into_values().for_each(|watch| upstream.join(watch));
         }
         parked.caught_up.into_values().for_each(|watch| self.shared().join(watch));
-        self.forward_progress_request();
+        self.repeat_progress_request();
     }
 
-    /// Only the shared stream responds to it, once it has all watches of the client.
-    fn forward_progress_request(&self) {
-        if self.downstream.awaits_progress.get()
-            && let Some(upstream) = self.proxy.watches.find(&self.identity)
-        {
-            upstream.request_progress(&self.downstream);
+    fn repeat_progress_request(&self) {
+        if let Some(upstream) = self.awaited_upstream() {
+            upstream.repeat_progress_request(&self.downstream);
         }
+    }
+
+    /// Only the shared stream responds to a progress request, once it has all watches of the client.
+    fn awaited_upstream(&self) -> Option<Rc<Upstream>> {
+        self.downstream.awaits_progress.get().then(|| self.proxy.watches.find(&self.identity)).flatten()
     }
 
     fn shared(&self) -> Rc<Upstream> {

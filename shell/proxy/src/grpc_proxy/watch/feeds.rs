@@ -187,6 +187,10 @@ impl Feeds {
         self.progress.ask(client);
     }
 
+    pub(super) fn repeat_progress_request(&mut self, client: &Rc<Downstream>) {
+        self.progress.ask_again(client);
+    }
+
     /// The next request for the member.
     pub(super) fn poll_request(&mut self, now: Instant) -> Option<pb::WatchRequest> {
         let request = if let Some(watch_id) = self.obsolete.pop() {

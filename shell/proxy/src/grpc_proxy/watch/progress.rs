@@ -28,6 +28,13 @@ impl Progress {
         self.waiting.insert(client.serial, client.clone());
     }
 
+    /// For a request that the client made earlier. One that is still in flight would get two responses.
+    pub(super) fn ask_again(&mut self, client: &Rc<Downstream>) {
+        if !self.in_flight.contains_key(&client.serial) {
+            self.ask(client);
+        }
+    }
+
     pub(super) fn is_awaited(&self) -> bool {
         !self.waiting.is_empty() || !self.in_flight.is_empty()
     }

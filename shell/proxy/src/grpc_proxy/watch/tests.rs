@@ -113,6 +113,28 @@ fn a_progress_response_does_not_cover_a_feed_whose_confirmation_overtook_it() {
 }
 
 #[test]
+fn each_progress_request_gets_one_response() {
+    let mut test = Fixture::new();
+    let client = test.watch("a", 0, 9);
+    test.feeds.request_progress(&client);
+    assert_eq!(test.requests(), ["create from 0", "progress"]);
+    test.confirm(0, 9);
+    test.feeds.repeat_progress_request(&client);
+    test.feeds.handle(response(-1, 9));
+    assert_eq!(received(&client), ["progress 9"]);
+    assert_eq!(test.requests(), NOTHING);
+
+    // The response to the first of two requests may be too old for the second.
+    test.feeds.request_progress(&client);
+    assert_eq!(test.requests(), ["progress"]);
+    test.feeds.request_progress(&client);
+    test.feeds.handle(response(-1, 9));
+    assert_eq!(test.requests(), ["progress"]);
+    test.feeds.handle(response(-1, 10));
+    assert_eq!(received(&client), ["progress 9", "progress 10"]);
+}
+
+#[test]
 fn a_write_before_the_confirmation_is_not_missed() {
     let mut test = Fixture::new();
     let client = test.watch("a", 0, 9);

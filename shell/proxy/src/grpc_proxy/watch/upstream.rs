@@ -133,6 +133,10 @@ impl Upstream {
         self.change(|feeds| feeds.request_progress(client));
     }
 
+    pub(super) fn repeat_progress_request(&self, client: &Rc<Downstream>) {
+        self.change(|feeds| feeds.repeat_progress_request(client));
+    }
+
     fn change(&self, change: impl FnOnce(&mut Feeds)) {
         change(&mut self.feeds.borrow_mut());
         self.changed.notify_waiters();
