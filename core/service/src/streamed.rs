@@ -5,8 +5,9 @@ use crate::kv::Streamed;
 use admission::Reservation;
 use apply::ResponseBody;
 use bytes::Bytes;
-use mvcc::{Error, View};
+use mvcc::{Error, View, ViewBudget};
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ impl<H: Host> Pieces<H> {
     /// Keeps the memory of `streamed` until it is dropped.
     pub fn new(host: &Rc<H>, Streamed { view, body, memory, is_write }: Streamed) -> Self {
         let records = if body.unread_bytes() > 0 { Records::In(view) } else { Records::Copied };
-        let source = Source { host: host.clone(), records, left: body.encoded_len(), body, memory, is_write };
+        let (copied, left) = (VecDeque::new(), body.encoded_len());
+        let source = Source { host: host.clone(), records, copied, left, body, memory, is_write };
         let source = Rc::new(RefCell::new(source));
         host.spawn(keep_renewing(host.clone(), Rc::downgrade(&source)));
         Self(source)
@@ -27,6 +29,10 @@ impl<H: Host> Pieces<H> {
 
     /// What to await so that [`Pieces::next_piece`] does not wait for the disk; `None` if it would not (contract C33).
     pub fn prepare(&self) -> Option<impl Future<Output = ()> + use<H>> {
+        self.0.borrow().copied.is_empty().then(|| self.fetch())?
+    }
+
+    fn fetch(&self) -> Option<impl Future<Output = ()> + use<H>> {
         let source = self.0.borrow();
         let Records::In(view) = &source.records else { return None };
         let (fetch, host) = (source.body.fetch_for_next_piece(view)?, source.host.clone());
@@ -42,18 +48,32 @@ impl<H: Host> Pieces<H> {
     }
 }
 
-/// Renews the view of a `source` whose client may have stopped reading, for as long as the response lives.
+/// Keeps a `source` whose client may have stopped reading from pinning old pages, for as long as the response lives.
 async fn keep_renewing<H: Host>(host: Rc<H>, source: Weak<RefCell<Source<H>>>) {
     loop {
         host.sleep(RENEWAL_INTERVAL).await;
-        let Some(source) = source.upgrade() else { return };
-        source.borrow_mut().renew();
+        let Some(strong) = source.upgrade() else { return };
+        if strong.borrow_mut().renew() == Renewal::Copy {
+            break;
+        }
+    }
+    while let Some(pieces) = source.upgrade().map(Pieces) {
+        if let Some(fetch) = pieces.fetch() {
+            fetch.await;
+        }
+        if !pieces.0.borrow_mut().copy_piece() {
+            return;
+        }
+        drop(pieces);
+        host.yield_now().await;
     }
 }
 
 struct Source<H> {
     host: Rc<H>,
     records: Records,
+    /// Pieces that were taken from `body` before the client wanted them.
+    copied: VecDeque<Bytes>,
     body: ResponseBody,
     /// Bytes that the client still expects.
     left: usize,
@@ -61,22 +81,30 @@ struct Source<H> {
     is_write: bool,
 }
 
-/// Where the records are that the client has not read.
+/// Where the records are that `body` still needs.
 enum Records {
     In(View),
-    /// Copied into the response, or not needed for it.
+    /// It needs none.
     Copied,
-    /// Given up: the client was too slow.
-    Lost,
+    /// Given up, for this reason.
+    Lost(Option<Error>),
+}
+
+#[derive(PartialEq, Eq)]
+enum Renewal {
+    Done,
+    /// The memory for the rest of the response is reserved.
+    Copy,
 }
 
 impl<H: Host> Source<H> {
     fn next(&mut self) -> mvcc::Result<Option<Bytes>> {
-        self.renew();
-        let piece = match &self.records {
-            Records::In(view) => self.body.next_piece(Some(view))?,
-            Records::Copied => self.body.next_piece(None)?,
-            Records::Lost => return Err(Error::Outlived),
+        self.move_to_newest_view();
+        let piece = match (self.copied.pop_front(), &mut self.records) {
+            (Some(piece), _) => Some(piece),
+            (None, Records::In(view)) => self.body.next_piece(Some(view))?,
+            (None, Records::Copied) => self.body.next_piece(None)?,
+            (None, Records::Lost(reason)) => return Err(reason.take().unwrap_or(Error::Outlived)),
         };
         // An error and no assertion: a corrupt record can have another length than the key index says.
         let left = match &piece {
@@ -88,31 +116,53 @@ impl<H: Host> Source<H> {
         Ok(piece)
     }
 
-    /// Moves to the newest view, so that a slow client pins no old pages. After a compaction only the old view is sure to
-    /// have all records: it is kept until the file has grown too much, and then a small rest is copied. A read with a
-    /// larger rest is given up, since its client can repeat it. The response to a write never is.
-    fn renew(&mut self) {
-        let (Records::In(view), Some(newest)) = (&self.records, self.host.published()) else { return };
-        let newest = &newest.state.store;
-        if newest.compact_revision() <= self.body.oldest_revision() {
-            self.records = Records::In(newest.clone());
-            return;
+    /// After a compaction only the old view is sure to have all records. Then this keeps it, and returns the newest.
+    fn move_to_newest_view(&mut self) -> Option<View> {
+        let Records::In(view) = &mut self.records else { return None };
+        let newest = self.host.published()?.state.store.clone();
+        if newest.compact_revision() > self.body.oldest_revision() {
+            return Some(newest);
         }
-        if self.host.settings().view.check(0, view, newest).is_ok() {
-            return;
+        *view = newest;
+        None
+    }
+
+    /// A view pins all pages of the file that the compaction frees, so the rest of the response moves to memory, where Go etcd
+    /// has it from the start. If there is no memory for it, a read is given up once it makes the file grow too much, since its
+    /// client can repeat it. The response to a write never is.
+    fn renew(&mut self) -> Renewal {
+        let (Some(newest), Records::In(view)) = (self.move_to_newest_view(), &self.records) else {
+            return Renewal::Done;
+        };
+        // The buffer of a piece is up to an eighth larger than its contents.
+        if self.memory.try_add((self.left + self.left / 8) as u64).is_ok() {
+            return Renewal::Copy;
         }
-        let unread = self.body.unread_bytes();
-        let is_small = unread <= COPIED_BYTES_MAX && self.memory.try_add(unread as u64).is_ok();
-        let is_copied = is_small && self.body.copy_unread(view).is_ok();
-        if is_copied {
-            self.records = Records::Copied;
-        } else if !self.is_write {
-            self.records = Records::Lost;
+        if !self.is_write && self.view_budget(view).check(0, view, &newest).is_err() {
+            self.records = Records::Lost(None);
         }
+        Renewal::Done
+    }
+
+    /// One reader may take half of what the quota left when its view was made.
+    fn view_budget(&self, view: &View) -> ViewBudget {
+        let settings = self.host.settings();
+        let quota = u64::try_from(settings.quota.reported()).unwrap_or(u64::MAX);
+        let room = quota.saturating_sub(view.data().file().size_bytes());
+        ViewBudget { growth_bytes: settings.view.growth_bytes.min(room / 2), ..settings.view }
+    }
+
+    /// Returns whether records are left to copy.
+    fn copy_piece(&mut self) -> bool {
+        let Records::In(view) = &self.records else { return false };
+        match self.body.next_piece(Some(view)) {
+            Ok(Some(piece)) => self.copied.push_back(piece),
+            Ok(None) => self.records = Records::Copied,
+            Err(error) => self.records = Records::Lost(Some(error)),
+        }
+        matches!(self.records, Records::In(_))
     }
 }
 
-/// What is copied for a client that reads too slowly.
-const COPIED_BYTES_MAX: usize = 16 << 20;
-/// How often a view is renewed while the client reads nothing.
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a view is renewed while the client reads nothing. The file may grow by the writes of that time.
+const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);

@@ -29,12 +29,21 @@ pub(crate) fn respond(local: &Rc<Local>, revision: i64, streamed: Streamed) -> R
 
 #[cfg(test)]
 mod tests {
+    use crate::caller::Caller;
     use crate::harness::Harness;
     use crate::kv;
+    use crate::local::Local;
+    use admission::{BUDGET_BYTES_MIN, Clients, Origin, RateLimits};
     use grpc::Reply;
-    use proto::etcdserverpb::{PutRequest, RangeRequest};
-    use std::sync::Arc;
+    use prost::Message;
+    use proto::etcdserverpb::{
+        CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse,
+    };
+    use service::streamed::Pieces;
+    use std::sync::{Arc, Weak};
     use std::time::Duration;
+
+    const VALUE_BYTES: usize = 1_000_000;
 
     #[tokio::test(start_paused = true)]
     async fn a_client_that_stops_reading_keeps_no_old_pages() {
@@ -59,6 +68,67 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(2)).await;
             assert!(view.upgrade().is_none(), "the view of the answer is still held");
             drop(answer);
+        };
+        tokio::task::LocalSet::new().run_until(test).await;
+    }
+
+    /// A response of `bytes` that nobody reads, and whose records a compaction has deleted.
+    async fn overtaken(harness: &mut Harness, bytes: usize) -> (Pieces<Local>, Weak<backend::Data>) {
+        let account = harness.caller.member().overload.clients.open(Origin::default(), 0);
+        let caller = Caller { account, ..harness.caller.clone() };
+        for number in 0..bytes / VALUE_BYTES {
+            write(harness, format!("k{number:03}")).await;
+        }
+        harness.run(caller.flush()).await.unwrap();
+        let view = Arc::downgrade(caller.view().unwrap().state.store.data());
+        let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() };
+        let found = harness.run(async { Ok(service::kv::range(&caller, &all, 0).await.unwrap()) }).await;
+        let pieces = Pieces::new(&caller, found.unwrap().into_streamed(&all));
+        let deletion = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
+        harness.run(kv::delete_range(deletion, caller.clone())).await.unwrap();
+        let revision = caller.view().unwrap().state.store.revision();
+        harness.run(kv::compact(CompactionRequest { revision, physical: true }, caller)).await.unwrap();
+        (pieces, view)
+    }
+
+    async fn write(harness: &mut Harness, key: String) {
+        let put = PutRequest { key: key.into(), value: vec![7; VALUE_BYTES].into(), ..PutRequest::default() };
+        harness.run(kv::put(put, harness.caller.clone())).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_that_a_compaction_overtakes_is_copied_and_keeps_no_old_pages() {
+        let test = async {
+            let mut harness = Harness::new(0);
+            let (pieces, view) = overtaken(&mut harness, 20 * VALUE_BYTES).await;
+            let mut body = pieces.next_piece().unwrap().unwrap().to_vec();
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            assert!(view.upgrade().is_none(), "the view of the response is still held");
+            while let Some(piece) = pieces.next_piece().unwrap() {
+                body.extend_from_slice(&piece);
+            }
+            let response = RangeResponse::decode(&body[..]).unwrap();
+            let keys = (0..20).map(|number| format!("k{number:03}"));
+            assert!(response.kvs.iter().map(|kv| kv.key.clone()).eq(keys));
+            assert!(response.kvs.iter().all(|kv| kv.value == vec![7; VALUE_BYTES]));
+        };
+        tokio::task::LocalSet::new().run_until(test).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_that_is_too_large_to_copy_is_given_up_before_it_takes_the_file_to_its_quota() {
+        let test = async {
+            let clients = Clients::new(Some(BUDGET_BYTES_MIN), RateLimits::default(), None);
+            let mut harness = Harness::with_clients(60_000_000, clients);
+            let (pieces, view) = overtaken(&mut harness, 40 * VALUE_BYTES).await;
+            for number in 0..40 {
+                write(&mut harness, format!("other{number}")).await;
+                harness.run(harness.caller.clone().flush()).await.unwrap();
+                tokio::time::sleep(Duration::from_millis(200)).await;
+                let size = harness.caller.view().unwrap().state.store.data().file().size_bytes();
+                assert!(size > 45_000_000 || view.upgrade().is_some(), "it is given up at {size} bytes");
+            }
+            assert!(matches!(pieces.next_piece(), Err(mvcc::Error::Outlived)));
         };
         tokio::task::LocalSet::new().run_until(test).await;
     }
