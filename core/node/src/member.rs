@@ -278,7 +278,7 @@ impl Member {
                 replica.outbox.fail(id, Failure::Stopped);
             }
             Input::Flush(id) => replica.outbox.reply(replica.apply.flush(id)),
-            Input::Defragment(id) => replica.apply.defragment(id),
+            Input::Defragment(id) => replica.apply.defragment_on_request(id),
             // A snapshot without its database would leave a gap between the backend and the Raft log.
             Input::Message(message) if message.r#type() == MessageType::MsgSnap => {}
             Input::Message(message) if message.r#type() == MessageType::MsgProp => {

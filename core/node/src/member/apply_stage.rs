@@ -45,6 +45,8 @@ struct Defragmentations {
     waiting: Vec<RequestId>,
     /// The compacted revision when the last of those came.
     after_revision: i64,
+    /// Whether one of those is a client's. Automatic maintenance rather fails than delays writes.
+    is_requested: bool,
 }
 
 /// The stage.
@@ -219,9 +221,10 @@ impl ApplyStage {
             self.events.push(Event::Auth(*event));
         }
         self.wal_budget.applied(&entry);
-        self.growth.iter_mut().for_each(|growth| growth.applied(LogIndex(entry.index)));
+        let bytes = entry.data.as_ref().map_or(0, |data| data.len());
+        self.growth.iter_mut().for_each(|growth| growth.applied(LogIndex(entry.index), bytes as u64));
         self.digest.push(&entry, self.applier.revision());
-        let cost = (effort, entry.data.as_ref().map_or(0, |data| data.len()));
+        let cost = (effort, bytes);
         if self.costliest.as_ref().is_none_or(|(most, _)| cost > *most) {
             self.costliest = Some((cost, entry));
         }
@@ -331,6 +334,12 @@ impl ApplyStage {
         self.growth.iter_mut().for_each(|growth| growth.maintenance_begins(Sizes::of(&self.applier)));
     }
 
+    /// As [`ApplyStage::defragment`], for a client.
+    pub fn defragment_on_request(&mut self, id: RequestId) {
+        self.defragmentations.is_requested = true;
+        self.defragment(id);
+    }
+
     /// Defragments the backend, after the compactions accepted so far.
     pub fn defragment(&mut self, id: RequestId) {
         self.defragmentations.waiting.push(id);
@@ -343,12 +352,18 @@ impl ApplyStage {
     }
 
     fn start_defragmentation(&mut self) {
-        let Defragmentations { under_way, waiting, after_revision } = &mut self.defragmentations;
+        let Defragmentations { under_way, waiting, after_revision, is_requested } =
+            &mut self.defragmentations;
         if under_way.is_empty()
             && !waiting.is_empty()
             && self.compactions.are_submitted_up_to(*after_revision)
         {
             *under_way = std::mem::take(waiting);
+            if std::mem::take(is_requested)
+                && let Some(growth) = &mut self.growth
+            {
+                growth.reserve_room_for_copy(Sizes::of(&self.applier));
+            }
             self.tasks.push(Task::Defragment(self.settings.defragmentation));
             self.maintenance_begins();
         }
@@ -357,6 +372,7 @@ impl ApplyStage {
     /// Replies to the requests that waited for the defragmentation, and starts one for those that came meanwhile.
     fn end_defragmentation(&mut self, outcome: Result<Answer, Failure>) -> Vec<Reply> {
         let done = std::mem::take(&mut self.defragmentations.under_way);
+        self.growth.iter_mut().for_each(Growth::copy_ended);
         self.start_defragmentation();
         done.into_iter().map(|id| Reply { id, result: outcome.clone() }).collect()
     }

@@ -17,6 +17,8 @@ const QUOTA_MARGIN_BYTES_MAX: u64 = 4 << 20;
 const COMMIT_BYTES_AT_QUOTA_MAX: u64 = 1 << 20;
 /// A member that catches up lets its file grow by this part, so that a short absence does not wait for a long compaction.
 const CATCH_UP_GROWTH_DIVISOR: u64 = 16;
+/// A defragmentation gives up when less than about this is free.
+const COPY_MARGIN_BYTES: u64 = 2 << 20;
 
 /// What apply waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +60,8 @@ pub(crate) struct Growth {
     catch_up: Option<(LogIndex, u64)>,
     /// The free bytes that a commit left when it grew the file: gaps that are too short, or pages that a reader pins.
     unusable_bytes: u64,
+    /// During a requested defragmentation, the disk space that its new file leaves for further entries.
+    beside_copy_bytes: Option<u64>,
 }
 
 impl Growth {
@@ -69,6 +73,7 @@ impl Growth {
             disk_ceiling: u64::MAX,
             catch_up: None,
             unusable_bytes: 0,
+            beside_copy_bytes: None,
         }
     }
 
@@ -77,6 +82,9 @@ impl Growth {
         // Writes are rejected now, whatever is freed inside the file.
         if sizes.file >= sizes.quota {
             return None;
+        }
+        if self.beside_copy_bytes.is_some_and(|room| room < in_both_files(entry_bytes)) {
+            return Some(Wait::Maintenance);
         }
         let needed = PAGE_BYTES_PER_BUFFERED_BYTE * (sizes.buffered + entry_bytes);
         let growth = needed.saturating_sub(sizes.free.saturating_sub(self.unusable_bytes));
@@ -102,8 +110,20 @@ impl Growth {
         *until = commit.max(*until);
     }
 
-    pub fn applied(&mut self, index: LogIndex) {
+    pub fn applied(&mut self, index: LogIndex, entry_bytes: u64) {
         self.catch_up.take_if(|(until, _)| *until <= index);
+        self.beside_copy_bytes =
+            self.beside_copy_bytes.map(|room| room.saturating_sub(in_both_files(entry_bytes)));
+    }
+
+    /// Go etcd blocks writes while it defragments, so a disk that is sized for it may have no room for them in the new file.
+    pub fn reserve_room_for_copy(&mut self, sizes: Sizes) {
+        let copy = sizes.file - sizes.free + in_both_files(sizes.buffered) + COPY_MARGIN_BYTES;
+        self.beside_copy_bytes = Some(self.free_disk_bytes().saturating_sub(copy));
+    }
+
+    pub fn copy_ended(&mut self) {
+        self.beside_copy_bytes = None;
     }
 
     pub fn maintenance_begins(&mut self, sizes: Sizes) {
@@ -119,9 +139,18 @@ impl Growth {
     }
 
     fn measure_disk(&mut self, sizes: Sizes) {
-        let free = self.disk.make_room(&self.backend_dir, 0).unwrap_or(u64::MAX);
+        let free = self.free_disk_bytes();
         self.disk_ceiling = sizes.file.saturating_add(free.saturating_sub(self.wal_segment_bytes));
     }
+
+    fn free_disk_bytes(&self) -> u64 {
+        self.disk.make_room(&self.backend_dir, 0).unwrap_or(u64::MAX)
+    }
+}
+
+/// A write during a defragmentation goes to the old file and the new one.
+fn in_both_files(bytes: u64) -> u64 {
+    2 * bytes
 }
 
 #[cfg(test)]
@@ -168,7 +197,7 @@ mod tests {
         assert_eq!(growth.wait(sizes(160, 0, 4), 100, true), None);
         growth.catches_up_to(LogIndex(20), sizes(168, 0, 0));
         for (applied, expected) in [(19, Some(Wait::Maintenance)), (20, None)] {
-            growth.applied(LogIndex(applied));
+            growth.applied(LogIndex(applied), 100);
             assert_eq!(growth.wait(sizes(168, 0, 2), 100, true), expected);
         }
     }

@@ -107,6 +107,27 @@ fn writes_wait_for_compactions_rather_than_fill_the_disk() {
 }
 
 #[test]
+fn writes_wait_rather_than_take_the_room_of_a_requested_defragmentation() {
+    for (free, is_applied_at_once) in [(5 * MB, false), (50 * MB, true)] {
+        let config = BootConfig { segment_size_bytes: 32 * MB, ..config() };
+        let mut machine = Machine::boot(MemDisk::new(), config).unwrap();
+        machine.commit(puts(200, 40, 50_000).collect());
+        machine.compact_all();
+        machine.leave_free(free);
+        machine.is_writer_stalled = true;
+        let id = machine.member.request_ids().next_id();
+        machine.member.handle(Input::Defragment(id));
+        machine.append(puts(80, 80, 50_000).collect());
+        let last = machine.member.status().last;
+        assert_eq!(machine.member.applier().applied().0 == last, is_applied_at_once);
+        machine.is_writer_stalled = false;
+        machine.after_commit_interval();
+        machine.take_reply(id).unwrap().result.unwrap();
+        assert_eq!(machine.member.applier().applied().0, last);
+    }
+}
+
+#[test]
 fn of_the_compactions_that_wait_only_the_newest_runs_and_leaves_the_same_records_and_hash() {
     let run = |is_stalled| {
         let mut machine = with_quota(0);
