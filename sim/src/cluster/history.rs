@@ -46,8 +46,12 @@ pub(super) struct Oracle {
 /// # Errors
 /// The first broken invariant.
 pub fn run(seed: u64) -> Result<Counts, String> {
+    run_with(seed, Drawn::draw(seed))
+}
+
+fn run_with(seed: u64, mut features: Drawn) -> Result<Counts, String> {
     let mut rng = Prng::new(seed);
-    let (members, mut features) = (if rng.chance(1, 4) { 5 } else { 3 }, Drawn::draw(seed));
+    let members = if rng.chance(1, 4) { 5 } else { 3 };
     // One history is promised only for comparisons that end within 35 s (docs/history.md). Seed 91000061 fails without this.
     features.hash_ns = features.hash_ns.min(20 * SECOND_NS);
     let plan = Plan { members, clients: 2, has_false_alarms: false, features, ..Plan::draw(&mut rng) };
@@ -245,18 +249,24 @@ mod tests {
         run(5_010_031).unwrap();
     }
 
+    /// Only about one run in sixteen gets there even with these features: most differences show in the log or the digest.
+    #[test]
+    fn a_member_whose_keys_differ_is_left_to_the_alarm() {
+        let is_left_to_the_alarm = |seed| {
+            let mut features = Drawn::draw(seed);
+            (features.has_corruption_checks, features.loses_history_files) = (true, true);
+            (features.has_silent_member, features.hash_ns) = (false, features.hash_ns.min(SECOND_NS));
+            run_with(seed, features).unwrap().contains_key("members left to the alarm")
+        };
+        assert!((1025..1200).any(is_left_to_the_alarm));
+    }
+
     #[test]
     fn members_restored_to_old_copies_end_in_one_history() {
         let total = sweep("--history", 1..=24, run);
         let faults = ["restores of different ages", "rollbacks in turn", "slow hashes"];
-        let effects = [
-            "differences found",
-            "members fenced",
-            "fences lifted",
-            "fences upheld",
-            "digests adopted",
-            "members left to the alarm",
-        ];
+        let effects =
+            ["differences found", "members fenced", "fences lifted", "fences upheld", "digests adopted"];
         assert_occurred(&total, Drawn::all_names_but(&[BACKUP, PRIORITIES]).chain(faults).chain(effects));
     }
 }
