@@ -255,8 +255,9 @@ impl Cluster {
         let mut rng = Prng::new(seed);
         let plan = Plan { features: features::Drawn::draw_all(seed), ..Plan::draw(&mut rng) };
         let archive = plan.features.archives.then(Default::default);
-        let mut cluster =
-            Self { archive, disk_bytes: Some(space::DISK_BYTES), ..Self::with_plan(seed, rng, plan, bug) };
+        // A small disk keeps no interrupted snapshot transfer, so the other seeds have a large one.
+        let disk_bytes = seed.is_multiple_of(2).then_some(space::DISK_BYTES);
+        let mut cluster = Self { archive, disk_bytes, ..Self::with_plan(seed, rng, plan, bug) };
         cluster.shape.flags.quota_bytes = maintenance::QUOTA_BYTES as i64;
         cluster
     }

@@ -157,7 +157,7 @@ fn the_log_is_released_when_the_disk_has_no_room_for_a_defragmentation() {
 fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
     for defragments in [false, true] {
         let (mut cluster, [leader, away, _]) = grown(Some(u64::MAX));
-        take_away(&mut cluster, away, 2);
+        take_away(&mut cluster, away, 8);
         let disk = cluster.nodes[leader].disk.clone();
         let segments = || wal::segments(&disk, "/data/member/wal".as_ref()).unwrap().len();
         let kept = segments();
@@ -174,6 +174,9 @@ fn the_kept_log_gives_way_when_the_disk_fills_up_at_once() {
         }
         cluster.run_until(cluster.now + SECOND_NS / 4).map_err(|text| text.0).unwrap();
         assert!(segments() < kept && cluster.leader() == Some(leader), "{kept}");
+        if defragments {
+            run(&mut cluster, 3);
+        }
         let now = cluster.nodes[leader].machine.as_ref().unwrap().member().applier().file();
         assert_eq!(!now.root.weak_file().ptr_eq(&file.root.weak_file()), defragments);
         disk.set_capacity(None);

@@ -155,8 +155,8 @@ impl Cluster {
     fn send_pages(&mut self, place: usize, receiver: usize, outgoing: &OutgoingSnapshot) {
         let held = node::SnapshotReceiver::held(&self.nodes[receiver].disk, &super::sim_node::snap_dir());
         // A first attempt is often cut, also on a healed network. That is a fault, so none comes while the run times the
-        // election after the last one.
-        let may_cut = self.fault_at.is_some() || self.leader().is_some();
+        // election after the last one. On a small disk each attempt is a first one, and cuts would never end.
+        let may_cut = self.fault_at.is_some() || self.leader().is_some() && self.disk_bytes.is_none();
         let lost = if may_cut && held == node::HeldChunks::default() { 500 } else { 3 * self.plan.lost };
         let mut sender = node::SnapshotSender::new(&outgoing.file.root, 4 << 10, held);
         // A corrupt page ends the stream.

@@ -8,7 +8,7 @@ use node::Input;
 use proto::etcdserverpb::CompactionRequest;
 use std::cell::Cell;
 
-/// The disk of a member in the runs of `--cluster`. It holds two backends at their quota and the WAL, but not files that leak.
+/// The disk of a member in half of the runs of `--cluster`. It holds two backends at their quota and the WAL, but not files that leak.
 pub const DISK_BYTES: u64 = 3 * super::maintenance::QUOTA_BYTES as u64;
 /// The name under which the phase is counted.
 pub const RETURNS: &str = "returns after missed compactions";
