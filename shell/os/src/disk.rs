@@ -107,6 +107,11 @@ fn free_bytes(dir: &Path, blocks: impl Fn(&StatVfs) -> u64) -> Result<u64> {
     }
 }
 
+/// ext4 keeps 5% for root. Its free blocks also include 2%, at most 4,096, that only its own metadata may take.
+fn blocks_for_root(stat: &StatVfs) -> u64 {
+    stat.f_bfree.saturating_sub((stat.f_blocks / 50).min(4096)).max(stat.f_bavail)
+}
+
 /// Makes a system call that needs disk space. On a full disk it is repeated once the removed files are gone.
 fn retry_with_room<T>(
     may_repeat: impl Fn() -> bool,
@@ -175,10 +180,11 @@ impl Disk for RealDisk {
     }
 
     fn make_room(&self, dir: &Path, wanted_bytes: u64) -> Result<u64> {
-        // ext4 keeps 5% for root.
-        let is_root = rustix::process::geteuid().is_root();
+        const EXT4_OVERLAYFS: [u32; 2] = [0xef53, 0x794c_7630];
+        let has_root_reserve = rustix::process::geteuid().is_root()
+            && rustix::fs::statfs(dir).is_ok_and(|system| EXT4_OVERLAYFS.contains(&(system.f_type as u32)));
         let usable =
-            || free_bytes(dir, |stat| if is_root { stat.f_bfree.max(stat.f_bavail) } else { stat.f_bavail });
+            || free_bytes(dir, |stat| if has_root_reserve { blocks_for_root(stat) } else { stat.f_bavail });
         let free = usable()?;
         if free >= wanted_bytes {
             return Ok(free);
@@ -434,6 +440,17 @@ mod tests {
     /// A handle that shows the length without having the file open.
     fn observer(path: &Path) -> fs::File {
         rustix::fs::open(path, OFlags::PATH, Mode::empty()).unwrap().into()
+    }
+
+    #[test]
+    fn root_may_use_its_reserve_but_not_that_of_ext4() {
+        let mut stat = rustix::fs::statvfs("/").unwrap();
+        for (blocks, free, available, expected) in
+            [(100_000, 3000, 1000, 1000), (100_000, 6000, 0, 4000), (10_000_000, 300_000, 0, 295_904)]
+        {
+            (stat.f_blocks, stat.f_bfree, stat.f_bavail) = (blocks, free, available);
+            assert_eq!(blocks_for_root(&stat), expected);
+        }
     }
 
     #[test]
