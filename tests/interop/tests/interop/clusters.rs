@@ -15,7 +15,7 @@ pub(crate) fn ask(programs: &Programs, endpoints: &str, arguments: &[&str]) -> S
 
 /// Puts while the leader may be gone. A member of Go's still passes a put on to it, and the client hears of that after
 /// seconds; the next attempt goes through.
-fn put_at_last(programs: &Programs, endpoint: &str, value: &str) {
+pub(crate) fn put_at_last(programs: &Programs, endpoint: &str, value: &str) {
     let endpoint = format!("--endpoints={endpoint}");
     let arguments = [endpoint.as_str(), "put", "k", value, "--command-timeout=20s"];
     let outcome = programs.run("etcdctl-3.7", &arguments);

@@ -1,6 +1,6 @@
 //! Members that end at every fail point (docs/internals/failpoints.md): nothing that was acknowledged may be missing.
 
-use crate::clusters::{Witness, ask, check_hashes};
+use crate::clusters::{Witness, ask, check_hashes, put_at_last};
 use crate::hanging_disk::wait_until;
 use crate::kill::{load_until, verify};
 use crate::monitoring::get;
@@ -141,6 +141,8 @@ fn a_cluster_whose_member_ends_at_any_point_loses_nothing() {
     let witness = Witness::start(&programs, &cluster);
     for point in IN_SNAPSHOTS.iter().chain(&["raftBeforeFollowerSend"]) {
         cluster.kill(2);
+        // It may have been the leader, and a put that is forwarded to a leader that has just died times out.
+        put_at_last(&programs, &cluster.endpoint(0), point);
         let fill = || drop(programs.probe(&["fill", "--endpoint", &cluster.endpoint(0), "--ops=100"]));
         fill();
         // Whoever has sent a snapshot keeps its log for a while as long as it leads; the other one does not.
