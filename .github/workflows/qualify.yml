@@ -28,7 +28,7 @@ jobs:
             build: semver
           - steps: build leader-losses mixes
             build: quick
-          - steps: footprint
+          - steps: footprint runbooks
             build: quick
           - steps: fuzz
             build: fuzz
@@ -44,7 +44,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The semver step reads the releases.
+          # The semver and runbooks steps read the releases.
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
@@ -76,6 +76,7 @@ jobs:
             target/chart/log
             target/*/logs/*.log
             target/footprint/logs
+            target/runbooks/logs
   report:
     needs: shard
     if: ${{ !cancelled() }}

@@ -4,8 +4,8 @@ use crate::artifacts::Artifacts;
 use crate::prerequisites::{CLIPPY, CXX, RUSTFMT, Tool};
 use crate::steps::{self, Stage, Step};
 use crate::{
-    chart, codegen, compare, dist, footprint, fuzz, go_lint, interop, oracle, process, script_lint, sim,
-    tally, tidy, tools,
+    chart, codegen, compare, dist, footprint, fuzz, go_lint, interop, oracle, process, runbooks, script_lint,
+    sim, tally, tidy, tools,
 };
 use anyhow::{Context, bail, ensure};
 use std::collections::BTreeSet;
@@ -49,6 +49,7 @@ const CI: &[Stage<'_>] = &[
             Step { name: "programs", run: || interop::programs().map(drop) },
             Step { name: "interop", run: interop::ci },
             Step { name: "footprint", run: footprint::ci },
+            Step { name: "runbooks", run: runbooks::ci },
         ],
         background: &[
             Step { name: "sim", run: simulator_tests },

@@ -26,6 +26,7 @@ mod prerequisites;
 mod process;
 mod qualify;
 mod robustness;
+mod runbooks;
 mod script_lint;
 mod semver;
 mod sim;
@@ -131,6 +132,8 @@ enum Task {
     Mixes(mixes::Options),
     /// Runs seeded workloads on Go etcd, then on the etcd of ./build (or OXETCD_BIN) with the space and memory that Go needed. Needs root.
     Footprint(footprint::Options),
+    /// Runs seeded operator actions on Go etcd, then on the programs of ./build (or OXETCD_BIN), which must serve where Go does. Needs root.
+    Runbooks(runbooks::Options),
     /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
     Patroni,
     /// Migrates the cluster of a real kube-apiserver from Go etcd to the dist build (or OXETCD_BIN) and back, under load.
@@ -232,6 +235,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Mixes(options) => mixes::run(&options),
         Task::Footprint(options) => footprint::run(&options),
+        Task::Runbooks(options) => runbooks::run(&options),
         Task::Chart(options) => chart::run(&options),
         Task::Patroni => patroni::run(),
         Task::Kubernetes { from, standby } => kubernetes::run(from, standby),

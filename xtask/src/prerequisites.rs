@@ -56,6 +56,10 @@ pub const RESOURCE_LIMITS: Tool = Tool {
     probe: "unshare --mount --net ip link && mkfs.ext4 -V && losetup --find \
             && { test -w /sys/fs/cgroup/memory || grep -w memory /sys/fs/cgroup/cgroup.subtree_control; }",
 };
+pub const NETWORKS: Tool = Tool {
+    name: "root, with network namespaces, bridges, veth devices and iproute2",
+    probe: "unshare --net sh -c 'ip link add type bridge && ip link add type veth'",
+};
 
 impl Tool {
     /// Whether it is installed and fit.

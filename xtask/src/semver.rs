@@ -14,6 +14,8 @@ use std::process::Command;
 
 /// Versions and their commits.
 const RELEASES: [(&str, &str); 3] = [("0.1.0", "5a6fe8d"), ("0.2.0", "943d14a"), ("0.3.0", "ab015a4")];
+/// The commit of the newest release.
+pub const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1].1;
 /// The directories of the crates that programs may depend on.
 const PROMISED: [&str; 3] = ["core", "shell", "oxetcd"];
 const TOOL: &str = "cargo-semver-checks";
@@ -69,7 +71,10 @@ fn install_tool() -> anyhow::Result<PathBuf> {
 }
 
 /// Writes the files of `commit` below `output`, once, and returns their directory.
-fn export(commit: &str, output: &Path) -> anyhow::Result<PathBuf> {
+///
+/// # Errors
+/// When the clone lacks the commit, or the files cannot be written.
+pub fn export(commit: &str, output: &Path) -> anyhow::Result<PathBuf> {
     let (source, partial, archive) =
         (output.join("source"), output.join("partial"), output.join("source.tar"));
     if !source.exists() {

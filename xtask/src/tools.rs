@@ -68,6 +68,7 @@ const ON_DEMAND_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "bitflips", module: "interop/go/v3.7", package: "./cmd/bitflips" },
     GoProgram { name: "mixes", module: "interop/go/v3.7", package: "./cmd/mixes" },
     GoProgram { name: "footprint", module: "interop/go/v3.7", package: "./cmd/footprint" },
+    GoProgram { name: "runbooks", module: "interop/go/v3.7", package: "./cmd/runbooks" },
     GoProgram { name: "chart", module: "interop/go/v3.7", package: "./cmd/chart" },
 ];
 

@@ -36,6 +36,7 @@ pub const STEPS: &[Step] = &[
         180,
         &["cargo xtask footprint --seed $SEED", "cargo xtask footprint --seed $SEED --count 3 --scale 10"],
     ),
+    step("runbooks", 120, &["cargo xtask runbooks --seed $SEED"]),
     step("fuzz", 120, &["cargo xtask ci --only fuzz", "cargo xtask fuzz --seconds 60"]),
     step("packages", 120, &["cargo xtask dist --test"]),
     step("kubernetes", 120, &["cargo xtask kubernetes", "cargo xtask kubernetes --standby"]),

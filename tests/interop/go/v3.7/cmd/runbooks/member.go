@@ -1,0 +1,163 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+const (
+	heartbeatInterval = 100 * time.Millisecond
+	electionTimeout   = 500 * time.Millisecond
+)
+
+// A member is a host, a volume, and the settings that its server starts with.
+type member struct {
+	name, address, volume string
+	host                  *host
+	disk                  disk
+	log                   *os.File
+
+	release release
+	// For --initial-cluster.
+	peers                             []*member
+	isExisting, isForced, hasPriority bool
+	// Nil while the operator keeps it stopped.
+	supervisor *supervisor
+
+	connection  *grpc.ClientConn
+	kv          pb.KVClient
+	cluster     pb.ClusterClient
+	maintenance pb.MaintenanceClient
+}
+
+// addMember provisions a host. `label` names its log and its volume.
+func (r *run) addMember(name, label string) (m *member, err error) {
+	m = &member{name: name, volume: filepath.Join(r.data, label), release: current}
+	r.provisioned = append(r.provisioned, m)
+	if m.host, m.address, err = r.network.addHost(); err != nil {
+		return nil, err
+	}
+	if err := m.host.do(m.disk.attach); err != nil {
+		return nil, err
+	}
+	if m.log, err = os.OpenFile(filepath.Join(r.logs, label+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644); err != nil {
+		return nil, err
+	}
+	redial := backoff.Config{BaseDelay: pollInterval, Multiplier: 1, MaxDelay: pollInterval}
+	m.connection, err = grpc.NewClient("passthrough:///"+m.address+":2379", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(r.network.dial), grpc.WithDisableRetry(),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: requestTimeout}))
+	m.kv, m.cluster, m.maintenance = pb.NewKVClient(m.connection), pb.NewClusterClient(m.connection), pb.NewMaintenanceClient(m.connection)
+	return m, err
+}
+
+// close undoes as much of addMember and start as has happened.
+func (m *member) close() {
+	if m.supervisor != nil {
+		m.supervisor.stop(syscall.SIGKILL)
+	}
+	if m.connection != nil {
+		_ = m.connection.Close()
+	}
+	_ = m.log.Close()
+}
+
+func (m *member) String() string    { return m.name + "@" + m.address }
+func (m *member) peerURL() string   { return "http://" + m.address + ":2380" }
+func (m *member) clientURL() string { return "http://" + m.address + ":2379" }
+
+// identity gives the flags that the server and `etcdutl snapshot restore` share.
+func (r *run) identity(m *member) []string {
+	var peers []string
+	for _, peer := range m.peers {
+		peers = append(peers, peer.name+"="+peer.peerURL())
+	}
+	return []string{"--name=" + m.name, "--data-dir=" + m.volume, "--initial-advertise-peer-urls=" + m.peerURL(),
+		"--initial-cluster=" + strings.Join(peers, ","), fmt.Sprint("--initial-cluster-token=token-", r.token)}
+}
+
+func (r *run) command(m *member) []string {
+	server := r.lineup[m.release]
+	words := append([]string{server.etcd, "--listen-peer-urls=" + m.peerURL(), "--listen-client-urls=" + m.clientURL(),
+		"--advertise-client-urls=" + m.clientURL(), fmt.Sprint("--heartbeat-interval=", heartbeatInterval.Milliseconds()),
+		fmt.Sprint("--election-timeout=", electionTimeout.Milliseconds())}, r.identity(m)...)
+	add := func(isWanted bool, flags ...string) {
+		if isWanted {
+			words = append(words, flags...)
+		}
+	}
+	isTested := m.release == current && !server.isGo
+	add(m.isExisting, "--initial-cluster-state=existing")
+	add(m.isForced, "--force-new-cluster")
+	add(r.plan.hasShortLog, "--snapshot-count=8", "--snapshot-catchup-entries=4")
+	add(isTested && r.plan.hasAutoRejoin, "--auto-rejoin", "--auto-rejoin-removed")
+	add(isTested && m.hasPriority, "--leader-priority=1")
+	return words
+}
+
+// start leaves a member alone that runs already.
+func (r *run) start(members ...*member) {
+	for _, m := range members {
+		if m.supervisor == nil && r.does("start %v with %s", m, m.release) {
+			m.supervisor = supervise(m.host, r.command(m), m.log, r.abort)
+		}
+	}
+}
+
+func (r *run) stop(signal syscall.Signal, members ...*member) {
+	for _, m := range members {
+		if m.supervisor != nil && r.does("stop %v: %v", m, signal) {
+			m.supervisor.stop(signal)
+			m.supervisor = nil
+		}
+	}
+}
+
+// empty deletes the data of stopped members. A new host gets the tested build.
+func (r *run) empty(members ...*member) {
+	for _, m := range members {
+		if r.does("wipe %v", m) {
+			r.abort(os.RemoveAll(m.volume))
+			m.release = current
+		}
+	}
+}
+
+// copyVolume pauses the server, so that the copy is what a crash would have left.
+func (r *run) copyVolume(m *member, destination string) {
+	if !r.does("copy the volume of %v", m) {
+		return
+	}
+	if m.supervisor != nil {
+		m.supervisor.signal(syscall.SIGSTOP)
+		defer m.supervisor.signal(syscall.SIGCONT)
+	}
+	r.abort(os.RemoveAll(destination))
+	r.abort(r.network.operator.run(exec.Command("cp", "--archive", "--sparse=always", m.volume, destination)))
+}
+
+var fatalLine = regexp.MustCompile(`(?m)^(?:\{"level":"(?:fatal|panic)".*?"msg":|panic: )(.*)`)
+
+// lastExit describes the exits of the server since the operator started it.
+func (m *member) lastExit() string {
+	if m.supervisor == nil || m.supervisor.exits.Load() == 0 {
+		return ""
+	}
+	log, _ := os.ReadFile(m.log.Name())
+	text := fmt.Sprintf("it exited %d times", m.supervisor.exits.Load())
+	if lines := fatalLine.FindAllSubmatch(log, -1); len(lines) > 0 {
+		text += fmt.Sprintf(": %.500s", lines[len(lines)-1][1])
+	}
+	return text
+}

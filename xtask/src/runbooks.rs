@@ -1,0 +1,77 @@
+//! Runs `tests/interop/go/v3.7/cmd/runbooks`: seeded operator actions, after which oxetcd must serve wherever Go etcd does.
+
+use crate::prerequisites::{GO, NETWORKS};
+use crate::{mixes, process, semver, tools};
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Which plans to run, and how.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Seed of the first plan; timing still varies.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Number of plans, with consecutive seeds.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    count: u64,
+    /// Seeds that run at once. They mostly wait.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    jobs: u64,
+    /// Prints the plans and runs nothing.
+    #[arg(long)]
+    plan: bool,
+}
+
+/// Tests the programs of `./build`, or those in `OXETCD_BIN`.
+///
+/// # Errors
+/// When a build or a seed fails, or the machine cannot create networks.
+pub fn run(options: &Options) -> anyhow::Result<()> {
+    let Options { seed, count, jobs, plan } = options;
+    let mut command = Command::new(tools::go_program("runbooks")?);
+    command.args([format!("--seed={seed}"), format!("--count={count}"), format!("--jobs={jobs}")]);
+    if *plan {
+        return process::run(command.arg("--plan"));
+    }
+    NETWORKS.require()?;
+    for name in ["etcd-3.7", "etcdctl-3.7", "etcdutl-3.7"] {
+        tools::go_reference(name)?;
+    }
+    command.arg("--go-bin").arg(tools::directory().join("bin"));
+    command.arg("--previous-bin").arg(last_release()?);
+    command.arg("--bin").arg(mixes::programs()?);
+    process::run(command.arg("--dir").arg(process::target().join("runbooks/logs")))
+}
+
+/// Runs the unit tests of the Go program. A seed would need a build of the last release.
+///
+/// # Errors
+/// When a test fails.
+pub fn ci() -> anyhow::Result<()> {
+    if !GO.allows("the tests of the runbooks' plans and verdicts")? {
+        return Ok(());
+    }
+    let source = process::root().join("tests/interop/go/v3.7/cmd/runbooks");
+    process::run(process::go(&source).args(["test", "-p=2", "."]))
+}
+
+/// Builds the programs of the last release once, without optimization, and returns their directory.
+fn last_release() -> anyhow::Result<PathBuf> {
+    let output = process::target().join("runbooks").join(semver::LAST_RELEASE);
+    let (bin, partial, target) = (output.join("bin"), output.join("bin.partial"), output.join("target"));
+    if bin.exists() {
+        return Ok(bin);
+    }
+    let programs = ["etcd", "etcdctl", "etcdutl"];
+    let mut build = process::cargo(&["build", "--locked"]);
+    build.current_dir(semver::export(semver::LAST_RELEASE, &output)?);
+    build.args(programs.map(|name| format!("--package={name}"))).arg("--target-dir").arg(&target);
+    process::run(build.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0"))?;
+    std::fs::create_dir_all(&partial)?;
+    for name in programs {
+        std::fs::copy(target.join("debug").join(name), partial.join(name))?;
+    }
+    std::fs::rename(partial, &bin)?;
+    std::fs::remove_dir_all(target)?;
+    Ok(bin)
+}
