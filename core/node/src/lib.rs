@@ -23,21 +23,21 @@ pub mod standby;
 
 pub use backoff::Backoff;
 pub use member::Member;
-pub use member::auto_compaction::HistoryKept;
 pub use member::carry_over::{CarryOver, CarryOver as Heritage};
-pub use member::corruption::{Contradiction, PeerHash, minority};
-pub use member::early_reads::EarlyReads;
+pub use member::durability::log::Retention;
+pub use member::durability::log_retention::{CatchUpLimits, ReleaseReason};
+pub use member::durability::wal_repair::LiveWal;
 pub use member::event::{Event, SnapshotInstall};
 pub use member::features::Features;
-pub use member::history::{Difference, HashRequest, HashResults, HistoryEvent};
+pub use member::integrity::corruption::{Contradiction, PeerHash, minority};
+pub use member::integrity::history::{Difference, HashRequest, HashResults, HistoryEvent};
+pub use member::integrity::scrub::{ScrubPace, ScrubProgress, Scrubber};
+pub use member::internal::auto_compaction::HistoryKept;
 pub use member::io::{
     BackendEvent, Failure, Input, Note, OutgoingSnapshot, Output, Policy, Reply, Settings, Timing, View,
 };
-pub use member::log::Retention;
-pub use member::log_retention::{CatchUpLimits, ReleaseReason};
 pub use member::queues::Queues;
-pub use member::scrub::{ScrubPace, ScrubProgress, Scrubber};
-pub use member::wal_repair::LiveWal;
+pub use member::requests::early_reads::EarlyReads;
 pub use offline::backup::{BackupConfig, backup};
 pub use offline::from_snapshot::{
     Copied, RestoreConfig, RestoreError, Restored, restore_database, restore_point, restore_snapshot,

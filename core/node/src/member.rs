@@ -2,81 +2,53 @@
 //!
 //! This is the running member. It imports neither `recovery` nor `offline`.
 
-pub(crate) mod alarms;
-pub(crate) mod apply_stage;
-pub(crate) mod auto_compaction;
-pub(crate) mod auto_maintenance;
-pub(crate) mod batching;
+pub(crate) mod applying;
 pub(crate) mod carry_over;
-pub(crate) mod catch_up;
-pub(crate) mod changes;
-pub(crate) mod commit_updates;
-pub(crate) mod compactions;
-pub(crate) mod corruption;
-pub(crate) mod early_reads;
+pub(crate) mod durability;
 pub(crate) mod event;
-pub(crate) mod failover;
 pub(crate) mod features;
-pub(crate) mod forwarded;
-pub(crate) mod growth;
-pub(crate) mod history;
-pub(crate) mod internal_proposals;
+pub(crate) mod integrity;
+pub(crate) mod internal;
 pub(crate) mod io;
-pub(crate) mod leases;
-pub(crate) mod log;
-pub(crate) mod log_retention;
+pub(crate) mod leadership;
 pub(crate) mod outbox;
-pub(crate) mod persistence;
-pub(crate) mod priority;
-pub(crate) mod proposals;
-pub(crate) mod publisher;
 pub(crate) mod quarantine;
 pub(crate) mod queues;
-pub(crate) mod reads;
-pub(crate) mod reclaiming_disk;
-pub(crate) mod release_markers;
 pub(crate) mod replica;
-pub(crate) mod scrub;
+pub(crate) mod requests;
 pub(crate) mod shutdown;
-pub(crate) mod slow_disk;
-pub(crate) mod standby;
-pub(crate) mod ticker;
-pub(crate) mod transfer;
-pub(crate) mod wal_budget;
-pub(crate) mod wal_repair;
-pub(crate) mod write_batch;
 
-use crate::member::alarms::OrphanedAlarms;
-use crate::member::apply_stage::ApplyStage;
-use crate::member::auto_maintenance::AutoMaintenance;
+use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::carry_over::CarryOver;
-use crate::member::catch_up::CatchUp;
-use crate::member::changes::ConfChanges;
-use crate::member::commit_updates::CommitPacer;
-use crate::member::early_reads::Lookahead;
+use crate::member::durability::log::{LogStage, LogTask};
+use crate::member::durability::log_retention::LogRetention;
+use crate::member::durability::persistence::Persistence;
+use crate::member::durability::transfer::Transfers;
 use crate::member::event::Event;
-use crate::member::failover::FastFailover;
 use crate::member::features::Features;
-use crate::member::history::{HashRequest, HashResults, History};
-use crate::member::internal_proposals::InternalProposals;
+use crate::member::integrity::catch_up::CatchUp;
+use crate::member::integrity::history::{HashRequest, HashResults, History};
+use crate::member::integrity::scrub::{ScrubPace, Scrubber};
+use crate::member::internal::alarms::OrphanedAlarms;
+use crate::member::internal::auto_maintenance::AutoMaintenance;
+use crate::member::internal::internal_proposals::InternalProposals;
+use crate::member::internal::leases::PrimaryLessor;
+use crate::member::internal::standby::Following;
 use crate::member::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings};
-use crate::member::leases::PrimaryLessor;
-use crate::member::log::{LogStage, LogTask};
-use crate::member::log_retention::LogRetention;
-use crate::member::persistence::Persistence;
-use crate::member::priority::{LeaderPriority, Priorities};
-use crate::member::proposals::Proposals;
-use crate::member::publisher::Publisher;
+use crate::member::leadership::failover::FastFailover;
+use crate::member::leadership::priority::{LeaderPriority, Priorities};
+use crate::member::leadership::slow_disk::SlowDisk;
+use crate::member::leadership::ticker::Ticker;
 use crate::member::quarantine::Quarantine;
-use crate::member::reads::Reads;
 use crate::member::replica::{Bar, Phase, Replica};
-use crate::member::scrub::{ScrubPace, Scrubber};
+use crate::member::requests::changes::ConfChanges;
+use crate::member::requests::commit_updates::CommitPacer;
+use crate::member::requests::early_reads::Lookahead;
+use crate::member::requests::proposals::Proposals;
+use crate::member::requests::publisher::Publisher;
+use crate::member::requests::reads::Reads;
+use crate::member::requests::write_batch::WriteBatch;
 use crate::member::shutdown::Shutdown;
-use crate::member::slow_disk::SlowDisk;
-use crate::member::standby::Following;
-use crate::member::ticker::Ticker;
-use crate::member::transfer::Transfers;
-use crate::member::write_batch::WriteBatch;
 use auth::Tokens;
 use lease::Lessor;
 use proto::raftpb::{Entry, MessageType};
@@ -261,10 +233,11 @@ impl Member {
                 if self.quarantine.as_ref().is_some_and(Quarantine::is_closing) => {}
             Input::Message(_) | Input::Snapshot(_) if replica.is_over() => {}
             Input::Message(message)
-                if transfer::is_repair_request(&message) && !self.history.may_repair(replica, &message) => {}
+                if durability::transfer::is_repair_request(&message)
+                    && !self.history.may_repair(replica, &message) => {}
             Input::Message(message) | Input::Snapshot(message)
                 if !replica.ignores_peers() && !self.history.screen(replica, &message) => {}
-            Input::Message(message) if transfer::is_repair_request(&message) => {
+            Input::Message(message) if durability::transfer::is_repair_request(&message) => {
                 self.transfers.take_repair_request(replica, &message)
             }
             Input::Propose { id, data } => self.proposals.propose(replica, id, data),
@@ -391,7 +364,7 @@ impl Member {
 
     /// The writer of the index file, for this boot. Send [`Input::Wake`] when it finds corruption.
     pub fn index_writer(&self, policy: bolt::IndexPolicy) -> bolt::IndexWriter {
-        crate::recovery::index_file::writer(
+        durability::index_file::writer(
             self.persistence.stage().expendable.plain_disk(),
             &self.persistence.files().snap_dir,
             policy,
@@ -572,7 +545,7 @@ impl Member {
         if let Some(begun_at) = self.reads.answered(state) {
             self.primary_lessor.reads_confirmed(replica, begun_at);
         } else if !self.catch_up.take(state) && !self.history.recheck().is_some_and(|it| it.take(state)) {
-            replica.events.push(Event::ReadIndexOutdated(reads::id_of(&state.context)));
+            replica.events.push(Event::ReadIndexOutdated(requests::reads::id_of(&state.context)));
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod layers;
 mod links;
+mod modules;
 mod sources;
 mod spawns;
 

@@ -1,15 +1,15 @@
 //! What a member has that is not in its directory, for the one that takes its place in the same process (decision 7).
 
-use crate::member::auto_compaction::AutoCompaction;
-use crate::member::internal_proposals::InternalProposals;
+use crate::member::internal::auto_compaction::AutoCompaction;
+use crate::member::internal::internal_proposals::InternalProposals;
 use crate::member::io::Policy;
-use crate::member::publisher::Publisher;
 use crate::member::replica::Replica;
+use crate::member::requests::publisher::Publisher;
 use auth::Tokens;
 use std::sync::Arc;
 use types::{LogIndex, RequestIds};
 
-/// See [`crate::recovery::boot::renew`].
+/// See [`crate::renew`].
 #[derive(Debug)]
 pub struct CarryOver {
     /// None of those that were drawn may come again, also when the wall clock was set back.

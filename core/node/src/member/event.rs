@@ -1,7 +1,7 @@
 //! What a member reports for the server log and metrics. No decision depends on an event, and a successful put or get
 //! records none.
 
-use crate::member::history::HistoryEvent;
+use crate::member::integrity::history::HistoryEvent;
 use crate::member::io::Failure;
 use apply::{AuthEvent, Refusal};
 use membership::Change;

@@ -1,7 +1,7 @@
 //! What an oxetcd member does beyond etcd, as one value that every boot is given.
 
-use crate::member::early_reads::EarlyReads;
-use crate::member::scrub::ScrubPace;
+use crate::member::integrity::scrub::ScrubPace;
+use crate::member::requests::early_reads::EarlyReads;
 use std::sync::Arc;
 use std::time::Duration;
 

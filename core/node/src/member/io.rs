@@ -1,6 +1,6 @@
 //! What goes into a member and what comes out of it.
 
-use crate::member::auto_compaction::HistoryKept;
+use crate::member::internal::auto_compaction::HistoryKept;
 use apply::{Answer, Refusal};
 use backend::{CompactionHash, Defragmentation, Event, FileState, Limits, Task};
 use bytes::Bytes;

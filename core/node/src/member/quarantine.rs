@@ -1,8 +1,8 @@
 //! The end of a member whose backend is corrupt: it applies and publishes nothing more, and transfers its leadership.
 
 use crate::member::event::Event;
+use crate::member::leadership::slow_disk::furthest_voter;
 use crate::member::replica::Replica;
-use crate::member::slow_disk::furthest_voter;
 use raft::Role;
 
 #[derive(Debug)]

@@ -1,10 +1,10 @@
 //! The state that every job of a member works on: Raft, the state machine, and the phase of the member.
 
-use crate::member::apply_stage::ApplyStage;
+use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::event::Events;
 use crate::member::io::{Failure, Settings};
+use crate::member::leadership::priority::Priorities;
 use crate::member::outbox::Outbox;
-use crate::member::priority::Priorities;
 use bytes::Bytes;
 use membership::Cluster;
 use prost::Message;

@@ -7,7 +7,7 @@
 //!
 //! Source: `docs/internals/formats/backend.md 11`; what differs from etcd's tool stands in `docs/compat.md`.
 
-use crate::member::alarms::FIRST_TERM;
+use crate::member::internal::alarms::FIRST_TERM;
 use crate::recovery::boot::{BootError, Identity, create_buckets};
 use crate::recovery::checksums::checksums_path;
 use crate::recovery::foreign_database::{membership_changes, open};

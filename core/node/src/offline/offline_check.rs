@@ -59,7 +59,7 @@ impl Check {
     }
 
     fn of_disk(error: vfs::Error, remedy: &'static str) -> Self {
-        if crate::member::wal_repair::is_unreadable(&error) || error.kind == ErrorKind::NotFound {
+        if crate::member::durability::wal_repair::is_unreadable(&error) || error.kind == ErrorKind::NotFound {
             return Self::corrupt(&error.path, error.detail, remedy);
         }
         Self { remedy: Some(ACCESS), ..Self::new(&error.path, Verdict::Failed, error.detail) }

@@ -4,7 +4,7 @@ mod inspect;
 
 pub use inspect::Contents;
 
-use crate::member::apply_stage::ApplyStage;
+use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::event::Events;
 use crate::member::io::{Policy, Settings, Timing};
 use crate::recovery::restore::Scan;

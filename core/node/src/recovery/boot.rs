@@ -3,15 +3,15 @@
 //! Order for a new member: directories, backend with its buckets, log with the bootstrap entry. The WAL comes last and
 //! whole, because its presence is what makes a directory an existing one.
 
-use crate::member::alarms::OrphanedAlarms;
-use crate::member::apply_stage::ApplyStage;
+use crate::member::applying::apply_stage::ApplyStage;
+use crate::member::applying::growth::Growth;
 use crate::member::carry_over::CarryOver;
+use crate::member::durability::log::{LogStage, Retention};
+use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
+use crate::member::durability::wal_budget::WalBudget;
 use crate::member::event::Event;
-use crate::member::growth::Growth;
+use crate::member::internal::alarms::OrphanedAlarms;
 use crate::member::io::{Policy, Settings, Timing};
-use crate::member::log::{LogStage, Retention};
-use crate::member::reclaiming_disk::{Expendable, ReclaimingDisk};
-use crate::member::wal_budget::WalBudget;
 use crate::member::{Member, UNAPPLIED_BYTES_MAX};
 use crate::recovery::checksums;
 use crate::recovery::force_new_cluster::{force_new_cluster, is_go_backup};

@@ -4,8 +4,8 @@
 //! It lifts the fence when a later leader has replaced the lost entry, or when the leader that missed it has lost it too,
 //! with a quorum, and no peer shows it. It neither votes nor acknowledges meanwhile.
 
-use crate::member::history::evidence::entries_of;
-use crate::member::history::report::Report;
+use crate::member::integrity::history::evidence::entries_of;
+use crate::member::integrity::history::report::Report;
 use crate::member::io::{Input, Timing};
 use crate::member::replica::{Bar, LostEntry};
 use crate::recovery::boot::{BootConfig, BootInfo, read_log};

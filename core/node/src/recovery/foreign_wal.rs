@@ -4,7 +4,7 @@
 //! consistent index, so replaying that WAL would undo it. Nothing is lost in these directories. The errors therefore lead
 //! neither to a repair nor to a rejoin.
 
-use crate::member::alarms::FIRST_TERM;
+use crate::member::internal::alarms::FIRST_TERM;
 use crate::recovery::boot::{BootError, LogContent, read_log, read_log_at};
 use crate::recovery::checksums;
 use crate::recovery::paths::Paths;

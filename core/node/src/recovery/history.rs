@@ -1,11 +1,11 @@
 //! The history digest at boot: that of the cluster's origin, that of the file and the WAL, or a new lineage.
 
-use crate::member::alarms::FIRST_TERM;
-use crate::member::apply_stage::ApplyStage;
-use crate::member::history::History;
-use crate::member::history::digest::{Digest, Lineage, Point, mix};
-use crate::member::history::file::HistoryFile;
-use crate::member::history::report::Report;
+use crate::member::applying::apply_stage::ApplyStage;
+use crate::member::integrity::history::History;
+use crate::member::integrity::history::digest::{Digest, Lineage, Point, mix};
+use crate::member::integrity::history::file::HistoryFile;
+use crate::member::integrity::history::report::Report;
+use crate::member::internal::alarms::FIRST_TERM;
 use crate::recovery::boot::{BootError, LogContent};
 use crate::recovery::paths::Paths;
 use prost::Message;

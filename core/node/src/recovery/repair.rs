@@ -308,7 +308,9 @@ impl Repair {
             let state = self.raft.hard_state_of_log();
             let vote = if term > state.term { 0 } else { state.vote };
             let state = HardState { term: term.max(state.term), vote, commit: index.max(state.commit) };
-            self.wal.save_snapshot(cx, Some(&state), &crate::member::log::record_of(snapshot)).await?;
+            self.wal
+                .save_snapshot(cx, Some(&state), &crate::member::durability::log::record_of(snapshot))
+                .await?;
         }
         self.replace_backend(cx, &received).await?;
         Ok(true)

@@ -78,7 +78,11 @@ impl bolt::Loader for Scan {
     }
 
     fn extract_summary(part: &mut Part, key: &[u8], summary: &[u8]) -> bool {
-        part.push(key, super::index_file::parse_summary(summary).and_then(|head| from_head(key, head)));
+        part.push(
+            key,
+            crate::member::durability::index_file::parse_summary(summary)
+                .and_then(|head| from_head(key, head)),
+        );
         part.bad.is_none()
     }
 

@@ -143,7 +143,8 @@ impl Skew<'_> {
         let vote = if term > state.term { 0 } else { state.vote };
         log.hard_state = HardState { term: term.max(state.term), vote, commit: index };
         log.entries.clear();
-        let opens_at = std::mem::replace(&mut log.snapshot, crate::member::log::record_of(&snapshot));
+        let opens_at =
+            std::mem::replace(&mut log.snapshot, crate::member::durability::log::record_of(&snapshot));
         Ok(Gap { opens_at, v2, after, snapshot, hard_state: log.hard_state, has_other_voters })
     }
 
@@ -185,7 +186,7 @@ impl Gap {
         if self.has_other_voters {
             lost_wal::fence(cx, disk, &paths.data, &Fence::default()).await?;
         }
-        let record = crate::member::log::record_of(&self.snapshot);
+        let record = crate::member::durability::log::record_of(&self.snapshot);
         let name = SnapshotName { term: Term(record.term), index: LogIndex(record.index) };
         let path = paths.snap.join(name.to_string());
         // A sound file of that name may be the only copy of the v2 store, so it is not rewritten.

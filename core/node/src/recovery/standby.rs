@@ -1,7 +1,7 @@
 //! The data directory of a standby: made empty, then given each base the way that a snapshot from a leader is installed.
 
+use crate::member::durability::log::record_of;
 use crate::member::io::View;
-use crate::member::log::record_of;
 use crate::recovery::boot::{BootConfig, BootError, read_log};
 use crate::recovery::foreign_database::{membership_changes, open};
 use crate::recovery::paths::Paths;

@@ -1,7 +1,7 @@
 //! What goes between a [`Runtime`](super::Runtime) and its driver, besides the member's own inputs and outputs.
 
 use crate::member::event::Event;
-use crate::member::history::{HashRequest, HashResults};
+use crate::member::integrity::history::{HashRequest, HashResults};
 use crate::member::io::Output;
 use crate::recovery::boot::{BootError, BootInfo};
 use crate::recovery::repair::RepairEvent;

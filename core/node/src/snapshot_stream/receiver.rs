@@ -4,7 +4,7 @@
 //! verification and is removed, and the next transfer starts from nothing.
 
 use super::{BEGIN, CHUNK, CHUNKS_MAX, DATA, END, FRAME_LEN, HeldChunks};
-use crate::member::reclaiming_disk::INDEX_FILE_NAME;
+use crate::member::durability::reclaiming_disk::INDEX_FILE_NAME;
 use crate::recovery::verify_database::verify_received;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

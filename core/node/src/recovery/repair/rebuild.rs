@@ -1,6 +1,6 @@
 //! A backend from a WAL that still holds every entry since the cluster began.
 
-use crate::member::apply_stage::ApplyStage;
+use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::io::Settings;
 use crate::recovery::boot::{BootConfig, BootError, LogContent, create_buckets};
 use crate::recovery::paths::Paths;

@@ -3,7 +3,7 @@
 //! An oxetcd peer is simply asked. A Go leader sends one only to a follower that rejects its whole log, and it ignores
 //! rejections below what that follower has acknowledged in its term. So that takes a new term first.
 
-use crate::member::transfer::REPAIR_REQUEST;
+use crate::member::durability::transfer::REPAIR_REQUEST;
 use proto::raftpb::{Entry, Message, MessageType};
 use types::{MemberId, Term};
 

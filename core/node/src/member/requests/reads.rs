@@ -1,9 +1,9 @@
 //! Linearizable reads: all that wait share one ReadIndex round, which is retried until it gets a response.
 
-use crate::member::batching::Batcher;
 use crate::member::event::Event;
 use crate::member::io::Failure;
 use crate::member::replica::Replica;
+use crate::member::requests::batching::Batcher;
 use bytes::Bytes;
 use raft::ReadState;
 use std::time::Duration;

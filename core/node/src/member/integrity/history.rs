@@ -16,8 +16,8 @@ mod screen;
 pub use difference::{Difference, HistoryEvent};
 pub use hashes::{HashRequest, HashResults};
 
-use crate::member::catch_up::CatchUp;
 use crate::member::event::Event;
+use crate::member::integrity::catch_up::CatchUp;
 use crate::member::io::Output;
 use crate::member::replica::{Bar, Phase, Replica};
 use digest::Point;

@@ -1,12 +1,12 @@
 //! What a member proposes by itself: its own attributes, alarms and release markers, and as leader the cluster's version,
 //! compactions and the ends of leases, which carry the term they were decided in (contract C15).
 
-use crate::member::alarms::{self, OrphanedAlarms};
-use crate::member::auto_compaction::AutoCompaction;
 use crate::member::event::Event;
+use crate::member::internal::alarms::{self, OrphanedAlarms};
+use crate::member::internal::auto_compaction::AutoCompaction;
+use crate::member::internal::leases::PrimaryLessor;
+use crate::member::internal::release_markers::ReleaseMarkers;
 use crate::member::io::{Failure, Note, Output, Policy, Reply};
-use crate::member::leases::PrimaryLessor;
-use crate::member::release_markers::ReleaseMarkers;
 use crate::member::replica::Replica;
 use apply::Refusal;
 use membership::V2Request;

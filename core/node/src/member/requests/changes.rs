@@ -1,10 +1,10 @@
 //! Changes of the membership: what is checked before one is proposed, and that they go one after the other.
 
 use crate::member::event::Event;
+use crate::member::internal::release_markers::ReleaseMarkers;
 use crate::member::io::Failure;
-use crate::member::proposals::AGE_NS_MAX;
-use crate::member::release_markers::ReleaseMarkers;
 use crate::member::replica::Replica;
+use crate::member::requests::proposals::AGE_NS_MAX;
 use apply::Refusal;
 use membership::{Change, Connections, StrictRefusal};
 use raft::Role;

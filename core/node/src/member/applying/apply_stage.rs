@@ -1,12 +1,12 @@
 //! The apply stage: committed entries into the state machine, and when to cut, commit, compact and snapshot.
 
-use crate::member::compactions::Compactions;
+use crate::member::applying::compactions::Compactions;
+use crate::member::applying::growth::{Growth, Sizes, Wait};
+use crate::member::durability::wal_budget::WalBudget;
 use crate::member::event::{Event, Events};
-use crate::member::growth::{Growth, Sizes, Wait};
-use crate::member::history::digest::{Digest, Lineage, Point};
+use crate::member::integrity::history::digest::{Digest, Lineage, Point};
 use crate::member::io::{Failure, Reply, Settings};
 use crate::member::queues::Queues;
-use crate::member::wal_budget::WalBudget;
 use apply::{Answer, Applier, Effect, Refusal, TokensOf};
 use auth::Tokens;
 use backend::{CompactionHash, FileState, Task};

@@ -5,8 +5,8 @@
 mod defrag;
 mod disarm;
 
-use crate::member::alarms;
 use crate::member::event::Event;
+use crate::member::internal::alarms;
 use crate::member::replica::{Phase, Replica};
 use defrag::DefragSchedule;
 use disarm::DisarmSchedule;

@@ -1,8 +1,8 @@
 //! Clients' proposals on their way into Raft. Without a leader they are parked until there is one, as in etcd.
 
-use crate::member::forwarded::Forwarded;
 use crate::member::io::Failure;
 use crate::member::replica::Replica;
+use crate::member::requests::forwarded::Forwarded;
 use bytes::Bytes;
 use proto::raftpb::{EntryType, Message};
 use std::collections::VecDeque;

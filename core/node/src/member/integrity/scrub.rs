@@ -1,7 +1,7 @@
 //! The background scrub: what to read next, and when. The database and the WAL are paced separately, so that a long WAL
 //! does not delay the check of the file that clients read.
 
-use crate::member::wal_repair::{Finding, LogFiles, is_unreadable};
+use crate::member::durability::wal_repair::{Finding, LogFiles, is_unreadable};
 use std::sync::Arc;
 use vfs::Disk;
 

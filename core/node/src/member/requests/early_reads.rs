@@ -1,7 +1,7 @@
 //! Linearizable reads that need not wait for a long entry, because it does not touch their keys (contract C30).
 
-use crate::member::apply_stage::ApplyStage;
-use crate::member::reads::Reads;
+use crate::member::applying::apply_stage::ApplyStage;
+use crate::member::requests::reads::Reads;
 use apply::Outlook;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //!
 //! It is a sum, so a member can subtract entries again, and can shift all its values to continue a peer's digest.
 
-use crate::member::alarms::FIRST_TERM;
+use crate::member::internal::alarms::FIRST_TERM;
 use proto::raftpb::Entry;
 use std::collections::VecDeque;
 

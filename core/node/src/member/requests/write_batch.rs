@@ -1,8 +1,8 @@
 //! Proposals that wait at a leader for its next round.
 
-use crate::member::batching::{Batcher, Spacing};
 use crate::member::io::Input;
 use crate::member::replica::Replica;
+use crate::member::requests::batching::{Batcher, Spacing};
 use proto::raftpb::MessageType;
 use raft::{Role, Status};
 use types::LogIndex;

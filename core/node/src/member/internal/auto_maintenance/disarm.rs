@@ -1,7 +1,7 @@
 //! When a member disarms its own NOSPACE alarm.
 
 use super::{MINUTE, SECOND, Usage};
-use crate::member::alarms::RETRY_NS;
+use crate::member::internal::alarms::RETRY_NS;
 
 /// How long the headroom must last: buffered writes reach the file meanwhile.
 const HOLD_NS: u64 = SECOND / 2;

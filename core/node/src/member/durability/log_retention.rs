@@ -3,9 +3,9 @@
 //! A leader knows how far each member is. A follower keeps the log for the peers that it is not connected to, because it may be
 //! the leader when they return.
 
+use crate::member::durability::wal_repair::LogFiles;
 use crate::member::event::Event;
 use crate::member::replica::Replica;
-use crate::member::wal_repair::LogFiles;
 use raft::Role;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

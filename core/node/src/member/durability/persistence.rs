@@ -1,11 +1,11 @@
 //! Between Raft and the WAL: one batch at a time, and one fsync in flight (contract C3).
 
+use crate::member::durability::log::{LogEvent, LogStage, LogStep, LogTask};
+use crate::member::durability::transfer::Transfers;
+use crate::member::durability::wal_repair::{LogFiles, WalRepair};
 use crate::member::event::{Event, SnapshotInstall};
 use crate::member::io::{Note, Output};
-use crate::member::log::{LogEvent, LogStage, LogStep, LogTask};
 use crate::member::replica::{Phase, Replica};
-use crate::member::transfer::Transfers;
-use crate::member::wal_repair::{LogFiles, WalRepair};
 use proto::raftpb::Snapshot;
 use std::sync::Arc;
 use types::LogIndex;

@@ -1,7 +1,7 @@
 //! The WAL stage: one batch at a time into the segments, and the WAL's part of a local snapshot (contract C2).
 
-use crate::member::reclaiming_disk::{Expendable, ReclaimingDisk};
-use crate::member::wal_repair::{Finding, LogFiles};
+use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
+use crate::member::durability::wal_repair::{Finding, LogFiles};
 use parking_lot::Mutex;
 use proto::raftpb::{self, Entry, HardState, SnapshotMetadata};
 use proto::walpb;

@@ -4,7 +4,7 @@
 use super::Difference;
 use super::digest::{Digest, Lineage, Point};
 use super::peer::{Link, Peer};
-use crate::member::corruption::PeerHash;
+use crate::member::integrity::corruption::PeerHash;
 use crate::member::replica::Replica;
 use mvcc::{HashAnswer, KeyRange};
 use std::collections::BTreeMap;

@@ -1,0 +1,5 @@
+//! From committed entries to the backend.
+
+pub(crate) mod apply_stage;
+pub(crate) mod compactions;
+pub(crate) mod growth;

@@ -1,0 +1,10 @@
+//! The WAL and snapshots: writing them, bounding them, and sending them to peers.
+
+pub(crate) mod index_file;
+pub(crate) mod log;
+pub(crate) mod log_retention;
+pub(crate) mod persistence;
+pub(crate) mod reclaiming_disk;
+pub(crate) mod transfer;
+pub(crate) mod wal_budget;
+pub(crate) mod wal_repair;
