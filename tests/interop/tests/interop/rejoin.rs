@@ -1,4 +1,4 @@
-//! A member whose WAL is lost: it is rejected under its old ID, and returns by `member replace` or `--auto-rejoin`.
+//! A member whose WAL is lost: where it cannot keep its ID, it returns by `member replace` or `--auto-rejoin`.
 
 use crate::clusters::{ask, check_hashes};
 use interop::{Cluster, Programs, Scratch, Server, ours};
@@ -11,7 +11,7 @@ const LAX: &str = "--strict-reconfig-check=false";
 const NEW: &str = "--initial-cluster-state=new";
 const REJOINED: &str = "rejoined as a voter";
 
-fn assert_rejected(cluster: &mut Cluster, index: usize, flags: &[&str], texts: &[&str]) {
+pub(crate) fn assert_rejected(cluster: &mut Cluster, index: usize, flags: &[&str], texts: &[&str]) {
     cluster.spawn_with_flags(index, &ours("etcd"), flags);
     assert_eq!(cluster.server(index).wait().code(), Some(1));
     let log = cluster.server(index).log();
@@ -45,9 +45,7 @@ fn member_replace_resumes_among_go_peers() {
     let mistyped = format!("--wal-dir={}", scratch.path().join("wal").display());
     assert_rejected(&mut cluster, 2, &["--auto-rejoin", &mistyped], &["check --wal-dir"]);
     fs::remove_dir_all(cluster.data(2)).unwrap();
-    for flags in [&[][..], &[NEW]] {
-        assert_rejected(&mut cluster, 2, flags, &["has already been bootstrapped", "etcdctl member replace"]);
-    }
+    assert_rejected(&mut cluster, 2, &[NEW], &["has already been bootstrapped", "etcdctl member replace"]);
     Server::spawn(replace(), scratch.path()).wait_for("ETCD_NAME=\"m3\"");
     cluster.run(2, &etcd, &[]);
     let result = programs.run_command(&mut replace()).expect_success();
