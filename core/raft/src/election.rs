@@ -3,6 +3,7 @@
 use crate::config::{Error, Role};
 use crate::event::EventKind;
 use crate::log::EntryId;
+use crate::lost_log::Participation;
 use crate::message::{CAMPAIGN_TRANSFER, message};
 use crate::raft::Raft;
 use crate::tracker::VoteResult;
@@ -48,6 +49,7 @@ impl Raft {
     pub(crate) fn is_promotable(&self) -> bool {
         self.tracker.progress(self.id).is_some_and(|progress| !progress.is_learner)
             && !self.log.has_incoming_snapshot()
+            && self.participation == Participation::Full
     }
 
     fn ask_for_votes(&mut self, why: Campaign) {
@@ -83,7 +85,7 @@ impl Raft {
             || self.vote == 0 && self.leader == 0
             || kind == MessageType::MsgPreVote && request.term > self.term;
         let theirs = EntryId { term: request.log_term, index: request.index };
-        let is_granted = can_vote && self.log.is_up_to_date(theirs);
+        let is_granted = can_vote && (self.log.is_up_to_date(theirs) || self.defers_to(request.from, theirs));
         self.record(EventKind::Voted { request: request.into(), is_granted });
         let response =
             if kind == MessageType::MsgVote { MessageType::MsgVoteResp } else { MessageType::MsgPreVoteResp };
@@ -93,6 +95,7 @@ impl Raft {
         if is_granted && kind == MessageType::MsgVote {
             self.election_elapsed = 0;
             self.vote = request.from;
+            self.vote_cast();
         }
     }
 
@@ -104,7 +107,17 @@ impl Raft {
                 self.become_follower(received.term, received.from);
                 self.step_follower(kind, received)
             }
-            MessageType::MsgVoteResp if self.role == Role::Candidate => self.count_vote(&received),
+            MessageType::MsgVoteResp => {
+                let has_won = self.wins_with(&received);
+                if self.role == Role::Candidate {
+                    return self.count_vote(&received);
+                }
+                if has_won {
+                    self.role = Role::Candidate;
+                    self.become_leader();
+                }
+                Ok(())
+            }
             MessageType::MsgPreVoteResp if self.role == Role::PreCandidate => self.count_vote(&received),
             _ => Ok(()),
         }
@@ -147,6 +160,7 @@ impl Raft {
         assert_ne!(self.role, Role::Leader, "a leader does not stand for election");
         self.reset(self.term + 1);
         self.vote = self.id;
+        self.vote_cast();
         self.set_role(Role::Candidate);
     }
 

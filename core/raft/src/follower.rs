@@ -3,6 +3,7 @@
 use crate::config::{Error, ReadState, Role};
 use crate::event::EventKind;
 use crate::log::EntryId;
+use crate::lost_log::Participation;
 use crate::message::message;
 use crate::raft::Raft;
 use crate::tracker::Tracker;
@@ -92,7 +93,10 @@ impl Raft {
     }
 
     fn take_heartbeat(&mut self, received: Message) -> Result<(), Error> {
-        self.log.commit_to(received.commit)?;
+        // That index rests on what this member has acknowledged, which it may have lost.
+        if self.participation == Participation::Full {
+            self.log.commit_to(received.commit)?;
+        }
         let answer = message(MessageType::MsgHeartbeatResp, received.from);
         self.send(Message { context: received.context, ..answer });
         Ok(())

@@ -345,6 +345,11 @@ impl Log {
         self.conf_changes.front().is_some_and(|index| *index <= self.committed)
     }
 
+    /// Whether any entry after the applied ones, committed or not, changes the configuration.
+    pub fn has_pending_conf_change(&self) -> bool {
+        !self.conf_changes.is_empty()
+    }
+
     /// Entries from `from` on, at least one, of at most `bytes_max` encoded bytes together.
     pub fn entries(&self, from: u64, bytes_max: u64) -> Slice {
         self.slice(from, self.last(), bytes_max)

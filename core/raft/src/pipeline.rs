@@ -3,6 +3,7 @@
 //! Without it Raft equals Go's library message for message. With it every message is still one that Go accepts.
 
 use crate::config::Role;
+use crate::late_votes::Election;
 use crate::progress::ProgressState;
 use crate::raft::Raft;
 use proto::raftpb::Message;
@@ -31,6 +32,7 @@ pub(crate) struct Pipeline {
     pub checked: Vec<u64>,
     /// As a follower, the highest index acknowledged or about to be.
     acknowledged: u64,
+    pub election: Election,
 }
 
 impl Raft {
@@ -39,7 +41,7 @@ impl Raft {
     /// - A leader sends appends, commit updates and ReadIndex heartbeats only in [`Raft::flush`].
     /// - [`Raft::take_committed`] does not wait for the local fsync, except for configuration changes. The caller must not
     ///   persist applied state beyond [`Raft::durable_index`].
-    /// - Vote requests wait for the fsync, as responses do.
+    /// - Vote requests wait for the fsync, as responses do. Votes that arrive during a pre-vote round still count.
     pub fn enable_pipelining(&mut self) {
         self.pipeline = Some(Pipeline::default());
         self.log.apply_ahead(self.config.cache_bytes_max.saturating_mul(2));
@@ -153,6 +155,10 @@ impl Raft {
     /// Whether an accepted `append` needs a response; `committed` is the commit index before it. A commit update does not.
     /// If the leader meant it as a probe, it repeats it, and then it is no update.
     pub(crate) fn acknowledges(&mut self, append: &Message, committed: u64) -> bool {
+        if self.abstains() {
+            // Its acknowledgements follow the commit index.
+            return true;
+        }
         let Some(pipeline) = &mut self.pipeline else { return true };
         let is_update = append.entries.is_empty()
             && append.index <= pipeline.acknowledged

@@ -3,6 +3,7 @@
 use crate::config::{Completion, Config, DiskRead, Error, Persist, ReadState, Restored, Role, Status};
 use crate::event::{Event, EventKind};
 use crate::log::{EntryId, Log, Slice};
+use crate::lost_log::Participation;
 use crate::message::{has_no_term, is_from_leader, is_local, is_response, message, waits_for_disk};
 use crate::pipeline::Pipeline;
 use crate::progress::Progress;
@@ -65,6 +66,7 @@ pub struct Raft {
     pub(crate) reported_leader: u64,
     /// See [`Raft::enable_pipelining`].
     pub(crate) pipeline: Option<Pipeline>,
+    pub(crate) participation: Participation,
 }
 
 impl Raft {
@@ -114,6 +116,7 @@ impl Raft {
             events: VecDeque::new(),
             reported_leader: 0,
             pipeline: None,
+            participation: Participation::Full,
             config,
         };
         raft.record(EventKind::Configured(raft.conf_state()));
@@ -150,7 +153,9 @@ impl Raft {
 
     /// Whether this member alone decides.
     pub fn is_sole_voter(&self) -> bool {
-        self.tracker.has_sole_voter() && self.tracker.is_voter(self.id)
+        self.tracker.has_sole_voter()
+            && self.tracker.is_voter(self.id)
+            && self.participation == Participation::Full
     }
 
     /// The hard state as of now; what of it is durable is the log stage's business.
@@ -222,6 +227,9 @@ impl Raft {
         let is_vote = matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
         if message.term == 0 && (is_vote || is_from_leader(kind)) {
             return Err(Error::Malformed("no term"));
+        }
+        if is_vote && self.abstains() || kind == MessageType::MsgPreVote && self.is_electing() {
+            return Ok(());
         }
         // A message without a term is local or passed on, and is not about terms.
         if message.term > self.term {
@@ -446,6 +454,7 @@ impl Raft {
         let Completion { term, last, snapshot, messages } = completion;
         let mut outgoing = Vec::new();
         for message in messages {
+            self.note_durable(&message);
             if message.to != self.id {
                 outgoing.push(message);
             } else if let Err(error) = self.dispatch(message.r#type(), message)
@@ -558,6 +567,9 @@ impl Raft {
             message.term = 0;
         } else if message.term == 0 {
             message.term = self.term;
+        }
+        if self.abstains() {
+            self.withhold_promises(&mut message);
         }
         // A candidate could otherwise win a term that a crash makes it forget, and win it again with other entries. And a
         // member whose disk hangs must not disturb elections.

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use proto::raftpb::{ConfChange, ConfState, HardState, Message, MessageType as Kind};
-use raft::{CommitUpdates, Config, Raft, Restored, Role};
+use raft::{CommitUpdates, Config, Participation, Raft, Restored, Role};
 use types::{LogIndex, MemberId, Term};
 
 /// Member 1 leads; `stalled` completes no fsync.
@@ -166,4 +166,85 @@ fn a_follower_with_a_hung_disk_takes_bounded_memory_and_catches_up_later() {
     group.members[0].tick();
     group.settle(CommitUpdates::All);
     assert_eq!(group.members[0].take_disk_read().unwrap().from, group.members[2].status().last.next());
+}
+
+/// Completes the fsync of `raft`, and returns all that it sends.
+fn drain(raft: &mut Raft) -> Vec<Message> {
+    raft.flush(CommitUpdates::All);
+    let mut messages = raft.take_messages();
+    while let Some(persist) = raft.take_persist() {
+        messages.extend(raft.persisted(persist.completion).unwrap());
+    }
+    messages
+}
+
+/// Has the member at `place` campaign for the next term, and returns its vote requests, by the receivers' IDs.
+fn campaign_at_once(group: &mut Group, place: usize) -> Vec<Message> {
+    let (to, term) = (place as u64 + 1, group.members[0].status().term.0);
+    let order = Message { r#type: Kind::MsgTimeoutNow as i32, from: 1, to, term, ..Message::default() };
+    group.members[place].step(order).unwrap();
+    drain(&mut group.members[place])
+}
+
+#[test]
+fn a_vote_that_arrives_during_the_next_pre_vote_round_elects() {
+    let mut group = Group::new(3, 0);
+    let request = campaign_at_once(&mut group, 1).remove(1);
+    group.members[2].step(request).unwrap();
+    group.members[1].campaign();
+    for pre_vote in drain(&mut group.members[1]).into_iter().filter(|message| message.to == 3) {
+        group.members[2].step(pre_vote).unwrap();
+    }
+    let responses = drain(&mut group.members[2]);
+    assert_eq!(
+        Vec::from_iter(responses.iter().map(Message::r#type)),
+        [Kind::MsgVoteResp],
+        "no grant follows it"
+    );
+    let term = group.members[1].status().term;
+    group.members[1].step(responses[0].clone()).unwrap();
+    assert_eq!((group.members[1].status().role, group.members[1].status().term), (Role::Leader, term));
+}
+
+/// The execution by which Michael et al. break the recovery of Viewstamped Replication.
+#[test]
+fn a_vote_from_before_a_wipe_elects_nobody_once_the_others_have_committed() {
+    let mut group = Group::new(5, 0);
+    let mut requests = campaign_at_once(&mut group, 4);
+    group.members[1].step(requests.remove(1)).unwrap();
+    let old_vote = drain(&mut group.members[1]).remove(0);
+    let mut candidate = group.members.pop().unwrap();
+    candidate.step(old_vote).unwrap();
+
+    let empty = Restored {
+        hard_state: HardState::default(),
+        conf_state: ConfState::default(),
+        snapshot: (Term(0), LogIndex(0)),
+        entries: Vec::new(),
+        applied: LogIndex(0),
+    };
+    group.members[1] = Raft::new(Config::new(MemberId(2)), empty).unwrap();
+    group.members[1].enable_pipelining();
+    group.members[1].set_participation(Participation::Abstains);
+    group.members[0].reset_progress(MemberId(2), LogIndex(0));
+    group.members[0].propose("nonce".into()).unwrap();
+    let mut exchange = |reached: u64| {
+        for _ in 0..12 {
+            group.members[0].tick();
+            let messages: Vec<_> = group.members.iter_mut().flat_map(drain).collect();
+            for message in messages.into_iter().filter(|message| message.to <= reached) {
+                group.members[message.to as usize - 1].step(message).unwrap();
+            }
+        }
+        [0, 1].map(|place| (group.members[place].status().last.0, group.members[place].status().commit.0))
+    };
+    assert_eq!(exchange(3), [(2, 1); 2], "the wiped member has the entry, and does not count");
+    assert_eq!(exchange(4), [(2, 2); 2]);
+
+    for request in requests.into_iter().filter(|request| request.to > 2) {
+        let voter = &mut group.members[request.to as usize - 1];
+        voter.step(request).unwrap();
+        drain(voter).into_iter().for_each(|response| candidate.step(response).unwrap());
+    }
+    assert_ne!(candidate.status().role, Role::Leader);
 }
