@@ -35,6 +35,7 @@ const TARGETS: &[Target] = &[
     Target { name: "grpc", input_max: 1024 },
     Target { name: "authority", input_max: 512 },
     Target { name: "peer_frames", input_max: 512 },
+    Target { name: "peer_messages", input_max: 1024 },
     Target { name: "gateway", input_max: 1024 },
     Target { name: "certificate", input_max: 2048 },
     Target { name: "tls_input", input_max: 1024 },

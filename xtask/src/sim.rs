@@ -7,13 +7,15 @@ use std::process::Command;
 
 /// The flags of each mode, and its number of seeds in `cargo xtask check`. The first is a single member. A seed of the last two
 /// is a workload that fails at each of its disk operations.
-const MODES: [(&str, u64); 10] = [
+const MODES: [(&str, u64); 12] = [
     ("", 50),
     ("--cluster", 15),
     ("--api", 8),
     ("--rot", 16),
     ("--history", 12),
     ("--rejoin", 16),
+    ("--emptied", 8),
+    ("--liveness", 16),
     ("--backup", 40),
     ("--standby", 50),
     ("--crash-points --requests=30", 1),

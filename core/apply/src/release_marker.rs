@@ -9,13 +9,13 @@
 use crate::applier::Applier;
 use crate::entry::{Payload, decode_for_apply};
 use crate::flat_txn::FlatTxn;
+use crate::private_entry::PrivateEntry;
 use crate::rules::{self, Rule};
 use crate::txn_access::TxnAccess;
 use auth::Identity;
 use membership::PeerRelease;
-use prost::Message;
+use proto::etcdserverpb::InternalRaftRequest;
 use proto::etcdserverpb::alarm_request::AlarmAction;
-use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
 use proto::raftpb::{Entry, EntryType};
 use std::collections::BTreeSet;
 use types::{LogIndex, Version};
@@ -25,13 +25,34 @@ use types::{LogIndex, Version};
 pub fn release_marker(first: LogIndex, peers: impl IntoIterator<Item = PeerRelease>) -> InternalRaftRequest {
     let releases: BTreeSet<Version> = peers.into_iter().filter_map(rules::applies_as).collect();
     let names: Vec<String> = releases.iter().map(Version::to_string).collect();
-    let range = RangeRequest {
-        key: KEY.into(),
-        range_end: names.join(",").into(),
-        revision: first.0.cast_signed(),
-        ..RangeRequest::default()
-    };
-    InternalRaftRequest { range: Some(range), ..InternalRaftRequest::default() }
+    PrivateEntry::Releases { first: first.0, names: names.join(",").into() }.into_request()
+}
+
+/// The entries that a leader has appended since the first one that may need a marker and has none yet.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MarkerSpan {
+    /// As the search for a marker counts them; 0 if there is no such entry.
+    bytes: usize,
+}
+
+impl MarkerSpan {
+    /// Entries of unknown content and size.
+    pub const UNKNOWN: Self = Self { bytes: SEARCH_BYTES_MAX };
+
+    /// Adds an entry.
+    pub fn push(&mut self, kind: EntryType, data: &[u8]) {
+        let may_need_marker =
+            kind == EntryType::EntryNormal && data.first().is_some_and(|tag| *tag != PUT_TAG);
+        if may_need_marker || self.bytes > 0 {
+            self.bytes = self.bytes.saturating_add(ENTRY_OVERHEAD_BYTES + data.len());
+        }
+    }
+
+    /// Whether a marker must come before this entry, because the search for one could end at it. Half of the search's
+    /// reach is left for small entries that are not counted.
+    pub fn needs_marker_before(self, kind: EntryType, data: &[u8]) -> bool {
+        self.bytes > 0 && (kind != EntryType::EntryNormal || self.bytes + data.len() >= SEARCH_BYTES_MAX / 2)
+    }
 }
 
 /// The search for the marker of one entry.
@@ -218,17 +239,11 @@ fn read_marker(entry: &Entry, index: u64) -> Option<Vec<Version>> {
 
 /// The first entry that `entry` covers and its releases, if it is a marker.
 pub(crate) fn marker_in(entry: &Entry) -> Option<(u64, Vec<Version>)> {
-    let is_normal = entry.r#type() == EntryType::EntryNormal;
-    let data = entry.data.as_ref().filter(|data| is_normal && data.first() == Some(&RANGE_TAG))?;
-    let range = InternalRaftRequest::decode(data.clone()).ok()?.range.filter(|range| range.key == KEY)?;
-    let names = String::from_utf8_lossy(&range.range_end);
-    Some((range.revision.cast_unsigned(), names.split(',').filter_map(|name| name.parse().ok()).collect()))
+    let (_, PrivateEntry::Releases { first, names }) = PrivateEntry::decode(entry)? else { return None };
+    Some((first, String::from_utf8_lossy(&names).split(',').filter_map(|name| name.parse().ok()).collect()))
 }
 
-const KEY: &[u8] = b"\0oxetcd-releases";
-/// The first byte of a marker.
-pub(crate) const RANGE_TAG: u8 = 3 << 3 | 2;
-/// Likewise of a put and a transaction.
+/// The first byte of a put and of a transaction.
 pub(crate) const PUT_TAG: u8 = 4 << 3 | 2;
 pub(crate) const TXN_TAG: u8 = 6 << 3 | 2;
 

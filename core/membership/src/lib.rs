@@ -11,6 +11,7 @@ pub mod bootstrap;
 mod change;
 mod cluster;
 mod conf_state;
+pub mod copy;
 mod ids;
 mod initial_cluster;
 mod member;

@@ -101,9 +101,10 @@ impl Replacement {
 
     /// The replacement of a member without a usable WAL by itself; to be derived from each observation. The only identity
     /// that it may take is that of a learner that has never started, and is not the `fenced` one.
+    ///
+    /// It retires only a member at its own `peer_urls`. Its ID at other URLs is the original that this directory was copied from.
     pub fn of_self(peer_urls: &[String], fenced: Option<MemberId>, members: &[Member]) -> Self {
         let own = members.iter().find(|member| shares_url(&member.peer_ur_ls, peer_urls));
-        let own = own.or_else(|| members.iter().find(|member| fenced == Some(MemberId(member.id))));
         let old = own.filter(|own| !is_unstarted_learner(own) || fenced == Some(MemberId(own.id)));
         Self { old: old.map(|old| MemberId(old.id)), peer_urls: peer_urls.to_vec(), is_forced: false }
     }
@@ -237,6 +238,13 @@ mod tests {
             let replacement = Replacement::of_self(&["u3".into()], fenced, &members);
             assert_eq!(next(&replacement, &members, &[1, 2]), Ok(step));
         }
+    }
+
+    #[test]
+    fn a_fenced_copy_does_not_retire_its_original() {
+        let replacement =
+            Replacement::of_self(&["staging".into()], Some(MemberId(3)), &members(Some((3, "m3", false))));
+        assert_eq!(replacement.old, None);
     }
 
     #[test]

@@ -38,6 +38,7 @@ pub use member::io::{
 };
 pub use member::queues::Queues;
 pub use member::requests::early_reads::EarlyReads;
+pub use member::supervisor::Condition;
 pub use offline::backup::{BackupConfig, backup};
 pub use offline::from_snapshot::{
     Copied, RestoreConfig, RestoreError, Restored, restore_database, restore_point, restore_snapshot,
@@ -54,6 +55,7 @@ pub use recovery::boot;
 pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
 pub use recovery::checksums::checksums_path;
 pub use recovery::lost_wal;
+pub use recovery::recorded;
 pub use recovery::rejoin::{Founding, RejoinStep, Rejoining};
 pub use recovery::repair::{Repair, RepairEvent, RepairStep};
 pub use recovery::v2_keys::V2Keys;

@@ -12,11 +12,14 @@ pub(crate) mod internal;
 pub(crate) mod io;
 pub(crate) mod leadership;
 pub(crate) mod outbox;
-pub(crate) mod quarantine;
+pub(crate) mod peer_message;
+pub(crate) mod peers;
 pub(crate) mod queues;
 pub(crate) mod replica;
 pub(crate) mod requests;
-pub(crate) mod shutdown;
+mod routing;
+pub(crate) mod supervisor;
+pub(crate) mod timers;
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::carry_over::CarryOver;
@@ -28,19 +31,20 @@ use crate::member::event::Event;
 use crate::member::features::Features;
 use crate::member::integrity::catch_up::CatchUp;
 use crate::member::integrity::history::{HashRequest, HashResults, History};
+use crate::member::integrity::lost_log::{Loss, LostLog};
 use crate::member::integrity::scrub::{ScrubPace, Scrubber};
 use crate::member::internal::alarms::OrphanedAlarms;
 use crate::member::internal::auto_maintenance::AutoMaintenance;
 use crate::member::internal::internal_proposals::InternalProposals;
 use crate::member::internal::leases::PrimaryLessor;
 use crate::member::internal::standby::Following;
-use crate::member::io::{BackendEvent, Failure, Input, Note, Output, Reply, Settings};
+use crate::member::io::{Failure, Input, Output, Settings};
+use crate::member::leadership::arbiter;
 use crate::member::leadership::failover::FastFailover;
-use crate::member::leadership::priority::{LeaderPriority, Priorities};
+use crate::member::leadership::priority::LeaderPriority;
 use crate::member::leadership::slow_disk::SlowDisk;
 use crate::member::leadership::ticker::Ticker;
-use crate::member::quarantine::Quarantine;
-use crate::member::replica::{Bar, Phase, Replica};
+use crate::member::replica::Replica;
 use crate::member::requests::changes::ConfChanges;
 use crate::member::requests::commit_updates::CommitPacer;
 use crate::member::requests::early_reads::Lookahead;
@@ -48,11 +52,12 @@ use crate::member::requests::proposals::Proposals;
 use crate::member::requests::publisher::Publisher;
 use crate::member::requests::reads::Reads;
 use crate::member::requests::write_batch::WriteBatch;
-use crate::member::shutdown::Shutdown;
+use crate::member::supervisor::{Bar, Defect, Ending, Evidence, State, Supervisor, shutdown};
+use crate::member::timers::Timer;
 use auth::Tokens;
 use lease::Lessor;
-use proto::raftpb::{Entry, MessageType};
-use raft::{Raft, Role, Status};
+use proto::raftpb::Entry;
+use raft::{Raft, Status};
 use std::sync::Arc;
 use types::{LogIndex, MemberId, RequestId, RequestIds};
 
@@ -87,8 +92,11 @@ pub struct Member {
     slow_disk: SlowDisk,
     priority: Option<LeaderPriority>,
     pub(crate) following: Following,
-    shutdown: Shutdown,
-    quarantine: Option<Quarantine>,
+    lost_log: Option<LostLog>,
+    /// [`Output::Ready`] has been queued.
+    has_told_ready: bool,
+    /// So has the output that tells its ending.
+    has_told_ending: bool,
 }
 
 impl Member {
@@ -126,13 +134,32 @@ impl Member {
             slow_disk: SlowDisk::default(),
             priority: None,
             following: Following::default(),
-            shutdown: Shutdown::default(),
-            quarantine: None,
+            lost_log: None,
+            has_told_ready: false,
+            has_told_ending: false,
         }
+    }
+
+    /// Makes the member recover its Raft log before it votes. Call it before the first input.
+    pub(crate) fn recover_from(&mut self, loss: Loss) {
+        self.lost_log = Some(LostLog::begin(&mut self.replica, loss));
+    }
+
+    /// The members that it recovers from, which its own state may not name yet.
+    pub(crate) fn recovers_among(&self) -> Option<&[membership::Member]> {
+        self.lost_log.as_ref().map(LostLog::members)
+    }
+
+    /// Whether it was just bootstrapped with other founders, or has never got further than that.
+    pub(crate) fn is_empty_founder(&self) -> bool {
+        let (raft, last) = (&self.replica.raft, self.status().last);
+        let has_snapshot = self.replica.apply.last_snapshot() > LogIndex(0);
+        last.0 > 1 && raft.term_of(last) == Some(types::Term(internal::alarms::FIRST_TERM)) && !has_snapshot
     }
 
     /// Applies the settings that differ from the default.
     pub(crate) fn enable(&mut self, features: &Features) {
+        self.lost_log.iter_mut().for_each(|lost_log| lost_log.add_entropy(features.entropy));
         self.failover.is_disabled |= !features.fast_failover;
         self.slow_disk.is_disabled |= !features.slow_disk_transfer;
         self.history.leaves_state_to_alarm |= features.has_corruption_checks;
@@ -196,15 +223,14 @@ impl Member {
         self.history.take_results(results);
     }
 
-    /// Whether no quorum agrees with its history, so that it must not serve its state.
-    pub(crate) fn is_suspended(&self) -> bool {
-        self.history.is_suspended()
+    pub(crate) fn supervisor(&self) -> &Supervisor {
+        &self.replica.supervisor
     }
 
     /// Takes an input. Several inputs may be handed over before the outputs are polled: they become one batch.
     pub fn handle(&mut self, input: Input) {
         let replica = &mut self.replica;
-        if replica.phase() == Phase::Ended {
+        if replica.is_over() {
             return;
         }
         replica.outbox.input_arrived();
@@ -216,100 +242,28 @@ impl Member {
         }
     }
 
-    fn route(&mut self, input: Input) {
-        let replica = &mut self.replica;
-        if let (Some(priority), Input::Message(message)) = (&mut self.priority, &input) {
-            priority.observe(replica, message);
-        }
-        match input {
-            Input::Wake => {}
-            Input::Message(message) if Priorities::is_announcement(&message) => {
-                replica.priorities.take(&message)
-            }
-            Input::ProposeChange { id, .. } if replica.apply.applier().is_standby() => {
-                replica.outbox.fail(id, Failure::Refused(auth::Refusal::Denied.into()));
-            }
-            Input::Message(_) | Input::Snapshot(_) | Input::Propose { .. } | Input::Gone(_)
-                if self.quarantine.as_ref().is_some_and(Quarantine::is_closing) => {}
-            Input::Message(_) | Input::Snapshot(_) if replica.is_over() => {}
-            Input::Message(message)
-                if durability::transfer::is_repair_request(&message)
-                    && !self.history.may_repair(replica, &message) => {}
-            Input::Message(message) | Input::Snapshot(message)
-                if !replica.ignores_peers() && !self.history.screen(replica, &message) => {}
-            Input::Message(message) if durability::transfer::is_repair_request(&message) => {
-                self.transfers.take_repair_request(replica, &message)
-            }
-            Input::Propose { id, data } => self.proposals.propose(replica, id, data),
-            Input::ProposeChange { id, change } => self.changes.take_change(replica, id, *change),
-            Input::ReadIndex(id) => self.reads.push(id),
-            Input::LeaseKeys { id, lease } => {
-                let result = replica.apply.lease_keys(lease).map_err(Failure::Refused);
-                replica.outbox.reply([Reply { id, result }]);
-            }
-            Input::Flush(id) | Input::Defragment(id) if replica.is_stopping() => {
-                replica.outbox.fail(id, Failure::Stopped);
-            }
-            Input::Flush(id) => replica.outbox.reply(replica.apply.flush(id)),
-            Input::Defragment(id) => replica.apply.defragment_on_request(id),
-            // A snapshot without its database would leave a gap between the backend and the Raft log.
-            Input::Message(message) if message.r#type() == MessageType::MsgSnap => {}
-            Input::Message(message) if message.r#type() == MessageType::MsgProp => {
-                self.proposals.take_from_peer(replica, *message);
-            }
-            Input::Message(_) | Input::Snapshot(_) if replica.ignores_peers() => {}
-            Input::Message(message) | Input::Snapshot(message) => replica.step(*message),
-            Input::Connections(connections) => {
-                replica.priorities.connections_changed(&connections);
-                replica.connections = connections;
-                self.ticker.connections_changed(replica);
-                self.history.connections_changed();
-            }
-            Input::Removed => self.shutdown.was_removed(),
-            Input::SnapshotSent { to, is_delivered } => {
-                self.transfers.snapshot_sent(replica, to, is_delivered)
-            }
-            Input::Undelivered(message) => self.proposals.park_undelivered(*message),
-            Input::Unreachable(id) => replica.raft.report_unreachable(id),
-            // It is repeated, and must not restart an election that waits for an fsync.
-            Input::Gone(_) if replica.raft.status().leader.is_none() && !self.persistence.is_idle() => {}
-            Input::Gone(id) => {
-                if let Some(term) = self.failover.process_ended(replica, id) {
-                    self.proposals.forwarded.leader_lost(term);
-                }
-            }
-            Input::TransferLeader(to) => replica.raft.transfer_leader(to),
-            Input::Releases { lowest, is_complete } => self.internal.releases = Some((lowest, is_complete)),
-            Input::LogPerformed(result) => self.persistence.performed(replica, &mut self.transfers, result),
-            Input::Backend(BackendEvent(event)) => {
-                if let backend::Event::Compacted { revision, hash, .. } = &event {
-                    replica.outbox.push(Output::Note(Note::Compacted(*revision, *hash)));
-                }
-                if let Some(maintenance) = &mut self.maintenance {
-                    maintenance.backend_event(&event);
-                }
-                replica.outbox.reply(replica.apply.backend_event(event));
-                self.publisher.backend_changed();
-            }
-            Input::Stop => replica.enter(replica.phase().max(Phase::Stopping)),
-        }
-    }
-
     /// Works until nothing more can be done without an input, then returns the outputs one by one. `now` is in
     /// nanoseconds of the caller's monotonic clock.
     pub fn poll_output(&mut self, now: u64) -> Option<Output> {
-        if self.replica.outbox.is_empty() && self.replica.phase() != Phase::Ended {
-            if !self.replica.outbox.is_halting() {
-                self.ticker.tick_if_due(&mut self.replica, !self.persistence.is_idle(), now);
-                self.work(now);
-            }
-            if let Some(reason) = self.replica.outbox.take_halt() {
-                self.replica.enter(Phase::Ended);
-                self.lessor().demote();
-                self.replica.outbox.push(Output::Halt(reason));
-            }
+        if self.replica.outbox.is_empty() && !self.replica.is_over() {
+            let wal = self.persistence.load(now);
+            self.ticker.tick_if_due(&mut self.replica, wal, self.slow_disk.is_silent(), now);
+            self.work(now);
         }
-        self.replica.outbox.pop()
+        self.replica.outbox.pop().or_else(|| self.last_output())
+    }
+
+    /// The output that tells the supervisor's ending, once.
+    fn last_output(&mut self) -> Option<Output> {
+        let ending = self.supervisor().state().ending().filter(|_| !self.has_told_ending)?;
+        self.has_told_ending = true;
+        self.lessor().demote();
+        Some(match ending {
+            Ending::InstallSnapshot | Ending::InstallBase | Ending::Repair => Output::Restart,
+            Ending::Stopped => Output::Stopped,
+            Ending::Removed => Output::Removed,
+            Ending::Fenced | Ending::Failed => Output::Halt(self.supervisor().failure().to_owned()),
+        })
     }
 
     /// Takes an event for the server log; call it after [`Member::poll_output`] until it returns `None`. Polling is optional:
@@ -341,16 +295,15 @@ impl Member {
     /// The corruption found in the backend. The member then ends with [`Output::Restart`], and needs a [`crate::Repair`]
     /// before its next boot.
     pub fn corruption(&self) -> Option<&bolt::Error> {
-        self.quarantine.as_ref().map(|quarantine| &quarantine.cause).or(self
-            .applier()
-            .file()
-            .root
-            .corruption())
+        match self.supervisor().defect() {
+            Some(Defect::Corrupt(cause)) => Some(cause),
+            _ => self.applier().file().root.corruption(),
+        }
     }
 
     /// Why it halts and must not vote under its ID again.
     pub(crate) fn bar(&self) -> Option<&Bar> {
-        self.replica.bar.as_ref()
+        self.supervisor().bar()
     }
 
     pub(crate) fn id(&self) -> MemberId {
@@ -418,7 +371,8 @@ impl Member {
     /// that a driver that blocks in it does not delay them.
     fn work(&mut self, now: u64) {
         loop {
-            if self.corruption().is_some() {
+            self.quarantine_if_corrupt();
+            if self.supervisor().state().is_quarantined() {
                 return self.wind_down(now);
             }
             self.feed_raft(now);
@@ -431,28 +385,22 @@ impl Member {
             let applied = self.run_apply(now);
             // Raft hands out more entries once earlier ones are applied.
             let has_news = has_news || self.replica.applied() > before;
-            if self.corruption().is_some() {
+            self.quarantine_if_corrupt();
+            if self.supervisor().state().is_quarantined() {
                 continue;
             }
             if let Err(reason) = applied {
-                return self.replica.outbox.halt(reason);
+                return self.replica.halt(reason);
             }
-            let caught_up = self.catch_up.reached(&self.replica);
-            self.history.advance(&mut self.replica, caught_up, now);
+            self.gather_evidence(now);
             if self.replica.is_over() {
                 return;
             }
-            self.shutdown.transfer_leadership(&mut self.replica, now);
             self.finish_pass(now);
-            if self.shutdown.leave_if_removed(&mut self.replica, now) {
-                return;
-            }
+            shutdown::leave_if_removed(&mut self.replica, now);
             let has_news = self.persistence.advance(&mut self.replica, &mut self.transfers, now) || has_news;
-            if !self.replica.is_over()
-                && self.following.ends_for_base(&self.replica, self.persistence.is_idle())
-            {
-                self.replica.enter(Phase::Ended);
-                return self.replica.outbox.push(Output::Restart);
+            if self.following.ends_for_base(&self.replica, self.persistence.is_idle()) {
+                self.replica.supervisor.report(Evidence::BaseReady);
             }
             if self.replica.is_over() || !has_news || !self.replica.outbox.is_empty() {
                 return;
@@ -460,13 +408,31 @@ impl Member {
         }
     }
 
-    /// Runs only Raft and the WAL, until a corrupt member can end.
+    /// Any thread may have found the corruption.
+    fn quarantine_if_corrupt(&mut self) {
+        let Some(cause) = self.applier().file().root.corruption().cloned() else { return };
+        if self.replica.supervisor.report(Evidence::BackendUnusable(Defect::Corrupt(cause.clone()))) {
+            self.replica.events.push(Event::BackendCorrupt(cause));
+        }
+    }
+
+    /// Lets the parts that judge the member report to the supervisor, on the state that this pass has applied.
+    fn gather_evidence(&mut self, now: u64) {
+        let replica = &mut self.replica;
+        if let Some(task) = self.lost_log.as_mut().and_then(|lost_log| lost_log.advance(replica, now)) {
+            self.persistence.submit(task);
+        }
+        self.lost_log.take_if(|_| !replica.supervisor.state().is_recovering());
+        let caught_up = self.catch_up.reached(replica);
+        self.history.advance(replica, caught_up, now);
+        shutdown::hand_over(replica, now);
+    }
+
+    /// Runs only Raft and the WAL, until a quarantined member can end.
     fn wind_down(&mut self, now: u64) {
-        self.quarantine =
-            self.quarantine.take().or_else(|| Quarantine::begin_if_corrupt(&mut self.replica, now));
+        self.lessor().demote();
         self.write_batch.take_all().into_iter().for_each(|proposal| self.route(proposal));
-        let deadline =
-            self.quarantine.as_mut().and_then(|quarantine| quarantine.await_successor(&self.replica, now));
+        shutdown::hand_over(&mut self.replica, now);
         self.proposals.propose_parked(&mut self.replica, now);
         loop {
             self.replica.raft.flush(raft::CommitUpdates::All);
@@ -475,58 +441,53 @@ impl Member {
                 break;
             }
         }
-        if self.replica.is_over() {
-            return;
+        if self.persistence.is_idle() {
+            self.replica.supervisor.report(Evidence::WalClosed);
         }
-        self.replica.outbox.wake_at(deadline.into_iter().chain(self.ticker.wake_at()).min());
-        if deadline.is_none() && self.persistence.is_idle() {
-            let end = if self.replica.is_stopping() { Output::Stopped } else { Output::Restart };
-            self.replica.enter(Phase::Ended);
-            self.replica.outbox.push(end);
+        if !self.replica.is_over() {
+            self.replica.outbox.wake_at(self.replica.timers.next(now));
         }
     }
 
     fn feed_raft(&mut self, now: u64) {
         self.write_batch.take_due(now).into_iter().for_each(|proposal| self.route(proposal));
         let replica = &mut self.replica;
-        // A sole voter needs no election timeout.
-        if replica.raft.is_sole_voter() && replica.raft.status().role == Role::Follower {
-            replica.raft.campaign();
-        }
+        arbiter::follow_supervisor(replica);
+        replica.exchange_status(now);
         self.proposals.propose_parked(replica, now);
         self.following.propose_due(replica);
-        self.changes.propose_changes(replica, &self.internal.markers, now);
+        self.changes.propose_changes(replica, now);
         self.internal.propose_due(replica, &mut self.primary_lessor, now);
         if let Some(maintenance) = &mut self.maintenance {
             maintenance.check_if_due(replica, now);
         }
-        if self.history.is_suspended() {
-            replica.raft.step_down();
+        if !replica.supervisor.state().may_lead() {
             self.reads.take_all().into_iter().for_each(|id| replica.outbox.fail(id, Failure::NoLeader));
         }
         self.reads.request_index(replica, now);
         self.catch_up.ask(replica, now);
         self.history.recheck().into_iter().for_each(|recheck| recheck.ask(replica, now));
         self.write_batch.time_round(&replica.raft.status(), now);
-        self.slow_disk.transfer_if_slow(replica, self.persistence.waited_ns(now), now);
+        let fsync_ns = self.persistence.waited_ns(now);
+        self.slow_disk.check(replica, fsync_ns, now);
         if let Some(priority) = &mut self.priority {
-            priority.advance(replica, self.history.is_suspended(), self.persistence.waited_ns(now), now);
+            priority.advance(replica, self.persistence.load(now), fsync_ns, now);
         }
-        self.commit_pacer.flush(&mut replica.raft, now, self.write_batch.batcher.interval_ns);
+        self.commit_pacer.flush(replica, now, self.write_batch.batcher.interval_ns);
     }
 
     /// Takes what is new from Raft; false if nothing is.
     fn take_from_raft(&mut self) -> bool {
         let replica = &mut self.replica;
         let mut messages = replica.raft.take_messages();
-        if self.slow_disk.is_hung {
-            messages.retain(|message| message.r#type() != MessageType::MsgHeartbeatResp);
-        }
+        self.slow_disk.withhold(replica, &mut messages);
+        self.lost_log.iter().for_each(|lost_log| lost_log.withhold(&mut messages));
         let mut has_news = !messages.is_empty();
         self.transfers.send(replica, messages);
         // Before the WAL's turn: Raft may find that it must read the entries back.
         let committed = replica.raft.take_committed();
         has_news |= !committed.is_empty();
+        self.lost_log.iter_mut().for_each(|lost_log| lost_log.take_committed(&committed));
         replica.apply.take(committed);
         has_news |= self.persistence.take_from_raft(replica, &mut self.transfers);
         for state in self.replica.raft.take_reads() {
@@ -552,7 +513,7 @@ impl Member {
     fn run_apply(&mut self, now: u64) -> Result<(), String> {
         let replica = &mut self.replica;
         // The backend has had its last commit.
-        if replica.phase() == Phase::Closing {
+        if replica.supervisor.state() >= State::Closing {
             return Ok(());
         }
         let mut replies = replica.apply.run(now).map_err(|error| error.to_string())?;
@@ -580,7 +541,7 @@ impl Member {
                 replica.outbox.yield_to_inputs();
             }
         }
-        if matches!(replica.phase(), Phase::Stopping | Phase::Draining) {
+        if matches!(replica.supervisor.state(), State::HandingOver | State::Draining) {
             replica.apply.cut_rest();
         }
         for task in replica.apply.take_tasks(replica.raft.durable_index()) {
@@ -617,32 +578,48 @@ impl Member {
         if let Some(lookahead) = &mut self.lookahead {
             lookahead.update(&replica.apply, &self.reads);
         }
-        if replica.phase() == Phase::Starting
-            && self.catch_up.reached(replica).is_some()
-            && self.history.permits_ready()
-            && self.internal.is_published(replica)
-        {
-            replica.enter(Phase::Running);
-            replica.outbox.push(Output::Ready);
-        }
-        let times = [
-            replica.apply.wake_at(),
-            self.ticker.wake_at(),
-            self.commit_pacer.wake_at(),
-            self.reads.wake_at(),
-            self.write_batch.wake_at(),
-            self.internal.wake_at(),
-            self.internal.orphaned_alarms.wake_at(),
-            self.maintenance.as_ref().map(AutoMaintenance::wake_at),
-            self.primary_lessor.wake_at(replica, now),
-            self.shutdown.wake_at(),
-        ];
-        // What is overdue waits for an input, not for a timer.
-        replica.outbox.wake_at(times.into_iter().flatten().filter(|at| *at > now).min());
-        if replica.phase() == Phase::Draining && self.is_drained(&status) {
-            self.replica.enter(Phase::Closing);
+        self.open_if_ready();
+        self.set_timers(now);
+        if self.supervisor().state() == State::Draining && self.is_drained(&status) {
+            self.replica.supervisor.report(Evidence::Drained);
             self.persistence.submit(LogTask::Close(self.replica.raft.hard_state_of_log()));
         }
+    }
+
+    /// A member serves once it has caught up, its name and URLs are on record, and its history is compared.
+    fn open_if_ready(&mut self) {
+        let replica = &mut self.replica;
+        if replica.supervisor.state() == State::Serving
+            || self.catch_up.reached(replica).is_none()
+            || !self.internal.is_published(replica)
+        {
+            return;
+        }
+        if let Some(finding) = self.history.finding() {
+            replica.supervisor.report(finding);
+        }
+        if replica.supervisor.state().opens_client_urls()
+            && !std::mem::replace(&mut self.has_told_ready, true)
+        {
+            replica.outbox.push(Output::Ready);
+        }
+    }
+
+    /// Enters the deadlines that follow from a job's state, and tells the driver the first of all timers.
+    fn set_timers(&mut self, now: u64) {
+        let replica = &mut self.replica;
+        for (timer, at) in [
+            (Timer::WriteBatch, self.write_batch.wake_at()),
+            (Timer::Reads, self.reads.wake_at()),
+            (Timer::Apply, replica.apply.wake_at()),
+            (Timer::InternalProposal, self.internal.wake_at()),
+            (Timer::Alarms, self.internal.orphaned_alarms.wake_at()),
+            (Timer::Maintenance, self.maintenance.as_ref().map(AutoMaintenance::wake_at)),
+            (Timer::Leases, self.primary_lessor.wake_at(replica, now)),
+        ] {
+            replica.timers.set(timer, at);
+        }
+        replica.outbox.wake_at(replica.timers.next(now));
     }
 
     /// Whether everything proposed is durable, applied, and in the backend.

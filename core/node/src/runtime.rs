@@ -1,12 +1,7 @@
 //! One member from the start of its process to the end, through all its boots. The server and the simulator both drive it.
 //!
-//! | State | Left for |
-//! |---|---|
-//! | fenced: asks whether the peers were rolled back too | running, if so |
-//! | running; first it catches up and compares its history | installing, repairing, or fencing and the end |
-//! | installing a snapshot from the leader | running |
-//! | installing a standby's base | running |
-//! | repairing a corrupt backend | running |
+//! While a member runs, its supervisor decides. The runtime acts on the supervisor's ending, and owns the time between two
+//! boots: the review of a fence, the install of a snapshot or a base, and the repair of a backend.
 
 mod io;
 mod recover;
@@ -18,15 +13,15 @@ use crate::member::carry_over::CarryOver;
 use crate::member::event::Event;
 use crate::member::features::Features;
 use crate::member::io::{Failure, Input, Output, Reply};
-use crate::member::replica::Bar;
-use crate::recovery::boot::{BootConfig, BootError, BootInfo, Booted, boot_as};
+use crate::member::supervisor::{self, Bar, Condition, Defect, Ending};
+use crate::recovery::boot::{BootConfig, BootError, BootInfo, Booted};
 use crate::recovery::fence_review::{FenceReview, Outcome};
 use crate::recovery::lost_wal::Fence;
 use crate::recovery::repair::Repair;
 use crate::standby::Base;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use types::{MemberId, RequestIds};
+use types::{LogIndex, MemberId, RequestIds};
 use vfs::{Cx, Disk};
 
 enum State {
@@ -43,7 +38,11 @@ enum Next {
     Install,
     Base(Box<Base>),
     Repair(BootError),
+    /// See [`Defect::UnknownOutcome`].
+    PeersState(LogIndex),
     Fence(Bar, End),
+    /// An empty founder starts over as a member that has lost its Raft log.
+    ResetFounder,
 }
 
 struct Repairing {
@@ -53,6 +52,8 @@ struct Repairing {
     inputs: Vec<Input>,
     began_at: Option<u64>,
     step_at: u64,
+    /// False if it only takes a peer's state.
+    is_corrupt: bool,
 }
 
 /// One member from the start of its process to the end: running, installing a snapshot, repairing its backend, or fenced.
@@ -65,6 +66,9 @@ pub struct Runtime {
     actions: VecDeque<Action>,
     events: VecDeque<RuntimeEvent>,
     standing: Standing,
+    condition: Condition,
+    /// The first boot found nothing but the entries of a bootstrap.
+    began_empty: bool,
     /// The inputs that a later boot needs too.
     connections: Vec<(MemberId, u64)>,
     is_stopping: bool,
@@ -90,9 +94,10 @@ impl Runtime {
         if features.index_file.is_none() {
             crate::recovery::index_file::forget(&*disk, &recover::paths(&config));
         }
-        let cause = match boot_as(cx, disk.clone(), config.clone(), features.standby.as_deref()).await {
-            Ok(booted) => {
+        let cause = match recover::first_boot(cx, &disk, &config, &features).await {
+            Ok((booted, aside)) => {
                 let mut runtime = Self::new(disk, config, features, booted.info.clone());
+                runtime.events.extend(aside.map(RuntimeEvent::FilesSetAside));
                 runtime.begin(booted, true)?;
                 return Ok(runtime);
             }
@@ -104,6 +109,7 @@ impl Runtime {
             let mut runtime = Self::new(disk, config, features, review.info.clone());
             runtime.state = State::Fenced(Box::new(review), carry_over, cause);
             runtime.events.push_back(RuntimeEvent::ReviewsFence);
+            runtime.show(Condition::Fenced);
             return Ok(runtime);
         }
         if !cause.is_backend_corrupt() || !wal::exists(&*disk, &recover::paths(&config).wal)? {
@@ -112,7 +118,7 @@ impl Runtime {
         let repair = Repair::open(cx, disk.clone(), config.clone(), &cause).await?;
         let mut runtime = Self::new(disk, config, features, repair.info());
         runtime.withdraw(&cause);
-        runtime.begin_repair(repair.first_carry_over(), repair, cause)?;
+        runtime.begin_repair(repair.first_carry_over(), repair, cause, true)?;
         Ok(runtime)
     }
 
@@ -126,6 +132,8 @@ impl Runtime {
             actions: VecDeque::new(),
             events: VecDeque::new(),
             standing: Standing::Starting,
+            condition: Condition::Starting,
+            began_empty: false,
             connections: Vec::new(),
             is_stopping: false,
             was_ready: false,
@@ -176,6 +184,11 @@ impl Runtime {
             State::Fenced(review, ..) => Some(&review.fence),
             _ => None,
         }
+    }
+
+    /// The members that the transport needs although no view names them: those of a fence, or of a lost Raft log.
+    pub fn unlisted_members(&self) -> Option<&[membership::Member]> {
+        self.fence().map(|fence| &fence.members[..]).or_else(|| self.member()?.recovers_among())
     }
 
     /// Takes an input; see [`Member::handle`]. Without a member, requests fail with [`Failure::NoLeader`].
@@ -249,8 +262,12 @@ impl Runtime {
                 }
                 State::Closing(_, Next::Install) => return Some(Action::Recover(Recovery::Install)),
                 State::Closing(_, Next::Base(_)) => return Some(Action::Recover(Recovery::Base)),
-                State::Closing(_, Next::Repair(_)) => return Some(Action::Recover(Recovery::Repair)),
-                State::Closing(_, Next::Fence(..)) => return Some(Action::Recover(Recovery::Fence)),
+                State::Closing(_, Next::Repair(_) | Next::PeersState(_)) => {
+                    return Some(Action::Recover(Recovery::Repair));
+                }
+                State::Closing(_, Next::Fence(..) | Next::ResetFounder) => {
+                    return Some(Action::Recover(Recovery::Fence));
+                }
                 State::Repairing(repairing) if now >= repairing.step_at || !repairing.inputs.is_empty() => {
                     return Some(Action::Recover(Recovery::Repair));
                 }
@@ -259,7 +276,7 @@ impl Runtime {
                     self.wake_at(at);
                 }
                 State::Fenced(review, _, cause) => match review.outcome(now) {
-                    Some(Outcome::Lift) => return Some(Action::Recover(Recovery::Fence)),
+                    Some(Outcome::Lift | Outcome::Recover) => return Some(Action::Recover(Recovery::Fence)),
                     Some(Outcome::Uphold) => {
                         let end = End::StillFenced(cause.clone());
                         self.end(end);
@@ -291,35 +308,53 @@ impl Runtime {
     fn poll_member(&mut self, now: u64) {
         let State::Running(member) = &mut self.state else { return };
         let output = member.poll_output(now);
-        let (request, is_suspended) = (member.take_hash_request(), member.is_suspended());
-        let corruption = member.corruption().cloned().map(BootError::from);
-        let (bar, takes_base) = (member.bar().cloned(), member.following.has_base);
-        match (&corruption, &output) {
-            (Some(cause), _) => self.withdraw(cause),
+        let (request, state) = (member.take_hash_request(), member.supervisor().state());
+        match (member.corruption().cloned(), &output) {
+            (Some(cause), _) => self.withdraw(&cause.into()),
             (None, Some(Output::Publish(_))) => self.is_withdrawn = false,
             (None, _) => {}
         }
         self.was_ready |= matches!(output, Some(Output::Ready));
-        self.update_standing(is_suspended);
+        self.follow_supervisor(state);
         self.actions.extend(request.map(Action::CompareHashes));
         match output {
             Some(Output::Publish(_)) if self.is_withdrawn => self.output(Output::Continue),
-            Some(Output::Restart) => {
-                let base = self.base.take().filter(|_| takes_base);
-                self.close(corruption.map(Next::Repair).or(base.map(Next::Base)).unwrap_or(Next::Install));
+            // These say less than the ending that they stand for.
+            Some(Output::Restart | Output::Halt(_) | Output::Removed | Output::Stopped) => {
+                self.act_on(state.ending().expect("the member has ended"));
             }
-            Some(Output::Halt(reason)) => match bar {
-                Some(bar) => self.close(Next::Fence(bar, End::Fenced(reason))),
-                None => self.actions.push_back(Action::End(End::Failed(reason))),
-            },
-            Some(Output::Removed) if self.is_stale_founder() => {
-                self.close(Next::Fence(Bar::LostEntries(None), End::Removed));
-            }
-            Some(Output::Removed) => self.actions.push_back(Action::End(End::Removed)),
-            Some(Output::Stopped) => self.actions.push_back(Action::End(End::Stopped)),
             Some(output) => self.output(output),
             None => {}
         }
+    }
+
+    fn act_on(&mut self, ending: Ending) {
+        let base = self.base.take();
+        let member = self.member().expect("it is kept until it is closed");
+        let (supervisor, corruption) = (member.supervisor(), member.corruption().cloned());
+        let failure = supervisor.failure().to_owned();
+        let next = match (ending, corruption, supervisor.defect()) {
+            // Corruption may be found after the supervisor has decided, and a boot would stumble over it.
+            (Ending::InstallSnapshot | Ending::InstallBase | Ending::Repair, Some(cause), _) => {
+                Next::Repair(cause.into())
+            }
+            (Ending::Repair, None, Some(Defect::UnknownOutcome(index))) => Next::PeersState(*index),
+            (Ending::Repair, None, _) => unreachable!("a repair has a defect"),
+            (Ending::InstallSnapshot, None, _) => Next::Install,
+            (Ending::InstallBase, None, _) => Next::Base(base.expect("the member was told of it")),
+            // It holds only what its peers have sent, so it has no history to keep.
+            (Ending::Fenced, ..) if self.began_empty && !self.was_ready => Next::ResetFounder,
+            (Ending::Fenced, ..) => {
+                Next::Fence(supervisor.bar().expect("it is the evidence").clone(), End::Fenced(failure))
+            }
+            (Ending::Removed, ..) if self.is_stale_founder() => {
+                Next::Fence(Bar::LostEntries(None), End::Removed)
+            }
+            (Ending::Removed, ..) => return self.actions.push_back(Action::End(End::Removed)),
+            (Ending::Stopped, ..) => return self.actions.push_back(Action::End(End::Stopped)),
+            (Ending::Failed, ..) => return self.actions.push_back(Action::End(End::Failed(failure))),
+        };
+        self.close(next);
     }
 
     /// Wiped while no peer responded, it has bootstrapped under an ID that an earlier rejoin removed. A fence makes it
@@ -343,10 +378,11 @@ impl Runtime {
         }
         if applier.is_standby() {
             // A crash has kept such a base from the WAL.
-            snap::remove_databases_below(&*self.disk, &paths.snap, types::LogIndex(u64::MAX))?;
+            snap::remove_databases_below(&*self.disk, &paths.snap, LogIndex(u64::MAX))?;
         }
         self.events.extend(booted.drops_v2_keys().then_some(RuntimeEvent::V2StoreEmptied));
         let Booted { mut member, writer, info } = booted;
+        self.began_empty |= is_first && member.is_empty_founder();
         member.enable(&self.features);
         member.compare_histories(is_first);
         if !self.connections.is_empty() {
@@ -363,17 +399,39 @@ impl Runtime {
     fn withdraw(&mut self, cause: &BootError) {
         if !std::mem::replace(&mut self.is_withdrawn, true) {
             self.events.push_back(RuntimeEvent::BackendUnusable(cause.clone()));
-            self.update_standing(false);
+            self.set_standing(Standing::Repairing);
+            self.show(Condition::Repairing);
         }
     }
 
-    fn update_standing(&mut self, is_suspended: bool) {
-        let standing = match self.was_ready {
-            _ if self.is_withdrawn => Standing::Repairing,
-            _ if is_suspended => Standing::Suspended,
-            true => Standing::Serving,
-            false => Standing::Starting,
+    /// Tells the driver and the operator what the supervisor's `state` means. Clients stay connected across boots, so a
+    /// member that has served goes on serving while it compares a new backend.
+    fn follow_supervisor(&mut self, state: supervisor::State) {
+        use supervisor::State as S;
+        let (standing, condition) = match state {
+            _ if self.is_withdrawn => (Standing::Repairing, Condition::Repairing),
+            S::Recovering => (Standing::Starting, Condition::Recovering),
+            S::Suspended | S::AwaitingAlarm => (Standing::Suspended, Condition::Suspended),
+            S::Starting | S::Serving | S::Unverified if !self.was_ready => {
+                (Standing::Starting, Condition::Starting)
+            }
+            S::Starting | S::Unverified => (Standing::Serving, Condition::Unverified),
+            S::Serving => (Standing::Serving, Condition::Serving),
+            S::HandingOver | S::Draining | S::Closing => (self.standing, Condition::Stopping),
+            S::Quarantined(_) | S::Isolated(_) => (self.standing, Condition::Repairing),
+            S::Ended(_) => return,
         };
+        self.set_standing(standing);
+        self.show(condition);
+    }
+
+    fn show(&mut self, condition: Condition) {
+        if std::mem::replace(&mut self.condition, condition) != condition {
+            self.events.push_back(RuntimeEvent::Condition(condition));
+        }
+    }
+
+    fn set_standing(&mut self, standing: Standing) {
         if std::mem::replace(&mut self.standing, standing) != standing {
             self.actions.push_back(Action::Standing(standing));
         }

@@ -67,7 +67,8 @@ pub enum Rejection {
     },
     /// A member with this ID has run before: its data is lost, or elsewhere.
     #[error(
-        "member {0} has already been bootstrapped, but has no WAL here; check --data-dir and --wal-dir, or {REMEDY}"
+        "member {0} has already been bootstrapped, but has no WAL here; check --data-dir and --wal-dir. If its data is lost, start it with \
+         --initial-cluster-state=existing, or {REMEDY}"
     )]
     Bootstrapped(MemberId),
 }
@@ -98,29 +99,71 @@ fn check_never_ran(own: MemberId, known: &[Member]) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Checks `--initial-cluster-state=existing`; returns this member's identity, and the other members.
+/// The place of a member without data in a cluster that exists.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Place {
+    /// Its identity.
+    pub joining: Joining,
+    /// All members, this one included.
+    pub members: Vec<Member>,
+    /// It has run before, and so has lost its Raft log; see [`node::Features::returns_to`].
+    pub has_run: bool,
+}
+
+/// Checks `--initial-cluster-state=existing`.
+///
+/// # Errors
+/// [`Rejection`], but never [`Rejection::Bootstrapped`].
+pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Place, Rejection> {
+    // A peer that is catching up knows no members yet, or those of long ago, so any peer's list will do.
+    let (mut found, mut rejection) = (None, Rejection::Unreachable);
+    for url in other_urls(flags) {
+        let Some((cluster, members)) = peers.members(url).await.filter(|(_, list)| !list.is_empty()) else {
+            continue;
+        };
+        match find_own(peers, flags, &members).await {
+            Ok(member) => {
+                found = Some((Joining { cluster, member }, members));
+                break;
+            }
+            Err(reason) if rejection == Rejection::Unreachable => {
+                rejection = Rejection::Mismatch { found: shown(cluster, &members), reason };
+            }
+            Err(_) => {}
+        }
+    }
+    let (joining, members) = found.ok_or(rejection)?;
+    // The first peer to respond may lag.
+    let has_run = check_never_ran(joining.member, &members).is_err()
+        || check_never_ran(joining.member, &member_lists(peers, other_urls(flags)).await.concat()).is_err();
+    let others: Vec<_> = members.iter().filter(|member| member.id != joining.member).cloned().collect();
+    check_versions(peers, &others).await?;
+    Ok(Place { joining, members, has_run })
+}
+
+/// [`find_place`] for a member that has never run; returns its identity, and the other members.
 ///
 /// # Errors
 /// [`Rejection`].
+#[deprecated(
+    since = "0.4.0",
+    note = "use `find_place`, with which a member that has lost its data can return"
+)]
 pub async fn join(peers: &impl Peers, flags: &Flags<'_>) -> Result<(Joining, Vec<Member>), Rejection> {
-    let mut found = None;
-    for url in other_urls(flags) {
-        found = peers.members(url).await;
-        if found.is_some() {
-            break;
+    let Place { joining, mut members, has_run } = find_place(peers, flags).await?;
+    members.retain(|member| member.id != joining.member);
+    if has_run { Err(Rejection::Bootstrapped(joining.member)) } else { Ok((joining, members)) }
+}
+
+/// Whether one of `members` is in `--initial-cluster` under its peer URLs, or under names for the same addresses.
+pub async fn lists_any(peers: &impl Peers, flags: &Flags<'_>, members: &[Member]) -> bool {
+    for member in members {
+        if name_of(peers, flags, &member.peer_urls).await.is_ok() {
+            return true;
         }
     }
-    let (cluster, mut members) =
-        found.filter(|(_, members)| !members.is_empty()).ok_or(Rejection::Unreachable)?;
-    let own = find_own(peers, flags, &members)
-        .await
-        .map_err(|reason| Rejection::Mismatch { found: shown(cluster, &members), reason })?;
-    check_never_ran(own, &members)?;
-    // The first peer to respond may lag.
-    check_never_ran(own, &member_lists(peers, other_urls(flags)).await.concat())?;
-    members.retain(|member| member.id != own);
-    check_versions(peers, &members).await?;
-    Ok((Joining { cluster, member: own }, members))
+    false
 }
 
 /// The peer URLs of the other members, in the order in which etcd asks them.
@@ -164,18 +207,19 @@ async fn name_of<'a>(
 /// At least one peer must report a cluster version that this release can serve, and none another one.
 async fn check_versions(peers: &impl Peers, others: &[Member]) -> Result<(), Rejection> {
     let own = types::ETCD_VERSION.level();
-    let mut supported = Version::new(3, 0, 0)..=own;
-    for url in others.iter().flat_map(|member| &member.peer_urls) {
-        if let Some(is_enabled) = peers.downgrade_is_enabled(url).await {
-            if is_enabled {
-                supported = own.one_above()..=own.one_above();
-            }
-            break;
-        }
-    }
+    // All at once, so that a peer that drops packets costs one timeout.
+    let urls = others.iter().flat_map(|member| &member.peer_urls);
+    let is_downgrading =
+        all(urls.map(|url| peers.downgrade_is_enabled(url))).await.into_iter().flatten().next();
+    let supported = if is_downgrading == Some(true) {
+        own.one_above()..=own.one_above()
+    } else {
+        Version::new(3, 0, 0)..=own
+    };
+    let versions = all(others.iter().map(|member| peers.cluster_version(member))).await;
     let mut has_found_one = false;
-    for member in others {
-        let Some(version) = peers.cluster_version(member).await else { continue };
+    for (member, version) in others.iter().zip(versions) {
+        let Some(version) = version else { continue };
         if !supported.contains(&version) {
             return Err(Rejection::Incompatible { found: Some((member.id, version)), supported });
         }
@@ -231,6 +275,7 @@ fn shown(cluster: ClusterId, members: &[Member]) -> String {
 }
 
 #[cfg(test)]
+#[allow(deprecated, reason = "the shim is tested with what it wraps")]
 mod tests {
     use super::*;
     use std::cell::Cell;
@@ -324,6 +369,8 @@ mod tests {
         peers.members[2].client_urls = vec!["http://c:2".into()];
         assert_eq!(ready(check_new(&peers, &flags)), Err(Rejection::Bootstrapped(peers.members[2].id)));
         assert_eq!(ready(join(&peers, &flags)), Err(Rejection::Bootstrapped(peers.members[2].id)));
+        let place = ready(find_place(&peers, &flags)).unwrap();
+        assert_eq!((place.joining.member, place.has_run), (peers.members[2].id, true));
     }
 
     #[test]

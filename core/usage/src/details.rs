@@ -36,6 +36,9 @@ pub struct MemberDetails {
     pub reachability: Option<Reachability>,
     /// The round-trip time of the reporting member's last probe.
     pub rtt_ms: Option<f64>,
+    /// The state of its supervisor, unless it simply serves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<MemberState>,
     /// Whether it knows a leader.
     pub has_leader: Option<bool>,
     /// The leaders that it has seen since it started, the first included.
@@ -83,6 +86,26 @@ pub enum Reachability {
     Slow,
     /// It has no Raft stream and sent no vitals.
     Unreachable,
+    /// A state of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A state of the metric `oxetcd_member_state` in which a member sends vitals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum MemberState {
+    /// It has lost its Raft log, and does not vote yet.
+    Recovering,
+    /// It catches up, and compares its history.
+    Starting,
+    /// It serves, but has not compared its keys with a peer's.
+    Unverified,
+    /// No quorum agrees with its history.
+    Suspended,
+    /// It is shutting down.
+    Stopping,
     /// A state of a later release.
     #[serde(other)]
     Unknown,

@@ -18,7 +18,7 @@ pub mod mem;
 mod name;
 mod workers;
 
-pub use disk::{Disk, File, LockKind, OpenMode, Page, View};
+pub use disk::{Disk, File, LockKind, OpenMode, Page, UNREADABLE_PAGE_FILE, View};
 pub use error::{Error, ErrorKind, Result};
 pub use job::{Cx, Effect, Job, Step, drive};
 pub use name::FileName;

@@ -1,5 +1,6 @@
 //! How a member without a usable WAL finds its cluster, before it boots.
 
+pub(crate) mod copy;
 pub(crate) mod discovery;
 pub(crate) mod fence;
 pub(crate) mod joining;

@@ -164,15 +164,17 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     let disk = if options.never_sync { RealDisk::without_syncs() } else { RealDisk::new() };
     let disk = if options.locks_pages { disk.with_locked_pages() } else { disk };
     let log_stats = Arc::new(LogStats::default());
-    let disk = Arc::new(MeasuredDisk::new(Arc::new(disk.with_path_checks()), log_stats.clone()));
+    let disk = Arc::new(MeasuredDisk::new(
+        Arc::new(disk.with_path_checks().with_unreadable_page_notes()),
+        log_stats.clone(),
+    ));
     let overload = options.extensions.settings.client_limits.start(&options.boot.limits);
     let runtime = crate::drive::heap_thread::while_purging(|| {
-        lifecycle::open(&options, introduction.joining, disk.clone(), &overload)
+        lifecycle::open(&options, &introduction, disk.clone(), &overload)
     })?;
     let info = runtime.info().clone();
-    let fenced_with =
-        runtime.fence().map(|fence| fence.members.iter().filter(|member| member.id != info.member));
-    let acquaintances = fenced_with
+    let unlisted = runtime.unlisted_members().map(|all| all.iter().filter(|member| member.id != info.member));
+    let acquaintances = unlisted
         .map_or(introduction.members, |peers| peers.map(|it| (it.id, it.peer_urls.clone())).collect());
     let mut member = new_member(&options, &runtime)?;
     member.backup = backup.as_ref().map(|backup| backup.feed.clone());

@@ -26,6 +26,7 @@
  * @property {Vitals | null} vitals
  * @property {string | null} reachability
  * @property {number | null} rtt_ms
+ * @property {string} [state] Absent while the member simply serves.
  * @property {boolean | null} has_leader
  * @property {number | null} leader_changes
  * @property {number | null} rss_bytes

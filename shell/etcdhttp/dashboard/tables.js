@@ -187,6 +187,7 @@ function state(member, report) {
   const badges = member.alarms.map((alarm) => ["bad", alarm]);
   if (!member.vitals) badges.unshift(STATES.get(member.reachability) ?? ["warning", "no data"]);
   else if (!(member.has_leader ?? hasLeader(report))) badges.unshift(["bad", "no leader"]);
+  if (member.state) badges.push([member.state === "suspended" ? "bad" : "warning", member.state]);
   if (badges.length === 0) badges.push(["good", "ok"]);
   const made = badges.map(([className, text]) => element("span", `badge ${className}`, text));
   return element("span", "badges", made);

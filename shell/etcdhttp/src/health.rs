@@ -6,8 +6,8 @@ use crate::site::Site;
 use http::HeaderValue;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use net::{HttpResponse, text_error};
-use node::Standing;
 use node::standby::State;
+use node::{Condition, Standing};
 use proto::etcdserverpb::AlarmType;
 use std::time::Duration;
 use stdx::json::push_string;
@@ -173,9 +173,13 @@ async fn read(local: &Local, kind: ReadKind) -> Result<(), String> {
     if standing() == Some(Standing::Suspended) {
         return Err(SUSPENDED.to_owned());
     }
+    let condition = local.member().condition();
+    if standing().is_some() && matches!(condition, Condition::Recovering | Condition::Fenced) {
+        return Err(condition.reason().to_owned());
+    }
     local.try_read(kind).await.map_err(|status| status.message.into_owned())?;
     if standing() == Some(Standing::Starting) {
-        return Err("the member has not yet caught up and compared its history with its peers".to_owned());
+        return Err(Condition::Starting.reason().to_owned());
     }
     Ok(())
 }
@@ -263,6 +267,11 @@ impl Checkup {
                     lines.push_str(&format!("[-]{name} failed: {reason}\n"));
                 }
             }
+        }
+        // It fails no check: Go etcd never compares, and serves.
+        let condition = local.member().condition();
+        if self.probe == Probe::Readyz && self.only.is_none() && condition == Condition::Unverified {
+            lines.push_str(&format!("[+]history {}: {}\n", condition.name(), condition.reason()));
         }
         if has_failed {
             let check = self.only.map(|check| format!("/{}", check.name())).unwrap_or_default();

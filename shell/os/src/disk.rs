@@ -25,6 +25,7 @@ pub struct RealDisk {
     syncs: bool,
     locks_pages: bool,
     checks_paths: bool,
+    notes_unreadable_pages: bool,
 }
 
 impl Default for RealDisk {
@@ -36,7 +37,7 @@ impl Default for RealDisk {
 impl RealDisk {
     /// The disk as it is.
     pub fn new() -> Self {
-        Self { syncs: true, locks_pages: false, checks_paths: false }
+        Self { syncs: true, locks_pages: false, checks_paths: false, notes_unreadable_pages: false }
     }
 
     /// A disk whose syncs do nothing, for `--unsafe-no-fsync`: what was acknowledged is lost with the power.
@@ -54,6 +55,11 @@ impl RealDisk {
     /// moved or replaced: no restart would find what is written to it.
     pub fn with_path_checks(self) -> Self {
         Self { checks_paths: true, ..self }
+    }
+
+    /// The same disk, where a mapped page that cannot be read leaves a [`vfs::UNREADABLE_PAGE_FILE`] before the process exits.
+    pub fn with_unreadable_page_notes(self) -> Self {
+        Self { notes_unreadable_pages: true, ..self }
     }
 
     pub(crate) fn open_file(&self, path: &Path, mode: OpenMode) -> Result<RealFile> {
@@ -79,6 +85,7 @@ impl RealDisk {
             name: FileName::new(path),
             known_len: AtomicU64::new(0),
             locks_pages: self.locks_pages,
+            notes_unreadable_pages: self.notes_unreadable_pages,
         };
         // Opening a directory for reading succeeds, and every use of it fails with less clear words.
         if rustix::fs::fstat(open.fd()).is_ok_and(|stat| is_directory(&stat)) {
@@ -213,6 +220,7 @@ pub(crate) struct OpenFile {
     known_len: AtomicU64,
     /// Whether pages stay in memory once they were read through a mapping.
     pub(crate) locks_pages: bool,
+    pub(crate) notes_unreadable_pages: bool,
 }
 
 impl OpenFile {

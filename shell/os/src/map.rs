@@ -66,7 +66,7 @@ impl Mapping {
         let flags = MapFlags::SHARED | MapFlags::NORESERVE;
         // SAFETY: the kernel chooses unused addresses, so that no memory of ours is replaced.
         let address = unsafe { mmap(ptr::null_mut(), len, ProtFlags::READ, flags, file.fd(), 0)? };
-        let registration = Some(register(file.path(), address as usize, len));
+        let registration = Some(register(file.path(), file.notes_unreadable_pages, address as usize, len));
         RESERVED_BYTES.fetch_add(reservation, Ordering::Relaxed);
         Ok(Self { address, len, locked_bytes: AtomicU64::new(0), registration })
     }

@@ -1,8 +1,12 @@
 //! What happens when the disk fails under a mapping (contract C9).
 //!
 //! A read of a mapped page that the device cannot deliver, or that was cut off the file, is a signal and not an error
-//! value. The handler looks the address up in a table of the mapped files, prints one line with file and offset, and
-//! ends the process with code 1. It uses nothing but atomics and system calls, as a handler must.
+//! value. The handler looks the address up in a table of the mapped files, prints one line with file and offset, notes the
+//! offset for the next boot, which repairs the file, and ends the process with code 1. It uses nothing but atomics and system
+//! calls, as a handler must.
+//!
+//! Mapping zeros over the page would let the process go on. But a reader that had verified the page just before it was evicted
+//! would then serve those zeros.
 #![allow(unsafe_code, reason = "signal handlers have no safe wrapper")]
 
 use std::os::unix::ffi::OsStrExt;
@@ -14,6 +18,8 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 const SLOT_COUNT: usize = 32;
 /// Longer paths are reported by their end.
 const PATH_LEN_MAX: usize = 512;
+/// With its terminating zero, as `PATH_MAX`.
+const NOTE_PATH_LEN_MAX: usize = 4096;
 const EXIT_CODE: i32 = 1;
 
 struct Slot {
@@ -23,6 +29,8 @@ struct Slot {
     end: AtomicUsize,
     path_len: AtomicUsize,
     path: [AtomicU8; PATH_LEN_MAX],
+    /// Where to note the offset, as a C string; empty for nowhere.
+    note_path: [AtomicU8; NOTE_PATH_LEN_MAX],
 }
 
 impl Slot {
@@ -33,6 +41,7 @@ impl Slot {
             end: AtomicUsize::new(0),
             path_len: AtomicUsize::new(0),
             path: [const { AtomicU8::new(0) }; PATH_LEN_MAX],
+            note_path: [const { AtomicU8::new(0) }; NOTE_PATH_LEN_MAX],
         }
     }
 }
@@ -44,7 +53,7 @@ static INSTALL: Once = Once::new();
 pub(crate) struct Registration(Option<usize>);
 
 /// Enters the addresses `start..start + len` as a mapping of the file `path` from its beginning.
-pub(crate) fn register(path: &Path, start: usize, len: usize) -> Registration {
+pub(crate) fn register(path: &Path, is_noted: bool, start: usize, len: usize) -> Registration {
     INSTALL.call_once(install);
     let free = SLOTS.iter().position(|slot| !slot.taken.swap(true, Ordering::Acquire));
     let Some(index) = free else { return Registration(None) };
@@ -55,6 +64,11 @@ pub(crate) fn register(path: &Path, start: usize, len: usize) -> Registration {
         cell.store(*byte, Ordering::Relaxed);
     }
     slot.path_len.store(shown.len(), Ordering::Relaxed);
+    let note = path.with_file_name(vfs::UNREADABLE_PAGE_FILE);
+    let note = Some(note.as_os_str().as_bytes()).filter(|note| is_noted && note.len() < NOTE_PATH_LEN_MAX);
+    for (cell, byte) in slot.note_path.iter().zip(note.unwrap_or_default().iter().chain(&[0])) {
+        cell.store(*byte, Ordering::Relaxed);
+    }
     slot.start.store(start, Ordering::Relaxed);
     slot.end.store(start + len, Ordering::Release);
     Registration(Some(index))
@@ -86,6 +100,7 @@ extern "C" fn on_bus_error(_signal: i32, info: *mut libc::siginfo_t, _context: *
     for slot in &SLOTS {
         let (end, start) = (slot.end.load(Ordering::Acquire), slot.start.load(Ordering::Relaxed));
         if (start..end).contains(&address) {
+            note(slot, address - start);
             report(slot, address - start);
             // SAFETY: ends the process at once; nothing of ours runs after it.
             unsafe { libc::_exit(EXIT_CODE) };
@@ -94,6 +109,21 @@ extern "C" fn on_bus_error(_signal: i32, info: *mut libc::siginfo_t, _context: *
     // Not one of our mappings: with the default action back, the same access ends the process as if nothing was here.
     // SAFETY: the default action is a valid one.
     unsafe { libc::signal(libc::SIGBUS, libc::SIG_DFL) };
+}
+
+/// Needs no fsync: if a power loss undoes it, the next read of the page notes it again.
+fn note(slot: &Slot, offset: usize) {
+    let mut line = Line { bytes: [0; PATH_LEN_MAX + 160], len: 0 };
+    line.push_number(offset);
+    let flags = libc::O_WRONLY | libc::O_CREAT | libc::O_TRUNC | libc::O_CLOEXEC | libc::O_NOFOLLOW;
+    // SAFETY: `note_path` has the layout of bytes and ends with a zero, and nothing writes it while its mapping exists. An
+    // empty path fails to open. Both calls are async-signal-safe, and the process ends next, which closes the file.
+    unsafe {
+        let fd = libc::open(slot.note_path.as_ptr().cast(), flags, 0o600);
+        if fd >= 0 {
+            libc::write(fd, line.bytes.as_ptr().cast(), line.len);
+        }
+    }
 }
 
 /// Prints the line; formats by hand because allocating or locking in a handler can hang.

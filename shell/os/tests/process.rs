@@ -24,9 +24,13 @@ fn is_child() -> bool {
 
 #[test]
 fn a_page_that_cannot_be_read_ends_the_process_with_file_and_offset() {
-    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("cut-{}", std::process::id()));
+    let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("cut-{}/db", std::process::id()));
     if is_child() {
-        let file = os::RealDisk::new().open(&path, OpenMode::Create { mode: 0o600 }).unwrap();
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        let file = os::RealDisk::new()
+            .with_unreadable_page_notes()
+            .open(&path, OpenMode::Create { mode: 0o600 })
+            .unwrap();
         file.write_at(0, &[1; 3 * 4096]).unwrap();
         let view = file.view().unwrap();
         assert_eq!(view.page(8192, 1).unwrap()[0], 1);
@@ -37,9 +41,11 @@ fn a_page_that_cannot_be_read_ends_the_process_with_file_and_offset() {
         exit(0);
     }
     let child = start("a_page_that_cannot_be_read_ends_the_process_with_file_and_offset");
-    let cut = path.with_file_name(format!("cut-{}", child.id()));
+    let cut = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("cut-{}/db", child.id()));
     let output = child.wait_with_output().unwrap();
-    drop(std::fs::remove_file(&cut));
+    let note = std::fs::read_to_string(cut.with_file_name(vfs::UNREADABLE_PAGE_FILE));
+    drop(std::fs::remove_dir_all(cut.parent().unwrap()));
+    assert_eq!(note.unwrap(), "8207");
     let text = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{text}");
     let line = format!(

@@ -76,6 +76,14 @@ impl Client {
         Ok((ClusterId(id), members.map_err(|error| Error::Answer(error.to_string()))?))
     }
 
+    /// Sends a request with this `query` to `url`, on a path that proxies for Raft pass on.
+    ///
+    /// # Errors
+    /// [`Error`]; the status of a response does not matter.
+    pub async fn ping(&self, url: &str, query: &str) -> Result<(), Error> {
+        self.get(url, &format!("/raft/probing?{query}")).await.map(drop)
+    }
+
     /// Whether the member at `url` runs, or waits without a usable WAL.
     ///
     /// # Errors

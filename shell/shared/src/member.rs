@@ -6,7 +6,7 @@ use crate::stats::Stats;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use auth::Tokens;
 use lease::Lessor;
-use node::{Standing, View};
+use node::{Condition, Standing, View};
 use parking_lot::Mutex;
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -104,6 +104,8 @@ pub struct Member {
     is_starting: AtomicBool,
     is_suspended: AtomicBool,
     was_quarantined: AtomicBool,
+    /// For the operator; no request depends on it.
+    condition: Mutex<Condition>,
     leader_changed: Notify,
     ids: Mutex<RequestIds>,
     memory: ArcSwap<Memory>,
@@ -140,6 +142,7 @@ impl Member {
             is_starting: AtomicBool::new(false),
             is_suspended: AtomicBool::new(false),
             was_quarantined: AtomicBool::new(false),
+            condition: Mutex::default(),
             leader_changed: Notify::new(),
             ids: Mutex::new(ids),
             memory: ArcSwap::from_pointee(memory.0),
@@ -198,6 +201,16 @@ impl Member {
         } else {
             Standing::Serving
         }
+    }
+
+    /// The state of its supervisor, as last reported.
+    pub fn condition(&self) -> Condition {
+        *self.condition.lock()
+    }
+
+    /// Takes [`node::RuntimeEvent::Condition`].
+    pub fn set_condition(&self, condition: Condition) {
+        *self.condition.lock() = condition;
     }
 
     /// Counts a corrupt backend, and serves nothing until the next [`Member::publish`].

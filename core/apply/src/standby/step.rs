@@ -1,14 +1,13 @@
 //! The entries of a standby. Each is a range request, which no release of Go etcd executes for another member.
 
 use super::record::{Position, Promotion};
-use crate::release_marker::{RANGE_TAG, marker_in};
+use crate::private_entry::PrivateEntry;
+use crate::release_marker::marker_in;
 use bytes::Bytes;
 use prost::Message;
-use proto::etcdserverpb::{InternalRaftRequest, RangeRequest, RequestHeader};
+use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use proto::raftpb::{Entry, EntryType};
 use types::{RequestId, Version};
-
-const KEY: &[u8] = b"\0oxetcd-standby";
 
 /// An entry of the primary, or the promotion.
 #[derive(Clone, PartialEq, Message)]
@@ -31,28 +30,18 @@ pub(crate) struct Step {
 
 impl Step {
     pub fn of(entry: &Entry) -> Option<(RequestId, Self)> {
-        let is_normal = entry.r#type() == EntryType::EntryNormal;
-        let data = entry.data.as_ref().filter(|data| is_normal && data.first() == Some(&RANGE_TAG))?;
-        let request = InternalRaftRequest::decode(data.clone()).ok()?;
-        let step = Self::decode(request.range.filter(|range| range.key == KEY)?.range_end).ok()?;
-        Some((RequestId(request.header?.id), step))
+        let (id, PrivateEntry::Standby(step)) = PrivateEntry::decode(entry)? else { return None };
+        Some((id?, Self::decode(step).ok()?))
     }
 
     pub fn marked_releases(&self) -> Option<Vec<Version>> {
         Some(self.releases.as_ref()?.split(',').filter_map(|name| name.parse().ok()).collect())
     }
 
-    /// Go etcd panics on a request without a header.
     fn to_entry(&self, id: RequestId) -> Bytes {
-        let range = RangeRequest {
-            key: KEY.into(),
-            range_end: self.encode_to_vec().into(),
-            ..RangeRequest::default()
-        };
+        let request = PrivateEntry::Standby(self.encode_to_vec().into()).into_request();
         let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
-        InternalRaftRequest { header, range: Some(range), ..InternalRaftRequest::default() }
-            .encode_to_vec()
-            .into()
+        InternalRaftRequest { header, ..request }.encode_to_vec().into()
     }
 }
 

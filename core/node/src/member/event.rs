@@ -93,6 +93,14 @@ pub enum Event {
     TransferStarted(MemberId),
     /// The leader transfers its leadership, because an entry needed `lag` to reach its WAL, far longer than to commit.
     SlowDiskTransfer { to: MemberId, lag: Duration },
+    /// The leader transfers its leadership, because an entry has waited for `lag`, and `to` reaches a quorum that may commit it.
+    StalledTransfer { to: MemberId, lag: Duration },
+    /// This member, `to`, takes the leadership back: the member that it chose by priority does not reach every voter.
+    PriorityTransferUndone { to: MemberId },
+    /// A member that has lost its Raft log has received nothing for a while.
+    RecoveryWaits { has_leader: bool },
+    /// It asks a Go leader to hand over to `to`, because only a new leader sends it the entries that it has lost.
+    RecoveryTransfer { to: MemberId },
     /// This member has asked for a transfer to `to`, which may be itself, because of that member's priority.
     PriorityTransfer { to: MemberId, priority: i64 },
     /// Such a transfer waits for up to this long, because the last one went against the priorities.

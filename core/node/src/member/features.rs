@@ -39,6 +39,11 @@ pub struct Features {
     pub leader_priority: i64,
     /// With `--standby-url`: an empty data directory becomes that of a standby.
     pub standby: Option<Arc<crate::standby::Standby>>,
+    /// The member has run before under the ID that it joins with, and its WAL is gone. These are all members, as a peer knows
+    /// them. It does not vote until it has recovered its Raft log from a quorum of the others.
+    pub returns_to: Option<Vec<membership::Member>>,
+    /// Random, and different in each process. It tells this process's recovery from an earlier one.
+    pub entropy: u64,
 }
 
 impl Default for Features {
@@ -58,6 +63,8 @@ impl Default for Features {
             has_corruption_checks: false,
             leader_priority: 0,
             standby: None,
+            returns_to: None,
+            entropy: 0,
         }
     }
 }

@@ -3,4 +3,5 @@
 pub(crate) mod catch_up;
 pub(crate) mod corruption;
 pub(crate) mod history;
+pub(crate) mod lost_log;
 pub(crate) mod scrub;

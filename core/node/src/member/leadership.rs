@@ -1,5 +1,6 @@
 //! Who leads: elections, and the reasons to transfer the leadership.
 
+pub(crate) mod arbiter;
 pub(crate) mod failover;
 pub(crate) mod priority;
 pub(crate) mod slow_disk;

@@ -12,8 +12,6 @@ pub(crate) struct Outbox {
     /// [`Output::Continue`] was queued since the last input.
     has_yielded: bool,
     wake_at: Option<u64>,
-    /// Why the member cannot go on.
-    halt: Option<String>,
 }
 
 impl Outbox {
@@ -63,18 +61,5 @@ impl Outbox {
         if std::mem::replace(&mut self.wake_at, at) != at {
             self.outputs.extend(at.map(Output::WakeAt));
         }
-    }
-
-    /// The first reason counts.
-    pub fn halt(&mut self, reason: String) {
-        self.halt.get_or_insert(reason);
-    }
-
-    pub fn is_halting(&self) -> bool {
-        self.halt.is_some()
-    }
-
-    pub fn take_halt(&mut self) -> Option<String> {
-        self.halt.take()
     }
 }

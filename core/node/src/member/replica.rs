@@ -1,62 +1,23 @@
-//! The state that every job of a member works on: Raft, the state machine, and the phase of the member.
+//! The state that every job of a member works on: Raft, the state machine, the supervisor and the timers.
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::event::Events;
+use crate::member::internal::marker_guard::MarkerGuard;
 use crate::member::io::{Failure, Settings};
-use crate::member::leadership::priority::Priorities;
 use crate::member::outbox::Outbox;
+use crate::member::peers::Peers;
+use crate::member::supervisor::{Bar, Evidence, Supervisor};
+use crate::member::timers::Timers;
 use bytes::Bytes;
 use membership::Cluster;
 use prost::Message;
 use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
-use proto::raftpb::MessageType;
+use proto::raftpb::{ConfChange, EntryType, MessageType};
 use raft::{Raft, Role, Status};
 use types::{LogIndex, MemberId, RequestId, RequestIds};
 
 /// Entries committed and not applied at which proposals are rejected, as in etcd.
 const BACKLOG_ENTRIES_MAX: u64 = 5000;
-
-/// From boot to the end. A member may skip phases, and never returns to one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Phase {
-    Starting,
-    Running,
-    /// Proposals are rejected; a leader transfers its leadership.
-    Stopping,
-    /// Peers are ignored; what is committed is applied and written to the backend.
-    Draining,
-    /// The WAL is being closed.
-    Closing,
-    Ended,
-}
-
-/// Why a member halts and must not vote under its ID again.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Bar {
-    /// The WAL lacks entries which the member had acknowledged, as a leader's heartbeat may have shown.
-    LostEntries(Option<LostEntry>),
-    /// Its history differs from the quorum's; the finding in words.
-    Diverged(String),
-}
-
-impl Bar {
-    pub const DIVERGED_REMEDY: &str = "the data directory is kept; replace the member (etcdctl member replace, or \
-        --auto-rejoin), or continue from this member's data with --force-new-cluster and replace the others";
-
-    /// What a broken Raft log means, if `message` has shown it.
-    pub fn lost_entries(message: &proto::raftpb::Message) -> Self {
-        let entry = LostEntry { leader: MemberId(message.from), term: message.term, index: message.commit };
-        Self::LostEntries((message.r#type() == MessageType::MsgHeartbeat).then_some(entry))
-    }
-}
-
-/// `leader` had committed entry `index` by `term`, and knew that this member had it too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LostEntry {
-    pub leader: MemberId,
-    pub term: u64,
-    pub index: u64,
-}
 
 /// Invariant: consistent index ≤ applied index ≤ commit index ≤ last index.
 pub(crate) struct Replica {
@@ -68,9 +29,10 @@ pub(crate) struct Replica {
     pub events: Events,
     /// The connected peers, and since when.
     pub connections: Vec<(MemberId, u64)>,
-    pub priorities: Priorities,
-    pub bar: Option<Bar>,
-    phase: Phase,
+    pub peers: Peers,
+    pub supervisor: Supervisor,
+    pub timers: Timers,
+    pub marker_guard: MarkerGuard,
 }
 
 impl Replica {
@@ -84,32 +46,29 @@ impl Replica {
             outbox,
             events: Events::default(),
             connections,
-            priorities: Priorities::default(),
-            bar: None,
-            phase: Phase::Starting,
+            peers: Peers::default(),
+            supervisor: Supervisor::new(false),
+            timers: Timers::default(),
+            marker_guard: MarkerGuard::default(),
         }
     }
 
-    pub fn phase(&self) -> Phase {
-        self.phase
-    }
-
-    pub fn enter(&mut self, phase: Phase) {
-        assert!(phase >= self.phase, "a member does not return from {:?} to {phase:?}", self.phase);
-        self.phase = phase;
-    }
-
     pub fn is_stopping(&self) -> bool {
-        self.phase >= Phase::Stopping
+        !self.supervisor.state().takes_proposals()
     }
 
     pub fn ignores_peers(&self) -> bool {
-        self.phase >= Phase::Draining
+        !self.supervisor.state().hears_peers()
     }
 
     /// Whether nothing more may be written or sent.
     pub fn is_over(&self) -> bool {
-        self.phase == Phase::Ended || self.outbox.is_halting()
+        self.supervisor.state().ending().is_some()
+    }
+
+    /// Ends the member, which cannot go on for this `reason`.
+    pub fn halt(&mut self, reason: String) {
+        self.supervisor.report(Evidence::Failed(reason));
     }
 
     pub fn applied(&self) -> LogIndex {
@@ -140,13 +99,20 @@ impl Replica {
         if message.r#type() == MessageType::MsgApp && message.commit > self.raft.status().last.0 {
             self.apply.catches_up_to(LogIndex(message.commit));
         }
-        if let Err(error) = self.raft.step(message)
-            && error.is_fatal()
-        {
-            if matches!(error, raft::Error::BrokenLog(_)) {
-                self.bar.get_or_insert(bar);
+        if message.r#type() == MessageType::MsgProp {
+            let entries =
+                message.entries.iter().map(|it| (it.r#type(), it.data.as_deref().unwrap_or_default()));
+            if self.mark_releases_before(entries).is_err() {
+                // Raft would drop the proposal too.
+                return;
             }
-            self.outbox.halt(error.to_string());
+        }
+        match self.raft.step(message) {
+            Err(error @ raft::Error::BrokenLog(_)) => {
+                self.supervisor.report(Evidence::Barred(bar, error.to_string()));
+            }
+            Err(error) if error.is_fatal() => self.halt(error.to_string()),
+            _ => {}
         }
     }
 
@@ -161,7 +127,13 @@ impl Replica {
     }
 
     pub fn propose_data(&mut self, data: Bytes) -> Result<(), Failure> {
+        self.mark_releases_before([(EntryType::EntryNormal, &data[..])].into_iter())?;
         self.raft.propose(data).map_err(|error| Failure::from(&error))
+    }
+
+    pub fn propose_change(&mut self, change: &ConfChange) -> Result<(), Failure> {
+        self.mark_releases_before([(EntryType::EntryConfChange, &[][..])].into_iter())?;
+        self.raft.propose_conf_change(change).map_err(|error| Failure::from(&error))
     }
 
     /// Proposes a request of the member's own, through any leader.
@@ -177,8 +149,9 @@ impl Replica {
         id: RequestId,
         request: InternalRaftRequest,
     ) -> Result<(), Failure> {
-        let proposed = self.raft.propose_as_leader(status.term, self.encode(id, request));
-        proposed.map_err(|error| Failure::from(&error))
+        let data = self.encode(id, request);
+        self.mark_releases_before([(EntryType::EntryNormal, &data[..])].into_iter())?;
+        self.raft.propose_as_leader(status.term, data).map_err(|error| Failure::from(&error))
     }
 
     /// An entry of the member's own. It runs as root, as in etcd, so that a lease expires whatever keys it has.

@@ -299,7 +299,10 @@ async fn make(
     batch.put(meta, Bytes::from_static(META_TERM), number(FIRST_TERM));
     let mut revision = scan.latest_revision();
     if config.revisions_added > 0 {
-        revision = raise_revision(&mut batch, revision, config.revisions_added)?;
+        // etcd's tool counts from the newest record, which is older than the revision in a store without keys, or after a
+        // compaction has dropped a deletion. Members that were restored with either tool must agree.
+        let from = if additions.point.is_some() { revision } else { scan.last_revision };
+        revision = revision.max(raise_revision(&mut batch, from, config.revisions_added)?);
     }
     db.commit(cx, batch).await.map_err(BootError::from)?;
 

@@ -10,7 +10,7 @@ use crate::recovery::restore::Scan;
 use crate::recovery::skew::Skew;
 use crate::recovery::v2_keys;
 use crate::recovery::v2_recovery::Recovery;
-use crate::recovery::{checksums, foreign_wal};
+use crate::recovery::{checksums, foreign_wal, lost_wal};
 use backend::Bucket;
 use bolt::Root;
 use membership::Cluster;
@@ -45,7 +45,8 @@ pub fn survey_wal(
 ) -> Result<((ClusterId, MemberId), Vec<Finding>), BootError> {
     let paths = Paths::new(data_dir, wal_dir);
     let log = read_existing_log(disk, &paths)?;
-    let findings = vec![space(disk, &paths, 0)?, old_data(disk, &paths, &log)?];
+    let mut findings = vec![space(disk, &paths, 0)?, old_data(disk, &paths, &log)?];
+    findings.extend(fence(disk, &paths));
     Ok(((ClusterId(log.metadata.cluster_id), log.own()), findings))
 }
 
@@ -99,7 +100,7 @@ pub fn survey_with_topology(
     };
     // The directory does not record `--max-learners`, by which the WAL's additions of learners are accepted.
     let gap = resolved.and_then(|resolved| check(1).or_else(|_| check(usize::MAX)).map(|()| resolved.gap));
-    let findings = vec![
+    let mut findings = vec![
         match gap {
             Ok(None) => Finding::new(Grade::Fine, "oxetcd can read the database and the WAL"),
             Ok(Some(gap)) => Finding::new(Grade::Remark, gap.to_string()),
@@ -108,8 +109,15 @@ pub fn survey_with_topology(
         space(disk, &paths, root.size_bytes())?,
         v2_data,
     ];
+    findings.extend(fence(disk, &paths));
     let members = cluster.members().map(|member| (member.id, member.peer_urls.clone())).collect();
     Ok((facts, Topology { cluster: ClusterId(log.metadata.cluster_id), members }, findings))
+}
+
+/// Go etcd runs on a fenced directory, and oxetcd would not.
+fn fence(disk: &dyn Disk, paths: &Paths) -> Option<Finding> {
+    let error = lost_wal::check(disk, paths).err()?;
+    Some(Finding::new(Grade::Obstacle, format!("the data directory has a fence: {error}")))
 }
 
 /// The backend, or that of a snapshot from the leader which waits to take its place.

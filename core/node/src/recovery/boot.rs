@@ -19,6 +19,7 @@ use crate::recovery::foreign_wal;
 use crate::recovery::history;
 use crate::recovery::index_file;
 use crate::recovery::inspect::{Demands, check};
+use crate::recovery::loss_record::LossRecord;
 use crate::recovery::lost_wal::{self, REMEDY};
 use crate::recovery::membership_repair;
 use crate::recovery::open_backend::{open_backend, open_indexed};
@@ -26,6 +27,7 @@ use crate::recovery::paths::{Paths, make_dirs};
 use crate::recovery::restore::Scan;
 use crate::recovery::skew::{Resolved, Skew};
 use crate::recovery::standby;
+use crate::recovery::unreadable;
 use crate::recovery::v2_recovery::Recovery;
 use apply::{Applier, Options as ApplyOptions, Payload, Quota};
 use backend::{Bucket, Writer};
@@ -239,6 +241,28 @@ impl LogContent {
         self.entries.last().map_or(self.snapshot.index, |entry| entry.index)
     }
 
+    /// The term and index of the last entry, in the order in which Raft compares logs.
+    pub fn last_id(&self) -> (u64, u64) {
+        self.entries
+            .last()
+            .map_or((self.snapshot.term, self.snapshot.index), |entry| (entry.term, entry.index))
+    }
+
+    /// What the WAL alone says about the member.
+    pub fn info(&self) -> BootInfo {
+        BootInfo {
+            member: self.own(),
+            cluster: ClusterId(self.metadata.cluster_id),
+            is_restart: true,
+            revision: 0,
+            consistent_index: LogIndex(0),
+            commit: LogIndex(self.hard_state.commit),
+            cluster_version: None,
+            repaired: None,
+            corrected_members: Vec::new(),
+        }
+    }
+
     pub fn entry(&self, index: u64) -> Option<&Entry> {
         self.entries.get(usize::try_from(index.checked_sub(self.snapshot.index + 1)?).ok()?)
     }
@@ -272,23 +296,27 @@ struct Opened {
 /// [`BootError`]; with [`BootError::Refused`] and [`BootError::InUse`] nothing was changed.
 pub async fn boot(cx: &Cx, disk: Arc<dyn Disk>, config: BootConfig) -> Result<Booted, BootError> {
     let demands = Demands::of(&config);
-    open(cx, disk, &config, &demands).await
+    open(cx, disk, &config, &demands, Newcomer::Plain).await
 }
 
-/// [`boot`], which makes an empty directory that of `standby`.
+/// What an empty directory becomes.
+#[derive(Clone, Copy)]
+pub(crate) enum Newcomer<'a> {
+    /// A founder, or a member that was added.
+    Plain,
+    Standby(&'a crate::standby::Standby),
+    /// A member that has lost its Raft log, of a cluster with these members.
+    Returning(&'a [membership::Member]),
+}
+
+/// [`boot`] with a choice for an empty directory.
 pub(crate) async fn boot_as(
     cx: &Cx,
     disk: Arc<dyn Disk>,
-    config: BootConfig,
-    standby: Option<&crate::standby::Standby>,
+    config: &BootConfig,
+    newcomer: Newcomer<'_>,
 ) -> Result<Booted, BootError> {
-    let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
-    match standby {
-        Some(standby) if !wal::exists(&*disk, &paths.wal)? => {
-            create(cx, disk, &standby::founding(&config, standby)?, &Demands::of(&config), &paths, true).await
-        }
-        _ => boot(cx, disk, config).await,
-    }
+    open(cx, disk, config, &Demands::of(config), newcomer).await
 }
 
 /// Starts the member that takes the place of the one with this `carry_over`, on a snapshot from the leader.
@@ -304,10 +332,21 @@ pub async fn renew(
     config: BootConfig,
     carry_over: CarryOver,
 ) -> Result<Booted, BootError> {
+    renew_as(cx, disk, config, carry_over, Newcomer::Plain).await
+}
+
+/// [`renew`] with a choice for an empty directory.
+pub(crate) async fn renew_as(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    config: BootConfig,
+    carry_over: CarryOver,
+    newcomer: Newcomer<'_>,
+) -> Result<Booted, BootError> {
     let demands = Demands { hold: config.hold.filter(|_| carry_over.is_first), ..Demands::of(&config) };
     let config =
         BootConfig { forces_new_cluster: config.forces_new_cluster && carry_over.is_first, ..config };
-    let mut booted = open(cx, disk, &config, &demands).await?;
+    let mut booted = open(cx, disk, &config, &demands, newcomer).await?;
     booted.member.inherit(carry_over);
     Ok(booted)
 }
@@ -317,6 +356,7 @@ async fn open(
     disk: Arc<dyn Disk>,
     config: &BootConfig,
     demands: &Demands,
+    newcomer: Newcomer<'_>,
 ) -> Result<Booted, BootError> {
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
     if wal::exists(&*disk, &paths.wal)? {
@@ -325,6 +365,7 @@ async fn open(
             lost_wal::check(&*disk, &paths)?;
         }
         check_backend_file(&*disk, &paths)?;
+        unreadable::check(&*disk, &paths)?;
         // While it is open, no other process writes to it or to the WAL.
         let old = open_to_read(&*disk, &paths, &paths.db)?;
         let log = read_log_on(cx.workers(), &*disk, &paths)?;
@@ -346,8 +387,10 @@ async fn open(
         let mut booted = restart(cx, expendable, config, demands, &paths, (db, scan, log)).await?;
         recovered.into_iter().chain(indexed).for_each(|event| booted.member.record(event));
         Ok(booted)
+    } else if let Newcomer::Standby(standby) = newcomer {
+        create(cx, disk, &standby::founding(config, standby)?, demands, &paths, newcomer).await
     } else {
-        create(cx, disk, config, demands, &paths, false).await
+        create(cx, disk, config, demands, &paths, newcomer).await
     }
 }
 
@@ -364,7 +407,7 @@ async fn create(
     config: &BootConfig,
     demands: &Demands,
     paths: &Paths,
-    is_standby: bool,
+    newcomer: Newcomer<'_>,
 ) -> Result<Booted, BootError> {
     let identity = Identity::of_new_member(config)?;
     let (expendable, disk) = reclaiming(disk, config, paths);
@@ -379,8 +422,15 @@ async fn create(
         )));
     }
     create_buckets(cx, &mut db, &mut scan).await?;
-    if is_standby {
-        db.commit(cx, standby::first_record(identity.member)).await?;
+    LossRecord::remove(cx, &*disk, paths).await?;
+    match newcomer {
+        Newcomer::Plain => {}
+        Newcomer::Standby(_) => drop(db.commit(cx, standby::first_record(identity.member)).await?),
+        Newcomer::Returning(members) => {
+            LossRecord { own: identity.member, term: 0, members: members.to_vec() }
+                .write(cx, &*disk, paths)
+                .await?;
+        }
     }
     lost_wal::unfence(cx, &*disk, &paths.data).await?;
     made.extend(make_dirs(&*disk, paths.above_wal())?);
@@ -463,8 +513,11 @@ async fn restart(
     if let Some((hard_state, entries)) = seized.filter(|(_, entries)| !entries.is_empty()) {
         wal.save(cx, Some(&hard_state), &entries).await?;
     }
-    if config.forces_new_cluster {
-        lost_wal::unfence(cx, &*disk, &paths.data).await?;
+    // A fence that has let the boot get here is void, or overruled by the flag.
+    lost_wal::unfence(cx, &*disk, &paths.data).await?;
+    let loss = LossRecord::read(&*disk, paths, &log)?.filter(|_| !config.forces_new_cluster);
+    if loss.is_none() {
+        LossRecord::remove(cx, &*disk, paths).await?;
     }
     // Also after a snapshot install. A failure leaves the WAL intact, and the next snapshot tries again.
     let _ = wal.purge(cx, config.retention.wals).await;
@@ -478,6 +531,7 @@ async fn restart(
         Opened { db, scan, auth, cluster, log, raft, wal, v2, corrected_members },
     )?;
     rebuilt.into_iter().for_each(|event| booted.member.record(event));
+    loss.into_iter().for_each(|loss| booted.member.recover_from(loss));
     Ok(booted)
 }
 

@@ -1,19 +1,23 @@
-//! A member that was fenced for a rollback listens to its peers before it gives up: if the whole cluster has gone back,
-//! nothing is left that the fence protects.
+//! A fenced member listens to its peers before it gives up: what they showed once may no longer be so.
 //!
-//! It lifts the fence when a later leader has replaced the lost entry, or when the leader that missed it has lost it too,
-//! with a quorum, and no peer shows it. It neither votes nor acknowledges meanwhile.
+//! It neither votes nor acknowledges meanwhile. What it listens for depends on the finding; see [`Question`].
 
-use crate::member::integrity::history::evidence::entries_of;
+mod rollback;
+
+use crate::member::integrity::history::digest::Digest;
+use crate::member::integrity::history::peer::Peer;
 use crate::member::integrity::history::report::Report;
 use crate::member::io::{Input, Timing};
-use crate::member::replica::{Bar, LostEntry};
+use crate::member::peer_message::PeerMessage;
+use crate::member::supervisor::Bar;
 use crate::recovery::boot::{BootConfig, BootInfo, read_log};
-use crate::recovery::lost_wal::{self, Fence};
+use crate::recovery::history::digest_of_log;
+use crate::recovery::lost_wal::{Fence, Finding};
 use crate::recovery::paths::Paths;
 use proto::raftpb::{Message, MessageType};
-use std::collections::BTreeSet;
-use types::{ClusterId, LogIndex, MemberId};
+use rollback::Rollback;
+use std::collections::BTreeMap;
+use types::MemberId;
 use vfs::Disk;
 
 /// Election timeouts after which a review without a finding ends.
@@ -24,56 +28,61 @@ const HEARING_ELECTIONS: u64 = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Lift,
+    /// The member may return, but must recover its Raft log before it votes.
+    Recover,
     Uphold,
+}
+
+/// What would disprove the finding.
+enum Question {
+    /// It had lost an entry. Has the cluster lost it too, or has it a new leader?
+    Rollback(Rollback),
+    /// Its history differed from the quorum's. Has a quorum the same digest now?
+    Divergence { digest: Digest, peers: BTreeMap<MemberId, Peer> },
+    /// It is a sole voter, and a stranger led it. Is that leader gone? The member list has no peer whose promises the fence
+    /// could protect, so silence is enough.
+    Stranger { is_heard: bool },
 }
 
 pub(crate) struct FenceReview {
     pub info: BootInfo,
     pub fence: Fence,
-    lost: LostEntry,
+    /// The term of the WAL.
+    pub term: u64,
+    question: Question,
     last_index: u64,
     timing: Timing,
     connected: Vec<MemberId>,
-    /// The voters whose log ended before the lost entry, and those whose log reaches it.
-    lacking: BTreeSet<MemberId>,
-    holding: BTreeSet<MemberId>,
-    outcome: Option<Outcome>,
     began_at: Option<u64>,
     leaning: Option<(Outcome, u64)>,
     report_at: u64,
 }
 
 impl FenceReview {
-    /// `None` unless the directory has a fence that names a lost entry.
+    /// `None` unless the directory has a fence that peers can disprove.
     pub fn begin(disk: &dyn Disk, config: &BootConfig) -> Option<Self> {
         let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
-        let Bar::LostEntries(Some(lost)) = lost_wal::reason(disk, &paths)? else { return None };
         let (fence, log) = (Fence::read(disk, &paths.data).ok()??, read_log(disk, &paths).ok()?);
-        // A member that was wiped has no copy to go back to.
-        if fence.members.is_empty() || fence.unpublished().is_some() {
-            return None;
-        }
-        let info = BootInfo {
-            member: log.own(),
-            cluster: ClusterId(log.metadata.cluster_id),
-            is_restart: true,
-            revision: 0,
-            consistent_index: LogIndex(0),
-            commit: LogIndex(log.hard_state.commit),
-            cluster_version: None,
-            repaired: None,
-            corrected_members: Vec::new(),
+        let question = match Finding::read(disk, &paths).bar {
+            _ if fence.is_of_sole_voter() => Question::Stranger { is_heard: false },
+            // The peers' member lists tell about a directory that has never served; see `Fence::is_obsolete`.
+            _ if fence.members.is_empty() || fence.unpublished().is_some() => return None,
+            Some(Bar::LostEntries(Some(lost))) => {
+                Question::Rollback(Rollback::new(log.own(), lost, log.last_index()))
+            }
+            Some(Bar::Diverged { is_of_log: true, .. }) => {
+                Question::Divergence { digest: digest_of_log(disk, &paths, &log)?, peers: BTreeMap::new() }
+            }
+            _ => return None,
         };
         Some(Self {
-            lacking: [info.member].into(),
-            info,
+            info: log.info(),
             fence,
-            lost,
-            last_index: log.entries.last().map_or(log.snapshot.index, |entry| entry.index),
+            term: log.hard_state.term,
+            question,
+            last_index: log.last_index(),
             timing: config.timing,
             connected: Vec::new(),
-            holding: BTreeSet::new(),
-            outcome: None,
             began_at: None,
             leaning: None,
             report_at: 0,
@@ -84,9 +93,7 @@ impl FenceReview {
     pub fn take(&mut self, input: Input) -> Option<Message> {
         match input {
             Input::Connections(peers) => self.connected = peers.into_iter().map(|(id, _)| id).collect(),
-            Input::Message(message) if self.fence.members.iter().any(|it| it.id.0 == message.from) => {
-                return self.take_message(&message);
-            }
+            Input::Message(message) => return self.take_message(&message),
             _ => {}
         }
         None
@@ -94,80 +101,70 @@ impl FenceReview {
 
     fn take_message(&mut self, message: &Message) -> Option<Message> {
         let from = MemberId(message.from);
-        match message.r#type() {
-            MessageType::MsgVote | MessageType::MsgPreVote => {
-                self.saw_entry(message.index, message.log_term);
-                self.saw_log_end(from, message.index);
+        let is_listed = self.fence.members.iter().any(|member| member.id == from);
+        let is_from_leader = matches!(message.r#type(), MessageType::MsgApp | MessageType::MsgHeartbeat);
+        match &mut self.question {
+            // The leader may have joined after this directory was copied.
+            Question::Rollback(rollback) if is_listed || is_from_leader => return rollback.take(message),
+            Question::Rollback(_) => {}
+            Question::Divergence { digest, peers } => {
+                if let Some(PeerMessage::History(report)) = PeerMessage::decode(message).filter(|_| is_listed)
+                {
+                    peers.entry(from).or_default().take_report(digest, report, None, 0);
+                }
             }
-            MessageType::MsgApp => entries_of(message).for_each(|(index, term)| self.saw_entry(index, term)),
-            MessageType::MsgHeartbeat if message.commit > self.last_index => {
-                self.outcome = Some(Outcome::Uphold)
-            }
-            // It makes a Go leader repeat its append. Without a context it confirms no read.
-            MessageType::MsgHeartbeat => {
-                let (kind, own) = (MessageType::MsgHeartbeatResp as i32, self.info.member.0);
-                return Some(Message {
-                    r#type: kind,
-                    from: own,
-                    to: from.0,
-                    term: message.term,
-                    ..Message::default()
-                });
-            }
-            _ => {
-                let report = Report::of(message)?;
-                report.points.iter().chain(&report.head).for_each(|it| self.saw_entry(it.index, it.term));
-                self.saw_log_end(from, report.last_index);
-            }
+            Question::Stranger { is_heard } => *is_heard |= is_from_leader,
         }
         None
     }
 
-    fn saw_entry(&mut self, index: u64, term: u64) {
-        if index <= self.lost.index && term > self.lost.term {
-            self.outcome.get_or_insert(Outcome::Lift);
-        }
-    }
-
-    fn saw_log_end(&mut self, peer: MemberId, index: u64) {
-        if index < self.lost.index {
-            self.holding.remove(&peer);
-            self.lacking.insert(peer);
-        } else if !self.lacking.contains(&peer) || !self.lacking.contains(&self.lost.leader) {
-            // A follower that merely lagged has caught up.
-            self.lacking.remove(&peer);
-            self.holding.insert(peer);
-        }
-    }
-
-    /// The reports that are due; they ask the peers for the lost entry.
+    /// The reports that are due; they ask the peers for their history at the entry in question.
     pub fn reports(&mut self, now: u64) -> Vec<Message> {
-        if now < self.report_at {
-            return Vec::new();
-        }
+        let index = match &self.question {
+            _ if now < self.report_at => return Vec::new(),
+            Question::Rollback(rollback) => rollback.lost_index(),
+            Question::Divergence { digest, .. } => digest.head().index,
+            Question::Stranger { .. } => return Vec::new(),
+        };
         self.report_at = now + self.timing.tick_ns;
-        let report =
-            Report { asks_for: Some(self.lost.index), last_index: self.last_index, ..Report::default() };
-        self.connected.iter().map(|to| report.to_message(self.info.member, *to)).collect()
+        let report = Report { asks_for: Some(index), last_index: self.last_index, ..Report::default() };
+        let report = PeerMessage::History(report);
+        self.connected.iter().map(|to| report.encode(self.info.member, *to)).collect()
     }
 
     /// `None` while the review goes on.
     pub fn outcome(&mut self, now: u64) -> Option<Outcome> {
-        let voters = || self.fence.members.iter().filter(|member| !member.is_learner);
-        let lacking = voters().filter(|voter| self.lacking.contains(&voter.id)).count();
-        let leaning = if self.holding.is_empty() {
-            (self.lacking.contains(&self.lost.leader) && lacking > voters().count() / 2)
-                .then_some(Outcome::Lift)
-        } else {
-            Some(Outcome::Uphold)
+        let voters: Vec<_> = self.fence.members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
+        let leaning = match &self.question {
+            Question::Rollback(rollback) if rollback.proof().is_some() => return rollback.proof(),
+            Question::Rollback(rollback) => rollback.leaning(&voters),
+            Question::Divergence { digest, peers } => compare(digest, peers, self.info.member, &voters),
+            Question::Stranger { is_heard: true } => return Some(Outcome::Uphold),
+            Question::Stranger { is_heard: false } => Some(Outcome::Lift),
         };
         if self.leaning.map(|(outcome, _)| outcome) != leaning {
             self.leaning = leaning.map(|outcome| (outcome, now));
         }
         let (election_ns, began_at) = (self.timing.election_ns(), *self.began_at.get_or_insert(now));
-        self.outcome.or(match self.leaning {
+        match self.leaning {
             Some((outcome, since)) => (now >= since + HEARING_ELECTIONS * election_ns).then_some(outcome),
             None => (now >= began_at + REVIEW_ELECTIONS * election_ns).then_some(Outcome::Uphold),
-        })
+        }
     }
+}
+
+/// A quorum must have this member's digest as far as both logs go, and no peer another one.
+fn compare(
+    digest: &Digest,
+    peers: &BTreeMap<MemberId, Peer>,
+    own: MemberId,
+    voters: &[MemberId],
+) -> Option<Outcome> {
+    if peers.values().any(|peer| peer.difference().is_some()) {
+        return Some(Outcome::Uphold);
+    }
+    let agrees =
+        |peer: &Peer| peer.head().is_some_and(|head| peer.agrees_at(head.index.min(digest.head().index)));
+    let agreeing = voters.iter().filter(|id| **id == own || peers.get(id).is_some_and(agrees));
+    (agreeing.count() > voters.len() / 2).then_some(Outcome::Lift)
 }

@@ -30,9 +30,10 @@ pub(crate) fn check(
     log: &LogContent,
 ) -> Result<(), BootError> {
     let is_foreign = if is_just_restored(disk, paths, scan)? {
-        // The restore of etcd 3.4 writes neither term nor members.
+        // The restore of etcd 3.4 leaves the old members in the backend. Only its `.snap` file has the new ones.
         let is_stranger = is_at_bootstrap(scan)
-            && scan.load_cluster().is_ok_and(|cluster| cluster.member(log.own()).is_none());
+            && scan.load_cluster().is_ok_and(|cluster| cluster.member(log.own()).is_none())
+            && !is_in_restored_snapshot(disk, paths, scan, log.own());
         let is_certain = is_stranger || has_run(log) && log.snapshot.term != FIRST_TERM;
         let is_probable = !is_certain && has_run_elsewhere(disk, paths, is_sealed, log)?;
         if is_probable && !is_sealed {
@@ -90,6 +91,12 @@ fn is_just_restored(disk: &dyn Disk, paths: &Paths, scan: &Scan) -> vfs::Result<
     let has_data = scan.last_revision > 0 || scan.cluster.contains_key(backend::CLUSTER_VERSION);
     let is_at = |name: SnapshotName| is_first_term(name) && name.index == scan.consistent();
     Ok(has_data && (is_at_bootstrap(scan) || paths.snapshots(disk)?.into_iter().any(is_at)))
+}
+
+fn is_in_restored_snapshot(disk: &dyn Disk, paths: &Paths, scan: &Scan, id: types::MemberId) -> bool {
+    let name = SnapshotName { term: types::Term(FIRST_TERM), index: scan.consistent() };
+    snap::load(disk, &paths.snap.join(name.to_string()))
+        .is_ok_and(|it| it.metadata.conf_state.voters.contains(&id.0))
 }
 
 /// Whether the backend has applied the bootstrap entries, one per member, and no other. The term alone does not tell: it

@@ -58,10 +58,8 @@ pub(crate) fn report_of_log(
     log: &LogContent,
     now_ms: u64,
 ) -> Option<Report> {
-    let file =
-        HistoryFile::new(disk.clone(), &paths.member, types::ClusterId(log.metadata.cluster_id), log.own());
-    let last = log.hard_state.commit.clamp(log.snapshot.index, log.last_index());
-    let digest = file.load()?.digest_at(last, (log.snapshot.index, log.snapshot.term), &log.entries)?;
+    let digest = digest_of_log(&**disk, paths, log)?;
+    let last = digest.head().index;
     // A peer that has fewer entries can compare only the older points.
     let older = (0..u64::BITS).map_while(|bit| digest.at(last.checked_sub(1 << bit)?));
     let mut points: Vec<_> = digest.marks().rev().take(REPORTED_MARKS).chain(older).collect();
@@ -74,6 +72,14 @@ pub(crate) fn report_of_log(
         last_index: log.last_index(),
         ..Report::default()
     })
+}
+
+/// The digest at the commit index of `log`, without a backend.
+pub(crate) fn digest_of_log(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<Digest> {
+    let checkpoint =
+        HistoryFile::read(disk, &paths.member, types::ClusterId(log.metadata.cluster_id), log.own())?;
+    let last = log.hard_state.commit.clamp(log.snapshot.index, log.last_index());
+    checkpoint.digest_at(last, (log.snapshot.index, log.snapshot.term), &log.entries)
 }
 
 /// Removes the file, because the backend may no longer follow from the entries that the digest covers.

@@ -1,16 +1,19 @@
 //! The data directory of a member whose WAL is lost, corrupt or rolled back. Such a member may have forgotten votes and
-//! acknowledged entries, so it must not vote under its ID again.
+//! acknowledged entries, so it must not vote under its ID until it has recovered them from a quorum.
 //!
 //! A directory that is rolled back, or holds another history, is consistent in itself: only its peers can tell. The file
 //! `member/fenced` keeps their finding. Go etcd ignores the file.
 
-use crate::member::replica::{Bar, LostEntry};
-use crate::recovery::boot::BootError;
+use crate::member::supervisor::{Bar, LostEntry};
+use crate::recovery::boot::{BootError, read_log};
+use crate::recovery::fence_validity::is_void;
 use crate::recovery::paths::{Paths, make_dirs};
 use membership::Member;
 use std::path::{Path, PathBuf};
 use types::MemberId;
 use vfs::{Cx, Disk, OpenMode};
+
+pub use crate::member::integrity::lost_log::LOST_QUORUM_REMEDY;
 
 /// Ends the text of an error about a lost WAL.
 pub const REMEDY: &str =
@@ -35,6 +38,10 @@ impl Fence {
     /// The fence for the directory of `member`.
     pub fn of(member: &crate::Member) -> Self {
         Self { own: Some(member.id()), members: member.applier().cluster().members().cloned().collect() }
+    }
+
+    pub(crate) fn is_of_sole_voter(&self) -> bool {
+        self.own.is_some() && self.members.iter().filter(|it| !it.is_learner).map(|it| it.id).eq(self.own)
     }
 
     /// The member's own record, if the directory was bootstrapped or restored and has never served.
@@ -65,34 +72,72 @@ impl Fence {
 }
 
 fn content(disk: &dyn Disk, paths: &Paths) -> vfs::Result<Option<Vec<u8>>> {
-    let path = paths.member.join(FENCE);
-    if !disk.exists(&path)? {
+    read_small(disk, &paths.member.join(FENCE))
+}
+
+/// The content of a marker file, if it exists.
+pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> vfs::Result<Option<Vec<u8>>> {
+    if !disk.exists(path)? {
         return Ok(None);
     }
     let mut bytes = vec![0; FENCE_BYTES_MAX];
-    let length = disk.open(&path, OpenMode::Read)?.read_at(0, &mut bytes)?;
+    let length = disk.open(path, OpenMode::Read)?.read_at(0, &mut bytes)?;
     bytes.truncate(length);
     Ok(Some(bytes))
 }
 
-/// The reason that a fence gives in its second line; oxetcd 0.2.0 wrote none.
-pub(crate) fn reason(disk: &dyn Disk, paths: &Paths) -> Option<Bar> {
-    let bytes = content(disk, paths).ok()??;
-    let line = str::from_utf8(bytes.split(|byte| *byte == b'\n').nth(1)?).ok()?;
-    if let Some(finding) = line.strip_prefix("diverged: ") {
-        return Some(Bar::Diverged(finding.replace(char::is_control, "?")));
-    }
-    let mut fields = line.strip_prefix("lost: ")?.split(' ');
-    let leader = membership::parse_member_id(fields.next()?.as_bytes()).ok()?;
-    let (term, index) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-    Some(Bar::LostEntries(Some(LostEntry { leader, term, index })))
+/// What a fence says between the member's ID and the member list. Each release skips the lines that it does not know.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Finding {
+    /// oxetcd 0.2.0 wrote none.
+    pub bar: Option<Bar>,
+    /// The term and index of the last entry in the Raft log; oxetcd 0.3.0 wrote none.
+    pub wal_end: Option<(u64, u64)>,
 }
 
-fn reason_line(bar: &Bar) -> Option<String> {
-    match bar {
-        Bar::LostEntries(entry) => entry.map(|it| format!("lost: {} {} {}", it.leader, it.term, it.index)),
-        Bar::Diverged(finding) => Some(format!("diverged: {finding}")),
+impl Finding {
+    /// `bar`, about the log of `raft`.
+    pub fn new(bar: Bar, raft: &raft::Raft) -> Self {
+        let last = raft.status().last;
+        Self { bar: Some(bar), wal_end: raft.term_of(last).map(|term| (term.0, last.0)) }
     }
+
+    pub fn read(disk: &dyn Disk, paths: &Paths) -> Self {
+        let bytes = content(disk, paths).ok().flatten().unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
+        let field = |name: &str| text.lines().skip(1).find_map(|line| line.strip_prefix(name));
+        let numbers = |text: &str| text.split_once(' ').and_then(|(a, b)| a.parse().ok().zip(b.parse().ok()));
+        let diverged = field("diverged: ").map(|finding| Bar::Diverged {
+            finding: finding.replace(char::is_control, "?"),
+            is_of_log: field("differs in: ") == Some("log"),
+        });
+        let lost = field("lost: ").and_then(|line| {
+            let (leader, rest) = line.split_once(' ')?;
+            let (leader, (term, index)) =
+                (membership::parse_member_id(leader.as_bytes()).ok()?, numbers(rest)?);
+            Some(Bar::LostEntries(Some(LostEntry { leader, term, index })))
+        });
+        Self { bar: diverged.or(lost), wal_end: field("wal ends: ").and_then(numbers) }
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let mut lines = match &self.bar {
+            Some(Bar::LostEntries(Some(it))) => vec![format!("lost: {} {} {}", it.leader, it.term, it.index)],
+            Some(Bar::Diverged { finding, is_of_log }) => {
+                vec![
+                    format!("diverged: {finding}"),
+                    format!("differs in: {}", if *is_of_log { "log" } else { "keys" }),
+                ]
+            }
+            Some(Bar::LostEntries(None)) | None => Vec::new(),
+        };
+        lines.extend(self.wal_end.map(|(term, index)| format!("wal ends: {term} {index}")));
+        lines
+    }
+}
+
+fn is_diverged(disk: &dyn Disk, paths: &Paths) -> bool {
+    matches!(Finding::read(disk, paths).bar, Some(Bar::Diverged { .. }))
 }
 
 impl BootError {
@@ -107,13 +152,22 @@ impl BootError {
     }
 }
 
-/// Rejects a fenced directory. Everything that votes with an existing WAL calls this first.
+/// Rejects a directory whose fence is not [void](is_void). Everything that votes with an existing WAL calls this first.
 pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
     let path = paths.member.join(FENCE);
-    if disk.exists(&path)? {
-        let finding = match reason(disk, paths) {
-            Some(Bar::Diverged(finding)) => {
+    if let Some(fence) = Fence::read(disk, &paths.data)? {
+        let finding = Finding::read(disk, paths);
+        if read_log(disk, paths).is_ok_and(|log| is_void(&fence, &finding, &log)) {
+            return Ok(());
+        }
+        let finding = match finding.bar {
+            Some(Bar::Diverged { finding, .. }) => {
                 format!("{finding}; to keep this history instead use --force-new-cluster")
+            }
+            _ if fence.is_of_sole_voter() => {
+                "another cluster with the same ID counts this sole voter as its member; to keep this directory, stop the \
+                 members of that cluster and start this one again"
+                    .to_owned()
             }
             _ if content(disk, paths)?.is_some_and(|bytes| bytes.is_empty()) => {
                 "it must not vote, but a full disk or a crash left the file without the reason; see the server log of \
@@ -132,7 +186,7 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
 /// # Errors
 /// Those of the disk.
 pub async fn fence(cx: &Cx, disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> vfs::Result<()> {
-    fence_for(cx, disk, data_dir, fence, &Bar::LostEntries(None)).await
+    fence_for(cx, disk, data_dir, fence, &Finding::default()).await
 }
 
 /// [`fence`] with its reason.
@@ -141,14 +195,14 @@ pub(crate) async fn fence_for(
     disk: &dyn Disk,
     data_dir: &Path,
     fence: &Fence,
-    bar: &Bar,
+    finding: &Finding,
 ) -> vfs::Result<()> {
     let dir = Paths::new(data_dir, None).member;
     if !disk.exists(&dir.join(FENCE))? {
         let own = fence.own.map(|own| own.to_string()).unwrap_or_default();
         let lines: Vec<String> = [own]
             .into_iter()
-            .chain(reason_line(bar))
+            .chain(finding.lines())
             .chain(fence.members.iter().map(Member::to_json))
             .collect();
         let file = disk.open(&dir.join(FENCE), OpenMode::Create { mode: 0o600 })?;
@@ -158,7 +212,7 @@ pub(crate) async fn fence_for(
     cx.sync_dir(&dir).await
 }
 
-/// Removes the fence, if any, of a member that founds a new cluster, where its old votes mean nothing.
+/// Removes the fence, if any: it is void or disproved, or the member founds a new cluster.
 ///
 /// # Errors
 /// Those of the disk.
@@ -180,7 +234,7 @@ pub async fn lift_obsolete(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Re
     if is_confirmed(disk, &paths) {
         return Ok(false);
     }
-    if matches!(reason(disk, &paths), Some(Bar::Diverged(_))) {
+    if is_diverged(disk, &paths) {
         cx.rename(&paths.member.join(FENCE), &paths.member.join(LIFTED)).await?;
         cx.sync_dir(&paths.member).await?;
     }
@@ -189,8 +243,7 @@ pub async fn lift_obsolete(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Re
 
 /// Whether a restored member was fenced again by restored peers: they have used another snapshot.
 fn is_confirmed(disk: &dyn Disk, paths: &Paths) -> bool {
-    matches!(reason(disk, paths), Some(Bar::Diverged(_)))
-        && disk.exists(&paths.member.join(LIFTED)).unwrap_or(false)
+    is_diverged(disk, paths) && disk.exists(&paths.member.join(LIFTED)).unwrap_or(false)
 }
 
 /// Rules out mistakes that only look like a lost WAL, before the old ID is removed for good.
@@ -205,14 +258,8 @@ pub fn check_replaceable(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path
     match crate::recovery::boot::open_to_read(disk, &paths, &paths.db) {
         Err(error @ BootError::InUse(_)) => Err(error),
         Ok(root) if !wal::exists(disk, &paths.wal)? => {
-            let mut scan = super::restore::Scan::default();
-            for name in [backend::Bucket::Meta, backend::Bucket::Cluster].map(|it| it.name().as_bytes()) {
-                let Some(bucket) = root.bucket(name) else { continue };
-                let mut cursor = bucket.cursor(b"");
-                while let Ok(Some((key, value))) = cursor.next() {
-                    scan.visit(name, key, value);
-                }
-            }
+            let scan =
+                super::recorded::scan_buckets(&root, &[backend::Bucket::Meta, backend::Bucket::Cluster]);
             super::foreign_wal::check_without_wal(disk, &paths, &scan)
         }
         _ => Ok(()),

@@ -9,6 +9,7 @@
 //!
 //! A member that believed such records could lead alone. From 3.7 on they are what Raft starts with, and right.
 
+use crate::member::internal::alarms::FIRST_TERM;
 use crate::recovery::boot::LogContent;
 use crate::recovery::paths::Paths;
 use crate::recovery::restore::Scan;
@@ -29,6 +30,11 @@ pub(crate) fn correct(
     log: &LogContent,
 ) -> Vec<Write> {
     let written_by = scan.version(&scan.meta, backend::META_STORAGE_VERSION).and_then(Result::ok);
+    // The tool of 3.4 restores the snapshot of any release, and leaves its records as they are.
+    let is_restored_by_34 = log.snapshot.term == FIRST_TERM
+        && scan.consistent().0 == log.snapshot.index
+        && log.snapshot.conf_state.as_ref().is_none_or(|state| state.voters.is_empty());
+    let written_by = written_by.filter(|_| !is_restored_by_34);
     if written_by >= Some(Version::new(3, 7, 0)) {
         return Vec::new();
     }

@@ -14,8 +14,10 @@ pub use event::RepairEvent;
 
 use crate::member::carry_over::CarryOver;
 use crate::member::io::Input;
+use crate::member::supervisor::Bar;
 use crate::recovery::boot::{BootConfig, BootError, BootInfo, LogContent, read_log};
-use crate::recovery::lost_wal::{self, Fence};
+use crate::recovery::loss_record::LossRecord;
+use crate::recovery::lost_wal::{self, Fence, Finding};
 use crate::recovery::paths::{Paths, make_dirs};
 use crate::recovery::{checksums, foreign_wal};
 use crate::snapshot_stream::SnapshotReceiver;
@@ -30,7 +32,7 @@ use sources::Sources;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use types::{ClusterId, LogIndex, MemberId, RequestIds, Term};
+use types::{LogIndex, MemberId, RequestIds, Term};
 use vfs::{Cx, Disk, ErrorKind, LockKind, OpenMode};
 use wal::Wal;
 
@@ -58,6 +60,8 @@ pub struct Repair {
     /// Decides terms and votes. It is in no configuration, so it cannot campaign.
     raft: Raft,
     sources: Sources,
+    /// See [`Repair::open_for`].
+    unknown: Option<LogIndex>,
     is_alone: bool,
     can_rebuild: bool,
     /// The database of the WAL's newest snapshot, if a crash has interrupted its install.
@@ -80,18 +84,33 @@ impl Repair {
         config: BootConfig,
         cause: &BootError,
     ) -> Result<Self, BootError> {
+        Self::open_for(cx, disk, config, cause, None).await
+    }
+
+    /// As [`Repair::open`]. With `unknown`, the backend is sound, but only a peer's state tells the outcome of that entry.
+    pub(crate) async fn open_for(
+        cx: &Cx,
+        disk: Arc<dyn Disk>,
+        config: BootConfig,
+        cause: &BootError,
+        unknown: Option<LogIndex>,
+    ) -> Result<Self, BootError> {
         let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
         if !config.forces_new_cluster {
             lost_wal::check(&*disk, &paths)?;
         }
         let mut log = read_log(&*disk, &paths)?;
-        let is_alone = config.forces_new_cluster || members_of(&log).into_iter().eq([log.own().0]);
+        let loss = LossRecord::read(&*disk, &paths, &log)?.filter(|_| !config.forces_new_cluster);
+        let has_peers =
+            loss.is_some() || unknown.is_some() || !members_of(&log).into_iter().eq([log.own().0]);
+        let is_alone = config.forces_new_cluster || !has_peers;
         // A rebuild holds the WAL in memory, and one that was kept for a lagging member may have gigabytes.
         let (wals, segments) = (config.retention.wals, wal::segments(&*disk, &paths.wal)?.len());
         let is_oversized = !is_alone && wals > 0 && segments > wals.saturating_mul(2).max(10);
-        let can_rebuild = !is_oversized && rebuild::history(&*disk, &paths, &log.snapshot)?.is_some();
+        let can_rebuild =
+            !is_oversized && unknown.is_none() && rebuild::history(&*disk, &paths, &log.snapshot)?.is_some();
         let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
-        let received = disk.exists(&received)?.then_some(received);
+        let received = (unknown.is_none() && disk.exists(&received)?).then_some(received);
         if received.is_none() {
             foreign_wal::check_without_backend(&*disk, &paths, &log)?;
         }
@@ -100,6 +119,8 @@ impl Repair {
             return Err(no_source(&paths, cause));
         }
         let history = crate::recovery::history::report_of_log(&disk, &paths, &log, config.now_ms);
+        let oldest = unknown.and_then(|index| Some((index, log.term(index)?)));
+        let oldest = oldest.unwrap_or((LogIndex(log.snapshot.index), Term(log.snapshot.term)));
         let restored = raft::Restored {
             hard_state: log.hard_state,
             conf_state: ConfState::default(),
@@ -108,8 +129,9 @@ impl Repair {
             applied: LogIndex(log.snapshot.index),
         };
         let election_ticks = config.timing.election_ticks;
-        let raft = Raft::new(raft::Config { election_ticks, ..raft::Config::new(log.own()) }, restored)
+        let mut raft = Raft::new(raft::Config { election_ticks, ..raft::Config::new(log.own()) }, restored)
             .map_err(|error| paths.inconsistent(error.to_string()))?;
+        loss.iter().for_each(|loss| raft.set_participation(loss.participation()));
         let options = wal::Options { segment_size_bytes: config.segment_size_bytes };
         let (wal, _) = Wal::reopen(cx, &disk, &paths.wal, &log.snapshot, options).await?;
         paths.sync_dirs(cx, &make_dirs(&*disk, &paths.snap)?).await?;
@@ -119,8 +141,8 @@ impl Repair {
             // No WAL record refers to them, and the next transfer needs their room.
             snap::remove_databases_below(&*disk, &paths.snap, LogIndex(u64::MAX))?;
         }
-        let mut sources = Sources::new(log.own(), (log.snapshot.index, log.snapshot.term), election_ticks);
-        sources.history = history.map(|report| report.encode_to_vec().into());
+        let mut sources = Sources::new(log.own(), oldest, election_ticks);
+        sources.history = history;
         let pacing =
             Pacing::new(disk.open(&paths.db, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0));
         let (tick_at, events) = Default::default();
@@ -132,6 +154,7 @@ impl Repair {
             wal,
             raft,
             sources,
+            unknown,
             is_alone,
             can_rebuild,
             received,
@@ -149,17 +172,7 @@ impl Repair {
 
     /// What the WAL alone says about the member.
     pub fn info(&self) -> BootInfo {
-        BootInfo {
-            member: self.log.own(),
-            cluster: ClusterId(self.log.metadata.cluster_id),
-            is_restart: true,
-            revision: 0,
-            consistent_index: LogIndex(0),
-            commit: LogIndex(self.log.hard_state.commit),
-            cluster_version: None,
-            repaired: None,
-            corrected_members: Vec::new(),
-        }
+        self.log.info()
     }
 
     /// For [`crate::renew`] after this repair, if the process has not booted the member before.
@@ -194,6 +207,10 @@ impl Repair {
         }
         if now >= self.tick_at {
             outgoing.extend(self.tick(now)?);
+        }
+        if self.unknown.is_some() && self.sources.has_asked_all() {
+            // The peer that knew may be gone. The next boot looks again.
+            return Ok(RepairStep::Repaired { from: None });
         }
         let is_wanted = self.can_rebuild && (self.is_alone || self.sources.has_waited());
         if is_wanted && self.pacing.may_rebuild(now) && self.rebuild(cx, now).await? {
@@ -254,7 +271,9 @@ impl Repair {
     }
 
     async fn take_message(&mut self, cx: &Cx, message: Message) -> Result<Vec<Message>, BootError> {
-        let reaction = self.sources.react(&message, self.raft.status().term);
+        // Only a backend that cannot be used is worth an election.
+        let reaction =
+            self.sources.react(&message, self.raft.status().term).filter(|_| self.unknown.is_none());
         let message = match message.r#type() {
             MessageType::MsgVote | MessageType::MsgPreVote | MessageType::MsgHeartbeat => message,
             _ => return Ok(reaction.into_iter().collect()),
@@ -265,7 +284,8 @@ impl Repair {
         {
             if matches!(error, raft::Error::BrokenLog(_)) {
                 let fence = Fence { own: Some(self.log.own()), members: Vec::new() };
-                lost_wal::fence(cx, &*self.disk, &self.paths.data, &fence).await?;
+                let finding = Finding::new(Bar::LostEntries(None), &self.raft);
+                lost_wal::fence_for(cx, &*self.disk, &self.paths.data, &fence, &finding).await?;
             }
             return Err(broken(error));
         }
@@ -292,7 +312,7 @@ impl Repair {
             let _ = self.disk.remove_file(&received);
             return Ok(false);
         }
-        if index == 0 || index < self.log.snapshot.index || !self.disk.exists(&received)? {
+        if index == 0 || LogIndex(index) < self.sources.oldest.0 || !self.disk.exists(&received)? {
             snap::remove_databases_below(&*self.disk, &self.paths.snap, LogIndex(self.log.snapshot.index))?;
             return Ok(false);
         }
@@ -319,7 +339,7 @@ impl Repair {
     /// Between the renames there is no backend, which a restart repairs like a corrupt one.
     async fn replace_backend(&self, cx: &Cx, new: &Path) -> Result<(), BootError> {
         let (disk, paths) = (&*self.disk, &self.paths);
-        if disk.exists(&paths.db)? {
+        if self.unknown.is_none() && disk.exists(&paths.db)? {
             let aside = paths.member.join("corrupt");
             paths.sync_dirs(cx, &make_dirs(disk, &aside)?).await?;
             if cx.rename(&paths.db, &aside.join("db")).await.is_err() {
@@ -361,7 +381,7 @@ fn no_source(paths: &Paths, cause: &BootError) -> BootError {
 }
 
 /// The members at the end of the WAL, if apply rejected none of its changes.
-fn members_of(log: &LogContent) -> BTreeSet<u64> {
+pub(crate) fn members_of(log: &LogContent) -> BTreeSet<u64> {
     let ConfState { voters, learners, .. } = log.snapshot.conf_state.clone().unwrap_or_default();
     let mut members: BTreeSet<u64> = voters.into_iter().chain(learners).collect();
     let entries = log.entries.iter().filter(|entry| entry.r#type() == EntryType::EntryConfChange);

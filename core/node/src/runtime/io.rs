@@ -112,10 +112,19 @@ pub enum RuntimeEvent {
     Repaired { source: RepairSource, took: Duration },
     /// See [`crate::Booted::drops_v2_keys`].
     V2StoreEmptied,
-    /// The directory is fenced for a rollback; the member asks its peers whether they went back too.
+    /// The directory is fenced; the member asks its peers whether that finding still holds.
     ReviewsFence,
-    /// They did.
+    /// It does not, or the member can recover from it.
     FenceLifted,
+    /// The member was bootstrapped on an empty directory, but its cluster exists already. These files were set aside, and it
+    /// recovers from its peers.
+    FounderReset(Option<std::path::PathBuf>),
+    /// The member has lost its WAL but not its backend, which was set aside here.
+    FilesSetAside(std::path::PathBuf),
+    /// The Raft log does not tell how this entry was applied, so the member takes the state of a peer that has applied it.
+    TakesPeersState(types::LogIndex),
+    /// The supervisor's state has changed.
+    Condition(crate::Condition),
     /// The member must not be started on this directory again, and nothing prevents it.
     FenceNotWritten(vfs::Error),
 }

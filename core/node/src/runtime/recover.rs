@@ -1,18 +1,49 @@
 //! The blocking steps between two boots.
 
 use super::{End, Next, RepairSource, Repairing, Runtime, RuntimeEvent, State};
+use crate::member::Member;
 use crate::member::carry_over::CarryOver;
+use crate::member::features::Features;
 use crate::member::io::{Input, Output};
-use crate::recovery::boot::{BootConfig, BootError, renew};
-use crate::recovery::lost_wal::{self, Fence};
+use crate::recovery::boot::{BootConfig, BootError, Booted, Joining, Newcomer, boot_as, renew_as};
+use crate::recovery::fence_review::Outcome;
+use crate::recovery::loss_record::LossRecord;
+use crate::recovery::lost_wal::{self, Fence, Finding};
 use crate::recovery::paths::Paths;
 use crate::recovery::repair::{Repair, RepairEvent, RepairStep};
 use crate::recovery::{history, index_file};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
-use vfs::Cx;
+use vfs::{Cx, Disk};
 
 pub(super) fn paths(config: &BootConfig) -> Paths {
     Paths::new(&config.data_dir, config.wal_dir.as_deref())
+}
+
+/// The boot at the start of the process. Also returns where the files of a member without a WAL were set aside.
+pub(super) async fn first_boot(
+    cx: &Cx,
+    disk: &Arc<dyn Disk>,
+    config: &BootConfig,
+    features: &Features,
+) -> Result<(Booted, Option<PathBuf>), BootError> {
+    let newcomer = match (&features.standby, &features.returns_to) {
+        (Some(standby), _) => Newcomer::Standby(standby),
+        (None, Some(members)) => Newcomer::Returning(members),
+        (None, None) => Newcomer::Plain,
+    };
+    // A separate WAL directory that is empty is more likely a volume that was not mounted.
+    let may_drop_backend = matches!(newcomer, Newcomer::Returning(_)) && config.wal_dir.is_none();
+    match boot_as(cx, disk.clone(), config, newcomer).await {
+        Err(error)
+            if may_drop_backend && error.is_lost_wal() && !wal::exists(&**disk, &paths(config).wal)? =>
+        {
+            let aside = lost_wal::set_aside(cx, &**disk, &config.data_dir, None).await?;
+            Ok((boot_as(cx, disk.clone(), config, newcomer).await?, aside))
+        }
+        booted => Ok((booted?, None)),
+    }
 }
 
 impl Runtime {
@@ -40,16 +71,36 @@ impl Runtime {
                 // `--force-new-cluster` counts only at the start of the process.
                 let config = BootConfig { forces_new_cluster: false, ..self.config.clone() };
                 let repair = Repair::open(cx, self.disk.clone(), config, &cause).await?;
-                self.begin_repair(carry_over, repair, cause)?;
+                self.begin_repair(carry_over, repair, cause, true)?;
             }
+            State::Closing(member, Next::PeersState(index)) => {
+                let carry_over = member.into_carry_over();
+                self.events.push_back(RuntimeEvent::TakesPeersState(index));
+                let cause = paths(&self.config)
+                    .refused(format!("only a peer's state tells how entry {index} was applied"));
+                let config = BootConfig { forces_new_cluster: false, ..self.config.clone() };
+                let repair = Repair::open_for(cx, self.disk.clone(), config, &cause, Some(index)).await?;
+                self.begin_repair(carry_over, repair, cause, false)?;
+            }
+            State::Closing(member, Next::ResetFounder) => self.reset_founder(cx, *member).await?,
             State::Closing(member, Next::Fence(bar, end)) => {
                 let (fence, dir) = (Fence::of(&member), &self.config.data_dir);
-                let written = lost_wal::fence_for(cx, &*self.disk, dir, &fence, &bar).await;
+                let written =
+                    lost_wal::fence_for(cx, &*self.disk, dir, &fence, &Finding::new(bar, member.raft()))
+                        .await;
                 self.events.extend(written.err().map(RuntimeEvent::FenceNotWritten));
                 self.end(end);
             }
             State::Repairing(repairing) => self.step_repair(cx, repairing, now).await?,
-            State::Fenced(_, carry_over, _) => {
+            State::Fenced(mut review, carry_over, _) => {
+                if review.outcome(now) != Some(Outcome::Lift) {
+                    let record = LossRecord {
+                        own: review.info.member,
+                        term: review.term,
+                        members: review.fence.members,
+                    };
+                    record.write(cx, &*self.disk, &paths(&self.config)).await?;
+                }
                 lost_wal::unfence(cx, &*self.disk, &self.config.data_dir).await?;
                 self.events.push_back(RuntimeEvent::FenceLifted);
                 self.boot_again(cx, carry_over).await?;
@@ -61,8 +112,26 @@ impl Runtime {
 
     async fn boot_again(&mut self, cx: &Cx, carry_over: CarryOver) -> Result<(), BootError> {
         let is_first = carry_over.is_first;
-        let booted = renew(cx, self.disk.clone(), self.config.clone(), carry_over).await?;
+        let booted =
+            renew_as(cx, self.disk.clone(), self.config.clone(), carry_over, Newcomer::Plain).await?;
         self.begin(booted, is_first)
+    }
+
+    /// Its log begins as the cluster's does, so the leader would not send it the state that the cluster began from. An empty
+    /// log gets that as a snapshot.
+    async fn reset_founder(&mut self, cx: &Cx, member: Member) -> Result<(), BootError> {
+        let members = Fence::of(&member).members;
+        let carry_over = member.into_carry_over();
+        let aside =
+            lost_wal::set_aside(cx, &*self.disk, &self.config.data_dir, self.config.wal_dir.as_deref())
+                .await?;
+        self.events.push_back(RuntimeEvent::FounderReset(aside));
+        self.began_empty = false;
+        let joining = Some(Joining { cluster: self.info.cluster, member: self.info.member });
+        let config = BootConfig { joining, ..self.config.clone() };
+        let booted =
+            renew_as(cx, self.disk.clone(), config, carry_over, Newcomer::Returning(&members)).await?;
+        self.begin(booted, false)
     }
 
     pub(super) fn begin_repair(
@@ -70,6 +139,7 @@ impl Runtime {
         carry_over: CarryOver,
         repair: Repair,
         cause: BootError,
+        is_corrupt: bool,
     ) -> Result<(), BootError> {
         // The new backend may come from any peer, and has to be compared.
         history::forget(&*self.disk, &paths(&self.config))?;
@@ -82,6 +152,7 @@ impl Runtime {
             inputs,
             began_at: None,
             step_at: 0,
+            is_corrupt,
         }));
         if self.is_stopping {
             self.end(End::Stopped);
@@ -112,15 +183,13 @@ impl Runtime {
                 RepairStep::Send(messages) if messages.is_empty() => {}
                 RepairStep::Send(messages) => self.output(Output::Send(messages)),
                 RepairStep::Repaired { from } => {
-                    let Repairing { repair, carry_over, .. } = *repairing;
+                    let Repairing { repair, carry_over, is_corrupt, .. } = *repairing;
                     // It holds the WAL's lock.
                     drop(repair);
                     self.boot_again(cx, carry_over).await?;
                     let took = Duration::from_nanos(now - began_at);
-                    self.events.push_back(RuntimeEvent::Repaired {
-                        source: from.map_or(own_source, RepairSource::Peer),
-                        took,
-                    });
+                    let source = from.map_or(own_source, RepairSource::Peer);
+                    self.events.extend(is_corrupt.then_some(RuntimeEvent::Repaired { source, took }));
                     return Ok(());
                 }
             }

@@ -5,7 +5,9 @@
 #[path = "../common/mod.rs"]
 mod common;
 mod corrupt_pages;
+mod fences;
 mod file_backup;
 mod files;
 mod full_disk;
 mod restored;
+mod unreadable;

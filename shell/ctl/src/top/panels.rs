@@ -3,7 +3,7 @@
 use super::merge::{MemberRow, Overview, Source, name_of};
 use super::text::{milliseconds, number, percent};
 use cli::format::size_text;
-use usage::details::Reachability;
+use usage::details::{MemberState, Reachability};
 use usage::standby::StandbyState;
 
 /// One table.
@@ -158,6 +158,14 @@ fn state(row: &MemberRow, overview: &Overview) -> Cell {
     let (word, tone) = match (row.source, row.details.reachability) {
         // Its figures are from an earlier round.
         (Source::Report | Source::Status, _) if endpoints.all(|it| it.is_late) => ("waiting", Tone::Warning),
+        (Source::Report | Source::Peer, _) if let Some(state) = row.details.state => match state {
+            _ if has_leader == Some(false) && state != MemberState::Suspended => ("no leader", Tone::Bad),
+            MemberState::Recovering => ("recovering", Tone::Warning),
+            MemberState::Unverified => ("unverified", Tone::Warning),
+            MemberState::Suspended => ("suspended", Tone::Bad),
+            MemberState::Stopping => ("stopping", Tone::Warning),
+            _ => ("not ready", Tone::Warning),
+        },
         (Source::Report | Source::Peer | Source::Status, _) if has_leader == Some(false) => {
             ("no leader", Tone::Bad)
         }

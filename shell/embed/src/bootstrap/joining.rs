@@ -34,6 +34,8 @@ pub(crate) struct Introduction {
     pub joining: Option<Joining>,
     /// All others, with their peer URLs.
     pub members: Vec<(MemberId, Vec<String>)>,
+    /// See [`node::Features::returns_to`].
+    pub returns_to: Option<Vec<Member>>,
 }
 
 /// Whether the member has no data yet. What is wrong with its directory is told when that is opened.
@@ -66,9 +68,11 @@ pub(crate) fn introduce(options: &Options) -> Result<Introduction, JoinError> {
             join::check_new(&peers, &flags).await.map_err(rejected)?;
             return Ok(Introduction::default());
         }
-        let (joining, others) = join::join(&peers, &flags).await.map_err(rejected)?;
-        let members = others.into_iter().map(|member| (member.id, member.peer_urls)).collect();
-        Ok(Introduction { joining: Some(joining), members })
+        let join::Place { joining, members, has_run, .. } =
+            join::find_place(&peers, &flags).await.map_err(rejected)?;
+        let others = members.iter().filter(|member| member.id != joining.member);
+        let others = others.map(|member| (member.id, member.peer_urls.clone())).collect();
+        Ok(Introduction { joining: Some(joining), members: others, returns_to: has_run.then_some(members) })
     })
 }
 
@@ -79,6 +83,14 @@ pub(crate) fn member_lists(options: &Options, urls: &[String]) -> Result<Vec<Vec
         let peers = HttpPeers { client: Client::new(options.limits.dialing.clone()), logs_failures: false };
         join::member_lists(&peers, urls.iter().map(String::as_str).collect()).await
     }))
+}
+
+/// See [`join::lists_any`].
+pub(crate) fn lists_any(options: &Options, members: &[Member]) -> Result<bool, JoinError> {
+    let (boot, client) = (&options.boot, Client::new(options.limits.dialing.clone()));
+    let flags = join::Flags { name: &boot.name, initial_cluster: &boot.initial_cluster, token: &boot.token };
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    Ok(runtime.block_on(join::lists_any(&HttpPeers { client, logs_failures: false }, &flags, members)))
 }
 
 fn rejected(rejection: Rejection) -> JoinError {

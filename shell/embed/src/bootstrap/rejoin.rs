@@ -3,7 +3,7 @@
 use crate::bootstrap::joining::{self, Introduction};
 use crate::bootstrap::rejoin_client::Setback;
 use crate::bootstrap::waiting::{self, WaitingServer};
-use crate::bootstrap::{fence, removal, survivor};
+use crate::bootstrap::{copy, fence, removal, survivor};
 use crate::{Options, Running, StartError};
 use config::Config;
 use membership::InitialCluster;
@@ -42,6 +42,7 @@ pub(crate) fn start(
         }
         return assemble(options);
     }
+    copy::check(&options)?;
     fence::review(&options)?;
     let Some(rejoin) = options.extensions.settings.rejoin.clone() else {
         return start_alone(options, assemble);
@@ -193,7 +194,15 @@ impl Rejoin {
             }
             let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
             let fenced = fenced.as_ref().and_then(|fence| fence.own);
-            let setback = match runtime.block_on(self.become_learner(urls, fenced, &known)) {
+            let is_own_cluster = known.is_empty()
+                || known.iter().any(|member| member.peer_urls == *urls)
+                || joining::lists_any(options, &known)?;
+            let attempt = if is_own_cluster {
+                runtime.block_on(self.become_learner(urls, fenced, &known))
+            } else {
+                Err(Setback::OtherCluster)
+            };
+            let setback = match attempt {
                 Ok(introduction) => {
                     set_aside(options)?;
                     return Ok(Some(introduction));

@@ -20,6 +20,11 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) enum Setback {
     #[error("no voter responds at the peer URLs of --initial-cluster")]
     NoPeer,
+    #[error(
+        "the members that respond at --initial-cluster belong to a cluster at other peer URLs; their data directories may \
+         be copies of it"
+    )]
+    OtherCluster,
     #[error("{0}")]
     Flags(String),
     #[error(transparent)]
@@ -65,7 +70,11 @@ impl Rejoin {
                     let others = members.iter().filter(|other| other.id != member.0);
                     let members =
                         others.map(|other| (MemberId(other.id), other.peer_ur_ls.clone())).collect();
-                    return Ok(Introduction { joining: Some(Joining { cluster, member }), members });
+                    return Ok(Introduction {
+                        joining: Some(Joining { cluster, member }),
+                        members,
+                        returns_to: None,
+                    });
                 }
                 Step::CatchUp(_) | Step::Promote(_) | Step::Done(_) => {
                     unreachable!("`of_self` retires an identity that has started")

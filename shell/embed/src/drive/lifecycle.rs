@@ -1,5 +1,6 @@
 //! What surrounds each boot of the runtime: the threads of its writer, its scrub and its index file.
 
+use crate::bootstrap::joining::Introduction;
 use crate::configure::options::Options;
 use crate::drive::backend_thread::{self, BackendQueue};
 use crate::drive::raft_loop::Driver;
@@ -7,7 +8,7 @@ use crate::drive::timed_thread::TimedThread;
 use crate::drive::{index_thread, scrub_thread};
 use crate::report::backend_log::BackendLog;
 use backend::Writer;
-use node::{BootConfig, BootError, Joining, Runtime};
+use node::{BootConfig, BootError, Runtime};
 use service::overload::Overload;
 use shared::Memory;
 use std::io;
@@ -19,13 +20,19 @@ use vfs::{Disk, Job};
 /// Opens the data directory at the start of the process.
 pub(crate) fn open(
     options: &Options,
-    joining: Option<Joining>,
+    introduction: &Introduction,
     disk: Arc<dyn Disk>,
     overload: &Overload,
 ) -> Result<Runtime, BootError> {
-    let config = BootConfig { joining, now_ms: os::clock::wall_ms(), ..options.boot.clone() };
+    let config =
+        BootConfig { joining: introduction.joining, now_ms: os::clock::wall_ms(), ..options.boot.clone() };
     let mut features = options.extensions.settings.features.clone();
     features.offload = Some(overload.offload());
+    features.returns_to.clone_from(&introduction.returns_to);
+    let mut entropy = [0; 8];
+    os::entropy::fill(&mut entropy)
+        .map_err(|error| BootError::Config(format!("cannot get random bytes: {error}")))?;
+    features.entropy = u64::from_be_bytes(entropy);
     let checks = options.corruption_checks;
     features.has_corruption_checks = checks.of_data.is_some() || checks.of_compactions.is_some();
     let shared = disk.clone();

@@ -174,11 +174,32 @@ fn write_cluster_event(own: MemberId, event: Event) {
             "wal-lag" = ?lag,
             "transferring leadership because the local disk is much slower than the quorum"
         ),
+        Event::StalledTransfer { to, lag } => warn!(
+            "local-member-id" = %own,
+            "transferee-member-id" = %to,
+            waited = ?lag,
+            "transferring leadership because entries wait for a disk, and the transferee reaches a quorum that does not need it"
+        ),
+        Event::PriorityTransferUndone { .. } => warn!(
+            "local-member-id" = %own,
+            "taking the leadership back despite --leader-priority: a voter cannot reach the new leader"
+        ),
         Event::PriorityTransfer { to, priority } => info!(
             "local-member-id" = %own,
             "transferee-member-id" = %to,
             "transferee-priority" = priority,
             "transferring leadership to the member with the highest --leader-priority"
+        ),
+        Event::RecoveryWaits { has_leader } => warn!(
+            "local-member-id" = %own,
+            "has-leader" = has_leader,
+            "if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY,
+            "waiting to recover the lost Raft log, which needs a quorum of the other members; start those that are down"
+        ),
+        Event::RecoveryTransfer { to } => info!(
+            "local-member-id" = %own,
+            "transferee-member-id" = %to,
+            "asking for a leadership transfer: this leader does not resend the entries that this member has lost"
         ),
         Event::PriorityTransferPostponed(remaining) => info!(
             "local-member-id" = %own,

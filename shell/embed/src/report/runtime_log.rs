@@ -18,14 +18,29 @@ pub(crate) fn write(event: &RuntimeEvent, member: &Member) {
              if the cluster has v2 keys, replace this member"
         ),
         RuntimeEvent::ReviewsFence => {
-            warn!(
-                "the data directory is fenced after a rollback; asking whether the peers were rolled back too"
-            );
+            warn!("the data directory is fenced; asking the peers whether the reason still holds")
         }
-        RuntimeEvent::FenceLifted => {
-            warn!(
-                "lifted the fence of the data directory: the cluster was rolled back, and has lost its later writes"
-            );
+        RuntimeEvent::FenceLifted => warn!(
+            "lifted the fence of the data directory: the peers no longer contradict it, or can send it what it has lost. If \
+             they were rolled back too, their later writes are lost"
+        ),
+        RuntimeEvent::FounderReset(aside) => warn!(
+            path = aside.as_ref().map(|path| path.display().to_string()),
+            "this member was bootstrapped on an empty directory, but its cluster exists already; set its files aside to \
+             take the cluster's data"
+        ),
+        RuntimeEvent::FilesSetAside(path) => warn!(
+            path = %path.display(),
+            "the data directory has a backend but no WAL; set its files aside, delete them when they are no longer needed"
+        ),
+        RuntimeEvent::TakesPeersState(index) => warn!(
+            index = index.0,
+            "the outcome of this entry depends on the etcd release that applied it first; taking a snapshot from a peer \
+             that has applied it"
+        ),
+        RuntimeEvent::Condition(condition) => {
+            member.set_condition(*condition);
+            info!("local-member-id" = %member.id, state = condition.name(), reason = condition.reason(), "member state changed");
         }
         RuntimeEvent::FenceNotWritten(error) => {
             error!(%error, "failed to fence the data directory; do not start the member on it again");
@@ -43,8 +58,8 @@ pub(crate) fn history(event: &HistoryEvent, member: &Member) {
         }
         HistoryEvent::PeerUnverified(peer) => warn!(
             "remote-peer-id" = %peer,
-            "could not compare history with a peer, which gives no comparable HashKV; this member goes on without \
-             that check, and retries"
+            "could not compare history with a peer, which gives no comparable HashKV; unless another peer gives one, \
+             this member serves unverified, and retries"
         ),
         HistoryEvent::Linked => info!("verified the keys against a peer, and adopted its history digest"),
         HistoryEvent::Suspended => error!(

@@ -106,6 +106,12 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
         "Whether the member serves nothing because no quorum agrees with its history.",
     )
     .value(u64::from(sources.member.standing() == node::Standing::Suspended));
+    let states = page
+        .gauge("oxetcd_member_state", "1 for the state of the member's supervisor, and 0 for the others.");
+    let current = sources.member.condition();
+    for condition in node::Condition::ALL {
+        states.labelled(&[("state", condition.name())], *condition == current);
+    }
 }
 
 fn requests(page: &mut Page, sources: &Sources<'_>) {

@@ -10,7 +10,7 @@ use shared::Member;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::time::sleep;
-use usage::details::{DetailedVitals, MemberDetails, Reachability};
+use usage::details::{DetailedVitals, MemberDetails, MemberState, Reachability};
 use usage::report::Vitals;
 
 /// The route on the peer port that serves [`vitals_json`]. Go etcd responds 404.
@@ -62,6 +62,14 @@ pub(super) fn own(member: &Member, view: &View) -> DetailedVitals {
     let backup = member.active_backup().map(|feed| feed.status(os::clock::monotonic_ns()));
     let mut details = MemberDetails::default();
     details.reachability = Some(Reachability::Ok);
+    details.state = match member.condition() {
+        node::Condition::Recovering => Some(MemberState::Recovering),
+        node::Condition::Starting => Some(MemberState::Starting),
+        node::Condition::Unverified => Some(MemberState::Unverified),
+        node::Condition::Suspended => Some(MemberState::Suspended),
+        node::Condition::Stopping => Some(MemberState::Stopping),
+        _ => None,
+    };
     details.has_leader = Some(view.leader.is_some());
     details.leader_changes = Some(member.stats.member.leader_changes.get());
     details.rss_bytes = rss_bytes();

@@ -31,6 +31,8 @@ pub enum LogTask {
     Read(raft::DiskRead),
     /// Stop appending to this corrupt segment.
     Leave(SegmentName),
+    /// Durably remove this file, which marks the Raft log as lost.
+    EndRecovery(PathBuf),
     /// Before a graceful shutdown: write the last hard state and make everything durable.
     Close(HardState),
     /// Write a local snapshot whose state the backend already holds durably.
@@ -53,6 +55,8 @@ pub enum LogEvent {
     Read(Vec<Entry>),
     /// [`LogTask::Leave`] is done.
     Left,
+    /// [`LogTask::EndRecovery`] is done.
+    Recovered,
     /// Everything is durable; the WAL may go.
     Closed,
     /// The snapshot is recorded and what it makes superfluous is released.
@@ -207,6 +211,16 @@ impl LogStage {
             LogTask::Leave(corrupt) => Job::new(move |cx| async move {
                 let left = wal.leave(&cx, corrupt).await;
                 (wal, left.map(|()| LogEvent::Left).map_err(|error| error.to_string()))
+            }),
+            LogTask::EndRecovery(path) => Job::new(move |cx| async move {
+                let mut removed = disk.remove_file(&path).or_else(|error| match error.kind {
+                    vfs::ErrorKind::NotFound => Ok(()),
+                    _ => Err(error),
+                });
+                if let (Ok(()), Some(dir)) = (&removed, path.parent()) {
+                    removed = cx.sync_dir(dir).await;
+                }
+                (wal, removed.map(|()| LogEvent::Recovered).map_err(|error| error.to_string()))
             }),
             LogTask::Close(hard_state) => Job::new(move |cx| async move {
                 let mut closed = wal.save(&cx, Some(&hard_state), &[]).await;

@@ -4,8 +4,11 @@ use crate::member::durability::log::{LogEvent, LogStage, LogStep, LogTask};
 use crate::member::durability::transfer::Transfers;
 use crate::member::durability::wal_repair::{LogFiles, WalRepair};
 use crate::member::event::{Event, SnapshotInstall};
+use crate::member::integrity::lost_log;
 use crate::member::io::{Note, Output};
-use crate::member::replica::{Phase, Replica};
+use crate::member::leadership::ticker::WalLoad;
+use crate::member::replica::Replica;
+use crate::member::supervisor::Evidence;
 use proto::raftpb::Snapshot;
 use std::sync::Arc;
 use types::LogIndex;
@@ -29,11 +32,22 @@ pub(crate) struct Persistence {
     effect: Option<Effect>,
     /// When the effect in flight was handed over.
     began_at: Option<u64>,
+    /// The same of the effect that has ended since the last pass.
+    last_began_at: Option<u64>,
+    last_fsync_ns: u64,
 }
 
 impl Persistence {
     pub fn new(stage: LogStage) -> Self {
-        Self { stage, repair: WalRepair::default(), waits: None, effect: None, began_at: None }
+        Self {
+            stage,
+            repair: WalRepair::default(),
+            waits: None,
+            effect: None,
+            began_at: None,
+            last_began_at: None,
+            last_fsync_ns: 0,
+        }
     }
 
     pub fn files(&self) -> Arc<LogFiles> {
@@ -55,6 +69,13 @@ impl Persistence {
     /// How long the effect in flight has taken.
     pub fn waited_ns(&self, now: u64) -> u64 {
         self.began_at.map_or(0, |at| now.saturating_sub(at))
+    }
+
+    pub fn load(&mut self, now: u64) -> WalLoad {
+        if let Some(began_at) = self.last_began_at.take() {
+            self.last_fsync_ns = now.saturating_sub(began_at);
+        }
+        WalLoad { is_busy: !self.is_idle(), last_fsync_ns: self.last_fsync_ns }
     }
 
     pub fn submit(&mut self, task: LogTask) {
@@ -88,9 +109,9 @@ impl Persistence {
 
     /// Takes the result of [`Output::PerformLog`].
     pub fn performed(&mut self, replica: &mut Replica, transfers: &mut Transfers, result: vfs::Result<()>) {
-        self.began_at = None;
+        self.last_began_at = self.began_at.take().filter(|_| self.waits == Some(Wait::Fsync));
         match (self.waits.take(), result) {
-            (Some(Wait::Fsync), Err(error)) => replica.outbox.halt(format!("cannot fsync the WAL: {error}")),
+            (Some(Wait::Fsync), Err(error)) => replica.halt(format!("cannot fsync the WAL: {error}")),
             // The job knows what a failed rename or lock means.
             (_, result) => drop(self.step(replica, transfers, result)),
         }
@@ -134,7 +155,7 @@ impl Persistence {
                     break;
                 }
                 LogStep::Idle => break,
-                LogStep::Failed(error) => replica.outbox.halt(format!("cannot write the WAL: {error}")),
+                LogStep::Failed(error) => replica.halt(format!("cannot write the WAL: {error}")),
             }
         }
         has_news
@@ -146,7 +167,7 @@ fn take_event(replica: &mut Replica, transfers: &mut Transfers, event: LogEvent)
         LogEvent::Persisted(completion) => persisted(replica, transfers, completion),
         LogEvent::Read(entries) => {
             if let Err(error) = replica.raft.entries_read(&entries) {
-                replica.outbox.halt(error.to_string());
+                replica.halt(error.to_string());
             }
         }
         LogEvent::SnapshotSaved { metadata, until, .. } => {
@@ -154,10 +175,8 @@ fn take_event(replica: &mut Replica, transfers: &mut Transfers, event: LogEvent)
             replica.raft.compact(Snapshot { data: None, metadata }, until);
         }
         LogEvent::Left => {}
-        LogEvent::Closed => {
-            replica.enter(Phase::Ended);
-            replica.outbox.push(Output::Stopped);
-        }
+        LogEvent::Closed => drop(replica.supervisor.report(Evidence::WalClosed)),
+        LogEvent::Recovered => lost_log::resume(replica),
     }
 }
 
@@ -165,15 +184,12 @@ fn persisted(replica: &mut Replica, transfers: &mut Transfers, completion: raft:
     let snapshot = completion.snapshot();
     match replica.raft.persisted(completion) {
         Ok(messages) => transfers.send(replica, messages),
-        Err(error) => return replica.outbox.halt(error.to_string()),
+        Err(error) => return replica.halt(error.to_string()),
     }
     if let Some(index) = snapshot {
         let term = replica.raft.term_of(index).unwrap_or_default();
         let (previous, applied) = (replica.apply.last_snapshot(), replica.applied());
         replica.events.push(Event::SnapshotReceived(SnapshotInstall { index, term, previous, applied }));
-        // A member that stops need not restart: its next boot finds the snapshot.
-        let end = if replica.is_stopping() { Output::Stopped } else { Output::Restart };
-        replica.enter(Phase::Ended);
-        replica.outbox.push(end);
+        replica.supervisor.report(Evidence::SnapshotSaved);
     }
 }

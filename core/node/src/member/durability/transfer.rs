@@ -3,24 +3,17 @@
 use crate::backoff::Backoff;
 use crate::member::io::{OutgoingSnapshot, Output};
 use crate::member::replica::Replica;
-use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
+use apply::PrivateEntry;
+use bytes::Bytes;
 use proto::raftpb::{Message, MessageType};
 use raft::Role;
 use std::collections::BTreeMap;
 use types::{LogIndex, MemberId, Term};
 
-/// The context of a message by which a member under repair asks for a snapshot.
-pub(crate) const REPAIR_REQUEST: &[u8] = b"oxetcd-repair";
-
 /// Entries by which Go etcd's applied index may trail its commit index before it rejects every proposal.
 ///
 /// Source: etcd's server, `maxGapBetweenApplyAndCommitIndex`.
 const GO_GAP_MAX: u64 = 5000;
-
-/// Whether `message` asks for a snapshot at its index or later. Its type is a local one, which Go drops from the network.
-pub(crate) fn is_repair_request(message: &Message) -> bool {
-    message.r#type() == MessageType::MsgSnapStatus && message.context.as_deref() == Some(REPAIR_REQUEST)
-}
 
 /// The snapshots that a leader sends.
 #[derive(Debug, Default)]
@@ -92,17 +85,21 @@ impl Transfers {
 
     /// Queues a snapshot for a member under repair; any role may send one. It has no term, so that Raft drops it if it
     /// arrives after the repair.
-    pub fn take_repair_request(&mut self, replica: &mut Replica, request: &Message) {
+    pub fn take_repair_request(
+        &mut self,
+        replica: &mut Replica,
+        to: MemberId,
+        (index, term): (LogIndex, Term),
+    ) {
         // The member acknowledges nothing. If the quorum needs it, only this tells a new leader how far the log is committed.
-        replica.raft.learn_commit(LogIndex(request.index), Term(request.log_term));
-        let to = MemberId(request.from);
+        replica.raft.learn_commit(index, term);
         let is_served = self.waiting.iter().any(|other| other.to == to.0)
             || self.under_way.iter().any(|(other, _)| *other == to);
         if !is_served
             && self.failed.get(&to).is_none_or(|failed| failed.pause == Pause::Over)
             && !replica.is_stopping()
             && replica.cluster().member(to).is_some()
-            && replica.applied().0 >= request.index
+            && replica.applied() >= index
         {
             let (kind, from) = (MessageType::MsgSnap as i32, replica.settings.own.0);
             self.waiting.push(Message { r#type: kind, from, to: to.0, ..Message::default() });
@@ -157,10 +154,8 @@ impl Transfers {
     fn follow_with_entry(&self, replica: &mut Replica) {
         let status = replica.raft.status();
         if status.role == Role::Leader && status.last == self.image_index && status.last.0 > GO_GAP_MAX {
-            // No member executes another's range request.
-            let range = Some(RangeRequest { key: "\0oxetcd-noop".into(), ..RangeRequest::default() });
             // It fails if the leadership is moving, and the next leader appends an entry.
-            let _ = replica.propose_own(InternalRaftRequest { range, ..InternalRaftRequest::default() });
+            let _ = replica.propose_own(PrivateEntry::Noop(Bytes::new()).into_request());
         }
     }
 

@@ -23,7 +23,7 @@ pub(crate) struct CatchUp {
 impl CatchUp {
     /// Asks the leader, unless it has responded. Ticks wake the member for the retries.
     pub fn ask(&mut self, replica: &mut Replica, now: u64) {
-        if self.index.is_some() || replica.is_stopping() {
+        if self.index.is_some() || replica.is_stopping() || replica.supervisor.state().is_recovering() {
             return;
         }
         let status = replica.raft.status();

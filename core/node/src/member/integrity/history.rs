@@ -8,7 +8,7 @@ pub(crate) mod digest;
 pub(crate) mod evidence;
 pub(crate) mod file;
 mod hashes;
-mod peer;
+pub(crate) mod peer;
 mod quorum;
 pub(crate) mod report;
 mod screen;
@@ -19,12 +19,14 @@ pub use hashes::{HashRequest, HashResults};
 use crate::member::event::Event;
 use crate::member::integrity::catch_up::CatchUp;
 use crate::member::io::Output;
-use crate::member::replica::{Bar, Phase, Replica};
+use crate::member::leadership::arbiter::{self, Motive};
+use crate::member::peer_message::PeerMessage;
+use crate::member::replica::Replica;
+use crate::member::supervisor::{Bar, Evidence};
 use digest::Point;
 use file::HistoryFile;
 use hashes::{Extent, Round};
 use peer::{Admission, Peer, Relation};
-use proto::raftpb::{Message, MessageType};
 use quorum::{Electorate, Verdict};
 use raft::ReadState;
 use report::{Agreement, Compaction, Conflict, Report};
@@ -33,6 +35,16 @@ use types::{LogIndex, MemberId};
 
 /// Election timeouts for which a relation outlasts the peer's connection.
 const LAPSE_ELECTIONS: u64 = 2;
+
+/// How far this member's history is known to be the cluster's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Trust {
+    /// The member has not caught up, or a comparison is in progress.
+    Pending,
+    /// Every voter that it reaches has failed to give a hash. The comparisons go on.
+    Incomparable,
+    Verified,
+}
 
 /// The comparisons of one boot.
 pub(crate) struct History {
@@ -53,11 +65,8 @@ pub(crate) struct History {
     check_at: u64,
     /// The read index that the member has applied since its boot.
     caught_up: Option<LogIndex>,
-    /// Whether it has compared with enough peers to serve.
-    is_verified: bool,
+    trust: Trust,
     disputed_since: Option<u64>,
-    is_suspended: bool,
-    awaits_alarm: bool,
     /// When a leader that differs may next be asked to transfer its leadership.
     deposes_at: u64,
     round: Option<Round>,
@@ -84,10 +93,8 @@ impl History {
             now: 0,
             check_at: 0,
             caught_up: None,
-            is_verified: false,
+            trust: Trust::Pending,
             disputed_since: None,
-            is_suspended: false,
-            awaits_alarm: false,
             deposes_at: 0,
             round: None,
             request: None,
@@ -97,14 +104,13 @@ impl History {
         }
     }
 
-    /// Whether clients may come, as far as history is concerned.
-    pub fn permits_ready(&self) -> bool {
-        self.is_verified && !self.is_suspended || self.awaits_alarm
-    }
-
-    /// Whether the member must not serve its state.
-    pub fn is_suspended(&self) -> bool {
-        self.is_suspended
+    /// What the comparisons say about serving; `None` while they have no result.
+    pub fn finding(&self) -> Option<Evidence> {
+        match self.trust {
+            Trust::Pending => None,
+            Trust::Incomparable => Some(Evidence::Incomparable),
+            Trust::Verified => Some(Evidence::Verified),
+        }
     }
 
     pub fn take_request(&mut self) -> Option<HashRequest> {
@@ -222,60 +228,70 @@ impl History {
     }
 
     fn decide(&mut self, replica: &mut Replica) {
-        let (electorate, now) = (self.electorate(replica), self.now);
-        let verdict = electorate.verdict();
-        let is_overdue = self.round.as_ref().is_some_and(|round| round.is_overdue(now));
-        if let Some(LogIndex(index)) =
-            self.caught_up.filter(|_| !self.is_verified && verdict == Verdict::Clear)
-        {
-            let is_checked = |peer: &Peer| {
-                let is_late = is_overdue && peer.connected_since.is_some() && peer.hashes.has_no_finding();
-                let is_exempt =
-                    (peer.hashes.is_hopeless() || is_late) && !peer.shares_lineage(&replica.apply.digest);
-                peer.agrees_at(index) || is_exempt && peer.difference().is_none()
-            };
-            // The leader has compared itself with a quorum, which this member may not reach.
-            let leader = replica.raft.status().leader.and_then(|id| self.peers.get(&id));
-            self.is_verified = electorate.has_quorum_with(is_checked) || leader.is_some_and(is_checked);
-        }
-        match verdict {
+        match self.electorate(replica).verdict() {
             Verdict::Clear => {
+                self.trust = self.assess_trust(replica);
                 self.depose_differing_leader(replica);
                 self.disputed_since = None;
-                self.awaits_alarm = false;
-                if std::mem::take(&mut self.is_suspended) {
+                if replica.supervisor.report(Evidence::Undisputed) {
                     replica.events.push(Event::History(HistoryEvent::Resumed));
                 }
             }
-            Verdict::Disputed => {
-                if self.disputed_since.is_none() {
-                    self.hurry();
-                    self.peers.values_mut().for_each(|peer| peer.hashes.hurry());
-                    self.disputed_since = Some(now);
-                    return;
-                }
-                // A member that was right a moment ago first hears the other voters.
-                let grace_ns = replica.settings.timing.election_ns();
-                let has_waited = self.disputed_since.is_some_and(|since| now >= since + grace_ns);
-                if has_waited
-                    && (self.round.is_none() || is_overdue)
-                    && !std::mem::replace(&mut self.is_suspended, true)
-                {
-                    replica.events.push(Event::History(HistoryEvent::Suspended));
-                }
-            }
+            Verdict::Disputed => self.disputed(replica),
             Verdict::Outvoted(voters, difference) => self.outvoted(replica, &voters, difference),
+        }
+    }
+
+    /// No timeout takes part: a comparison that is in flight is awaited.
+    fn assess_trust(&self, replica: &Replica) -> Trust {
+        let Some(LogIndex(index)) = self.caught_up.filter(|_| self.trust != Trust::Verified) else {
+            return self.trust;
+        };
+        // The leader has compared itself with a quorum, which this member may not reach.
+        let (electorate, leader) = (self.electorate(replica), replica.raft.status().leader);
+        let suffices = |test: &dyn Fn(&Peer) -> bool| {
+            electorate.has_quorum_with(test) || leader.and_then(|id| self.peers.get(&id)).is_some_and(test)
+        };
+        if suffices(&|peer| peer.agrees_at(index)) {
+            return Trust::Verified;
+        }
+        let is_incomparable = |peer: &Peer| {
+            peer.hashes.is_hopeless()
+                && !peer.shares_lineage(&replica.apply.digest)
+                && peer.difference().is_none()
+        };
+        // A peer that gives no hash is no reason to stop waiting for one that may.
+        let may_yet_give_hash = |(_, peer): (MemberId, &Peer)| {
+            peer.connected_since.is_some() && peer.hashes.is_promising() && !peer.agrees_at(index)
+        };
+        let has_tried_all = self.round.is_none() && !electorate.voting_peers().any(may_yet_give_hash);
+        if has_tried_all && suffices(&|peer| peer.agrees_at(index) || is_incomparable(peer)) {
+            Trust::Incomparable
+        } else {
+            self.trust
+        }
+    }
+
+    /// A member that was right a moment ago first hears the other voters, and awaits their hashes.
+    fn disputed(&mut self, replica: &mut Replica) {
+        let Some(since) = self.disputed_since else {
+            self.hurry();
+            self.peers.values_mut().for_each(|peer| peer.hashes.hurry());
+            self.disputed_since = Some(self.now);
+            return;
+        };
+        let has_heard = self.now >= since + replica.settings.timing.election_ns() && self.round.is_none();
+        if has_heard && replica.supervisor.report(Evidence::Disputed) {
+            replica.events.push(Event::History(HistoryEvent::Suspended));
         }
     }
 
     /// A Go leader whose keys differ from the quorum's would send them to the next member that needs a snapshot.
     fn depose_differing_leader(&mut self, replica: &mut Replica) {
         let (own, status, now) = (replica.settings.own, replica.raft.status(), self.now);
-        let Some(leader) =
-            status.leader.filter(|id| self.peers.get(id).is_some_and(|it| it.difference().is_some()))
-        else {
+        if status.leader.and_then(|id| self.peers.get(&id)?.difference()).is_none() {
             return;
-        };
+        }
         // Requests for different members would cancel each other.
         let is_candidate = |id: MemberId| {
             id == own
@@ -287,14 +303,7 @@ impl History {
         let first = replica.cluster().voters().map(|member| member.id).filter(|id| is_candidate(*id)).min();
         if first == Some(own) && now >= self.deposes_at && !self.leaves_state_to_alarm {
             self.deposes_at = now + replica.settings.timing.election_ns();
-            let (r#type, term) = (MessageType::MsgTransferLeader as i32, status.term.0);
-            replica.outbox.push(Output::Send(vec![Message {
-                r#type,
-                from: own.0,
-                to: leader.0,
-                term,
-                ..Message::default()
-            }]));
+            arbiter::transfer(replica, Motive::LeaderDiffers);
         }
     }
 
@@ -302,13 +311,13 @@ impl History {
         let names: Vec<_> = by.iter().map(MemberId::to_string).collect();
         let finding =
             format!("its history differs from the quorum's (member {}): {difference}", names.join(", "));
-        self.is_suspended = true;
         if difference.is_of_log() || !self.leaves_state_to_alarm {
             // The first words are etcd's.
             let (own, remedy) = (replica.settings.own, Bar::DIVERGED_REMEDY);
-            replica.outbox.halt(format!("{own} found data inconsistency with peers: {finding}; {remedy}"));
-            replica.bar.get_or_insert(Bar::Diverged(finding));
-        } else if !std::mem::replace(&mut self.awaits_alarm, true) {
+            let line = format!("{own} found data inconsistency with peers: {finding}; {remedy}");
+            let bar = Bar::Diverged { finding, is_of_log: difference.is_of_log() };
+            replica.supervisor.report(Evidence::Barred(bar, line));
+        } else if replica.supervisor.report(Evidence::KeysDiffer) {
             replica.events.push(Event::History(HistoryEvent::AwaitsAlarm(finding)));
         }
     }
@@ -320,7 +329,8 @@ impl History {
         else {
             return;
         };
-        let (is_urgent, leader) = (!self.is_verified || disputed.is_some(), replica.raft.status().leader);
+        let (is_urgent, leader) =
+            (self.trust == Trust::Pending || disputed.is_some(), replica.raft.status().leader);
         let due = self.peers.iter().map(|(id, peer)| (*id, peer)).filter(|(id, peer)| {
             (peer.connected_since.is_some() || leader == Some(*id))
                 && (peer.hashes.is_due(now) || is_urgent && peer.has_outdated_hash(needed))
@@ -356,7 +366,10 @@ impl History {
             disputed.is_some() && peer.difference().is_some() && chosen.iter().all(|(other, _)| other != id)
         });
         chosen.extend(opponents.collect::<Vec<_>>());
-        let round = Round::new(replica.ids.next_id().0, point, extent, digest, &chosen, now);
+        let mut round = Round::new(replica.ids.next_id().0, point, extent, digest, &chosen, now);
+        if self.trust == Trust::Pending && disputed.is_none() {
+            round.request.set_sufficient(leader, replica.cluster().voters().count() / 2);
+        }
         if self.can_hash {
             self.request = Some(round.request.clone());
         } else {
@@ -369,7 +382,7 @@ impl History {
         let Some(results) = self.results.take() else { return };
         let round = self.round.take().expect("results are taken only for the round in flight");
         let lineage = replica.apply.digest.lineage();
-        for peer in round.end(&results, &mut self.peers, replica, self.is_verified, self.now) {
+        for peer in round.end(&results, &mut self.peers, replica, self.trust != Trust::Pending, self.now) {
             replica.events.push(Event::History(HistoryEvent::PeerUnverified(peer)));
         }
         if replica.apply.digest.lineage() != lineage {
@@ -399,13 +412,14 @@ impl History {
 
     fn send_reports(&mut self, replica: &mut Replica) {
         let (timing, leader, now) = (replica.settings.timing, replica.raft.status().leader, self.now);
-        let is_urgent = self.caught_up.is_some() && !self.is_verified || self.disputed_since.is_some();
+        let is_urgent =
+            self.caught_up.is_some() && self.trust == Trust::Pending || self.disputed_since.is_some();
         let mut due = Vec::new();
         for (id, peer) in &mut self.peers {
             let is_awaited = matches!(peer.admission, Admission::Waits(until) if now < until);
             let is_present = peer.connected_since.is_some() || leader == Some(*id) || is_awaited;
             if is_present && now >= peer.report_at {
-                let is_frequent = is_awaited || is_urgent && !self.is_suspended;
+                let is_frequent = is_awaited || is_urgent && !replica.supervisor.state().is_suspended();
                 peer.report_at = now + if is_frequent { timing.tick_ns / 2 } else { timing.election_ns() };
                 due.push(*id);
             }
@@ -413,8 +427,9 @@ impl History {
         if !due.is_empty() {
             let head = replica.apply.digest.head();
             self.settled = [self.settled[1], head];
-            let report = Report { asks_for: Some(head.index), ..self.report(replica, None) };
-            let messages = due.into_iter().map(|to| report.to_message(replica.settings.own, to));
+            let report =
+                PeerMessage::History(Report { asks_for: Some(head.index), ..self.report(replica, None) });
+            let messages = due.into_iter().map(|to| report.encode(replica.settings.own, to));
             replica.outbox.push(Output::Send(messages.collect()));
         }
     }
@@ -448,9 +463,5 @@ impl History {
             last_index: replica.raft.status().last.0,
             compaction: replica.apply.compaction_hashes().last().map(Compaction::from),
         }
-    }
-
-    fn is_starting(replica: &Replica) -> bool {
-        replica.phase() == Phase::Starting
     }
 }

@@ -7,7 +7,7 @@ mod disarm;
 
 use crate::member::event::Event;
 use crate::member::internal::alarms;
-use crate::member::replica::{Phase, Replica};
+use crate::member::replica::Replica;
 use defrag::DefragSchedule;
 use disarm::DisarmSchedule;
 use proto::etcdserverpb::AlarmType;
@@ -110,7 +110,7 @@ impl AutoMaintenance {
             return;
         }
         self.checked_at = now;
-        if replica.phase() != Phase::Running {
+        if !replica.supervisor.state().serves() {
             return;
         }
         let usage = Usage::of(replica);

@@ -2,6 +2,7 @@
 
 use crate::member::Member;
 use crate::member::replica::Replica;
+use crate::member::supervisor::{Defect, Evidence};
 use membership::PeerRelease;
 use types::{LogIndex, MemberId};
 
@@ -15,8 +16,6 @@ const ANY_PEER_TIMEOUT_NS: u64 = 10_000_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct ReleaseMarkers {
-    /// The last known release of each peer, also of one that is down.
-    peers: Vec<(MemberId, PeerRelease)>,
     first_leader_at: Option<u64>,
     /// When an entry first lacked a marker.
     first_unmarked_at: Option<u64>,
@@ -29,7 +28,7 @@ pub(crate) struct ReleaseMarkers {
 impl Member {
     /// Tells the member what its peers run. Call it after each boot and whenever that changes.
     pub fn set_peer_releases(&mut self, peers: &[(MemberId, PeerRelease)]) {
-        peers.clone_into(&mut self.internal.markers.peers);
+        peers.clone_into(&mut self.replica.marker_guard.releases);
     }
 }
 
@@ -62,8 +61,7 @@ impl ReleaseMarkers {
         if !has_seen_all || replica.ignores_peers() || self.retry_at.is_some_and(|at| now < at) {
             return;
         }
-        let others = replica.cluster().members().filter(|member| member.id != replica.settings.own);
-        let releases: Vec<_> = others.map(|member| self.release_of(member.id)).collect();
+        let releases = replica.releases_of_members();
         // With peers there are ticks, so the timeout needs no timer.
         if !releases.contains(&None) || now >= timeout_at {
             // A proposal that fails is retried like one that is lost.
@@ -72,18 +70,32 @@ impl ReleaseMarkers {
         }
     }
 
-    /// Needs no leader, which Raft does not elect while a membership change is unapplied.
+    /// Decides an entry that a Go leader has left without a marker. This needs no leader, which Raft does not elect while a
+    /// membership change is unapplied.
     fn decide_unmarked(&mut self, replica: &mut Replica, now: u64) {
-        let waited = now - *self.first_unmarked_at.get_or_insert(now);
-        let mut others = replica.cluster().members().filter(|member| member.id != replica.settings.own);
-        let timeout = if self.peers.is_empty() { ANY_PEER_TIMEOUT_NS } else { PEERS_TIMEOUT_NS };
-        if others.all(|member| self.release_of(member.id).is_some()) || waited >= timeout {
-            drop(others);
-            replica.apply.applier_mut().decide_unmarked(self.peers.iter().map(|(_, release)| *release));
+        let entry = replica.apply.applier().awaits_marker().expect("it lacks one");
+        let (own, releases) = (replica.settings.own, &replica.marker_guard.releases);
+        let connected = || replica.connections.iter().map(|(id, _)| *id);
+        // An oxetcd peer that has applied the entry has the outcome in its state.
+        if connected().any(|id| replica.peers.applied(id) >= Some(entry)) {
+            replica.supervisor.report(Evidence::BackendUnusable(Defect::UnknownOutcome(entry)));
+            return;
         }
-    }
-
-    pub fn release_of(&self, id: MemberId) -> Option<PeerRelease> {
-        self.peers.iter().find(|(peer, _)| *peer == id).map(|(_, release)| *release)
+        // Otherwise the oxetcd member with the lowest ID decides, once it has heard that the others have not.
+        let may_decide_first = |id: MemberId| {
+            let is_oxetcd = matches!(replica.marker_guard.release_of(id), Some(PeerRelease::Oxetcd(_)));
+            let is_unheard = replica.peers.applied(id).is_none() && !replica.peers.is_mute(id);
+            is_oxetcd && is_unheard || replica.peers.announces(id) && (id < own || is_unheard)
+        };
+        if connected().any(may_decide_first) {
+            return;
+        }
+        // Go etcd gives no snapshot while it has the entry, so its present release stands for the one that applied it.
+        let waited = now - *self.first_unmarked_at.get_or_insert(now);
+        let timeout = if releases.is_empty() { ANY_PEER_TIMEOUT_NS } else { PEERS_TIMEOUT_NS };
+        if !replica.releases_of_members().contains(&None) || waited >= timeout {
+            let releases: Vec<_> = releases.iter().map(|(_, release)| *release).collect();
+            replica.apply.applier_mut().decide_unmarked(releases);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Fast failover: when the leader's process has exited, followers campaign without an election timeout (decision 10).
 
+use crate::member::leadership::arbiter;
 use crate::member::replica::Replica;
 use types::{MemberId, Term};
 
@@ -27,9 +28,7 @@ struct LostLeader {
 }
 
 impl FastFailover {
-    /// Takes the report that the process of `id` has exited. If that is the leader, it is forgotten, which frees this
-    /// member's vote, and its term is returned. A minority that is mistaken changes nothing: members that hear the leader
-    /// ignore pre-votes.
+    /// Takes the report that the process of `id` has exited. If that is the leader, its term is returned.
     pub fn process_ended(&mut self, replica: &mut Replica, id: MemberId) -> Option<Term> {
         let settings = &replica.settings;
         if self.is_disabled || !settings.timing.has_pre_vote || replica.ignores_peers() || id == settings.own
@@ -38,7 +37,6 @@ impl FastFailover {
         }
         let status = replica.raft.status();
         if status.leader == Some(id) {
-            replica.raft.forget_leader();
             self.lost = Some(LostLeader { id, term: status.term, elections: 0, notifications: 0 });
         } else if status.leader.is_some() {
             self.lost = None;
@@ -52,9 +50,7 @@ impl FastFailover {
         let (voters, own) = (replica.raft.conf_state().voters, replica.settings.own);
         let turn = voters.iter().filter(|voter| **voter != id.0).position(|voter| *voter == own.0);
         let has_turn = turn.is_some_and(|turn| lost.notifications > STAGGER * (turn + lost.elections));
-        if has_turn && lost.elections < ELECTIONS_MAX {
-            replica.raft.campaign();
-        }
+        arbiter::leader_exited(replica, has_turn && lost.elections < ELECTIONS_MAX);
         (status.leader == Some(id)).then_some(status.term)
     }
 }

@@ -4,19 +4,19 @@
 //! followers. Members without a priority, and so all Go members, count as 0 and do nothing.
 
 mod hold;
-mod peers;
-
-pub(crate) use peers::Priorities;
 
 use crate::member::event::Event;
-use crate::member::io::Output;
-use crate::member::replica::{Phase, Replica};
+use crate::member::leadership::arbiter::{self, LAG_ENTRIES_MAX, Motive};
+use crate::member::leadership::ticker::WalLoad;
+use crate::member::peer_message::PeerMessage;
+use crate::member::peers::Link;
+use crate::member::replica::Replica;
 use hold::Holds;
 use proto::raftpb::{Message, MessageType};
 use raft::{ProgressState, Role, Status};
 use std::path::PathBuf;
 use std::sync::Arc;
-use types::{LogIndex, MemberId};
+use types::{LogIndex, MemberId, Term};
 use vfs::{Disk, OpenMode};
 
 /// Election timeouts for which a member must be healthy before the first transfer. Each transfer doubles the wait.
@@ -24,8 +24,6 @@ const WAIT_ELECTIONS: u64 = 10;
 const DOUBLINGS_MAX: u8 = 8;
 /// Election timeouts in the right role after which earlier transfers are forgotten.
 const CALM_ELECTIONS: u64 = 600;
-/// Entries by which a member may trail and still count as caught up.
-const LAG_ENTRIES_MAX: u64 = 1000;
 /// An fsync is slow if it takes this long while a quorum has done its own.
 const SLOW_NS: u64 = 50_000_000;
 /// A tick with lag or a slow fsync adds 3 to the strain, and any other takes 1 off.
@@ -47,10 +45,14 @@ pub(crate) struct LeaderPriority {
     /// The commit index at the last two announcements.
     commits: [LogIndex; 2],
     holds: Holds,
+    /// The term of a leader that this member has chosen without knowing its links, and when.
+    unchecked: Option<(Term, u64)>,
+    /// A voter has campaigned although that leader runs.
+    saw_stranded_voter: bool,
 }
 
 fn priority_of(replica: &Replica, own: i64, id: MemberId) -> i64 {
-    if id == replica.settings.own { own } else { replica.priorities.of(id) }
+    if id == replica.settings.own { own } else { replica.peers.priority(id) }
 }
 
 impl LeaderPriority {
@@ -71,6 +73,8 @@ impl LeaderPriority {
             calm_since: None,
             commits: Default::default(),
             holds: Holds::default(),
+            unchecked: None,
+            saw_stranded_voter: false,
         }
     }
 
@@ -92,12 +96,18 @@ impl LeaderPriority {
             MessageType::MsgVote if message.context.as_deref() == Some(b"CampaignTransfer") => {
                 self.holds.see_transfer(replica, self.own, MemberId(message.from), message.term);
             }
+            MessageType::MsgPreVote => {
+                let status = replica.raft.status();
+                let is_led_by_other = status.leader.is_some_and(|leader| leader.0 != message.from);
+                self.saw_stranded_voter |=
+                    is_led_by_other && self.unchecked.is_some_and(|(term, _)| term == status.term);
+            }
             _ => {}
         }
     }
 
     /// `fsync_ns` is the age of the fsync in flight.
-    pub fn advance(&mut self, replica: &mut Replica, is_suspended: bool, fsync_ns: u64, now: u64) {
+    pub fn advance(&mut self, replica: &mut Replica, wal: WalLoad, fsync_ns: u64, now: u64) {
         if replica.is_stopping() {
             return self.set_transfers(0);
         }
@@ -107,14 +117,16 @@ impl LeaderPriority {
         let (status, timing) = (replica.raft.status(), replica.settings.timing);
         let election_ns = timing.election_ns();
         self.check_at = now + timing.tick_ns;
-        replica.priorities.tick(now, election_ns);
-        let is_healthy = self.is_healthy(replica, &status, fsync_ns) && !is_suspended;
+        self.undo_bad_transfer(replica, now);
+        // An election waits for two fsyncs, and no client is served meanwhile. If only this disk is slow, `slow_disk` finds that.
+        let is_disk_stalled = wal.last_fsync_ns.max(fsync_ns) >= election_ns;
+        let is_healthy = self.is_healthy(replica, &status, fsync_ns) && !is_disk_stalled;
         let is_content = (status.role == Role::Leader) == (self.own > 0);
         self.calm_since = is_content.then(|| self.calm_since.unwrap_or(now));
         if self.calm_since.is_some_and(|since| now >= since + CALM_ELECTIONS * election_ns) {
             self.set_transfers(0);
         }
-        let may_act = !is_content && (is_healthy || self.own < 0);
+        let may_act = !is_content && (is_healthy || self.own < 0 && !is_disk_stalled);
         self.waits_since = may_act.then(|| self.waits_since.unwrap_or(now));
         let due_at = self.waits_since.map(|since| since + (WAIT_ELECTIONS << self.transfers) * election_ns);
         if now >= self.announce_at {
@@ -122,22 +134,40 @@ impl LeaderPriority {
             self.commits = [self.commits[1], status.commit];
             // One that has long to wait must not keep the next in rank waiting too.
             let is_near = self.own < 0 || due_at.is_none_or(|at| at <= now + WAIT_ELECTIONS * election_ns);
-            let announcements = peers::announce(replica, self.own, is_healthy && is_near);
-            if !announcements.is_empty() {
-                replica.outbox.push(Output::Send(announcements));
-            }
+            replica.announce(&PeerMessage::Priority { priority: self.own, is_fit: is_healthy && is_near });
         }
         self.holds.tick(replica, self.own, &status, now);
         if due_at.is_none_or(|at| now < at) {
             return;
         }
-        let target =
-            if self.own > 0 { self.claim(replica, &status) } else { self.successor(replica, &status) };
-        if let Some(to) = target.filter(|_| !self.holds.postpones(replica, now)) {
+        let better = self.better_followers(replica, &status);
+        let motive = match self.own {
+            1.. if self.outranks_all(replica, &status) => Motive::Claim,
+            1.. => return,
+            _ => Motive::Outranked(&better),
+        };
+        if arbiter::target(replica, motive).is_some()
+            && !self.holds.postpones(replica, now)
+            && let Some(to) = arbiter::transfer(replica, motive)
+        {
             self.waits_since = Some(now);
             self.set_transfers((self.transfers + 1).min(DOUBLINGS_MAX));
+            self.unchecked =
+                (arbiter::reach(replica, to) < Link::Up).then_some((Term(status.term.0 + 1), now));
             replica.events.push(Event::PriorityTransfer { to, priority: priority_of(replica, self.own, to) });
-            replica.raft.transfer_leader(to);
+        }
+    }
+
+    /// Two Go members do not tell whether they reach each other. If the one that was handed the leadership turns out to
+    /// strand the other, this member takes it back, and waits as long as it ever does before it tries again.
+    fn undo_bad_transfer(&mut self, replica: &mut Replica, now: u64) {
+        let watched_ns = WAIT_ELECTIONS * replica.settings.timing.election_ns();
+        self.unchecked.take_if(|(_, at)| now >= *at + watched_ns);
+        if std::mem::take(&mut self.saw_stranded_voter)
+            && let Some(to) = arbiter::transfer(replica, Motive::Claim)
+        {
+            self.set_transfers(DOUBLINGS_MAX);
+            replica.events.push(Event::PriorityTransferUndone { to });
         }
     }
 
@@ -150,37 +180,32 @@ impl LeaderPriority {
         } else {
             self.strain.saturating_sub(1)
         };
-        let (own, voters) = (replica.settings.own, || replica.cluster().voters().map(|member| member.id));
-        let reached = voters().filter(|id| *id == own || replica.connected_since(*id).is_some()).count();
-        replica.phase() == Phase::Running
+        let own = replica.settings.own;
+        replica.supervisor.state().serves()
             && status.leader.is_some()
-            && voters().any(|id| id == own)
-            && 2 * reached > voters().count()
+            && replica.cluster().voters().any(|voter| voter.id == own)
+            && arbiter::reach(replica, own) == Link::Up
             && self.strain < STRAIN_MAX
     }
 
-    /// This member, if it outranks the leader and every other candidate.
-    fn claim(&self, replica: &Replica, status: &Status) -> Option<MemberId> {
-        let (own, leader) = (replica.settings.own, status.leader?);
+    /// Whether this member outranks the leader and every other candidate.
+    fn outranks_all(&self, replica: &Replica, status: &Status) -> bool {
+        let (own, peers) = (replica.settings.own, &replica.peers);
         let rank = |id: MemberId| (priority_of(replica, self.own, id), std::cmp::Reverse(id));
         let mut rivals = replica.cluster().voters().map(|member| member.id).filter(|id| *id != own);
-        let is_first = rivals.all(|id| rank(id) < rank(own) || !replica.priorities.is_candidate(id));
-        (is_first && replica.priorities.is_known(leader) && self.own > replica.priorities.of(leader))
-            .then_some(own)
+        rivals.all(|id| rank(id) < rank(own) || !peers.is_candidate(id))
+            && status.leader.is_some_and(|it| peers.is_priority_known(it) && self.own > peers.priority(it))
     }
 
-    /// The caught-up follower with the highest priority, if that is above this leader's.
-    fn successor(&self, replica: &Replica, status: &Status) -> Option<MemberId> {
-        let priorities = &replica.priorities;
-        let fit = replica.raft.progress().iter().filter(|peer| {
-            let is_caught_up = peer.state == ProgressState::Replicate
+    /// The caught-up followers whose priority is above this leader's.
+    fn better_followers(&self, replica: &Replica, status: &Status) -> Vec<MemberId> {
+        let caught_up = replica.raft.progress().iter().filter(|peer| {
+            peer.state == ProgressState::Replicate
                 && peer.matched >= self.commits[0].0
-                && peer.matched + LAG_ENTRIES_MAX >= status.commit.0;
-            let id = MemberId(peer.id);
-            !peer.is_learner && is_caught_up && priorities.is_candidate(id) && priorities.of(id) > self.own
+                && peer.matched + LAG_ENTRIES_MAX >= status.commit.0
         });
-        let best = fit.max_by_key(|peer| (priorities.of(MemberId(peer.id)), peer.matched));
-        best.map(|peer| MemberId(peer.id)).filter(|_| status.transferee.is_none())
+        let ids = caught_up.map(|peer| MemberId(peer.id));
+        ids.filter(|id| replica.peers.is_candidate(*id) && replica.peers.priority(*id) > self.own).collect()
     }
 
     fn set_transfers(&mut self, transfers: u8) {

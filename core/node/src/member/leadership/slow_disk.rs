@@ -1,10 +1,12 @@
-//! A leader whose WAL lags far behind the quorum transfers its leadership (decision 15).
+//! Finds out whether the leader's disk, and not the others', holds the cluster up (decision 15).
 //!
 //! One entry at a time is timed twice: until it is committed, and until it is durable here. If all disks are slow, or the
 //! quorum needs this one, the two are close and nothing happens.
 
 use crate::member::event::Event;
+use crate::member::leadership::arbiter::{self, Motive};
 use crate::member::replica::Replica;
+use proto::raftpb::{Message, MessageType};
 use raft::{Role, Status};
 use std::time::Duration;
 use types::{LogIndex, MemberId, Term};
@@ -19,15 +21,18 @@ const SLOW_FOR_NS: u64 = 3_000_000_000;
 const COOLDOWN_NS: u64 = 60_000_000_000;
 /// Election timeouts after which an fsync counts as hung. Followers of a Go leader wait at most as long.
 const HUNG_ELECTIONS: u64 = 2;
+/// With two election timeouts, etcd's request timeout.
+const REQUEST_NS: u64 = 5_000_000_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct SlowDisk {
     /// `--slow-disk-transfer=false`; a hung disk still ends the leadership, as in etcd.
     pub is_disabled: bool,
-    /// The member must not look alive to a leader, which would count it for CheckQuorum and send it snapshots.
-    pub is_hung: bool,
+    is_hung: bool,
+    is_silent: bool,
     term: Term,
     sample: Option<Sample>,
+    unapplied: Option<Unapplied>,
     /// The start and the number of the slow samples in a row.
     streak: Option<(u64, u32)>,
     transferred_at: Option<u64>,
@@ -40,65 +45,115 @@ struct Sample {
     committed_at: Option<u64>,
 }
 
+/// An entry for which clients wait.
+#[derive(Debug)]
+struct Unapplied {
+    index: LogIndex,
+    appended_at: u64,
+    /// Its age when a follower was first seen to have it, and maybe a quorum to commit it with.
+    alternative_ns: Option<u64>,
+}
+
 impl SlowDisk {
     /// `fsync_ns` is the age of the fsync in flight.
-    pub fn transfer_if_slow(&mut self, replica: &mut Replica, fsync_ns: u64, now: u64) {
-        let (status, election_ns) = (replica.raft.status(), replica.settings.timing.election_ns());
-        self.is_hung = fsync_ns >= HUNG_ELECTIONS * election_ns;
+    pub fn check(&mut self, replica: &mut Replica, fsync_ns: u64, now: u64) {
+        let (status, hung_ns) =
+            (replica.raft.status(), HUNG_ELECTIONS * replica.settings.timing.election_ns());
+        (self.is_hung, self.is_silent) = (fsync_ns >= hung_ns, false);
         let leads_others = status.role == Role::Leader && !replica.raft.is_sole_voter();
         if !leads_others || std::mem::replace(&mut self.term, status.term) != status.term {
-            (self.sample, self.streak) = (None, None);
+            (self.sample, self.unapplied, self.streak) = (None, None, None);
             return;
         }
-        if fsync_ns >= (HUNG_ELECTIONS + 1) * election_ns {
-            // The transfer has failed. The others may still be a quorum, and this member cannot campaign.
-            return replica.raft.step_down();
-        }
-        if let Some(lag) = self.measure(replica, &status, now).or(self.is_hung.then_some(fsync_ns))
-            && status.transferee.is_none()
-            && let Some(to) = furthest_voter(replica)
-        {
+        let stall = self.measure_stall(replica, &status, now);
+        let stalled_ns = stall.map_or(0, |(_, age)| age);
+        // While the others do not commit either, their disks are no better than this one.
+        let lag = self.measure_lag(replica, &status, now).filter(|(_, lag)| *lag >= SLOW_FACTOR * stalled_ns);
+        let finding = match (lag, stall) {
+            (Some(finding), _) => Some(finding),
+            (None, Some((entry, age))) if self.has_alternative(replica, age) && age >= hung_ns => {
+                self.is_silent = self.is_hung;
+                Some((Motive::Stalled { entry, is_overdue: age >= REQUEST_NS + hung_ns }, age))
+            }
+            (None, _) => None,
+        };
+        let Some((motive, lag)) = finding else { return };
+        if let Some(to) = arbiter::transfer(replica, motive) {
             self.transferred_at = Some(now);
-            replica.events.push(Event::SlowDiskTransfer { to, lag: Duration::from_nanos(lag) });
-            replica.raft.transfer_leader(to);
+            let lag = Duration::from_nanos(lag);
+            replica.events.push(match motive {
+                Motive::Stalled { .. } => Event::StalledTransfer { to, lag },
+                _ => Event::SlowDiskTransfer { to, lag },
+            });
         }
+        self.is_silent &= replica.raft.status().transferee.is_none();
     }
 
-    /// Returns the age of the sample if it calls for a transfer.
-    fn measure(&mut self, replica: &Replica, status: &Status, now: u64) -> Option<u64> {
+    /// Whether the leader does what Go etcd does during every fsync: it neither ticks nor sends. If Go followers are a quorum
+    /// without it, they elect another leader. If they are not, their pre-votes fail and nothing changes.
+    pub fn is_silent(&self) -> bool {
+        self.is_silent
+    }
+
+    /// Drops the messages by which a member with a hung disk would keep the others from an election.
+    pub fn withhold(&self, replica: &Replica, messages: &mut Vec<Message>) {
+        if !self.is_hung {
+            return;
+        }
+        messages.retain(|message| match message.r#type() {
+            MessageType::MsgHeartbeat | MessageType::MsgApp => !self.is_silent,
+            // A Go leader notices a follower that commits nothing only by its silence.
+            MessageType::MsgHeartbeatResp => replica.peers.announces(MemberId(message.to)),
+            _ => true,
+        });
+    }
+
+    /// The entry that clients have waited for since the last one was applied, with its age, if it waits for a disk.
+    fn measure_stall(&mut self, replica: &Replica, status: &Status, now: u64) -> Option<(LogIndex, u64)> {
+        let applied = replica.applied();
+        if self.unapplied.as_ref().is_none_or(|entry| entry.index <= applied) {
+            let entry = Unapplied { index: status.last, appended_at: now, alternative_ns: None };
+            self.unapplied = (status.last > applied).then_some(entry);
+        }
+        let Unapplied { index, appended_at, .. } = *self.unapplied.as_ref()?;
+        (index > status.commit.min(replica.raft.durable_index()))
+            .then_some((index, now.saturating_sub(appended_at)))
+    }
+
+    /// Whether a follower could probably have committed the stalled entry long ago. If all disks are slow, one of them is
+    /// first by a little, and that does not count.
+    fn has_alternative(&mut self, replica: &Replica, age: u64) -> bool {
+        let Some(entry) = self.unapplied.as_mut().filter(|_| age >= SLOW_NS) else { return false };
+        let is_possible = arbiter::others_might_commit(replica, entry.index);
+        entry.alternative_ns = entry.alternative_ns.or(Some(age)).filter(|_| is_possible);
+        entry.alternative_ns.is_some_and(|since| age >= SLOW_FACTOR * since)
+    }
+
+    /// The finding that the others commit without this disk, and by how much it trails them.
+    fn measure_lag(
+        &mut self,
+        replica: &Replica,
+        status: &Status,
+        now: u64,
+    ) -> Option<(Motive<'static>, u64)> {
         let durable = replica.raft.durable_index();
         if self.sample.is_none() && status.last > durable {
             self.sample = Some(Sample { index: status.last, appended_at: now, committed_at: None });
         }
-        let sample = self.sample.as_mut()?;
-        if status.commit < sample.index && durable < sample.index {
-            return None;
-        }
-        let (appended_at, committed_at) = (sample.appended_at, *sample.committed_at.get_or_insert(now));
+        let sample = self.sample.as_mut().filter(|sample| sample.index <= status.commit.max(durable))?;
+        let (index, appended_at) = (sample.index, sample.appended_at);
+        let commit_ns = sample.committed_at.get_or_insert(now).saturating_sub(appended_at);
         let age = now.saturating_sub(appended_at);
-        if durable < sample.index {
-            return None;
+        let is_slow = age >= SLOW_NS.max(SLOW_FACTOR * commit_ns);
+        if durable < index {
+            return (is_slow && self.is_hung).then_some((Motive::HungDisk(index), age));
         }
         self.sample = None;
-        if age < SLOW_NS.max(SLOW_FACTOR * committed_at.saturating_sub(appended_at)) {
-            self.streak = None;
-            return None;
-        }
-        let (since, samples) = self.streak.get_or_insert((appended_at, 0));
+        self.streak = self.streak.or(Some((appended_at, 0))).filter(|_| is_slow);
+        let (since, samples) = self.streak.as_mut()?;
         *samples = samples.saturating_add(1);
-        let is_slow = *samples >= SLOW_SAMPLES && now >= *since + SLOW_FOR_NS;
+        let is_lasting = *samples >= SLOW_SAMPLES && now >= *since + SLOW_FOR_NS;
         let has_cooled = self.transferred_at.is_none_or(|at| now >= at + COOLDOWN_NS);
-        (is_slow && has_cooled && !self.is_disabled).then_some(age)
+        (is_lasting && has_cooled && !self.is_disabled).then_some((Motive::SlowDisk(index), age))
     }
-}
-
-/// The connected voter whose WAL is furthest; of those that have all committed entries, the one with the highest priority.
-pub(crate) fn furthest_voter(replica: &Replica) -> Option<MemberId> {
-    let is_connected = |id| replica.connections.iter().any(|(peer, _)| peer.0 == id);
-    let voters = replica.raft.progress().iter().filter(|peer| !peer.is_learner && is_connected(peer.id));
-    let commit = replica.raft.status().commit.0;
-    let preference = |peer: &raft::Progress| replica.priorities.preference(MemberId(peer.id));
-    voters
-        .max_by_key(|peer| (peer.matched.min(commit), preference(peer), peer.matched))
-        .map(|peer| MemberId(peer.id))
 }

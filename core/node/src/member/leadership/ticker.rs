@@ -2,38 +2,70 @@
 
 use crate::member::io::Timing;
 use crate::member::replica::Replica;
+use crate::member::timers::Timer;
+use proto::raftpb::{Message, MessageType};
+use raft::Role;
+
+/// The most by which slow votes stretch an election timeout.
+const STRETCH_MAX: u64 = 16;
 
 #[derive(Debug)]
 pub(crate) struct Ticker {
-    tick_at: Option<u64>,
     /// `--initial-election-tick-advance` has yet to act, and no leader has been seen.
     may_advance: bool,
+    /// Without pre-vote, a timeout begins a new term and voids the votes in flight. So while they are slower than that, only
+    /// one of this many ticks counts.
+    stretch: u64,
+    skipped: u64,
+}
+
+/// What the member's WAL is doing.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WalLoad {
+    pub is_busy: bool,
+    /// How long its last fsync took.
+    pub last_fsync_ns: u64,
 }
 
 impl Ticker {
     pub fn new(timing: &Timing) -> Self {
-        Self { tick_at: None, may_advance: timing.skips_first_wait }
-    }
-
-    pub fn wake_at(&self) -> Option<u64> {
-        self.tick_at
+        Self { may_advance: timing.skips_first_wait, stretch: 1, skipped: 0 }
     }
 
     /// At most one tick, however late it is, and only after the messages that came before. A sole member needs none.
     ///
-    /// Election timeouts pause while the WAL `is_busy`: a vote waits for its fsync, and must not time out by that alone.
-    pub fn tick_if_due(&mut self, replica: &mut Replica, is_busy: bool, now: u64) {
-        self.may_advance = self.may_advance && replica.raft.status().leader.is_none();
+    /// Election timeouts pause while the WAL is busy: a vote waits for its fsync, and must not time out by that alone.
+    pub fn tick_if_due(&mut self, replica: &mut Replica, wal: WalLoad, is_leader_silent: bool, now: u64) {
+        let (status, timing) = (replica.raft.status(), replica.settings.timing);
+        if status.leader.is_some() {
+            (self.may_advance, self.stretch) = (false, 1);
+        }
         if replica.ignores_peers() || (replica.raft.is_sole_voter() && replica.raft.progress().len() == 1) {
-            self.tick_at = None;
+            return replica.timers.set(Timer::Tick, None);
+        }
+        let is_due = replica.timers.is_expired(Timer::Tick, now);
+        replica.timers.restart_if_due(Timer::Tick, now, timing.tick_ns);
+        let is_paused = if status.role == Role::Leader { is_leader_silent } else { wal.is_busy };
+        if !is_due || is_paused {
             return;
         }
-        match self.tick_at {
-            Some(at) if at > now => return,
-            Some(_) if !is_busy || replica.raft.status().role == raft::Role::Leader => replica.raft.tick(),
-            _ => {}
+        if status.leader.is_none() && !timing.has_pre_vote {
+            // The others' disks are probably as slow, and a rival must not time out while this member writes its vote.
+            let by_own_disk = 1 + 2 * wal.last_fsync_ns / timing.election_ns().max(1);
+            self.skipped = (self.skipped + 1) % self.stretch.max(by_own_disk).min(STRETCH_MAX);
+            if self.skipped > 0 {
+                return;
+            }
         }
-        self.tick_at = Some(now + replica.settings.timing.tick_ns);
+        replica.raft.tick();
+    }
+
+    /// Sees each message before Raft does. A vote for a term that is over shows that this member gave up too early.
+    pub fn observe(&mut self, replica: &Replica, message: &Message) {
+        if message.r#type() == MessageType::MsgVoteResp && !message.reject {
+            let terms_late = replica.raft.status().term.0.saturating_sub(message.term);
+            self.stretch = self.stretch.max(terms_late.saturating_mul(4).min(STRETCH_MAX));
+        }
     }
 
     /// Skips all but two ticks of the first election timeout once two peers are connected, as etcd does.

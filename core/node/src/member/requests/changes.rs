@@ -1,7 +1,6 @@
 //! Changes of the membership: what is checked before one is proposed, and that they go one after the other.
 
 use crate::member::event::Event;
-use crate::member::internal::release_markers::ReleaseMarkers;
 use crate::member::io::Failure;
 use crate::member::replica::Replica;
 use crate::member::requests::proposals::AGE_NS_MAX;
@@ -46,7 +45,7 @@ impl ConfChanges {
     }
 
     /// Proposes the next change when the one before is applied; the checks see what that one has left.
-    pub fn propose_changes(&mut self, replica: &mut Replica, releases: &ReleaseMarkers, now: u64) {
+    pub fn propose_changes(&mut self, replica: &mut Replica, now: u64) {
         // The client has timed out, and would not expect it later.
         for pending in &mut self.queue {
             pending.since.get_or_insert(now);
@@ -61,7 +60,7 @@ impl ConfChanges {
             && replica.raft.takes_conf_change()
             && let Some(pending) = self.queue.pop_front()
         {
-            if !pending.is_prepared && prepare_promotion(replica, releases, now, &pending.change) {
+            if !pending.is_prepared && prepare_promotion(replica, now, &pending.change) {
                 self.queue.push_front(PendingConfChange { is_prepared: true, ..pending });
                 continue;
             }
@@ -77,16 +76,18 @@ impl ConfChanges {
 
 /// A peer that has forgotten that a member is a learner would reject its promotion, and then count other voters than this
 /// member. Proposes an update that corrects such peers, and returns whether it did.
-fn prepare_promotion(replica: &mut Replica, releases: &ReleaseMarkers, now: u64, change: &Change) -> bool {
+fn prepare_promotion(replica: &mut Replica, now: u64, change: &Change) -> bool {
     let (Change::Promote(id), applier) = (change, replica.apply.applier()) else { return false };
-    let mut peers = applier.cluster().members().filter_map(|member| releases.release_of(member.id));
+    let mut peers =
+        applier.cluster().members().filter_map(|member| replica.marker_guard.release_of(member.id));
     let is_needed = peers.any(apply::forgets_learners) && check_change(replica, now, change).is_ok();
+    drop(peers);
     let Some(learner) = applier.cluster().member(*id).filter(|member| is_needed && member.is_learner) else {
         return false;
     };
     let update = applier
         .encode_change(&Change::Update { id: *id, peer_urls: learner.peer_urls.clone() }, RequestId(0));
-    replica.may_propose().is_ok() && replica.raft.propose_conf_change(&update).is_ok()
+    replica.may_propose().is_ok() && replica.propose_change(&update).is_ok()
 }
 
 fn rejection(replica: &Replica, change: Change, failure: Failure) -> Event {
@@ -107,7 +108,7 @@ fn propose_change(replica: &mut Replica, now: u64, id: RequestId, change: &Chang
     replica.may_propose()?;
     check_change(replica, now, change)?;
     let encoded = replica.apply.applier().encode_change(change, id);
-    replica.raft.propose_conf_change(&encoded).map_err(|error| Failure::from(&error))
+    replica.propose_change(&encoded)
 }
 
 /// The checks of etcd's server, in its order; all others follow when the change is applied.

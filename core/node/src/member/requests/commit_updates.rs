@@ -1,6 +1,8 @@
 //! When a leader lets its commit index ride on the next append instead of sending it alone.
 
-use raft::{CommitUpdates, Raft};
+use crate::member::replica::Replica;
+use crate::member::timers::Timer;
+use raft::CommitUpdates;
 use types::LogIndex;
 
 /// Appends in a row after which the next one is expected.
@@ -13,24 +15,20 @@ pub(crate) struct CommitPacer {
     /// The stream ends if no append comes until then.
     deadline: u64,
     streak: u32,
-    is_holding: bool,
 }
 
 impl CommitPacer {
     /// An update waits for at most two batch intervals.
-    pub fn flush(&mut self, raft: &mut Raft, now: u64, interval_ns: u64) {
+    pub fn flush(&mut self, replica: &mut Replica, now: u64, interval_ns: u64) {
         if now >= self.deadline {
             self.streak = 0;
         }
-        let last = raft.status().last;
+        let last = replica.raft.status().last;
         if std::mem::replace(&mut self.last, last) != last {
             (self.deadline, self.streak) = (now + 2 * interval_ns, self.streak.saturating_add(1));
         }
         let updates = if self.streak > STEADY_APPENDS { CommitUpdates::Awaited } else { CommitUpdates::All };
-        self.is_holding = raft.flush(updates);
-    }
-
-    pub fn wake_at(&self) -> Option<u64> {
-        self.is_holding.then_some(self.deadline)
+        let is_holding = replica.raft.flush(updates);
+        replica.timers.set(Timer::CommitUpdate, is_holding.then_some(self.deadline));
     }
 }

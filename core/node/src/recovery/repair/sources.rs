@@ -3,9 +3,10 @@
 //! An oxetcd peer is simply asked. A Go leader sends one only to a follower that rejects its whole log, and it ignores
 //! rejections below what that follower has acknowledged in its term. So that takes a new term first.
 
-use crate::member::durability::transfer::REPAIR_REQUEST;
-use proto::raftpb::{Entry, Message, MessageType};
-use types::{MemberId, Term};
+use crate::member::integrity::history::report::Report;
+use crate::member::peer_message::PeerMessage;
+use proto::raftpb::{Message, MessageType};
+use types::{LogIndex, MemberId, Term};
 
 /// Election timeouts that oxetcd peers get before another source is tried.
 const PATIENCE_ELECTIONS: u64 = 3;
@@ -17,11 +18,11 @@ pub(super) struct Sources {
     /// The connected ones.
     pub peers: Vec<MemberId>,
     pub lacks_room: bool,
-    /// This member's encoded history report, if it has a digest.
-    pub history: Option<bytes::Bytes>,
+    /// This member's history report, if it has a digest.
+    pub history: Option<Report>,
     own: MemberId,
     /// The index and term of the oldest usable snapshot.
-    oldest: (u64, u64),
+    pub oldest: (LogIndex, Term),
     election_ticks: u64,
     /// Ticks in which no snapshot was arriving: all, and those with a peer.
     ticks: u64,
@@ -34,7 +35,7 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    pub fn new(own: MemberId, oldest: (u64, u64), election_ticks: u64) -> Self {
+    pub fn new(own: MemberId, oldest: (LogIndex, Term), election_ticks: u64) -> Self {
         Self {
             peers: Vec::new(),
             lacks_room: false,
@@ -54,25 +55,20 @@ impl Sources {
         self.ticks > PATIENCE_ELECTIONS * self.election_ticks
     }
 
+    /// Whether every peer was asked several times, and no snapshot has begun to arrive.
+    pub fn has_asked_all(&self) -> bool {
+        self.ticks > PATIENCE_ELECTIONS * (1 + self.peers.len() as u64) * self.election_ticks
+    }
+
     /// Asks the peers in turn, one in each election timeout.
     pub fn tick(&mut self) -> Option<Message> {
         self.ticks += 1;
         let to = pick(&self.peers, self.asking_ticks / self.election_ticks)?;
         let is_due = self.asking_ticks.is_multiple_of(self.election_ticks);
         self.asking_ticks += 1;
-        is_due.then(|| Message {
-            r#type: MessageType::MsgSnapStatus as i32,
-            from: self.own.0,
-            to: to.0,
-            index: self.oldest.0,
-            log_term: self.oldest.1,
-            context: Some(REPAIR_REQUEST.into()),
-            entries: self
-                .history
-                .iter()
-                .map(|report| Entry { data: Some(report.clone()), ..Entry::default() })
-                .collect(),
-            ..Message::default()
+        is_due.then(|| {
+            PeerMessage::RepairRequest { oldest: self.oldest, history: self.history.clone() }
+                .encode(self.own, to)
         })
     }
 

@@ -50,14 +50,24 @@ impl HistoryFile {
 
     /// `None` unless the file is intact and belongs to this member.
     pub fn load(&self) -> Option<Checkpoint> {
+        Self::read(&*self.disk, self.path.parent()?, self.cluster, self.member)
+    }
+
+    /// The same for a member that does not run.
+    pub fn read(
+        disk: &dyn Disk,
+        member_dir: &Path,
+        cluster: ClusterId,
+        member: MemberId,
+    ) -> Option<Checkpoint> {
         let mut bytes = vec![0; FILE_BYTES_MAX];
-        let length = self.disk.open(&self.path, OpenMode::Read).ok()?.read_at(0, &mut bytes).ok()?;
+        let length = disk.open(&member_dir.join(NAME), OpenMode::Read).ok()?.read_at(0, &mut bytes).ok()?;
         let (crc, rest) = bytes[..length].strip_prefix(MAGIC)?.split_first_chunk()?;
         let (size, rest) = rest.split_first_chunk()?;
         let payload = rest.get(..u32::from_le_bytes(*size) as usize)?;
         let checkpoint = Checkpoint::decode(payload).ok()?;
         let is_valid = crc32c::crc32c(payload) == u32::from_le_bytes(*crc)
-            && (checkpoint.cluster, checkpoint.member) == (self.cluster.0, self.member.0)
+            && (checkpoint.cluster, checkpoint.member) == (cluster.0, member.0)
             && checkpoint.marks.is_sorted_by(|a, b| a.index < b.index && a.term <= b.term);
         is_valid.then_some(checkpoint)
     }

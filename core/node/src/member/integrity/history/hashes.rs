@@ -16,11 +16,9 @@ const INTERVAL_NS: u64 = 60_000_000_000;
 const PAUSE_FACTOR: u64 = 200;
 /// Rounds in a row without a result after which a starting member stops waiting for one.
 const FAILURES_MAX: u32 = 4;
-/// The same after one failed round of this length.
+/// A peer that cannot be reached counts as this many failures, and as all of them if finding that out took this long.
+const UNREACHABLE_FAILURES: u32 = 2;
 const SLOW_NS: u64 = 5_000_000_000;
-
-/// How long a member waits for a round before it serves, or before it acts on a dispute. The round goes on.
-const AWAITED_NS: u64 = 35_000_000_000;
 
 /// Failed rounds, about a minute's worth, after which a member that serves already warns. The peer may only be catching up.
 const FAILURES_LOGGED: u32 = 10;
@@ -41,6 +39,8 @@ pub struct HashRequest {
     /// An earlier round had no result. Each peer is first to make a linearizable read, and one that cannot hash `revision`
     /// is to hash its newest.
     pub is_thorough: bool,
+    /// A starting member needs an equal hash only from this leader, or from this many peers.
+    sufficient: Option<(Option<MemberId>, usize)>,
 }
 
 /// The outcome of a [`HashRequest`].
@@ -51,6 +51,7 @@ pub struct HashResults {
     own: Option<HashAnswer>,
     peers: Vec<PeerHash>,
     caught_up: Vec<MemberId>,
+    unreachable: Vec<MemberId>,
 }
 
 impl HashResults {
@@ -59,12 +60,33 @@ impl HashResults {
     pub fn with_caught_up(self, caught_up: Vec<MemberId>) -> Self {
         Self { caught_up, ..self }
     }
+
+    /// Adds the peers that could not be reached or timed out. Others without a hash are soon asked again.
+    #[must_use]
+    pub fn with_unreachable(self, unreachable: Vec<MemberId>) -> Self {
+        Self { unreachable, ..self }
+    }
 }
 
 impl HashRequest {
     /// Its outcome: this member's hash, and those of the peers that gave one.
     pub fn results(&self, own: Option<HashAnswer>, peers: Vec<PeerHash>) -> HashResults {
-        HashResults { id: self.id, own, peers, caught_up: Vec::new() }
+        HashResults { id: self.id, own, peers, caught_up: Vec::new(), unreachable: Vec::new() }
+    }
+
+    /// Whether these hashes let a starting member serve, so that the driver need not wait long for the other peers.
+    pub fn is_satisfied_by(&self, own: &HashAnswer, peers: &[PeerHash]) -> bool {
+        let is_equal = |peer: &&PeerHash| {
+            (peer.answer.hash, peer.answer.compact_revision) == (own.hash, own.compact_revision)
+        };
+        let mut equal = peers.iter().filter(is_equal);
+        self.sufficient.is_some_and(|(leader, count)| {
+            equal.clone().count() >= count || equal.any(|peer| Some(peer.member) == leader)
+        })
+    }
+
+    pub(super) fn set_sufficient(&mut self, leader: Option<MemberId>, peers: usize) {
+        self.sufficient = Some((leader, peers));
     }
 }
 
@@ -139,13 +161,22 @@ impl Schedule {
         self.failures >= FAILURES_MAX && self.has_no_finding()
     }
 
+    /// Whether it was asked, and the next round may have a result.
+    pub fn is_promising(&self) -> bool {
+        (1..FAILURES_MAX).contains(&self.failures) || !self.has_no_finding()
+    }
+
     /// Whether no hash or revision so far suggests a difference.
     pub fn has_no_finding(&self) -> bool {
         !self.is_suspect && self.ahead.is_none()
     }
 
-    fn fail(&mut self, now: u64, took: u64, tick_ns: u64) {
-        self.failures = self.failures.saturating_add(if took >= SLOW_NS { FAILURES_MAX } else { 1 });
+    fn fail(&mut self, is_unreachable: bool, now: u64, took: u64, tick_ns: u64) {
+        self.failures = self.failures.saturating_add(match is_unreachable {
+            true if took >= SLOW_NS => FAILURES_MAX,
+            true => UNREACHABLE_FAILURES,
+            false => 1,
+        });
         let pause = tick_ns.saturating_mul(1 << (self.failures - 1).min(9)).min(INTERVAL_NS);
         self.due_at = now + pause.max(if self.failures >= FAILURES_MAX { 10 * took } else { 0 });
     }
@@ -182,6 +213,7 @@ impl Round {
                 revision,
                 peers: chosen.iter().map(|(id, _)| *id).collect(),
                 is_thorough: chosen.iter().any(|(_, peer)| peer.hashes.failures > 0),
+                sufficient: None,
             },
             extent,
             point,
@@ -189,11 +221,6 @@ impl Round {
             peers: chosen.iter().map(|(id, peer)| (*id, peer.boot(), peer.link)).collect(),
             began_at: now,
         }
-    }
-
-    /// Whether the member no longer waits for it: hashing a large database takes minutes.
-    pub fn is_overdue(&self, now: u64) -> bool {
-        now >= self.began_at + AWAITED_NS
     }
 
     pub fn is_ended_by(&self, results: &HashResults) -> bool {
@@ -215,12 +242,12 @@ impl Round {
         results: &HashResults,
         peers: &mut BTreeMap<MemberId, Peer>,
         replica: &mut Replica,
-        is_verified: bool,
+        is_serving: bool,
         now: u64,
     ) -> Vec<MemberId> {
         let tick_ns = replica.settings.timing.tick_ns;
         let (took, Point { index, revision, .. }) = (now.saturating_sub(self.began_at), self.point);
-        let (mut hopeless, logged) = (Vec::new(), if is_verified { FAILURES_LOGGED } else { FAILURES_MAX });
+        let (mut hopeless, logged) = (Vec::new(), if is_serving { FAILURES_LOGGED } else { FAILURES_MAX });
         for &(id, boot, link) in &self.peers {
             let Some(peer) = peers.get_mut(&id).filter(|peer| peer.boot() == boot) else { continue };
             let theirs = results.peers.iter().find(|hash| hash.member == id);
@@ -258,7 +285,7 @@ impl Round {
             }
             if both.is_none() && difference.is_none() {
                 let before = schedule.failures;
-                schedule.fail(now, took, tick_ns);
+                schedule.fail(results.unreachable.contains(&id), now, took, tick_ns);
                 hopeless.extend((before < logged && schedule.failures >= logged).then_some(id));
                 continue;
             }

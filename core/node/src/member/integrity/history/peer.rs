@@ -1,9 +1,9 @@
 //! What a member knows about the history of one peer.
 
 use super::digest::{Digest, Lineage, Point};
-use super::report::{Agreement, Report};
+use super::report::Report;
 use super::{Difference, hashes};
-use types::LogIndex;
+use types::{LogIndex, MemberId};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) enum Relation {
@@ -36,13 +36,13 @@ pub(super) enum Admission {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Peer {
-    pub relation: Relation,
+pub(crate) struct Peer {
+    pub(super) relation: Relation,
     /// The peer may have been replaced: the relation lapses then, unless it is found again.
     pub lapses_at: Option<u64>,
     /// The difference is in the server log.
     pub is_logged: bool,
-    pub admission: Admission,
+    pub(super) admission: Admission,
     pub connected_since: Option<u64>,
     /// Its last report; Go etcd and oxetcd 0.2.0 send none.
     pub report: Option<Report>,
@@ -51,12 +51,12 @@ pub(super) struct Peer {
     pub report_at: u64,
     /// A point of it that this member has yet to reach.
     pending: Option<Point>,
-    pub link: Option<Link>,
+    pub(super) link: Option<Link>,
     /// The last compaction whose hashes differed.
     disputed_compaction: i64,
-    pub hashes: hashes::Schedule,
+    pub(super) hashes: hashes::Schedule,
     /// The ReadIndex request that asks it, as a leader of another history, whether it has a quorum.
-    pub challenge: Option<Challenge>,
+    pub(super) challenge: Option<Challenge>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -88,8 +88,10 @@ impl Peer {
         matches!(self.relation, Relation::Agrees(agreed) if agreed < index) && self.hashes.was_equal()
     }
 
-    pub fn agreements(&self) -> &[Agreement] {
-        self.report.as_ref().map_or(&[], |report| &report.agreements)
+    /// Whether it reports that it had the same history as `member` at `index` or later.
+    pub fn vouches_for(&self, member: MemberId, index: u64) -> bool {
+        let mut agreements = self.report.iter().flat_map(|report| &report.agreements);
+        agreements.any(|agreement| agreement.member == member.0 && agreement.index >= index)
     }
 
     pub fn boot(&self) -> Option<u64> {

@@ -27,7 +27,7 @@ pub(super) struct Electorate<'a> {
 }
 
 impl Electorate<'_> {
-    fn voting_peers(&self) -> impl Iterator<Item = (MemberId, &Peer)> {
+    pub fn voting_peers(&self) -> impl Iterator<Item = (MemberId, &Peer)> {
         self.voters.iter().filter_map(|id| Some((*id, self.peers.get(id)?)))
     }
 
@@ -42,52 +42,157 @@ impl Electorate<'_> {
         self.voting_peers().filter_map(|(_, peer)| Some(peer.difference()?.index().0)).max()
     }
 
+    /// Judges this member, and only this one.
     pub fn verdict(&self) -> Verdict {
+        // Without a voter that differs there is nothing to decide.
         let Some(index) = self.disputed_index() else { return Verdict::Clear };
-        // Members that were wiped and started as a new cluster are no quorum against the data.
-        let faces_empty =
-            |(_, peer): (_, &Peer)| peer.difference().is_some() && peer.faces_empty_store(self.revision);
-        let (is_uneven, is_empty) = (self.voting_peers().any(faces_empty), self.revision == 1);
-        if self.has_quorum_with(|peer| peer.agrees_at(index)) && !(is_uneven && is_empty) {
+
+        // Members that were wiped and started as a new cluster can be a quorum, but they have nothing to lose. They must
+        // neither serve their empty store nor fence the member with the data.
+        let faces_empty_store = self.differing().any(|(_, peer, _)| peer.faces_empty_store(self.revision));
+        let is_empty = self.revision == 1;
+
+        // Two quorums intersect, so a quorum that agrees with this member rules out one against it.
+        if self.has_quorum_with(|peer| peer.agrees_at(index)) && !(faces_empty_store && is_empty) {
             return Verdict::Clear;
         }
-        if is_uneven && !is_empty {
+        if faces_empty_store && !is_empty {
             return Verdict::Disputed;
         }
-        let differing = || self.voting_peers().filter_map(|(id, peer)| Some((id, peer, peer.difference()?)));
-        for (id, peer, difference) in differing() {
-            let allies = self.voting_peers().filter(|&(other, other_peer)| {
-                // The difference may be that their logs end before this member's.
-                let heads =
-                    peer.head().zip(other_peer.head()).map_or(u64::MAX, |(a, b)| a.index.max(b.index));
-                let own = other_peer.difference().map_or(0, |it| it.index().0);
-                let index = difference.index().0.max(own).min(heads);
-                let has_agreed = peer.agreements().iter().any(|it| it.member == other.0 && it.index >= index);
-                // A hash covers only the keys up to one revision. Peers that send reports must agree by digest.
-                let is_same_hash = other_peer.report.is_none()
-                    && other_peer.difference().is_some()
-                    && other_peer.hashes.last.is_some_and(|it| Some(it) == peer.hashes.last);
-                // One that this member cannot compare itself with counts by the peer's word, and its own if it can give that.
-                let confirms = other_peer.report.is_none()
-                    || other_peer.agreements().iter().any(|it| it.member == id.0 && it.index >= index);
-                let may_count = other_peer.difference().is_some() || confirms && !other_peer.agrees_at(index);
-                other != id && may_count && (has_agreed || is_same_hash)
-            });
-            let group: Vec<_> = [id].into_iter().chain(allies.map(|(other, _)| other)).collect();
+
+        // Voters that merely all differ from this member may each be wrong. They outvote it only with one history.
+        for (id, peer, difference) in self.differing() {
+            let group = self.group_around(id, peer, difference);
             if group.len() > self.voters.len() / 2 {
                 return Verdict::Outvoted(group, difference);
             }
         }
-        let is_about_terms = differing().all(|(.., difference)| matches!(difference, Difference::Log { .. }));
-        if self.is_led && is_about_terms && !is_uneven { Verdict::Clear } else { Verdict::Disputed }
+
+        // A committed entry of the present leader shows that a quorum has this member's terms, also if it sends no reports.
+        let is_about_terms =
+            self.differing().all(|(.., difference)| matches!(difference, Difference::Log { .. }));
+        if self.is_led && is_about_terms && !faces_empty_store { Verdict::Clear } else { Verdict::Disputed }
     }
+
+    fn differing(&self) -> impl Iterator<Item = (MemberId, &Peer, Difference)> {
+        self.voting_peers().filter_map(|(id, peer)| Some((id, peer, peer.difference()?)))
+    }
+
+    /// The `opponent`, followed by the voters that are known to share its history.
+    fn group_around(&self, id: MemberId, opponent: &Peer, difference: Difference) -> Vec<MemberId> {
+        let mut group = vec![id];
+        for (other_id, other) in self.voting_peers().filter(|(other_id, _)| *other_id != id) {
+            if sides_with((id, opponent), difference, (other_id, other)) {
+                group.push(other_id);
+            }
+        }
+        group
+    }
+}
+
+/// Whether `other` has the history of `opponent`, which differs from this member's by `difference`.
+fn sides_with(
+    (opponent_id, opponent): (MemberId, &Peer),
+    difference: Difference,
+    (other_id, other): (MemberId, &Peer),
+) -> bool {
+    // Agreement before the histories parted says nothing. But if the difference is that both logs end before this member's,
+    // they can agree only up to their ends.
+    let parted_at = difference.index().0.max(other.difference().map_or(0, |it| it.index().0));
+    let logs_end_at = opponent.head().zip(other.head()).map_or(u64::MAX, |(a, b)| a.index.max(b.index));
+    let index = parted_at.min(logs_end_at);
+    let is_vouched_for = opponent.vouches_for(other_id, index);
+    let sends_reports = other.report.is_some();
+
+    if other.difference().is_some() {
+        // A hash covers only the keys up to one revision, so it stands in for a digest only where there is none.
+        let has_same_hash = other.hashes.last.is_some() && other.hashes.last == opponent.hashes.last;
+        return is_vouched_for || !sends_reports && has_same_hash;
+    }
+    // This member could not compare itself with `other`. The opponent's word counts, if `other` confirms it where it can.
+    is_vouched_for && !other.agrees_at(index) && (!sends_reports || other.vouches_for(opponent_id, index))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::digest::Point;
+    use super::super::peer::Relation;
     use super::super::report::{Agreement, Report};
     use super::*;
     use types::LogIndex;
+
+    /// A peer at entry 9 and `revision`, which vouches for the members in `agreements` at their indexes.
+    fn peer(relation: Relation, revision: i64, agreements: &[(u64, u64)]) -> Peer {
+        let agreements = agreements.iter().map(|&(member, index)| Agreement { member, index }).collect();
+        let head = Some(Point { index: 9, revision, ..Point::default() });
+        let mut peer = Peer::default();
+        (peer.relation, peer.report) = (relation, Some(Report { head, agreements, ..Report::default() }));
+        peer
+    }
+
+    #[test]
+    fn each_step_of_the_verdict_decides_its_case() {
+        let (digest, terms) =
+            (Difference::Digest { index: LogIndex(5) }, Difference::Log { index: LogIndex(5) });
+        let (differs, unknown) = (Relation::Differs(digest), Relation::Unknown);
+        let outvoted = || Verdict::Outvoted(vec![MemberId(2), MemberId(3)], digest);
+        for (case, own_revision, is_led, peers, expected) in [
+            ("no difference", 2, false, [peer(unknown, 2, &[]), peer(unknown, 2, &[])], Verdict::Clear),
+            (
+                "a quorum agrees",
+                2,
+                false,
+                [peer(differs, 2, &[]), peer(Relation::Agrees(5), 2, &[])],
+                Verdict::Clear,
+            ),
+            (
+                "it agreed too early",
+                2,
+                false,
+                [peer(differs, 2, &[]), peer(Relation::Agrees(4), 2, &[])],
+                Verdict::Disputed,
+            ),
+            (
+                "an empty quorum",
+                1,
+                false,
+                [peer(differs, 2, &[]), peer(Relation::Agrees(5), 1, &[])],
+                Verdict::Disputed,
+            ),
+            (
+                "against an empty quorum",
+                2,
+                false,
+                [peer(differs, 1, &[(3, 5)]), peer(differs, 1, &[])],
+                Verdict::Disputed,
+            ),
+            (
+                "empty against a quorum",
+                1,
+                false,
+                [peer(differs, 2, &[(3, 5)]), peer(differs, 2, &[])],
+                outvoted(),
+            ),
+            ("three histories", 2, false, [peer(differs, 2, &[]), peer(differs, 2, &[])], Verdict::Disputed),
+            (
+                "an old agreement",
+                2,
+                false,
+                [peer(differs, 2, &[(3, 4)]), peer(differs, 2, &[])],
+                Verdict::Disputed,
+            ),
+            ("hearsay", 2, false, [peer(differs, 2, &[(3, 5)]), peer(unknown, 2, &[])], Verdict::Disputed),
+            ("confirmed", 2, false, [peer(differs, 2, &[(3, 5)]), peer(unknown, 2, &[(2, 5)])], outvoted()),
+            ("led", 2, true, [peer(Relation::Differs(terms), 2, &[]), peer(unknown, 2, &[])], Verdict::Clear),
+            ("led, other digest", 2, true, [peer(differs, 2, &[]), peer(unknown, 2, &[])], Verdict::Disputed),
+        ] {
+            let (voters, peers) =
+                ([1, 2, 3].map(MemberId).into(), [2, 3].map(MemberId).into_iter().zip(peers).collect());
+            let electorate =
+                Electorate { own: MemberId(1), voters, is_led, revision: own_revision, peers: &peers };
+            assert_eq!(electorate.verdict(), expected, "{case}");
+        }
+    }
 
     #[test]
     fn equal_hashes_make_a_quorum_only_with_peers_that_send_no_reports() {

@@ -1,15 +1,6 @@
 //! What oxetcd members tell each other about their history; see `docs/internals/formats/history.md`.
-//!
-//! A report travels in a Raft message of a local type, which Go etcd and oxetcd 0.2.0 drop.
 
 use super::digest::{Lineage, Point};
-use prost::Message as _;
-use proto::raftpb::{Message, MessageType};
-use types::MemberId;
-
-const PREFIX: &[u8] = b"oxetcd-history-1";
-/// Longer ones are dropped unread.
-const REPORT_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Report {
@@ -79,31 +70,4 @@ pub(crate) struct Agreement {
     pub member: u64,
     #[prost(uint64, tag = 2)]
     pub index: u64,
-}
-
-impl Report {
-    /// The report in `message`, if it carries one.
-    pub fn of(message: &Message) -> Option<Self> {
-        let context =
-            message.context.as_deref().filter(|_| message.r#type() == MessageType::MsgSnapStatus)?;
-        Self::decode(context.strip_prefix(PREFIX).filter(|payload| payload.len() <= REPORT_BYTES_MAX)?).ok()
-    }
-
-    /// The report that a repair request carries as its only entry.
-    pub fn of_repair_request(request: &Message) -> Option<Self> {
-        let payload = request.entries.first()?.data.as_deref()?;
-        Self::decode(payload)
-            .ok()
-            .filter(|report| payload.len() <= REPORT_BYTES_MAX && report.asks_for.is_none())
-    }
-
-    pub fn to_message(&self, from: MemberId, to: MemberId) -> Message {
-        Message {
-            r#type: MessageType::MsgSnapStatus as i32,
-            from: from.0,
-            to: to.0,
-            context: Some([PREFIX, &self.encode_to_vec()].concat().into()),
-            ..Message::default()
-        }
-    }
 }

@@ -2,53 +2,34 @@
 
 use super::peer::{Admission, Challenge};
 use super::report::Report;
-use super::{Difference, History, evidence};
-use crate::member::io::Output;
+use super::{Difference, History, Trust, evidence};
+use crate::member::peer_message::{PeerMessage, challenge_id};
 use crate::member::replica::Replica;
-use proto::raftpb::{Entry, Message, MessageType};
+use crate::member::supervisor::{Bar, Evidence};
+use proto::raftpb::{Message, MessageType};
 use types::MemberId;
 
 /// How long a started member waits for the report of a peer that has never sent one, and may be Go etcd.
 pub(super) const UNKNOWN_PEER_TICKS: u64 = 2;
 
-/// Begins the context of a challenge, which a leader responds to although it ignores the sender otherwise.
-const CHALLENGE: &[u8] = b"oxetcd-challenge";
-
-fn challenge_context(id: u64) -> Vec<u8> {
-    [CHALLENGE, &id.to_be_bytes()].concat()
-}
-
-fn read_context(message: &Message) -> &[u8] {
-    message.entries.first().and_then(|entry| entry.data.as_deref()).unwrap_or_default()
-}
-
 impl History {
-    /// Returns whether Raft may see `message`. Reports and challenges are consumed.
+    /// Returns whether Raft may see `message`.
     pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
         let id = MemberId(message.from);
-        if !self.peers.contains_key(&id) {
-            // A proposal or read may come back under this member's own ID.
-            if id == replica.settings.own || replica.cluster().member(id).is_none() {
-                return true;
-            }
-            self.peers.entry(id).or_default();
+        // A proposal or read may come back under this member's own ID.
+        if id == replica.settings.own {
+            return true;
         }
-        if let Some(report) = Report::of(message) {
-            self.take_report(replica, id, report);
-            return false;
-        }
-        if message.r#type() == MessageType::MsgReadIndex && read_context(message).starts_with(CHALLENGE) {
-            // The response fences the challenger, so the challenger must not count towards the quorum that it shows.
-            replica.raft.prove_leadership(message.clone());
-            return false;
+        if !self.knows(replica, id) {
+            return admits_stranger(replica, message);
         }
         if let Some(difference) = evidence::contradiction(&replica.raft, &replica.apply.digest, message) {
             self.peers.entry(id).or_default().differ(difference);
             self.check_at = 0;
         }
         let difference = self.peers[&id].difference();
-        let is_superseded =
-            Self::is_starting(replica) && evidence::is_from_superseded_leader(&replica.raft, message);
+        let is_superseded = !replica.supervisor.state().serves()
+            && evidence::is_from_superseded_leader(&replica.raft, message);
         if self.meets_challenge(replica, message) {
             return false;
         }
@@ -80,19 +61,35 @@ impl History {
         }
     }
 
-    /// Whether the sender of a repair `request` may get this member's state. A suspended member gives that only to a peer
+    /// Whether `id` is another member. It then has an entry in `peers`.
+    fn knows(&mut self, replica: &Replica, id: MemberId) -> bool {
+        let is_member = id != replica.settings.own && replica.cluster().member(id).is_some();
+        if is_member {
+            self.peers.entry(id).or_default();
+        }
+        is_member || self.peers.contains_key(&id)
+    }
+
+    /// Whether the sender of a repair request may get this member's state. A suspended member gives that only to a peer
     /// of its own history, with which it may then be a quorum.
-    pub fn may_repair(&mut self, replica: &mut Replica, request: &Message) -> bool {
-        let id = MemberId(request.from);
-        let report = Report::of_repair_request(request).filter(|_| self.peers.contains_key(&id));
+    pub fn may_repair(&mut self, replica: &mut Replica, id: MemberId, report: Option<Report>) -> bool {
+        let report = report.filter(|_| self.peers.contains_key(&id));
         let head = report.as_ref().and_then(|report| report.head);
         report.into_iter().for_each(|report| self.take_report(replica, id, report));
         let peer = self.peers.get(&id);
         let is_same = peer.zip(head).is_some_and(|(peer, head)| peer.agrees_at(head.index));
-        is_same || !self.is_suspended && head.and(peer).is_none_or(|peer| peer.difference().is_none())
+        let is_suspended = replica.supervisor.state().is_suspended();
+        is_same || !is_suspended && head.and(peer).is_none_or(|peer| peer.difference().is_none())
     }
 
-    fn take_report(&mut self, replica: &mut Replica, id: MemberId, report: Report) {
+    pub fn take_report(&mut self, replica: &mut Replica, id: MemberId, report: Report) {
+        if !self.knows(replica, id) {
+            // A member without its log knows no peer yet. They must learn that it no longer has the state that they remember.
+            if report.asks_for.is_some() && replica.supervisor.state().is_recovering() {
+                replica.tell(id, &PeerMessage::History(self.report(replica, None)));
+            }
+            return;
+        }
         let (asked, peer) = (report.asks_for, self.peers.entry(id).or_default());
         let relation = peer.relation;
         // A fenced member asks, and has no history to compare.
@@ -109,12 +106,11 @@ impl History {
                 self.is_saved = false;
             }
         }
-        if peer.relation != relation || !self.is_verified || self.disputed_since.is_some() {
+        if peer.relation != relation || self.trust == Trust::Pending || self.disputed_since.is_some() {
             self.check_at = 0;
         }
         if asked.is_some() {
-            let response = self.report(replica, asked).to_message(replica.settings.own, id);
-            replica.outbox.push(Output::Send(vec![response]));
+            replica.tell(id, &PeerMessage::History(self.report(replica, asked)));
         }
     }
 
@@ -140,7 +136,7 @@ impl History {
     fn may_lead(&self, replica: &Replica) -> bool {
         let fresh_ns = 2 * replica.settings.timing.election_ns();
         let mut voters = replica.cluster().voters().filter_map(|voter| self.peers.get(&voter.id));
-        !self.is_suspended
+        replica.supervisor.state().may_lead()
             && !voters.any(|peer| {
                 peer.difference().is_none()
                     && self.now < peer.reported_at + fresh_ns
@@ -159,13 +155,7 @@ impl History {
         }
         let context = known.map_or_else(|| replica.ids.next_id().0, |challenge| challenge.context);
         peer.challenge = Some(Challenge { context, term: message.term, sent_at: now });
-        replica.outbox.push(Output::Send(vec![Message {
-            r#type: MessageType::MsgReadIndex as i32,
-            from: replica.settings.own.0,
-            to: message.from,
-            entries: vec![Entry { data: Some(challenge_context(context).into()), ..Entry::default() }],
-            ..Message::default()
-        }]));
+        replica.tell(MemberId(message.from), &PeerMessage::Challenge(context));
     }
 
     /// Returns whether `message` is the response to a challenge.
@@ -175,7 +165,7 @@ impl History {
         else {
             return false;
         };
-        let is_response = read_context(message) == challenge_context(challenge.context);
+        let is_response = challenge_id(message) == Some(challenge.context);
         let revision = replica.apply.applier().revision();
         if is_response
             && message.term == challenge.term
@@ -187,4 +177,28 @@ impl History {
         }
         is_response
     }
+}
+
+/// Whether Raft may see a message from a sender that is not in the member list.
+///
+/// A member that lags may not know its leader yet. But a sole voter has committed every change of its cluster itself. If
+/// another member leads under its cluster ID, there are two clusters, and only the operator knows which one is wanted.
+fn admits_stranger(replica: &mut Replica, message: &Message) -> bool {
+    let is_request = matches!(message.r#type(), MessageType::MsgProp | MessageType::MsgReadIndex);
+    if is_request || !replica.raft.is_sole_voter() {
+        return true;
+    }
+    let (sender, status) = (MemberId(message.from), replica.raft.status());
+    if evidence::is_from_leader(message)
+        && replica.is_established_leader(&status)
+        && !replica.cluster().is_removed(sender)
+    {
+        let line = format!(
+            "this member is the only voter that its data directory knows, but member {sender} leads a cluster with the same \
+             ID and counts it as a member: the directory was restored from a snapshot or an older copy. To keep it, stop \
+             the other members and start this one again; otherwise replace it (etcdctl member replace)"
+        );
+        replica.supervisor.report(Evidence::Barred(Bar::lost_entries(message), line));
+    }
+    false
 }

@@ -1,0 +1,81 @@
+//! The Raft entries that only oxetcd reads (`docs/internals/formats/raft-entries.md`).
+//!
+//! Each is a range request with a reserved key. No release of Go etcd or oxetcd executes a range for another member.
+
+use bytes::Bytes;
+use prost::Message;
+use proto::etcdserverpb::{InternalRaftRequest, RangeRequest};
+use proto::raftpb::{Entry, EntryType};
+use types::RequestId;
+
+const NOOP: &[u8] = b"\0oxetcd-noop";
+const RELEASES: &[u8] = b"\0oxetcd-releases";
+const STANDBY: &[u8] = b"\0oxetcd-standby";
+/// The first byte of each.
+const RANGE_TAG: u8 = 3 << 3 | 2;
+
+/// An entry that only oxetcd reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum PrivateEntry {
+    /// It changes nothing. Its proposer recognizes it by these bytes.
+    Noop(Bytes),
+    /// A [release marker](crate::release_marker).
+    Releases {
+        /// The first entry that it covers.
+        first: u64,
+        /// The releases, separated by commas.
+        names: Bytes,
+    },
+    /// An entry of a standby's primary, or the promotion.
+    Standby(Bytes),
+}
+
+impl PrivateEntry {
+    /// What `entry` is, with the ID of its request. `None` for all other entries, most of which are not decoded.
+    pub fn decode(entry: &Entry) -> Option<(Option<RequestId>, Self)> {
+        let is_normal = entry.r#type() == EntryType::EntryNormal;
+        let data = entry.data.as_ref().filter(|data| is_normal && data.first() == Some(&RANGE_TAG))?;
+        let request = InternalRaftRequest::decode(data.clone()).ok()?;
+        let RangeRequest { key, range_end, revision, .. } = request.range?;
+        let decoded = match &*key {
+            NOOP => Self::Noop(range_end),
+            RELEASES => Self::Releases { first: revision.cast_unsigned(), names: range_end },
+            STANDBY => Self::Standby(range_end),
+            _ => return None,
+        };
+        Some((request.header.map(|header| RequestId(header.id)), decoded))
+    }
+
+    /// Its request. The proposer must add a header: Go etcd panics without one.
+    pub fn into_request(self) -> InternalRaftRequest {
+        let (key, range_end, revision) = match self {
+            Self::Noop(nonce) => (NOOP, nonce, 0),
+            Self::Releases { first, names } => (RELEASES, names, first.cast_signed()),
+            Self::Standby(step) => (STANDBY, step, 0),
+        };
+        let range = RangeRequest { key: key.into(), range_end, revision, ..RangeRequest::default() };
+        InternalRaftRequest { range: Some(range), ..InternalRaftRequest::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_are_those_that_earlier_releases_read() {
+        for (entry, bytes) in [
+            (PrivateEntry::Noop(Bytes::new()), &b"\x1a\x0e\x0a\x0c\0oxetcd-noop"[..]),
+            (
+                PrivateEntry::Releases { first: 7, names: "3.5.9".into() },
+                b"\x1a\x1b\x0a\x10\0oxetcd-releases\x12\x053.5.9\x20\x07",
+            ),
+            (PrivateEntry::Standby("s".into()), b"\x1a\x14\x0a\x0f\0oxetcd-standby\x12\x01s"),
+        ] {
+            assert_eq!(entry.clone().into_request().encode_to_vec(), bytes);
+            let decoded = PrivateEntry::decode(&Entry { data: Some(bytes.into()), ..Entry::default() });
+            assert_eq!(decoded, Some((None, entry)));
+        }
+    }
+}

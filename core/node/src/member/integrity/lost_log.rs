@@ -1,0 +1,207 @@
+//! A member that has lost its Raft log returns under its old ID (decision 27).
+//!
+//! It has forgotten its votes and acknowledgements, so it abstains while it receives the log again. Meanwhile it proposes an
+//! entry with a nonce. Only a quorum of the others can commit that entry, and its commit settles both kinds of promise:
+//!
+//! - All that the member has acknowledged before, and that was or will be committed, precedes the entry. It has those again.
+//! - A candidate that still holds one of its votes campaigned before the entry existed. The quorum now has a newer log than
+//!   that candidate had, and had voted in no later term, so the old vote can elect nobody.
+
+use crate::member::durability::log::LogTask;
+use crate::member::event::Event;
+use crate::member::leadership::arbiter::{self, Motive};
+use crate::member::peer_message::PeerMessage;
+use crate::member::replica::Replica;
+use crate::member::supervisor::{Evidence, Supervisor};
+use crate::member::timers::Timer;
+use apply::PrivateEntry;
+use bytes::Bytes;
+use proto::raftpb::{Entry, Message, MessageType};
+use raft::Participation;
+use std::path::PathBuf;
+use types::{LogIndex, MemberId};
+
+/// Election timeouts after which the entry is proposed again.
+const RETRY_ELECTIONS: u64 = 2;
+/// Election timeouts without a new commit after which the operator is told.
+const REMINDER_ELECTIONS: u64 = 10;
+/// Election timeouts for which a quorum must report the loss of its logs. The others see this member's report meanwhile.
+const LOST_QUORUM_ELECTIONS: u64 = 3;
+/// How often the pause between two requests for a new term doubles.
+const DOUBLINGS_MAX: u32 = 6;
+
+/// What the data directory records of the loss.
+#[derive(Clone, Debug)]
+pub(crate) struct Loss {
+    /// The file with that record.
+    pub path: PathBuf,
+    /// All members, as a peer knew them.
+    pub members: Vec<membership::Member>,
+}
+
+impl Loss {
+    /// Of two voters, the other one has every committed entry and has seen every term that had a leader. Voting for it and
+    /// acknowledging its entries is safe, and it cannot lead without that.
+    pub fn participation(&self) -> Participation {
+        if self.is_pair() { Participation::NeverLeads } else { Participation::Abstains }
+    }
+
+    fn is_pair(&self) -> bool {
+        self.members.len() == 2 && self.voters().count() == 2
+    }
+
+    fn voters(&self) -> impl Iterator<Item = MemberId> {
+        self.members.iter().filter(|member| !member.is_learner).map(|member| member.id)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct LostLog {
+    loss: Loss,
+    /// No earlier process has proposed an entry with these bytes.
+    nonce: Bytes,
+    /// Where that entry is committed.
+    entry: Option<LogIndex>,
+    is_ending: bool,
+    /// The commit index at the last pass.
+    commit: LogIndex,
+    /// The leader takes this member to have entries that it has lost.
+    is_leader_ahead: bool,
+    transfers: u32,
+    quorum_lost_at: Option<u64>,
+}
+
+impl LostLog {
+    /// Call it before the member has had any input.
+    pub fn begin(replica: &mut Replica, loss: Loss) -> Self {
+        replica.supervisor = Supervisor::new(true);
+        replica.raft.set_participation(loss.participation());
+        let (entry, commit, quorum_lost_at) = Default::default();
+        let nonce = Bytes::copy_from_slice(&replica.ids.next_id().0.to_be_bytes());
+        Self {
+            loss,
+            nonce,
+            entry,
+            is_ending: false,
+            commit,
+            is_leader_ahead: false,
+            transfers: 0,
+            quorum_lost_at,
+        }
+    }
+
+    pub fn members(&self) -> &[membership::Member] {
+        &self.loss.members
+    }
+
+    /// Request IDs repeat if the wall clock is set back, so the nonce needs randomness too.
+    pub fn add_entropy(&mut self, entropy: u64) {
+        self.nonce = [&self.nonce[..], &entropy.to_be_bytes()].concat().into();
+    }
+
+    /// Returns whether Raft may see `message`. A leader that is ahead would repeat each rejected append at once.
+    pub fn screen(&mut self, replica: &mut Replica, message: &Message) -> bool {
+        let status = replica.raft.status();
+        if message.r#type() == MessageType::MsgHeartbeat && message.term >= status.term.0 {
+            // A heartbeat's commit index is capped by what this member has acknowledged to that leader.
+            self.is_leader_ahead = message.commit > status.last.0;
+            if self.is_leader_ahead {
+                replica.tell(MemberId(message.from), &PeerMessage::ResetProgress(status.last));
+            }
+        }
+        !self.is_leader_ahead || message.r#type() != MessageType::MsgApp
+    }
+
+    /// If a leader that is ahead needs this member for its quorum, silence makes it step down. That gives the new term that a
+    /// Go leader needs.
+    pub fn withhold(&self, messages: &mut Vec<Message>) {
+        messages.retain(|message| !self.is_leader_ahead || message.r#type() != MessageType::MsgHeartbeatResp);
+    }
+
+    pub fn take_committed(&mut self, entries: &[Entry]) {
+        let is_own = |entry: &&Entry| matches!(PrivateEntry::decode(entry), Some((_, PrivateEntry::Noop(nonce))) if nonce == self.nonce);
+        self.entry = self.entry.or_else(|| entries.iter().find(is_own).map(|entry| LogIndex(entry.index)));
+    }
+
+    /// Does what is due. Returns the task that ends the recovery, once.
+    pub fn advance(&mut self, replica: &mut Replica, now: u64) -> Option<LogTask> {
+        if !replica.supervisor.state().is_recovering() || self.is_ending {
+            return None;
+        }
+        if let Some(entry) = self.entry {
+            // Only an applied entry gives the voters of its time, and only a durable one survives a crash.
+            self.is_ending = replica.applied().min(replica.raft.durable_index()) >= entry;
+            return self.is_ending.then(|| LogTask::EndRecovery(self.loss.path.clone()));
+        }
+        let (status, election_ns) = (replica.raft.status(), replica.settings.timing.election_ns());
+        if self.is_leader_ahead {
+            self.ask_for_new_term(replica, now);
+        } else if status.leader.is_some()
+            && replica.timers.restart_if_due(Timer::RecoveryEntry, now, RETRY_ELECTIONS * election_ns)
+        {
+            // A proposal that fails is retried like one that is lost.
+            let _ = replica.propose_own(PrivateEntry::Noop(self.nonce.clone()).into_request());
+        }
+        let has_progress = std::mem::replace(&mut self.commit, status.commit) < status.commit;
+        if has_progress || replica.timers.get(Timer::RecoveryReminder).is_none() {
+            replica.timers.set(Timer::RecoveryReminder, now + REMINDER_ELECTIONS * election_ns);
+            self.quorum_lost_at = None;
+        } else if replica.timers.restart_if_due(
+            Timer::RecoveryReminder,
+            now,
+            REMINDER_ELECTIONS * election_ns,
+        ) {
+            replica.events.push(Event::RecoveryWaits { has_leader: status.leader.is_some() });
+        }
+        self.fail_if_quorum_is_lost(replica, now);
+        None
+    }
+
+    /// A Go leader never sends an entry again that was acknowledged in its term.
+    fn ask_for_new_term(&mut self, replica: &mut Replica, now: u64) {
+        let Some(leader) = replica.raft.status().leader.filter(|id| replica.peers.is_mute(*id)) else {
+            return;
+        };
+        let is_candidate = |id: &MemberId| *id != leader && !replica.peers.is_recovering(*id);
+        let connected = replica.connections.iter().map(|(id, _)| *id);
+        let candidates: Vec<_> = connected.filter(is_candidate).collect();
+        let pause_ns =
+            (RETRY_ELECTIONS * replica.settings.timing.election_ns()) << self.transfers.min(DOUBLINGS_MAX);
+        if !candidates.is_empty() && replica.timers.restart_if_due(Timer::RecoveryTransfer, now, pause_ns) {
+            let next = candidates[self.transfers as usize % candidates.len()];
+            self.transfers = self.transfers.wrapping_add(1);
+            if let Some(to) = arbiter::transfer(replica, Motive::NeedsNewTerm(next)) {
+                replica.events.push(Event::RecoveryTransfer { to });
+            }
+        }
+    }
+
+    /// A voter that is merely down may return, so only those count that report the loss of their log.
+    fn fail_if_quorum_is_lost(&mut self, replica: &mut Replica, now: u64) {
+        let has_lost = |id: &MemberId| *id == replica.settings.own || replica.peers.is_recovering(*id);
+        let (voters, lost) = (self.loss.voters().count(), self.loss.voters().filter(has_lost).count());
+        let needed = if self.loss.is_pair() { 1 } else { voters / 2 + 1 };
+        self.quorum_lost_at =
+            self.quorum_lost_at.or(Some(now)).filter(|_| lost > 0 && voters - lost < needed);
+        let wait_ns = LOST_QUORUM_ELECTIONS * replica.settings.timing.election_ns();
+        if self.quorum_lost_at.is_some_and(|since| now >= since + wait_ns) {
+            replica.halt(format!(
+                "{lost} of {voters} voters have lost their data, so no quorum is left and acknowledged writes may be gone; \
+                 {LOST_QUORUM_REMEDY}"
+            ));
+        }
+    }
+}
+
+/// How an operator goes on when the members with data are no quorum.
+pub const LOST_QUORUM_REMEDY: &str = "to continue from a member that still has its data, restart that one with \
+    --force-new-cluster, then add the others with etcdctl member add and start them on empty data directories; otherwise \
+    restore a snapshot";
+
+/// Gives the member its rights back, now that the record of the loss is gone.
+pub(crate) fn resume(replica: &mut Replica) {
+    if replica.supervisor.report(Evidence::Recovered) {
+        replica.raft.set_participation(Participation::Full);
+        replica.timers.set(Timer::Status, None);
+    }
+}

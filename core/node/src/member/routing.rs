@@ -1,0 +1,117 @@
+//! Which job of a member takes which input.
+
+use crate::member::Member;
+use crate::member::io::{BackendEvent, Failure, Input, Note, Output, Reply};
+use crate::member::leadership::arbiter;
+use crate::member::peer_message::PeerMessage;
+use crate::member::supervisor::{Evidence, State};
+use crate::member::timers::Timer;
+use proto::raftpb::{Message, MessageType};
+use types::MemberId;
+
+impl Member {
+    pub(super) fn route(&mut self, input: Input) {
+        let replica = &mut self.replica;
+        let is_cut_off = matches!(replica.supervisor.state(), State::Isolated(_) | State::Ended(_));
+        match input {
+            Input::Wake => {}
+            Input::Message(_) | Input::Snapshot(_) | Input::Propose { .. } if is_cut_off => {}
+            // A snapshot without its database would leave a gap between the backend and the Raft log.
+            Input::Message(message) if message.r#type() == MessageType::MsgSnap => {}
+            Input::Message(message) | Input::Snapshot(message) => self.take_message(*message),
+            Input::ProposeChange { id, .. } if replica.apply.applier().is_standby() => {
+                replica.outbox.fail(id, Failure::Refused(auth::Refusal::Denied.into()));
+            }
+            Input::Propose { id, data } => self.proposals.propose(replica, id, data),
+            Input::ProposeChange { id, change } => self.changes.take_change(replica, id, *change),
+            Input::ReadIndex(id) => self.reads.push(id),
+            Input::LeaseKeys { id, lease } => {
+                let result = replica.apply.lease_keys(lease).map_err(Failure::Refused);
+                replica.outbox.reply([Reply { id, result }]);
+            }
+            Input::Flush(id) | Input::Defragment(id) if replica.is_stopping() => {
+                replica.outbox.fail(id, Failure::Stopped);
+            }
+            Input::Flush(id) => replica.outbox.reply(replica.apply.flush(id)),
+            Input::Defragment(id) => replica.apply.defragment_on_request(id),
+            Input::Connections(connections) => {
+                replica.peers.connections_changed(&connections);
+                replica.connections = connections;
+                replica.timers.set(Timer::Status, None);
+                self.ticker.connections_changed(replica);
+                self.history.connections_changed();
+            }
+            // A peer says so, and the member need not wait to replicate that entry.
+            Input::Removed => replica.timers.set(Timer::Leave, 0),
+            Input::SnapshotSent { to, is_delivered } => {
+                self.transfers.snapshot_sent(replica, to, is_delivered)
+            }
+            Input::Undelivered(message) => self.proposals.park_undelivered(*message),
+            Input::Unreachable(id) => replica.raft.report_unreachable(id),
+            // It is repeated, and must not restart an election that waits for an fsync.
+            Input::Gone(_) if replica.raft.status().leader.is_none() && !self.persistence.is_idle() => {}
+            Input::Gone(id) => {
+                if let Some(term) = self.failover.process_ended(replica, id) {
+                    self.proposals.forwarded.leader_lost(term);
+                }
+            }
+            Input::TransferLeader(to) => arbiter::obey_operator(replica, to),
+            Input::Releases { lowest, is_complete } => self.internal.releases = Some((lowest, is_complete)),
+            Input::LogPerformed(result) => self.persistence.performed(replica, &mut self.transfers, result),
+            Input::Backend(BackendEvent(event)) => {
+                if let backend::Event::Compacted { revision, hash, .. } = &event {
+                    replica.outbox.push(Output::Note(Note::Compacted(*revision, *hash)));
+                }
+                if let Some(maintenance) = &mut self.maintenance {
+                    maintenance.backend_event(&event);
+                }
+                replica.outbox.reply(replica.apply.backend_event(event));
+                self.publisher.backend_changed();
+            }
+            Input::Stop => drop(replica.supervisor.report(Evidence::StopRequested)),
+        }
+    }
+
+    fn take_message(&mut self, message: Message) {
+        let replica = &mut self.replica;
+        let is_proposal = message.r#type() == MessageType::MsgProp;
+        if replica.ignores_peers() {
+            // A member that drains still forwards proposals.
+            if is_proposal {
+                self.proposals.take_from_peer(replica, message);
+            }
+            return;
+        }
+        if let Some(private) = PeerMessage::decode(&message) {
+            return self.take_private(private, message);
+        }
+        self.priority.iter_mut().for_each(|priority| priority.observe(replica, &message));
+        if !self.history.screen(replica, &message) {
+            return;
+        }
+        if is_proposal {
+            return self.proposals.take_from_peer(replica, message);
+        }
+        self.ticker.observe(replica, &message);
+        if self.lost_log.as_mut().is_none_or(|lost_log| lost_log.screen(replica, &message)) {
+            replica.step(message);
+        }
+    }
+
+    fn take_private(&mut self, private: PeerMessage, carrier: Message) {
+        let (replica, from) = (&mut self.replica, MemberId(carrier.from));
+        replica.peers.hear(from, &private);
+        match private {
+            PeerMessage::Status(_) | PeerMessage::Priority { .. } => {}
+            PeerMessage::History(report) => self.history.take_report(replica, from, report),
+            PeerMessage::ResetProgress(last) => replica.raft.reset_progress(from, last),
+            PeerMessage::RepairRequest { oldest, history } => {
+                if self.history.may_repair(replica, from, history) && self.history.screen(replica, &carrier) {
+                    self.transfers.take_repair_request(replica, from, oldest);
+                }
+            }
+            // The response fences the challenger, so the challenger must not count towards the quorum that it shows.
+            PeerMessage::Challenge(_) => replica.raft.prove_leadership(carrier),
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! How a member leaves: a leader first transfers its leadership, and a removed member first lets the others learn of that.
+
+use super::{Evidence, State};
+use crate::member::event::Event;
+use crate::member::leadership::arbiter::{self, Motive};
+use crate::member::replica::Replica;
+use crate::member::timers::Timer;
+use raft::Role;
+use std::time::Duration;
+
+/// Nanoseconds from the removal of a member until it ends.
+///
+/// Source: etcd's server waits as long for its last messages to leave.
+const LEAVE_NS: u64 = 1_000_000_000;
+
+/// Transfers the leadership of a member that stops or is quarantined, which saves the cluster an election timeout.
+pub(crate) fn hand_over(replica: &mut Replica, now: u64) {
+    if !matches!(replica.supervisor.state(), State::HandingOver | State::Quarantined(_)) {
+        return;
+    }
+    let (status, election_ns) = (replica.raft.status(), replica.settings.timing.election_ns());
+    let Some(deadline) = replica.timers.get(Timer::Handover) else {
+        if let Some(to) = arbiter::transfer(replica, Motive::Leaving) {
+            replica.events.push(Event::TransferStarted(to));
+            // Raft gives up a transfer after that time.
+            replica.timers.set(Timer::Handover, now + election_ns);
+        } else if status.role == Role::Leader && !replica.raft.is_sole_voter() {
+            finish(replica, Event::TransferFailed { has_timed_out: false });
+        } else {
+            finish(replica, Event::TransferSkipped { leader: status.leader });
+        }
+        return;
+    };
+    // The member stays until then, to forward the proposals that still arrive to the new leader.
+    if let Some(leader) = status.leader.filter(|leader| *leader != replica.settings.own) {
+        let took = Duration::from_nanos((now + election_ns).saturating_sub(deadline));
+        finish(replica, Event::TransferFinished { leader, took });
+    } else if deadline <= now {
+        finish(replica, Event::TransferFailed { has_timed_out: true });
+    }
+}
+
+fn finish(replica: &mut Replica, event: Event) {
+    replica.events.push(event);
+    replica.timers.set(Timer::Handover, None);
+    replica.supervisor.report(Evidence::HandedOver);
+}
+
+/// Ends a member a while after it has applied its own removal.
+pub(crate) fn leave_if_removed(replica: &mut Replica, now: u64) {
+    if replica.timers.get(Timer::Leave).is_none() && replica.cluster().is_removed(replica.settings.own) {
+        replica.timers.set(Timer::Leave, now + LEAVE_NS);
+        arbiter::transfer(replica, Motive::Leaving);
+    }
+    if replica.timers.is_expired(Timer::Leave, now) {
+        replica.supervisor.report(Evidence::Removed);
+    }
+}

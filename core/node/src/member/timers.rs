@@ -1,0 +1,90 @@
+//! All timers of a member in one table, from which the driver's single timer is set.
+
+/// What a member waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timer {
+    /// Raft's next tick.
+    Tick,
+    /// A leader that ends stops waiting for its successor.
+    Handover,
+    /// A member that was removed exits.
+    Leave,
+    /// A commit index that no append has carried is sent alone.
+    CommitUpdate,
+    /// The next round of proposals begins.
+    WriteBatch,
+    /// The next ReadIndex round begins, or one is retried.
+    Reads,
+    /// The write buffer is frozen, or a compaction goes on.
+    Apply,
+    /// A proposal of the member's own is due or retried.
+    InternalProposal,
+    /// An orphaned alarm is disarmed.
+    Alarms,
+    /// The size of the backend is checked.
+    Maintenance,
+    /// The next lease expires.
+    Leases,
+    /// The peers get this member's status.
+    Status,
+    /// A member that has lost its Raft log proposes its entry again.
+    RecoveryEntry,
+    /// It asks again for a leader of a later term.
+    RecoveryTransfer,
+    /// It tells the operator what it waits for.
+    RecoveryReminder,
+}
+
+impl Timer {
+    /// The timers from here on are checked at the next tick. They do not wake an idle member by themselves.
+    const FIRST_LAZY: usize = Self::Status as usize;
+    const COUNT: usize = Self::RecoveryReminder as usize + 1;
+}
+
+/// When each timer expires, in nanoseconds of the driver's clock.
+#[derive(Debug, Default)]
+pub(crate) struct Timers([Option<u64>; Timer::COUNT]);
+
+impl Timers {
+    /// Starts a timer, or stops it with `None`.
+    pub fn set(&mut self, timer: Timer, at: impl Into<Option<u64>>) {
+        self.0[timer as usize] = at.into();
+    }
+
+    pub fn get(&self, timer: Timer) -> Option<u64> {
+        self.0[timer as usize]
+    }
+
+    pub fn is_expired(&self, timer: Timer, now: u64) -> bool {
+        self.get(timer).is_some_and(|at| at <= now)
+    }
+
+    /// For periodic work: unless the timer is still running, starts it and returns true.
+    pub fn restart_if_due(&mut self, timer: Timer, now: u64, period_ns: u64) -> bool {
+        let is_due = self.get(timer).is_none_or(|at| at <= now);
+        if is_due {
+            self.set(timer, now + period_ns);
+        }
+        is_due
+    }
+
+    /// When the driver must wake the member. Work whose timer has expired waits for an input.
+    pub fn next(&self, now: u64) -> Option<u64> {
+        self.0[..Timer::FIRST_LAZY].iter().flatten().copied().filter(|at| *at > now).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_driver_is_woken_for_the_first_running_timer_that_is_not_lazy() {
+        let mut timers = Timers::default();
+        [(Timer::Tick, 30), (Timer::Leases, 20), (Timer::Apply, 10)]
+            .into_iter()
+            .for_each(|(it, at)| timers.set(it, at));
+        assert!(timers.restart_if_due(Timer::Status, 10, 5) && !timers.restart_if_due(Timer::Status, 14, 5));
+        assert_eq!([9, 10, 20, 30].map(|now| timers.next(now)), [Some(10), Some(20), Some(30), None]);
+    }
+}

@@ -1,0 +1,42 @@
+//! Who a data directory belongs to, read without booting it.
+
+use crate::recovery::boot::{open_to_read, read_log};
+use crate::recovery::lost_wal::Fence;
+use crate::recovery::paths::Paths;
+use crate::recovery::restore::Scan;
+use crate::recovery::unreadable;
+use backend::Bucket;
+use membership::Member;
+use std::path::Path;
+use types::{ClusterId, MemberId};
+use vfs::Disk;
+
+/// The members that the backend in `data_dir` records, or else its fence. Empty if they cannot be read, which a boot reports.
+pub fn members(disk: &dyn Disk, data_dir: &Path) -> Vec<Member> {
+    let paths = Paths::new(data_dir, None);
+    let of_backend = || {
+        unreadable::check(disk, &paths).ok()?;
+        let scan = scan_buckets(&open_to_read(disk, &paths, &paths.db).ok()?, &[Bucket::Members]);
+        Some(scan.load_cluster().ok()?.members().cloned().collect())
+    };
+    of_backend().or_else(|| Some(Fence::read(disk, data_dir).ok()??.members)).unwrap_or_default()
+}
+
+/// The IDs in the WAL, all of which it reads.
+pub fn identity(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Option<(ClusterId, MemberId)> {
+    let info = read_log(disk, &Paths::new(data_dir, wal_dir)).ok()?.info();
+    Some((info.cluster, info.member))
+}
+
+/// As much of these small `buckets` as can be read.
+pub(crate) fn scan_buckets(root: &bolt::Root, buckets: &[Bucket]) -> Scan {
+    let mut scan = Scan::default();
+    for name in buckets.iter().map(|bucket| bucket.name().as_bytes()) {
+        let Some(bucket) = root.bucket(name) else { continue };
+        let mut cursor = bucket.cursor(b"");
+        while let Ok(Some((key, value))) = cursor.next() {
+            scan.visit(name, key, value);
+        }
+    }
+    scan
+}

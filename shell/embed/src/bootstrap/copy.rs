@@ -1,0 +1,142 @@
+//! Keeps a copy of a data directory away from the cluster that it was copied from; see [`membership::copy`].
+
+use crate::bootstrap::joining;
+use crate::configure::descriptors;
+use crate::running::{bind, http_only};
+use crate::{Options, StartError};
+use futures_util::future::join_all;
+use grpc::{Listener, NetPool, Services, SocketFile, SocketOptions, text_error};
+use membership::Member;
+use membership::copy::{self, Observation, Responder, Verdict};
+use os::RealDisk;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::runtime::{Builder, LocalOptions};
+use types::{ClusterId, MemberId};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Attempts between two warnings.
+const ATTEMPTS_PER_WARNING: usize = 10;
+const REMEDY: &str = "to make a cluster of its own from a copy, use etcdutl snapshot restore --skip-hash-check on its \
+    member/snap/db; if this is the member itself, correct --initial-advertise-peer-urls or run etcdctl member update";
+
+/// Returns once the member may contact the peers that its directory names.
+///
+/// # Errors
+/// The directory is a copy, and its original runs.
+pub(super) fn check(options: &Options) -> Result<(), StartError> {
+    let (disk, boot, advertised) = (RealDisk::new(), &options.boot, &options.advertise_peer_urls);
+    if joining::is_new(boot) {
+        return Ok(());
+    }
+    let members = node::recorded::members(&disk, &boot.data_dir);
+    if !copy::is_suspect(advertised, &members) {
+        return Ok(());
+    }
+    let identity = node::recorded::identity(&disk, &boot.data_dir, boot.wal_dir.as_deref());
+    // Boot explains an unreadable WAL, and a member that was removed.
+    let Some((cluster, id)) = identity else { return Ok(()) };
+    let Some(own) = members.iter().find(|member| member.id == id) else { return Ok(()) };
+    let (probe, recorded) = (Probe::start(options)?, own.peer_urls.join(","));
+    for attempt in 0.. {
+        match observe(options, &probe, (cluster, id), &members)? {
+            Verdict::Start => break,
+            Verdict::Copy => {
+                return Err(StartError::Failed(format!(
+                    "data directory {} is a copy: its member {id} is running at {recorded}, and this process advertises {}. \
+                     Starting would disturb that cluster; {REMEDY}",
+                    boot.data_dir.display(),
+                    advertised.join(",")
+                )));
+            }
+            _ if attempt % ATTEMPTS_PER_WARNING == 0 => tracing::warn!(
+                "local-member-id" = %id,
+                "recorded-peer-urls" = recorded,
+                remedy = REMEDY,
+                "waiting: the data directory looks like a copy, because its peer URLs do not lead here, and \
+                 --initial-cluster names none of its members"
+            ),
+            _ => {}
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+    }
+    Ok(())
+}
+
+fn observe(
+    options: &Options,
+    probe: &Probe,
+    (cluster, id): (ClusterId, MemberId),
+    members: &[Member],
+) -> Result<Verdict, StartError> {
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
+    let client = &rafthttp::Client::new(options.limits.dialing.clone());
+    let urls_of =
+        |is_own| members.iter().filter(move |it| (it.id == id) == is_own).flat_map(|it| &it.peer_urls);
+    let list_at = async |url: &String| client.members(url).await.ok().filter(|(found, _)| *found == cluster);
+    runtime.block_on(join_all(urls_of(true).map(async |url| client.ping(url, &probe.query).await)));
+    let (mut responder, mut lists) = (Responder::Itself, Vec::new());
+    if !probe.was_reached.load(Ordering::SeqCst) {
+        let (at_own, at_peers) = runtime.block_on(async {
+            tokio::join!(join_all(urls_of(true).map(&list_at)), join_all(urls_of(false).map(&list_at)))
+        });
+        responder = if at_own.iter().any(Option::is_some) { Responder::Original } else { Responder::Nobody };
+        lists.extend(at_own.into_iter().chain(at_peers).flatten().flat_map(|(_, list)| list));
+    }
+    let as_listed = lists.iter().filter(|member| member.id == id);
+    let known_to_peers: &Vec<_> = &as_listed.flat_map(|member| member.peer_urls.clone()).collect();
+    lists.extend_from_slice(members);
+    let lists_only_strangers = responder == Responder::Nobody
+        && options.boot.initial_cluster.len() > 1
+        && !joining::lists_any(options, &lists)?;
+    let advertised = &options.advertise_peer_urls;
+    Ok(copy::judge(Observation { advertised, known_to_peers, responder, lists_only_strangers }))
+}
+
+/// Holds the peer ports until it is dropped, and notices a request with a query that only this process knows.
+struct Probe {
+    query: String,
+    was_reached: Arc<AtomicBool>,
+    pool: NetPool,
+    socket_files: Vec<SocketFile>,
+}
+
+impl Probe {
+    fn start(options: &Options) -> Result<Self, StartError> {
+        let mut nonce = [0; 8];
+        os::entropy::fill(&mut nonce)?;
+        let (budget, tls) =
+            (descriptors::Budget::new(os::process::fd_limit()), options.security.peers.as_ref());
+        let listeners = bind(
+            &options.peer_addresses,
+            tls,
+            &budget.peers,
+            SocketOptions { reuse_port: options.reuse_port },
+        )?;
+        let probe = Self {
+            query: format!("oxetcd-probe={:016x}", u64::from_be_bytes(nonce)),
+            was_reached: Arc::default(),
+            pool: NetPool::start(NonZeroUsize::MIN, "probe")?,
+            socket_files: listeners.iter().filter_map(Listener::socket_file).collect(),
+        };
+        let (query, was_reached) = (probe.query.clone(), probe.was_reached.clone());
+        probe.pool.serve(listeners, http_only(), move |_| {
+            let (query, was_reached, mut services) = (query.clone(), was_reached.clone(), Services::new());
+            services.http(move |request, _| {
+                was_reached.fetch_or(request.uri().query() == Some(&query), Ordering::SeqCst);
+                std::future::ready(text_error(503, "this member is starting"))
+            });
+            services
+        })?;
+        Ok(probe)
+    }
+}
+
+impl Drop for Probe {
+    fn drop(&mut self) {
+        self.pool.stop();
+        self.socket_files.iter().for_each(SocketFile::remove);
+    }
+}
