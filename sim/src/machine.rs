@@ -333,6 +333,11 @@ impl Machine {
         self.slow_wal = (extra_ns, until);
     }
 
+    /// What [`Machine::slow_wal`] adds to an fsync that begins now.
+    pub(crate) fn wal_delay_ns(&self) -> u64 {
+        if self.now < self.slow_wal.1 { self.slow_wal.0 } else { 0 }
+    }
+
     pub(crate) fn member_mut(&mut self) -> &mut Member {
         self.runtime.member_mut().expect("a machine ends before its member is closed")
     }
@@ -400,6 +405,12 @@ impl Machine {
                 }
                 RuntimeEvent::Member(MemberEvent::SlowDiskTransfer { .. }) => {
                     self.observed.counts.push("slow-disk transfers")
+                }
+                RuntimeEvent::Member(MemberEvent::RecoveryTransfer { .. }) => {
+                    self.observed.counts.push("new terms for a lost log")
+                }
+                RuntimeEvent::Condition(node::Condition::Unverified) => {
+                    self.observed.counts.push("members that serve unverified")
                 }
                 RuntimeEvent::Member(MemberEvent::PriorityTransfer { .. }) => {
                     self.observed.counts.push("priority transfers")

@@ -51,6 +51,12 @@ struct Arguments {
     /// Runs clusters whose members lose their WAL and replace themselves.
     #[arg(long, group = "mode", conflicts_with = "plant")]
     rejoin: bool,
+    /// Runs clusters whose members are emptied and return under their old IDs.
+    #[arg(long, group = "mode", conflicts_with = "plant")]
+    emptied: bool,
+    /// Runs clusters whose faults stay, and compares their availability with that of plain Raft.
+    #[arg(long, group = "mode", conflicts_with = "plant")]
+    liveness: bool,
     /// Restores from continuous backups after wrong clocks, copies of the cluster and faults of the target.
     #[arg(long, group = "mode", conflicts_with = "plant")]
     backup: bool,
@@ -118,6 +124,10 @@ fn main() -> ExitCode {
         counting_clusters(&arguments, &mut progress, "history", sim::cluster::history::run)
     } else if arguments.rejoin {
         counting_clusters(&arguments, &mut progress, "rejoin", sim::cluster::rejoin::run)
+    } else if arguments.emptied {
+        counting_clusters(&arguments, &mut progress, "emptied", sim::cluster::emptied::run)
+    } else if arguments.liveness {
+        counting_clusters(&arguments, &mut progress, "liveness", sim::cluster::liveness::run)
     } else if arguments.backup {
         counting_clusters(&arguments, &mut progress, "backup", sim::backup::run)
     } else if arguments.standby {

@@ -73,7 +73,6 @@ pub struct ChangeUnderWay {
     until: u64,
 }
 
-#[cfg(test)]
 impl ChangeUnderWay {
     /// Keeps further changes from being asked for.
     pub fn endless() -> Self {

@@ -49,11 +49,9 @@ pub fn run(seed: u64) -> Result<Counts, String> {
     run_with(seed, Drawn::draw(seed))
 }
 
-fn run_with(seed: u64, mut features: Drawn) -> Result<Counts, String> {
+fn run_with(seed: u64, features: Drawn) -> Result<Counts, String> {
     let mut rng = Prng::new(seed);
     let members = if rng.chance(1, 4) { 5 } else { 3 };
-    // One history is promised only for comparisons that end within 35 s (docs/history.md). Seed 91000061 fails without this.
-    features.hash_ns = features.hash_ns.min(20 * SECOND_NS);
     let plan = Plan { members, clients: 2, has_false_alarms: false, features, ..Plan::draw(&mut rng) };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
     cluster.heal();
@@ -247,6 +245,12 @@ mod tests {
     #[test]
     fn a_go_member_with_a_longer_log_is_ignored_and_never_ready() {
         run(5_010_031).unwrap();
+    }
+
+    #[test]
+    fn a_starting_member_waits_for_a_hash_that_takes_40_seconds() {
+        assert_eq!(Drawn::draw(91_000_061).hash_ns, 40 * SECOND_NS);
+        run(91_000_061).unwrap();
     }
 
     /// Only about one run in sixteen gets there even with these features: most differences show in the log or the digest.

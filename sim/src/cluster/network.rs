@@ -228,8 +228,12 @@ impl Cluster {
             }
             let (Some(machine), false) = (&node.machine, node.paused_until > self.now) else { continue };
             let (own, cluster) = (node.id, machine.member().applier().cluster());
-            let others: Vec<MemberId> =
-                cluster.members().map(|member| member.id).filter(|id| *id != own).collect();
+            let mut others: Vec<MemberId> = cluster.members().map(|member| member.id).collect();
+            // The transport of an emptied member has the list that a peer gave it.
+            if let Some(members) = &node.features.returns_to {
+                others = members.iter().map(|member| member.id).collect();
+            }
+            others.retain(|id| *id != own);
             let reaches = |id: MemberId| self.place_of(own, id).is_some() && !self.cut.contains(&(id, own));
             let connected: Vec<MemberId> = others.iter().copied().filter(|id| reaches(*id)).collect();
             let since = |id: MemberId| node.connected.iter().find(|(known, _)| *known == id);

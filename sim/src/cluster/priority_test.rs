@@ -132,3 +132,43 @@ fn a_leader_that_was_frozen_does_not_take_the_transfers_meanwhile_for_a_move_lea
         assert_eq!(cluster.leader(), Some(2), "{priorities:?}");
     }
 }
+
+fn cut(cluster: &mut Cluster, one: usize, other: usize) {
+    let (one, other) = (cluster.nodes[one].id, cluster.nodes[other].id);
+    cluster.cut = vec![(one, other), (other, one)];
+}
+
+#[test]
+fn a_priority_does_not_move_the_leader_behind_a_broken_link() {
+    for priorities in [[1, 0, 0], [0, -1, 0]] {
+        let (mut cluster, _) = calm_with(Drawn::default().with_priorities(priorities));
+        // A transfer by the operator would be held, so the middle member wins an election instead.
+        cut(&mut cluster, 0, 2);
+        while cluster.leader() != Some(1) {
+            let leader = cluster.leader().unwrap();
+            kill(&mut cluster, leader, 3);
+            idle(&mut cluster, 8);
+        }
+        idle(&mut cluster, 100);
+        assert_eq!(cluster.leader(), Some(1), "{priorities:?}");
+        cluster.cut.clear();
+        idle(&mut cluster, 20);
+        assert_ne!(cluster.leader(), Some(1), "{priorities:?}");
+    }
+}
+
+#[test]
+fn a_leader_takes_back_what_it_has_handed_to_a_go_member_that_strands_another() {
+    let (_, leader) = calm_with(Drawn::default());
+    let (mut cluster, _) =
+        calm_with(Drawn::default().with_priorities([0, 1, 2].map(|it| -i64::from(it == leader))));
+    assert_eq!(cluster.leader(), Some(leader));
+    let [one, other] = [1, 2].map(|step| (leader + step) % 3);
+    // Go etcd has never announced anything on its connection.
+    cluster.nodes[leader].is_silent = true;
+    assert!(cluster.tell(leader, Input::Connections(Vec::new())).is_ok());
+    cluster.nodes[leader].connected.clear();
+    cut(&mut cluster, one, other);
+    idle(&mut cluster, 100);
+    assert_eq!((cluster.leader(), cluster.checker.leaders()), (Some(leader), 3));
+}

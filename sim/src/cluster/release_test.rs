@@ -1,7 +1,5 @@
-//! Entries that only older releases apply, under all faults: members agree. While a marker can be committed,
-//! that holds whatever each believes its peers to run.
+//! Entries that only older releases apply, under all faults: members agree, whatever each believes its peers to run.
 
-use super::faults::ChangeUnderWay;
 use super::{Cluster, Plan, SECOND_NS, Text};
 use membership::PeerRelease;
 use prost::Message as _;
@@ -16,11 +14,24 @@ use types::Version;
 /// Gives the leader, if there is one, a proposal of a Go member.
 fn forward(cluster: &mut Cluster, request: &InternalRaftRequest) -> Result<(), Text> {
     let Some(place) = cluster.leader() else { return Ok(()) };
+    propose(
+        cluster,
+        place,
+        vec![raftpb::Entry { data: Some(request.encode_to_vec().into()), ..Default::default() }],
+    )
+}
+
+fn propose(cluster: &mut Cluster, place: usize, entries: Vec<raftpb::Entry>) -> Result<(), Text> {
     let (to, from) = (cluster.nodes[place].id.0, cluster.nodes[(place + 1) % 3].id.0);
-    let entries = vec![raftpb::Entry { data: Some(request.encode_to_vec().into()), ..Default::default() }];
     let r#type = raftpb::MessageType::MsgProp.into();
     let proposal = raftpb::Message { r#type, from, to, entries, ..Default::default() };
     cluster.tell(place, node::Input::Message(Box::new(proposal)))
+}
+
+fn raise_alarm() -> InternalRaftRequest {
+    let (action, alarm) =
+        (alarm_request::AlarmAction::Activate.into(), etcdserverpb::AlarmType::Nospace.into());
+    InternalRaftRequest { alarm: Some(AlarmRequest { action, member_id: 1, alarm }), ..Default::default() }
 }
 
 fn nested_put(key: String) -> InternalRaftRequest {
@@ -31,14 +42,10 @@ fn nested_put(key: String) -> InternalRaftRequest {
 }
 
 /// Tells the running members what their peers run, as the transport does after each boot.
-fn tell_releases(cluster: &mut Cluster, common_patch: Option<bool>) {
+fn tell_releases(cluster: &mut Cluster) {
     let ids: Vec<_> = cluster.nodes.iter().map(|node| node.id).collect();
     for machine in cluster.nodes.iter_mut().flat_map(|node| &mut node.machine) {
-        let release = PeerRelease::Etcd(Version::new(
-            3,
-            7,
-            u32::from(common_patch.unwrap_or(cluster.rng.chance(1, 2))),
-        ));
+        let release = PeerRelease::Etcd(Version::new(3, 7, u32::from(cluster.rng.chance(1, 2))));
         machine.member_mut().set_peer_releases(&Vec::from_iter(ids.iter().map(|id| (*id, release))));
     }
 }
@@ -48,31 +55,20 @@ fn run(seed: u64) -> Result<(i64, i64), Text> {
     let mut rng = Prng::new(seed);
     let plan = Plan { members: 3, clients: 0, ..Plan::draw(&mut rng) };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
-    let (action, alarm) =
-        (alarm_request::AlarmAction::Activate.into(), etcdserverpb::AlarmType::Nospace.into());
-    let raise = InternalRaftRequest {
-        alarm: Some(AlarmRequest { action, member_id: 1, alarm }),
-        ..Default::default()
-    };
-    // Just before a membership change there is no room for a marker, so there the members must know the truth.
-    let common_patch = seed.is_multiple_of(2).then(|| seed.is_multiple_of(4));
     let mut sent = 0;
     while cluster.now < cluster.plan.lasts_ns {
-        if common_patch.is_none() {
-            cluster.change = Some(ChangeUnderWay::endless());
-        }
-        tell_releases(&mut cluster, common_patch);
+        tell_releases(&mut cluster);
         let has_alarm = cluster
             .leader()
             .and_then(|place| cluster.nodes[place].view.as_ref())
             .is_some_and(|view| !view.state.alarms.is_empty());
         sent += i64::from(has_alarm);
-        forward(&mut cluster, &if has_alarm { nested_put(format!("k{sent}")) } else { raise.clone() })?;
+        forward(&mut cluster, &if has_alarm { nested_put(format!("k{sent}")) } else { raise_alarm() })?;
         cluster.run_until(cluster.now + SECOND_NS / 5)?;
     }
     cluster.heal();
     for _ in 0..75 {
-        tell_releases(&mut cluster, common_patch);
+        tell_releases(&mut cluster);
         cluster.run_until(cluster.now + SECOND_NS / 5)?;
     }
     cluster.follow_membership();
@@ -87,4 +83,44 @@ fn members_that_disagree_about_their_peers_apply_the_same_entries() {
     let counts = (1..=100).map(|seed| run(seed).unwrap_or_else(|Text(what)| panic!("seed {seed}: {what}")));
     let (applied, sent) = counts.fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1));
     assert!(applied > sent / 10 && applied < sent * 7 / 10, "{applied} of {sent}");
+}
+
+/// A Go leader appends no marker before a membership change. One proposal with both entries leaves the same log.
+#[test]
+fn members_take_the_state_of_the_one_that_has_decided_an_unmarked_entry() {
+    let mut outcomes = std::collections::BTreeSet::new();
+    for old_believers in [[true, false, false], [false, true, true]] {
+        let (mut cluster, leader) = super::slow_disk_test::calm_with(super::features::Drawn::default());
+        cluster.clients.have_stopped = true;
+        cluster.holders.stop();
+        let ids: Vec<_> = cluster.nodes.iter().map(|node| node.id).collect();
+        for (node, is_old) in cluster.nodes.iter_mut().zip(old_believers) {
+            let release = PeerRelease::Etcd(Version::new(3, 7, u32::from(!is_old)));
+            let releases = Vec::from_iter(ids.iter().map(|id| (*id, release)));
+            node.machine.as_mut().unwrap().member_mut().set_peer_releases(&releases);
+        }
+        assert!(forward(&mut cluster, &raise_alarm()).is_ok());
+        super::slow_disk_test::run(&mut cluster, 1);
+        let change = membership::Change::Update { id: ids[0], peer_urls: vec!["http://moved:2380".into()] };
+        let entries = [
+            (raftpb::EntryType::EntryNormal, nested_put("unmarked".into()).encode_to_vec()),
+            (raftpb::EntryType::EntryConfChange, change.to_conf_change(None).encode_to_vec()),
+        ];
+        let entry = |(kind, data): (raftpb::EntryType, Vec<u8>)| raftpb::Entry {
+            r#type: kind.into(),
+            data: Some(data.into()),
+            ..Default::default()
+        };
+        assert!(propose(&mut cluster, leader, entries.map(entry).into()).is_ok());
+        super::slow_disk_test::run(&mut cluster, 30);
+        assert!(cluster.is_converged(), "{}", cluster.explain(String::new().into(), "").0);
+        let state = cluster.agreed_state().map_err(|text| text.0).unwrap();
+        let found = crate::state::range(
+            cluster.nodes[0].view.as_ref().unwrap(),
+            &etcdserverpb::RangeRequest { key: "unmarked".into(), ..Default::default() },
+        );
+        assert_eq!(state.view.state.cluster.member(ids[0]).unwrap().peer_urls, ["http://moved:2380"]);
+        outcomes.insert(found.unwrap().count);
+    }
+    assert_eq!(outcomes.len(), 2, "the belief of the deciding member counts");
 }

@@ -81,13 +81,18 @@ impl Cluster {
             Some(PeerHash { member: *member, revision: view.state.store.revision(), answer })
         };
         let own = self.nodes[place].view.as_ref().and_then(|view| hash_at(view, request.revision));
+        let id = self.nodes[place].id;
         let applied = |node: &SimNode| node.view.as_ref().map(|view| view.state.applied);
         let caught_up = self
             .nodes
             .iter()
             .filter(|node| request.is_thorough && applied(node) >= applied(&self.nodes[place]));
         let results = request.results(own, request.peers.iter().filter_map(of_peer).collect());
-        let results = results.with_caught_up(caught_up.map(|node| node.id).collect());
+        let is_cut =
+            |peer: &types::MemberId| self.place_of(id, *peer).is_none() || self.cut.contains(&(*peer, id));
+        let unreachable = request.peers.iter().copied().filter(is_cut).collect();
+        let results =
+            results.with_caught_up(caught_up.map(|node| node.id).collect()).with_unreachable(unreachable);
         self.count("comparisons by HashKV");
         if self.plan.features.hash_ns > 0 {
             self.count("slow hashes");

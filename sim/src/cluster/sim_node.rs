@@ -70,6 +70,7 @@ pub struct SimNode {
     pub forces_new_cluster: bool,
     /// Counts the starts.
     pub life: u64,
+    pub timing: Timing,
     founders: Vec<(String, Vec<String>)>,
     joining: Option<Joining>,
     catch_up_entries: u64,
@@ -115,6 +116,7 @@ impl SimNode {
             late: Vec::new(),
             forces_new_cluster: false,
             life: 0,
+            timing: Timing::default(),
             founders: founders.to_vec(),
             joining,
             catch_up_entries: 0,
@@ -166,7 +168,7 @@ impl SimNode {
             client_urls: vec![format!("http://{}:2379", self.name)],
             joining: self.joining,
             forces_new_cluster: self.forces_new_cluster,
-            timing: Timing::default(),
+            timing: self.timing,
             max_learners: 2,
             policy: self.policy.clone(),
             min_lease_ttl: 1,
@@ -182,12 +184,21 @@ impl SimNode {
         alone
     }
 
+    /// Ends the process and empties its disk. It starts again at `starts_at` as a member of `cluster` that has run before.
+    pub fn wipe(&mut self, cluster: types::ClusterId, members: Vec<membership::Member>, starts_at: u64) {
+        self.end(MemDisk::new(), Some(starts_at));
+        (self.joining, self.features.returns_to) =
+            (Some(Joining { cluster, member: self.id }), Some(members));
+        self.stopped_at = LogIndex(0);
+    }
+
     /// Starts the member at time `now`.
     ///
     /// # Errors
     /// In words, if it does not start.
     pub fn start(&mut self, now: u64, shape: &Shape, driving: Driving) -> Result<(), String> {
         self.life += 1;
+        self.features.entropy = self.life;
         let runtime = machine::open(&self.disk, self.config(shape), self.features.clone());
         if self.is_fenced && runtime.as_ref().is_err_and(node::BootError::is_lost_wal) {
             self.starts_at = None;

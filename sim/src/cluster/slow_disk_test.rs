@@ -14,6 +14,10 @@ fn calm() -> (Cluster, usize) {
 }
 
 pub(super) fn calm_with(features: Drawn) -> (Cluster, usize) {
+    calm_as(features, true)
+}
+
+fn calm_as(features: Drawn, has_pre_vote: bool) -> (Cluster, usize) {
     let mut rng = Prng::new(1);
     let plan = Plan {
         members: 3,
@@ -24,6 +28,7 @@ pub(super) fn calm_with(features: Drawn) -> (Cluster, usize) {
         ..Plan::draw(&mut rng)
     };
     let mut cluster = Cluster::with_plan(1, rng, plan, None);
+    cluster.nodes.iter_mut().for_each(|node| node.timing.has_pre_vote = has_pre_vote);
     cluster.heal();
     // In order, as over TCP.
     cluster.plan.delay = Delay { min_ns: MS / 4, max_ns: MS / 4 };
@@ -142,5 +147,64 @@ fn membership_changes_in_a_row_pass_a_slow_leader() {
         assert!(cluster.run_until(cluster.now + wait_ns).is_ok());
         let view = cluster.nodes[follower].view.as_ref().unwrap();
         assert_eq!(view.state.cluster.member(member).unwrap().peer_urls, [url]);
+    }
+}
+
+/// The entries that are committed in `seconds`, and the terms that got a leader meanwhile.
+fn progress(cluster: &mut Cluster, seconds: u64) -> (u64, u64) {
+    let (entries, terms) = (cluster.checker.last_committed(), cluster.checker.leaders());
+    run(cluster, seconds);
+    (cluster.checker.last_committed() - entries, cluster.checker.leaders() - terms)
+}
+
+#[test]
+fn a_leader_stays_while_no_quorum_has_better_disks() {
+    for (fsync_ns, has_go_member) in
+        [(2300 * MS, false), (2300 * MS, true), (5000 * MS, false), (23_000 * MS, false)]
+    {
+        for is_one_down in [false, true] {
+            let (mut cluster, leader) = calm();
+            cluster.nodes[(leader + 1) % 3].is_silent = has_go_member;
+            if is_one_down {
+                let node = &mut cluster.nodes[(leader + 2) % 3];
+                node.end(node.disk.kill(), None);
+            }
+            (0..3)
+                .filter(|place| !is_one_down || *place == leader)
+                .for_each(|it| slow(&mut cluster, it, fsync_ns));
+            let (entries, terms) = progress(&mut cluster, 60);
+            assert!(
+                entries > 0 && terms == 0,
+                "{fsync_ns} {has_go_member} {is_one_down}: {entries} in {terms}"
+            );
+            assert_eq!(cluster.leader(), Some(leader));
+        }
+    }
+}
+
+#[test]
+fn a_slow_or_hung_leader_stays_if_its_followers_cannot_reach_each_other() {
+    for fsync_ns in [300 * MS, 1000 * SECOND_NS] {
+        let (mut cluster, leader) = calm();
+        let [one, other] = [1, 2].map(|step| cluster.nodes[(leader + step) % 3].id);
+        cluster.cut = vec![(one, other), (other, one)];
+        run(&mut cluster, 2);
+        slow(&mut cluster, leader, fsync_ns);
+        let (entries, terms) = progress(&mut cluster, 8);
+        assert!(entries > 100 && terms == 0, "{fsync_ns}: {entries} in {terms}");
+    }
+}
+
+#[test]
+fn an_election_ends_although_votes_take_longer_than_its_timeout() {
+    for (slow_followers, has_pre_vote) in [(1, true), (2, true), (1, false), (2, false)] {
+        let (mut cluster, leader) = calm_as(Drawn::default(), has_pre_vote);
+        (1..=slow_followers).for_each(|step| slow(&mut cluster, (leader + step) % 3, 2300 * MS));
+        let node = &mut cluster.nodes[leader];
+        let term = node.seen.term;
+        node.end(node.disk.kill(), None);
+        run(&mut cluster, if has_pre_vote { 15 } else { 60 });
+        let new = cluster.leader().unwrap_or_else(|| panic!("{slow_followers} {has_pre_vote}: no leader"));
+        assert!(!has_pre_vote || cluster.nodes[new].seen.term.0 <= term.0 + 2, "{slow_followers}");
     }
 }

@@ -138,8 +138,8 @@ async fn check_join(root: &mut Client, added: pb::MemberAddResponse) -> Result<(
     let flags = join::Flags { name: &id.to_string(), initial_cluster: &initial_cluster, token: TOKEN };
     root.call("join check", async |caller| {
         // A lagging peer may not know the new member yet.
-        let joined = join::join(caller.host(), &flags).await;
-        let (joining, _) = joined.map_err(|_| Error::new(Code::FailedPrecondition, "cannot join"))?;
+        let joined = join::find_place(caller.host(), &flags).await;
+        let joining = joined.map_err(|_| Error::new(Code::FailedPrecondition, "cannot join"))?.joining;
         let is_right = (joining.cluster, joining.member.0) == (caller.settings().cluster, id);
         if is_right { Ok(()) } else { Err(Error::internal(format_args!("{id:x} joins as {joining:?}"))) }
     })

@@ -51,6 +51,8 @@ mod rejoin;
 mod release_rules;
 mod releases;
 mod repair;
+mod restore_tools;
+mod returns;
 mod scrub;
 mod session;
 mod snapshots;

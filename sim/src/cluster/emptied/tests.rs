@@ -1,0 +1,63 @@
+use super::*;
+use crate::cluster::slow_disk_test::{calm_with, run as run_for};
+use crate::sweep::{assert_occurred, sweep};
+use node::Standing;
+
+/// A calm cluster of three whose followers have been emptied, and its leader.
+fn with_emptied(followers: usize) -> (Cluster, usize) {
+    let (mut cluster, leader) = calm_with(Drawn::default());
+    let members: Vec<_> =
+        cluster.nodes[leader].view.as_ref().unwrap().state.cluster.members().cloned().collect();
+    for place in (1..=followers).map(|step| (leader + step) % 3) {
+        let id = cluster.cluster_id();
+        cluster.nodes[place].wipe(id, members.clone(), cluster.now);
+        cluster.clients.node_ended(place, cluster.now);
+    }
+    (cluster, leader)
+}
+
+#[test]
+fn emptied_members_return_and_no_write_is_lost() {
+    let total = sweep("--emptied", 1..=40, run);
+    assert_occurred(&total, ["leaders emptied", "followers emptied", "new terms for a lost log"]);
+}
+
+#[test]
+fn the_other_of_two_leads_although_a_crash_has_left_it_behind_the_emptied_one() {
+    run(51).unwrap();
+}
+
+#[test]
+fn an_emptied_follower_returns_without_an_election() {
+    let (mut cluster, leader) = with_emptied(1);
+    run_for(&mut cluster, 4);
+    assert!(cluster.nodes.iter().all(|node| node.serves()) && !cluster.has_lost_log((leader + 1) % 3));
+    assert_eq!(cluster.checker.leaders(), 1);
+}
+
+#[test]
+fn an_emptied_member_completes_no_quorum_until_the_third_is_back() {
+    let (mut cluster, leader) = with_emptied(1);
+    let (emptied, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let node = &mut cluster.nodes[third];
+    node.end(node.disk.kill(), Some(cluster.now + 30 * SECOND_NS));
+    run_for(&mut cluster, 1);
+    let committed = cluster.checker.last_committed();
+    run_for(&mut cluster, 28);
+    assert_eq!(
+        (cluster.checker.last_committed(), cluster.nodes[emptied].standing),
+        (committed, Standing::Starting)
+    );
+    run_for(&mut cluster, 10);
+    assert!(cluster.nodes.iter().all(|node| node.serves()));
+}
+
+#[test]
+fn an_emptied_quorum_exits_with_the_way_out() {
+    let (mut cluster, _) = with_emptied(2);
+    let Text(error) = cluster.run_until(cluster.now + 10 * SECOND_NS).err().expect("a member exits");
+    assert!(
+        error.contains("2 of 3 voters have lost their data") && error.contains("--force-new-cluster"),
+        "{error}"
+    );
+}

@@ -1,0 +1,239 @@
+//! Faults that stay. Wherever plain Raft serves under them, the members must serve too, within a bounded number of terms.
+//!
+//! The other modes heal every fault before they ask for service, so they cannot see a safeguard that makes a fault worse.
+//! This one freezes the faults of a moment, adds some, and runs [`reference`] on the same logs, links and disks.
+
+mod reference;
+#[cfg(test)]
+mod tests;
+
+use super::clients::Clients;
+use super::features::Drawn;
+use super::rot::Counts;
+use super::{Cluster, Plan, SECOND_NS, Text};
+use crate::crash::guarded;
+use crate::machine::Pace;
+use crate::state::range;
+use bytes::Bytes;
+use node::Input;
+use proto::etcdserverpb::RangeRequest;
+use std::collections::BTreeSet;
+use stdx::prng::Prng;
+
+const MS: u64 = 1_000_000;
+/// What an fsync may take: a busy volume, a rebuild of shared storage, and a disk that hangs.
+const DELAYS_NS: [u64; 4] = [300 * MS, 2300 * MS, 2300 * MS, 1000 * SECOND_NS];
+/// The time that the members get to find a leader, and in which priorities and slow disks would move it.
+const SETTLE_SECONDS: u64 = 45;
+/// The time that a put may take afterwards: it may wait for two fsyncs, and its member for two more.
+const PUT_SECONDS: u64 = 12;
+/// Terms that may begin after the freeze.
+const TERMS_MAX: u64 = 6;
+
+/// A safeguard that acts without evidence, which this mode must find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(test), allow(dead_code, reason = "only the tests plant them"))]
+enum Bug {
+    /// A leader whose fsync takes two election timeouts hands over, although no other member can commit without it.
+    SlowLeaderGivesUp,
+    /// The member with the highest priority takes the leadership, whichever voters it reaches.
+    PriorityIgnoresLinks,
+}
+
+/// What stays wrong, by place.
+struct Frozen {
+    /// What each fsync takes; `None` for a member that is down.
+    disks: Vec<Option<u64>>,
+    /// Both directions of each broken link.
+    cut: BTreeSet<(usize, usize)>,
+    bug: Option<Bug>,
+}
+
+/// Runs the cluster of `seed`.
+///
+/// # Errors
+/// The first broken invariant.
+pub fn run(seed: u64) -> Result<Counts, String> {
+    run_with(seed, None)
+}
+
+fn run_with(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
+    let (mut rng, mut features) = (Prng::new(seed), Drawn::draw(seed));
+    features.hash_ns = 0;
+    if rng.chance(1, 2) {
+        features.priorities = [(); 3].map(|()| rng.below(5).cast_signed() - 2);
+    }
+    let members = if rng.chance(1, 3) { 5 } else { 3 };
+    // A snapshot or a new WAL segment takes several fsyncs, which plain Raft does not have.
+    let snapshots = (1_000_000, 0);
+    let plan =
+        Plan { members, clients: 1, has_false_alarms: false, features, snapshots, ..Plan::draw(&mut rng) };
+    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+    cluster.shape.flags.segment_size_bytes = 4 << 20;
+    let outcome = guarded(|| cluster.run_frozen(bug));
+    outcome.map_err(|Text(what)| format!("liveness seed {seed}, at {} ms: {what}", cluster.now / MS))?;
+    Ok(cluster.counts)
+}
+
+impl Cluster {
+    fn run_frozen(&mut self, bug: Option<Bug>) -> Result<(), Text> {
+        self.begin_calmly()?;
+        (self.plan.lost, self.plan.duplicated, self.plan.delay) = (0, 0, Plan::good_network());
+        self.pace = Pace { stall_one_in: u64::MAX, ..Pace::steady() };
+        if self.rng.chance(1, 2) {
+            let until = self.now + self.rng.below(6 * SECOND_NS);
+            self.disturb_until(until)?;
+        }
+        let frozen = self.freeze(bug);
+        // Elections and transfers that were in flight come to their end. No safeguard acts so soon.
+        self.hold(&frozen, self.now + SECOND_NS)?;
+        let expected = reference::run(self, &frozen);
+        let first_term = self.highest_term();
+        for second in 0..SETTLE_SECONDS {
+            // Slow disks must keep up with the load.
+            if second % 3 == 0 {
+                self.put_everywhere("load")?;
+            }
+            self.hold(&frozen, self.now + SECOND_NS)?;
+        }
+        if expected.served.is_empty() {
+            self.count("runs in which plain Raft serves nobody");
+            return Ok(());
+        }
+        self.count(if expected.kept_leader {
+            "runs in which plain Raft keeps its leader"
+        } else {
+            "runs with an election"
+        });
+        for key in ["first", "second"] {
+            self.put_everywhere(key)?;
+            self.hold(&frozen, self.now + PUT_SECONDS * SECOND_NS)?;
+            let served = self.served(key)?;
+            // After an election it is chance who leads, and so who is served.
+            let is_enough =
+                if expected.kept_leader { served.is_superset(&expected.served) } else { !served.is_empty() };
+            if !is_enough {
+                let what =
+                    format!("plain Raft serves {:?}, and the members serve {served:?}", expected.served);
+                return Err(self.explain_frozen(&frozen, &what));
+            }
+        }
+        match self.highest_term() - first_term {
+            ..=TERMS_MAX => Ok(()),
+            terms => Err(self.explain_frozen(&frozen, &format!("{terms} terms have begun"))),
+        }
+    }
+
+    /// Ends the changes, and keeps what is wrong now. Then it adds one or two faults.
+    fn freeze(&mut self, bug: Option<Bug>) -> Frozen {
+        (self.fault_at, self.clients.have_stopped) = (None, true);
+        self.holders.stop();
+        let count = self.nodes.len();
+        let is_up = |node: &&super::SimNode| !node.has_faults && !node.is_stopping;
+        let delay = |node: &super::SimNode| Some(Some(node).filter(is_up)?.machine.as_ref()?.wal_delay_ns());
+        let mut disks: Vec<_> = self.nodes.iter().map(delay).collect();
+        let place_of =
+            |id| self.nodes.iter().position(|node| node.id == id).expect("the members do not change");
+        let mut cut: Vec<_> = self.cut.iter().map(|(from, to)| (place_of(*from), place_of(*to))).collect();
+        for _ in 0..=self.rng.below(2) {
+            let any = self.rng.below(count as u64) as usize;
+            let other = (any + 1 + self.rng.below(count as u64 - 1) as usize) % count;
+            let delay_ns = DELAYS_NS[self.rng.below(DELAYS_NS.len() as u64) as usize];
+            let (what, slow) = match self.rng.below(6) {
+                0 => ("all disks slow", (0..count).collect()),
+                1 => ("a slow leader", Vec::from_iter(self.leader())),
+                2 => ("a slow member", vec![any]),
+                3 => {
+                    disks[any] = None;
+                    ("a member down", Vec::new())
+                }
+                _ => {
+                    cut.push((any, other));
+                    ("a broken link", Vec::new())
+                }
+            };
+            slow.into_iter().for_each(|place| disks[place] = disks[place].and(Some(delay_ns)));
+            self.count(what);
+        }
+        let cut: BTreeSet<_> =
+            cut.into_iter().flat_map(|(one, other)| [(one, other), (other, one)]).collect();
+        self.cut = cut.iter().map(|(from, to)| (self.nodes[*from].id, self.nodes[*to].id)).collect();
+        for (place, (node, disk)) in self.nodes.iter_mut().zip(&disks).enumerate() {
+            node.paused_until = 0;
+            if disk.is_none() {
+                node.end(node.disk.kill(), None);
+                self.clients.node_ended(place, self.now);
+            }
+        }
+        self.connections_at = self.now;
+        Frozen { disks, cut, bug }
+    }
+
+    /// Runs under the faults, which also apply to a member that has installed a snapshot meanwhile.
+    fn hold(&mut self, frozen: &Frozen, until: u64) -> Result<(), Text> {
+        while self.now < until {
+            for (node, disk) in self.nodes.iter_mut().zip(&frozen.disks) {
+                if let (Some(machine), Some(delay_ns)) = (&mut node.machine, disk) {
+                    machine.set_pace(self.pace);
+                    machine.slow_wal(*delay_ns, u64::MAX);
+                }
+            }
+            self.run_until(until.min(self.now + SECOND_NS))?;
+            self.act_without_evidence(frozen)?;
+        }
+        Ok(())
+    }
+
+    fn act_without_evidence(&mut self, frozen: &Frozen) -> Result<(), Text> {
+        let Some(leader) = self.leader() else { return Ok(()) };
+        let is_linked =
+            |place: &usize| frozen.disks[*place].is_some() && !frozen.cut.contains(&(leader, *place));
+        let mut others = (0..self.nodes.len()).filter(|place| *place != leader).filter(is_linked);
+        let priority = |place: usize| self.nodes[place].features.leader_priority;
+        let to = match frozen.bug {
+            Some(Bug::SlowLeaderGivesUp) if frozen.disks[leader] >= Some(2 * SECOND_NS) => others.next(),
+            Some(Bug::PriorityIgnoresLinks) => {
+                others.find(|place| priority(*place) > priority(leader).max(0))
+            }
+            _ => None,
+        };
+        to.map_or(Ok(()), |to| self.tell(leader, Input::TransferLeader(self.nodes[to].id)))
+    }
+
+    fn put_everywhere(&mut self, name: &str) -> Result<(), Text> {
+        for place in 0..self.nodes.len() {
+            let Some(machine) = &mut self.nodes[place].machine else { continue };
+            machine.pass_to(self.now);
+            machine.propose(&Clients::put(&probe_key(name, place), &Bytes::new()));
+            self.poll(place)?;
+        }
+        Ok(())
+    }
+
+    /// The members that serve, and show the put that they were given.
+    fn served(&self, name: &str) -> Result<BTreeSet<usize>, Text> {
+        let mut served = BTreeSet::new();
+        for (place, node) in self.nodes.iter().enumerate() {
+            let Some(view) = node.view.as_ref().filter(|_| node.serves()) else { continue };
+            let found =
+                range(view, &RangeRequest { key: probe_key(name, place), ..RangeRequest::default() })?;
+            served.extend((found.count > 0).then_some(place));
+        }
+        Ok(served)
+    }
+
+    fn highest_term(&self) -> u64 {
+        self.nodes.iter().map(|node| node.seen.term.0).max().unwrap_or_default()
+    }
+
+    fn explain_frozen(&self, frozen: &Frozen, what: &str) -> Text {
+        let priorities = self.plan.features.priorities;
+        let faults =
+            format!("fsyncs take {:?} ns, cut are {:?}, priorities {priorities:?}", frozen.disks, frozen.cut);
+        self.explain(String::new().into(), &format!("{what}; {faults}"))
+    }
+}
+
+fn probe_key(name: &str, place: usize) -> Bytes {
+    format!("{name} at {place}").into()
+}

@@ -1,0 +1,153 @@
+//! Members that return without their data or with an old copy, and copies that must not return at all.
+
+use crate::clusters::{ask, check_hashes, put_at_last};
+use crate::hanging_disk::wait_until;
+use crate::monitoring::get;
+use crate::rejoin::assert_rejected;
+use interop::{Cluster, Place, Programs, Server, free_ports, ours};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+const PROGRAMS: [&str; 4] = ["etcd", "etcdctl", "etcd-3.7", "etcdctl-3.7"];
+const FLAGS: [&str; 3] =
+    ["--heartbeat-interval=50", "--election-timeout=500", "--strict-reconfig-check=false"];
+
+fn id_of(programs: &Programs, cluster: &Cluster, index: usize) -> String {
+    let (members, name) =
+        (ask(programs, &cluster.endpoints(), &["member", "list"]), format!(", {}, ", cluster.name(index)));
+    members
+        .lines()
+        .find(|line| line.contains(&name))
+        .and_then(|line| line.split(',').next())
+        .unwrap()
+        .to_owned()
+}
+
+fn move_leader(programs: &Programs, cluster: &Cluster, to: usize) {
+    let leader = cluster.endpoint(cluster.leader(programs));
+    ask(programs, &leader, &["move-leader", &id_of(programs, cluster, to)]);
+}
+
+fn copy(programs: &Programs, from: &Path, to: &Path) {
+    programs
+        .run_command(Command::new("cp").args(["-a", "--sparse=always"]).args([from, to]))
+        .expect_success();
+}
+
+#[test]
+fn an_emptied_member_returns_under_its_id_to_the_leader_that_knew_its_log() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    for (peers, emptied) in [(vec![&*etcd, &etcd], ""), (vec![&*go, &go], "member/wal"), (vec![&*go], "")] {
+        let mut cluster = Cluster::start("emptied", &[&[&*etcd], &peers[..]].concat(), &FLAGS);
+        move_leader(&programs, &cluster, 1);
+        put_at_last(&programs, &cluster.endpoint(0), "before");
+        let before = ask(&programs, &cluster.endpoint(1), &["member", "list"]);
+        cluster.kill(0);
+        fs::remove_dir_all(cluster.data(0).join(emptied)).unwrap();
+        cluster.run(0, &etcd, &[]);
+        assert!(cluster.server(0).log().contains("\"state\":\"recovering\""));
+        assert_eq!(ask(&programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), "before\n");
+        assert_eq!(ask(&programs, &cluster.endpoint(0), &["member", "list"]), before);
+        check_hashes(&programs, &cluster);
+        // It counts for a quorum again.
+        move_leader(&programs, &cluster, 0);
+        put_at_last(&programs, &cluster.endpoint(0), "after");
+    }
+}
+
+#[test]
+fn an_emptied_quorum_is_rejected_with_the_way_out() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    let mut cluster = Cluster::start("emptied-quorum", &[&*etcd; 3], &FLAGS);
+    for index in 0..2 {
+        cluster.kill(index);
+        fs::remove_dir_all(cluster.data(index)).unwrap();
+    }
+    cluster.spawn_with_flags(0, &etcd, &[]);
+    cluster.server(0).wait_for("waiting to recover the lost Raft log");
+    assert_rejected(&mut cluster, 1, &[], &["2 of 3 voters have lost their data", "--force-new-cluster"]);
+    cluster.kill(2);
+    cluster.run(2, &etcd, &["--force-new-cluster"]);
+    put_at_last(&programs, &cluster.endpoint(2), "v");
+}
+
+#[test]
+fn a_member_that_was_fenced_for_a_rollback_recovers_under_the_next_leader() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    let mut cluster = Cluster::start("rollback-heals", &[&*etcd; 3], &FLAGS);
+    move_leader(&programs, &cluster, 1);
+    let old = cluster.data(0).with_extension("old");
+    cluster.stop(0);
+    copy(&programs, &cluster.data(0), &old);
+    cluster.run(0, &etcd, &[]);
+    put_at_last(&programs, &cluster.endpoint(0), "later");
+    cluster.stop(0);
+    fs::remove_dir_all(cluster.data(0)).unwrap();
+    fs::rename(old, cluster.data(0)).unwrap();
+    assert_rejected(&mut cluster, 0, &[], &["restored from an older copy"]);
+    move_leader(&programs, &cluster, 2);
+    cluster.run(0, &etcd, &[]);
+    assert!(cluster.server(0).log().contains("\"state\":\"recovering\""));
+    check_hashes(&programs, &cluster);
+}
+
+#[test]
+fn a_copy_at_other_urls_leaves_the_original_alone_and_a_moved_member_starts() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    let mut cluster = Cluster::start("copy", &[&*etcd; 3], &FLAGS);
+    let (place, before) =
+        (Place::new("copy-staging"), ask(&programs, &cluster.endpoints(), &["member", "list"]));
+    cluster.stop(0);
+    copy(&programs, &cluster.data(0), &place.data());
+    let [own, other] =
+        [format!("http://{}", place.peer()), format!("http://127.0.0.1:{}", free_ports::<1>()[0])];
+    let start = || {
+        let staging = format!("--initial-cluster=m1={own},m2={other}");
+        Server::spawn(place.command(&etcd, &["--name=m1", &staging, "--auto-rejoin"]), place.path())
+    };
+    let mut copied = start();
+    copied.wait_for("looks like a copy");
+    cluster.run(0, &etcd, &[]);
+    assert_eq!(copied.wait().code(), Some(1));
+    assert!(copied.log().contains("is a copy: its member"), "{}", copied.log());
+    assert_eq!(ask(&programs, &cluster.endpoints(), &["member", "list"]), before);
+
+    let id = id_of(&programs, &cluster, 0);
+    cluster.stop(0);
+    fs::remove_dir_all(place.data()).unwrap();
+    copy(&programs, &cluster.data(0), &place.data());
+    put_at_last(&programs, &cluster.endpoint(1), "v");
+    ask(&programs, &cluster.endpoint(1), &["member", "update", &id, "--peer-urls", &own]);
+    start().wait_for("ready to serve client requests");
+}
+
+#[test]
+fn a_member_that_gets_no_hash_says_that_it_serves_unverified() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let (go, etcd) = (programs.path("etcd-3.7"), ours("etcd"));
+    let mut cluster = Cluster::start("unverified", &[&etcd, &go], &FLAGS);
+    let (id, nowhere) = (id_of(&programs, &cluster, 1), format!("http://127.0.0.1:{}", free_ports::<1>()[0]));
+    // The Go member can still dial this one, which is enough for Raft.
+    ask(&programs, &cluster.endpoint(1), &["member", "update", &id, "--peer-urls", &nowhere]);
+    put_at_last(&programs, &cluster.endpoint(0), "v");
+    cluster.stop(0);
+    cluster.run(0, &etcd, &[]);
+    let (endpoint, gauge) = (cluster.endpoint(0), "oxetcd_member_state{state=\"unverified\"} 1");
+    assert!(get(&endpoint, "/readyz?verbose").body.contains("[+]history unverified"));
+    assert!(get(&endpoint, "/metrics").body.contains(gauge));
+    let mut top = Command::new(ours("etcdctl"));
+    assert!(
+        programs
+            .run_command(top.args(["--endpoints", &endpoint, "top", "--once"]))
+            .stdout
+            .contains("unverified")
+    );
+    ask(&programs, &endpoint, &["member", "update", &id, "--peer-urls", &cluster.peer_url(1)]);
+    wait_until("the comparison succeeds", || !get(&endpoint, "/metrics").body.contains(gauge));
+    assert!(!get(&endpoint, "/readyz?verbose").body.contains("history"));
+}
