@@ -111,7 +111,7 @@ fn the_log_is_not_kept_when_disabled_or_beyond_the_cap() {
 }
 
 #[test]
-fn after_a_snapshot_a_member_serves_while_a_long_hash_links_its_history() {
+fn after_a_snapshot_a_member_waits_for_the_long_hash_that_links_its_history() {
     let (mut cluster, [_, away, _]) = grown(None);
     take_away(&mut cluster, away, 2);
     cluster.plan.features.hash_ns = 120 * SECOND_NS;
@@ -124,9 +124,9 @@ fn after_a_snapshot_a_member_serves_while_a_long_hash_links_its_history() {
     run(&mut cluster, 10);
     assert!(cluster.summary.snapshots > 0);
     assert_eq!(state(&cluster), (Standing::Starting, links));
-    run(&mut cluster, 30);
-    assert_eq!(state(&cluster), (Standing::Serving, links));
-    run(&mut cluster, 90);
+    run(&mut cluster, 100);
+    assert_eq!(state(&cluster), (Standing::Starting, links));
+    run(&mut cluster, 20);
     assert_eq!(state(&cluster), (Standing::Serving, links + 1));
 }
 
