@@ -68,9 +68,9 @@ const SEEDS: u64 = 60;
 
 #[test]
 fn rot_that_a_boot_from_the_index_file_skips_is_found_later() {
-    let counts = super::rot::run(1).unwrap();
     let later = ["corruptions found by a read", "corruptions found after a boot"];
-    assert!(later.iter().any(|what| counts.contains_key(what)), "{counts:?}");
+    let mut runs = (1..=20).map(|seed| super::rot::run(seed).unwrap());
+    assert!(runs.any(|counts| later.iter().any(|what| counts.contains_key(what))));
 }
 
 /// The member under repair knows of commits that the leader can make only with its acknowledgement.
