@@ -84,10 +84,13 @@ impl Cluster {
             let until = self.now + self.rng.below(6 * SECOND_NS);
             self.disturb_until(until)?;
         }
-        let frozen = self.freeze(bug);
-        // Elections and transfers that were in flight come to their end. No safeguard acts so soon.
-        self.hold(&frozen, self.now + SECOND_NS)?;
+        let mut frozen = self.freeze();
+        // A transfer that was in flight comes to its end. No safeguard acts so soon.
+        if self.leader().is_some() {
+            self.hold(&frozen, self.now + SECOND_NS)?;
+        }
         let expected = reference::run(self, &frozen);
+        frozen.bug = bug;
         let first_term = self.highest_term();
         for second in 0..SETTLE_SECONDS {
             // Slow disks must keep up with the load.
@@ -125,7 +128,7 @@ impl Cluster {
     }
 
     /// Ends the changes, and keeps what is wrong now. Then it adds one or two faults.
-    fn freeze(&mut self, bug: Option<Bug>) -> Frozen {
+    fn freeze(&mut self) -> Frozen {
         (self.fault_at, self.clients.have_stopped) = (None, true);
         self.holders.stop();
         let count = self.nodes.len();
@@ -139,13 +142,17 @@ impl Cluster {
             let any = self.rng.below(count as u64) as usize;
             let other = (any + 1 + self.rng.below(count as u64 - 1) as usize) % count;
             let delay_ns = DELAYS_NS[self.rng.below(DELAYS_NS.len() as u64) as usize];
-            let (what, slow) = match self.rng.below(6) {
+            let (what, slow) = match self.rng.below(7) {
                 0 => ("all disks slow", (0..count).collect()),
                 1 => ("a slow leader", Vec::from_iter(self.leader())),
                 2 => ("a slow member", vec![any]),
                 3 => {
                     disks[any] = None;
                     ("a member down", Vec::new())
+                }
+                4 => {
+                    self.leader().into_iter().for_each(|leader| disks[leader] = None);
+                    ("the leader down", Vec::new())
                 }
                 _ => {
                     cut.push((any, other));
@@ -166,7 +173,7 @@ impl Cluster {
             }
         }
         self.connections_at = self.now;
-        Frozen { disks, cut, bug }
+        Frozen { disks, cut, bug: None }
     }
 
     /// Runs under the faults, which also apply to a member that has installed a snapshot meanwhile.

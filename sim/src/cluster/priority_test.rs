@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use super::features::Drawn;
-use super::slow_disk_test::{calm_with, run, slow};
+use super::slow_disk_test::{calm_with, run, slow, swap_to_go};
 use node::Input;
 
 const MS: u64 = 1_000_000;
@@ -66,7 +66,7 @@ fn the_next_in_rank_leads_while_the_first_is_away() {
 fn members_that_hear_no_priorities_take_part() {
     for priorities in [[0, 0, 5], [0, 0, -5]] {
         let (mut cluster, _) = calm_with(Drawn::default().with_priorities(priorities));
-        (0..2).for_each(|place| cluster.nodes[place].is_silent = true);
+        (0..2).for_each(|place| swap_to_go(&mut cluster, place));
         move_leader(&mut cluster, if priorities[2] > 0 { 0 } else { 2 });
         idle(&mut cluster, 320);
         assert_eq!(cluster.leader() == Some(2), priorities[2] > 0);
@@ -164,10 +164,7 @@ fn a_leader_takes_back_what_it_has_handed_to_a_go_member_that_strands_another() 
         calm_with(Drawn::default().with_priorities([0, 1, 2].map(|it| -i64::from(it == leader))));
     assert_eq!(cluster.leader(), Some(leader));
     let [one, other] = [1, 2].map(|step| (leader + step) % 3);
-    // Go etcd has never announced anything on its connection.
-    cluster.nodes[leader].is_silent = true;
-    assert!(cluster.tell(leader, Input::Connections(Vec::new())).is_ok());
-    cluster.nodes[leader].connected.clear();
+    [one, other].into_iter().for_each(|place| swap_to_go(&mut cluster, place));
     cut(&mut cluster, one, other);
     idle(&mut cluster, 100);
     assert_eq!((cluster.leader(), cluster.checker.leaders()), (Some(leader), 3));

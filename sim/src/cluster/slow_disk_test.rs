@@ -45,6 +45,18 @@ pub(super) fn run(cluster: &mut Cluster, seconds: u64) -> u64 {
     cluster.clients.answered - before
 }
 
+/// Makes a member play Go etcd. The swap of its binary ends its connections, and with them what it has announced.
+pub(super) fn swap_to_go(cluster: &mut Cluster, place: usize) {
+    cluster.nodes[place].is_silent = true;
+    // What is in flight arrives over the old connection.
+    cluster.run_until(cluster.now + 10 * MS).map_err(|text| text.0).unwrap();
+    for other in 0..cluster.nodes.len() {
+        cluster.tell(other, node::Input::Connections(Vec::new())).map_err(|text| text.0).unwrap();
+        cluster.nodes[other].connected.clear();
+    }
+    cluster.look_at_connections().map_err(|text| text.0).unwrap();
+}
+
 pub(super) fn slow(cluster: &mut Cluster, place: usize, extra_ns: u64) {
     cluster.nodes[place].machine.as_mut().unwrap().slow_wal(extra_ns, u64::MAX);
 }
@@ -164,7 +176,9 @@ fn a_leader_stays_while_no_quorum_has_better_disks() {
     {
         for is_one_down in [false, true] {
             let (mut cluster, leader) = calm();
-            cluster.nodes[(leader + 1) % 3].is_silent = has_go_member;
+            if has_go_member {
+                swap_to_go(&mut cluster, (leader + 1) % 3);
+            }
             if is_one_down {
                 let node = &mut cluster.nodes[(leader + 2) % 3];
                 node.end(node.disk.kill(), None);

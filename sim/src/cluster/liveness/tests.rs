@@ -6,7 +6,14 @@ const SEEDS: u64 = 120;
 #[test]
 fn members_serve_wherever_plain_raft_does() {
     let total = sweep("--liveness", 1..=SEEDS, run);
-    let faults = ["all disks slow", "a slow leader", "a slow member", "a member down", "a broken link"];
+    let faults = [
+        "all disks slow",
+        "a slow leader",
+        "a slow member",
+        "a member down",
+        "the leader down",
+        "a broken link",
+    ];
     let outcomes = ["runs in which plain Raft keeps its leader", "runs with an election"];
     assert_occurred(
         &total,
@@ -17,9 +24,12 @@ fn members_serve_wherever_plain_raft_does() {
 
 #[test]
 fn safeguards_that_act_without_evidence_are_found() {
-    for bug in [Bug::SlowLeaderGivesUp, Bug::PriorityIgnoresLinks] {
-        // These seeds are clean without the bug, as the first test shows.
-        let found = (1..=SEEDS).filter_map(|seed| run_with(seed, Some(bug)).err());
-        assert!(found.into_iter().any(|what| what.contains("plain Raft serves")), "{bug:?} is not found");
+    // Each by the fault that it makes worse. These seeds are clean without the bug, as the first test shows.
+    for (bug, fault) in
+        [(Bug::SlowLeaderGivesUp, "Some(2300000000)"), (Bug::PriorityIgnoresLinks, "cut are {(")]
+    {
+        let mut found = (1..=SEEDS).filter_map(|seed| run_with(seed, Some(bug)).err());
+        let is_found = found.any(|what| what.contains("plain Raft serves") && what.contains(fault));
+        assert!(is_found, "{bug:?} is not found");
     }
 }

@@ -28,7 +28,7 @@ impl Cluster {
         let is_wiped = |place: usize| (first + place) % count < wiped;
         (0..count).for_each(|place| self.crash(place));
         let mut waiting: Vec<(usize, Rejoining)> = Vec::new();
-        for _ in 0..100 {
+        for _ in 0..300 {
             let place = usize::try_from(self.rng.below(count as u64)).map_err(text)?;
             let peers = self.peers_of(place, &waiting);
             if !is_wiped(place) {
