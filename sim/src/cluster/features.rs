@@ -164,9 +164,9 @@ impl Drawn {
         Self::default().settings().into_iter().map(|(name, _)| name).filter(|name| !fixed.contains(name))
     }
 
-    /// The time that slow hashes may add to a start: a mismatch takes two rounds, after one that is in flight.
+    /// The time that slow hashes may add to a start: one round that is in flight, and four that a compaction spoils.
     pub fn hash_rounds_ns(&self) -> u64 {
-        3 * self.hash_ns
+        5 * self.hash_ns
     }
 
     pub fn of_node(&self) -> Features {
