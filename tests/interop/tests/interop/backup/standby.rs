@@ -84,10 +84,10 @@ fn a_standby_serves_reads_under_the_primarys_auth_and_rejects_the_rest() {
         &["auth", "disable"],
         &["member", "add", "m2", "--peer-urls=http://127.0.0.1:1"],
     ] {
-        fails_with(
-            &programs.run("etcdctl-3.7", &[&["--endpoints", &standby, ROOT], command].concat()),
-            "is a standby",
-        );
+        let run = || programs.run("etcdctl-3.7", &[&["--endpoints", &standby, ROOT], command].concat());
+        // If a stream has ended before Go's client sends on it, that reports EOF instead of the status.
+        let outcome = (0..5).map(|_| run()).find(|outcome| outcome.stderr != "Error: EOF\n");
+        fails_with(&outcome.expect("the status arrives"), "is a standby");
     }
     assert!(get(&standby, "/health").body.contains("STANDBY"));
     assert!(ctl(&[ROOT, "top", "--once"]).expect_success().contains(" standby "));
