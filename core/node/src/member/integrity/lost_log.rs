@@ -67,6 +67,8 @@ pub(crate) struct LostLog {
     commit: LogIndex,
     /// The leader takes this member to have entries that it has lost.
     is_leader_ahead: bool,
+    /// The index of the last append that was rejected since the last heartbeat.
+    rejected: Option<u64>,
     transfers: u32,
     quorum_lost_at: Option<u64>,
 }
@@ -76,7 +78,7 @@ impl LostLog {
     pub fn begin(replica: &mut Replica, loss: Loss) -> Self {
         replica.supervisor = Supervisor::new(true);
         replica.raft.set_participation(loss.participation());
-        let (entry, commit, quorum_lost_at) = Default::default();
+        let (entry, commit, rejected, quorum_lost_at) = Default::default();
         let nonce = Bytes::copy_from_slice(&replica.ids.next_id().0.to_be_bytes());
         Self {
             loss,
@@ -85,6 +87,7 @@ impl LostLog {
             is_ending: false,
             commit,
             is_leader_ahead: false,
+            rejected,
             transfers: 0,
             quorum_lost_at,
         }
@@ -104,7 +107,7 @@ impl LostLog {
         let status = replica.raft.status();
         if message.r#type() == MessageType::MsgHeartbeat && message.term >= status.term.0 {
             // A heartbeat's commit index is capped by what this member has acknowledged to that leader.
-            self.is_leader_ahead = message.commit > status.last.0;
+            (self.is_leader_ahead, self.rejected) = (message.commit > status.last.0, None);
             if self.is_leader_ahead {
                 replica.tell(MemberId(message.from), &PeerMessage::ResetProgress(status.last));
             }
@@ -114,8 +117,17 @@ impl LostLog {
 
     /// If a leader that is ahead needs this member for its quorum, silence makes it step down. That gives the new term that a
     /// Go leader needs.
-    pub fn withhold(&self, messages: &mut Vec<Message>) {
-        messages.retain(|message| !self.is_leader_ahead || message.r#type() != MessageType::MsgHeartbeatResp);
+    ///
+    /// Until the next heartbeat shows that, such a leader responds to each rejection with the same append. So a rejection is
+    /// repeated only once per heartbeat.
+    pub fn withhold(&mut self, messages: &mut Vec<Message>) {
+        messages.retain(|message| match message.r#type() {
+            MessageType::MsgHeartbeatResp => !self.is_leader_ahead,
+            MessageType::MsgAppResp if message.reject => {
+                self.rejected.replace(message.index) != Some(message.index)
+            }
+            _ => true,
+        });
     }
 
     pub fn take_committed(&mut self, entries: &[Entry]) {
@@ -194,9 +206,9 @@ impl LostLog {
 }
 
 /// How an operator goes on when the members with data are no quorum.
-pub const LOST_QUORUM_REMEDY: &str = "to continue from a member that still has its data, restart that one with \
-    --force-new-cluster, then add the others with etcdctl member add and start them on empty data directories; otherwise \
-    restore a snapshot";
+pub const LOST_QUORUM_REMEDY: &str = "to continue from the members that still have their data, restart the one with \
+    the highest Raft index (etcdctl endpoint status) with --force-new-cluster, then add the others with etcdctl member add \
+    and start them on empty data directories; otherwise restore a snapshot";
 
 /// Gives the member its rights back, now that the record of the loss is gone.
 pub(crate) fn resume(replica: &mut Replica) {
