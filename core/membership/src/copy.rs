@@ -14,9 +14,9 @@ use crate::replace::shares_url;
 pub enum Responder {
     /// This process.
     Itself,
-    /// Another process with the same cluster ID.
+    /// Another process with the same cluster and member ID.
     Original,
-    /// Nothing of this cluster.
+    /// Nothing of this cluster, or another of its members.
     Nobody,
 }
 
@@ -29,7 +29,7 @@ pub struct Observation<'a> {
     pub known_to_peers: &'a [String],
     /// See [`Responder`].
     pub responder: Responder,
-    /// `--initial-cluster` names several members, and none at the URLs that the directory or the peers have.
+    /// `--initial-cluster` [describes a cluster](describes_a_cluster), and names no member at the URLs that the directory or the peers have.
     pub lists_only_strangers: bool,
 }
 
@@ -48,6 +48,12 @@ pub enum Verdict {
 /// Whether a directory with these `members` has to be checked at all. It costs nothing while the flags match the record.
 pub fn is_suspect(advertised: &[String], members: &[Member]) -> bool {
     members.len() > 1 && !members.iter().any(|member| shares_url(&member.peer_urls, advertised))
+}
+
+/// Whether an `--initial-cluster` with `listed` members says where the member's cluster is. A list of only itself is the
+/// default, and stays with the first member of a cluster that has grown. So that counts only under another `--name`.
+pub fn describes_a_cluster(listed: usize, is_renamed: bool) -> bool {
+    listed > 1 || listed == 1 && is_renamed
 }
 
 /// Decides about a directory that [is suspect](is_suspect).

@@ -67,8 +67,7 @@ pub enum Rejection {
     },
     /// A member with this ID has run before: its data is lost, or elsewhere.
     #[error(
-        "member {0} has already been bootstrapped, but has no WAL here; check --data-dir and --wal-dir. If its data is lost, start it with \
-         --initial-cluster-state=existing, or {REMEDY}"
+        "member {0} has already been bootstrapped, but has no WAL here; check --data-dir and --wal-dir, or {REMEDY}"
     )]
     Bootstrapped(MemberId),
 }

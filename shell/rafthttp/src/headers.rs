@@ -13,10 +13,11 @@ pub(crate) const VERSION: HeaderName = HeaderName::from_static("x-server-version
 /// Ours alone: members of Go etcd of the same release say everything else too.
 pub(crate) const OWN_VERSION: HeaderName = HeaderName::from_static("x-oxetcd-version");
 const CLUSTER_VERSION_MIN: HeaderName = HeaderName::from_static("x-min-cluster-version");
-const PEER_URLS: HeaderName = HeaderName::from_static("x-peerurls");
+pub(crate) const PEER_URLS: HeaderName = HeaderName::from_static("x-peerurls");
 
 /// Bodies of status 412, which scripts also search the log for.
 pub(crate) const CLUSTER_MISMATCH: &str = "cluster ID mismatch";
+pub(crate) const TO_MISMATCH: &str = "to field mismatch";
 pub(crate) const INCOMPATIBLE: &str = "incompatible version";
 
 /// The oldest cluster version that this release takes part in.

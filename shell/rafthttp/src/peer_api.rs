@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use types::{ClusterId, MemberId, Version};
 
 use crate::client::{Client, Error, request};
-use crate::headers::CLUSTER_ID;
+use crate::headers::{CLUSTER_ID, Identity, PEER_URLS, TO_MISMATCH};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member reads its whole history for its hash.
@@ -82,6 +82,20 @@ impl Client {
     /// [`Error`]; the status of a response does not matter.
     pub async fn ping(&self, url: &str, query: &str) -> Result<(), Error> {
         self.get(url, &format!("/raft/probing?{query}")).await.map(drop)
+    }
+
+    /// Whether a member of `cluster` that is not `id` responds at `url`.
+    ///
+    /// No response names its sender. But a stream request from `id` to nobody gets status 412 from a peer of `id`, and 404
+    /// from `id` itself. Neither opens a stream.
+    pub async fn is_other_member(&self, url: &str, cluster: ClusterId, id: MemberId) -> bool {
+        let mut headers =
+            Identity { own: id, cluster, peer_urls: Vec::new() }.request_headers(Some(MemberId(0)));
+        // The receiver would dial them.
+        headers.remove(PEER_URLS);
+        let request = request(Method::GET, &format!("/raft/stream/message/{id}"), headers, Bytes::new());
+        let response = timeout(ANSWER_TIMEOUT, self.ask(url, request, ANSWER_BYTES_MAX)).await;
+        matches!(response, Ok(Ok(response)) if response.body().starts_with(TO_MISMATCH.as_bytes()))
     }
 
     /// Whether the member at `url` runs, or waits without a usable WAL.

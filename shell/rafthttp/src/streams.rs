@@ -278,7 +278,7 @@ pub(crate) fn answer(
             "cluster-id" = %cluster,
             "ignored streaming request; ID mismatch"
         );
-        return text_error(412, "to field mismatch");
+        return text_error(412, crate::headers::TO_MISMATCH);
     }
     peer.has_called.notify_waiters();
     connection.end_with_client();

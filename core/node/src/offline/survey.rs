@@ -5,6 +5,7 @@ use crate::recovery::boot::{
     BootError, LogContent, check_backend_file, load_cluster, open_to_read, read_log,
 };
 use crate::recovery::inspect::{Demands, check};
+use crate::recovery::loss_record::LossRecord;
 use crate::recovery::paths::Paths;
 use crate::recovery::restore::Scan;
 use crate::recovery::skew::Skew;
@@ -46,7 +47,7 @@ pub fn survey_wal(
     let paths = Paths::new(data_dir, wal_dir);
     let log = read_existing_log(disk, &paths)?;
     let mut findings = vec![space(disk, &paths, 0)?, old_data(disk, &paths, &log)?];
-    findings.extend(fence(disk, &paths));
+    findings.extend(fence(disk, &paths).into_iter().chain(recovery(disk, &paths, &log)));
     Ok(((ClusterId(log.metadata.cluster_id), log.own()), findings))
 }
 
@@ -109,9 +110,16 @@ pub fn survey_with_topology(
         space(disk, &paths, root.size_bytes())?,
         v2_data,
     ];
-    findings.extend(fence(disk, &paths));
+    findings.extend(fence(disk, &paths).into_iter().chain(recovery(disk, &paths, &log)));
     let members = cluster.members().map(|member| (member.id, member.peer_urls.clone())).collect();
     Ok((facts, Topology { cluster: ClusterId(log.metadata.cluster_id), members }, findings))
+}
+
+/// Go etcd would vote with a Raft log that lacks what the member has acknowledged.
+fn recovery(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<Finding> {
+    LossRecord::read(disk, paths, log).ok()??;
+    let text = "the member is recovering its lost Raft log; let oxetcd finish that, as Go etcd would vote without it";
+    Some(Finding::new(Grade::Obstacle, text))
 }
 
 /// Go etcd runs on a fenced directory, and oxetcd would not.

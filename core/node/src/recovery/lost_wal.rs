@@ -16,8 +16,8 @@ use vfs::{Cx, Disk, OpenMode};
 pub use crate::member::integrity::lost_log::LOST_QUORUM_REMEDY;
 
 /// Ends the text of an error about a lost WAL.
-pub const REMEDY: &str =
-    "replace the member (etcdctl member replace, or --auto-rejoin), or restore a snapshot if quorum is lost";
+pub const REMEDY: &str = "start the member on an empty data directory with --initial-cluster-state=existing, or \
+     replace the member (etcdctl member replace, or --auto-rejoin), or restore a snapshot if quorum is lost";
 
 const FENCE: &str = "fenced";
 /// A fence for another history that was lifted because the peers had been restored meanwhile.

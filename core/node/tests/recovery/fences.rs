@@ -57,6 +57,11 @@ fn the_record_of_a_lost_log_holds_until_another_program_has_voted() {
     for (written_in, holds) in [(term, true), (term - 1, false)] {
         let disk = stopped.kill();
         write(&disk, path, format!("{own}\n{written_in}").as_bytes());
+        let findings = node::survey(&disk, Path::new("/data"), None).unwrap().1;
+        assert_eq!(
+            findings.iter().any(|it| it.grade == Grade::Obstacle && it.text.contains("recovering")),
+            holds
+        );
         let shared = std::sync::Arc::new(disk.clone());
         let job = vfs::Job::new(async move |cx| node::boot(&cx, shared, config()).await);
         let mut member = vfs::drive(&disk, job).unwrap().member;

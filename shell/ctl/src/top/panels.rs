@@ -159,7 +159,11 @@ fn state(row: &MemberRow, overview: &Overview) -> Cell {
         // Its figures are from an earlier round.
         (Source::Report | Source::Status, _) if endpoints.all(|it| it.is_late) => ("waiting", Tone::Warning),
         (Source::Report | Source::Peer, _) if let Some(state) = row.details.state => match state {
-            _ if has_leader == Some(false) && state != MemberState::Suspended => ("no leader", Tone::Bad),
+            _ if has_leader == Some(false)
+                && !matches!(state, MemberState::Suspended | MemberState::Recovering) =>
+            {
+                ("no leader", Tone::Bad)
+            }
             MemberState::Recovering => ("recovering", Tone::Warning),
             MemberState::Unverified => ("unverified", Tone::Warning),
             MemberState::Suspended => ("suspended", Tone::Bad),

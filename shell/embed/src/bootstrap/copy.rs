@@ -76,20 +76,26 @@ fn observe(
     let urls_of =
         |is_own| members.iter().filter(move |it| (it.id == id) == is_own).flat_map(|it| &it.peer_urls);
     let list_at = async |url: &String| client.members(url).await.ok().filter(|(found, _)| *found == cluster);
-    runtime.block_on(join_all(urls_of(true).map(async |url| client.ping(url, &probe.query).await)));
+    // At once, so that an address that drops packets costs one timeout.
+    let look_at = async |url: &String| {
+        let (_, list) = tokio::join!(client.ping(url, &probe.query), list_at(url));
+        let is_original = list.is_some() && !client.is_other_member(url, cluster, id).await;
+        (list, is_original)
+    };
+    let (at_own, originals): (Vec<_>, Vec<_>) =
+        runtime.block_on(join_all(urls_of(true).map(look_at))).into_iter().unzip();
     let (mut responder, mut lists) = (Responder::Itself, Vec::new());
     if !probe.was_reached.load(Ordering::SeqCst) {
-        let (at_own, at_peers) = runtime.block_on(async {
-            tokio::join!(join_all(urls_of(true).map(&list_at)), join_all(urls_of(false).map(&list_at)))
-        });
-        responder = if at_own.iter().any(Option::is_some) { Responder::Original } else { Responder::Nobody };
+        let at_peers = runtime.block_on(join_all(urls_of(false).map(&list_at)));
+        responder = if originals.contains(&true) { Responder::Original } else { Responder::Nobody };
         lists.extend(at_own.into_iter().chain(at_peers).flatten().flat_map(|(_, list)| list));
     }
     let as_listed = lists.iter().filter(|member| member.id == id);
     let known_to_peers: &Vec<_> = &as_listed.flat_map(|member| member.peer_urls.clone()).collect();
     lists.extend_from_slice(members);
+    let is_renamed = members.iter().any(|it| it.id == id && !["", &options.boot.name].contains(&&*it.name));
     let lists_only_strangers = responder == Responder::Nobody
-        && options.boot.initial_cluster.len() > 1
+        && copy::describes_a_cluster(options.extensions.settings.listed.len(), is_renamed)
         && !joining::lists_any(options, &lists)?;
     let advertised = &options.advertise_peer_urls;
     Ok(copy::judge(Observation { advertised, known_to_peers, responder, lists_only_strangers }))

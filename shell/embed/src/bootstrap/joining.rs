@@ -88,7 +88,8 @@ pub(crate) fn member_lists(options: &Options, urls: &[String]) -> Result<Vec<Vec
 /// See [`join::lists_any`].
 pub(crate) fn lists_any(options: &Options, members: &[Member]) -> Result<bool, JoinError> {
     let (boot, client) = (&options.boot, Client::new(options.limits.dialing.clone()));
-    let flags = join::Flags { name: &boot.name, initial_cluster: &boot.initial_cluster, token: &boot.token };
+    let initial_cluster = &options.extensions.settings.listed;
+    let flags = join::Flags { name: &boot.name, initial_cluster, token: &boot.token };
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     Ok(runtime.block_on(join::lists_any(&HttpPeers { client, logs_failures: false }, &flags, members)))
 }

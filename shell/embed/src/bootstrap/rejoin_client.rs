@@ -22,7 +22,7 @@ pub(super) enum Setback {
     NoPeer,
     #[error(
         "the members that respond at --initial-cluster belong to a cluster at other peer URLs; their data directories may \
-         be copies of it"
+         be copies of it. If it is the right cluster, put the peer URLs of etcdctl member list into --initial-cluster"
     )]
     OtherCluster,
     #[error("{0}")]

@@ -12,6 +12,8 @@ use node::{CatchUpLimits, Features, ScrubPace};
 pub(crate) struct Settings {
     /// What the runtime is given.
     pub features: Features,
+    /// The names and peer URLs in `--initial-cluster`, if it parses. `BootConfig` has them only for an empty directory.
+    pub listed: Vec<(String, Vec<String>)>,
     /// `--auto-rejoin`.
     pub rejoin: Option<Rejoin>,
     /// Whether the member may wait for its peers before it starts. A program that embeds several starts them one by one.
@@ -66,8 +68,11 @@ impl Settings {
         features.catch_up = catch_up_limits(config);
         features.auto_rejoin = rejoin.is_some();
         let prefix = gostd::arg::to_path(flags.text("experimental-enable-v2v3")).into_os_string();
+        let listed = membership::InitialCluster::parse(&config.initial_cluster());
+        let listed = listed.iter().flat_map(membership::InitialCluster::iter);
         Ok(Self {
             features,
+            listed: listed.map(|(name, urls)| (name.to_owned(), urls.to_vec())).collect(),
             rejoin,
             waits_for_peers: false,
             restore: Restore::of(config)?,

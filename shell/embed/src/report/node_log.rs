@@ -190,9 +190,13 @@ fn write_cluster_event(own: MemberId, event: Event) {
             "transferee-priority" = priority,
             "transferring leadership to the member with the highest --leader-priority"
         ),
-        Event::RecoveryWaits { has_leader } => warn!(
+        Event::RecoveryWaits { has_leader: true } => warn!(
             "local-member-id" = %own,
-            "has-leader" = has_leader,
+            "the recovery of the lost Raft log takes long, although there is a leader; a snapshot may be on its way. \
+             Otherwise check this log for a full disk, and the links to all other members"
+        ),
+        Event::RecoveryWaits { has_leader: false } => warn!(
+            "local-member-id" = %own,
             "if-they-are-gone" = node::lost_wal::LOST_QUORUM_REMEDY,
             "waiting to recover the lost Raft log, which needs a quorum of the other members; start those that are down"
         ),

@@ -20,7 +20,7 @@ fn id_of(programs: &Programs, cluster: &Cluster, index: usize) -> String {
         .lines()
         .find(|line| line.contains(&name))
         .and_then(|line| line.split(',').next())
-        .unwrap()
+        .expect("the member is listed")
         .to_owned()
 }
 
@@ -150,4 +150,46 @@ fn a_member_that_gets_no_hash_says_that_it_serves_unverified() {
     ask(&programs, &endpoint, &["member", "update", &id, "--peer-urls", &cluster.peer_url(1)]);
     wait_until("the comparison succeeds", || !get(&endpoint, "/metrics").body.contains(gauge));
     assert!(!get(&endpoint, "/readyz?verbose").body.contains("history"));
+}
+
+#[test]
+fn another_member_at_the_old_address_is_not_the_original() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    for peer in [programs.path("etcd-3.7"), etcd.clone()] {
+        let mut cluster = Cluster::start("address-reused", &[&*etcd, &etcd, &peer], &FLAGS);
+        cluster.stop(0);
+        cluster.stop(2);
+        let both = format!("--listen-peer-urls={},{}", cluster.peer_url(2), cluster.peer_url(0));
+        cluster.run(2, &peer, &[&both]);
+        let place = Place::new("address-reused-moved");
+        copy(&programs, &cluster.data(0), &place.data());
+        Server::spawn(place.command(&etcd, &["--name=m1"]), place.path())
+            .wait_for("ready to serve client requests");
+    }
+}
+
+#[test]
+fn one_of_two_members_returns_from_an_old_copy_under_a_restart_loop() {
+    let Some(programs) = Programs::find(&PROGRAMS) else { return };
+    let etcd = ours("etcd");
+    // The leader must be in office when the copy starts, so it gets a long election timeout.
+    let mut cluster = Cluster::start("rollback-pair", &[&*etcd; 2], &["--election-timeout=3000"]);
+    move_leader(&programs, &cluster, 1);
+    let old = cluster.data(0).with_extension("old");
+    cluster.stop(0);
+    copy(&programs, &cluster.data(0), &old);
+    cluster.run(0, &etcd, &[]);
+    put_at_last(&programs, &cluster.endpoint(0), "later");
+    cluster.kill(0);
+    fs::remove_dir_all(cluster.data(0)).unwrap();
+    fs::rename(old, cluster.data(0)).unwrap();
+    cluster.spawn_with_flags(0, &etcd, &[]);
+    wait_until("the member serves", || {
+        if cluster.server(0).status().is_some() {
+            cluster.spawn_with_flags(0, &etcd, &[]);
+        }
+        cluster.server(0).log().contains("ready to serve client requests")
+    });
+    assert_eq!(ask(&programs, &cluster.endpoint(0), &["get", "k", "--print-value-only"]), "later\n");
 }

@@ -17,7 +17,8 @@ pub(crate) enum Bar {
 }
 
 impl Bar {
-    pub const DIVERGED_REMEDY: &str = "the data directory is kept; replace the member (etcdctl member replace, or \
+    pub const DIVERGED_REMEDY: &str = "the data directory is kept; start the member on an empty one with \
+        --initial-cluster-state=existing, or replace the member (etcdctl member replace, or \
         --auto-rejoin), or continue from this member's data with --force-new-cluster and replace the others";
 
     /// What a broken Raft log means, if `message` has shown it.

@@ -88,7 +88,8 @@ impl Rollback {
     /// no member as far as this directory knows.
     pub fn leaning(&self, voters: &[MemberId]) -> Option<Outcome> {
         if !self.holding.is_empty() {
-            return Some(Outcome::Uphold);
+            // A leader of two voters has stepped down without this member, and no other can be elected without it.
+            return Some(if voters.len() == 2 { Outcome::Recover } else { Outcome::Uphold });
         }
         let is_leader_back = self.lacking.contains(&self.lost.leader) || !voters.contains(&self.lost.leader);
         let lacking = voters.iter().filter(|voter| self.lacking.contains(voter)).count();
