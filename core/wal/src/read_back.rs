@@ -37,6 +37,32 @@ impl Wanted {
     }
 }
 
+/// Where entries were overwritten before the log was opened.
+///
+/// In Raft an index and a term identify an entry. But Go etcd's `--force-new-cluster` replaces the uncommitted entries by
+/// others of the same term, and only their position tells them apart.
+#[derive(Debug, Default)]
+pub(crate) struct Overwrites {
+    /// The first index of each, and where its record ends; ascending in both.
+    starts: Vec<(u64, (SegmentName, u64))>,
+    last_index: u64,
+}
+
+impl Overwrites {
+    /// Takes the entries in the order in which they were written.
+    pub(crate) fn note(&mut self, index: u64, ends_at: (SegmentName, u64)) {
+        if index <= std::mem::replace(&mut self.last_index, index) {
+            self.starts.truncate(self.starts.partition_point(|(first, _)| *first < index));
+            self.starts.push((index, ends_at));
+        }
+    }
+
+    fn has_replaced(&self, index: u64, ends_at: (SegmentName, u64)) -> bool {
+        let covering = &self.starts[..self.starts.partition_point(|(first, _)| *first <= index)];
+        covering.last().is_some_and(|(_, start)| ends_at < *start)
+    }
+}
+
 /// Where a read has ended. What follows the last entry was written behind it, whatever was overwritten since.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
@@ -60,6 +86,7 @@ pub(crate) async fn read_back(
     disk: &dyn Disk,
     dir: &Path,
     wanted: &Wanted,
+    overwrites: &Overwrites,
     places: &mut VecDeque<Place>,
 ) -> Result<Vec<Entry>> {
     let mut names = segment::select(disk, dir, wanted.from)?;
@@ -75,7 +102,7 @@ pub(crate) async fn read_back(
             segments.push(Segment::open_to_read(disk, dir, *name)?);
         }
         let (entries, place, is_complete) =
-            read_from(cx, &segments, known.map(|(last, _)| last), wanted).await?;
+            read_from(cx, &segments, known.map(|(last, _)| last), wanted, overwrites).await?;
         if is_complete || segments.len() == names.len() {
             places.extend(place);
             places.drain(..places.len().saturating_sub(PLACES_MAX));
@@ -91,6 +118,7 @@ async fn read_from(
     segments: &[Segment],
     start: Option<Place>,
     wanted: &Wanted,
+    overwrites: &Overwrites,
 ) -> Result<(Vec<Entry>, Option<Place>, bool)> {
     let mut reader = Reader::new(segments)?;
     if let Some(start) = start {
@@ -108,7 +136,9 @@ async fn read_from(
         }
         let entry: Entry = record.decode()?;
         let next = wanted.from.0 + entries.len() as u64;
-        if entry.index != next || wanted.term_of(next) != Some(entry.term) {
+        let (segment, offset, crc) = reader.place();
+        let is_wanted = entry.index == next && wanted.term_of(next) == Some(entry.term);
+        if !is_wanted || overwrites.has_replaced(next, (segment, offset)) {
             continue;
         }
         bytes += entry.data.as_ref().map_or(0, |data| data.len() as u64);
@@ -116,7 +146,6 @@ async fn read_from(
             return Ok((entries, place, true));
         }
         entries.push(entry);
-        let (segment, offset, crc) = reader.place();
         place = Some(Place { next: LogIndex(next).next(), segment, offset, crc });
         if next == wanted.until.0 {
             return Ok((entries, place, true));

@@ -1,6 +1,7 @@
 //! What the records of a log mean together.
 
 use crate::error::{Error, Result};
+use crate::read_back::Overwrites;
 use crate::reader::{End, Next, Reader, Record};
 use crate::record::Kind;
 use crate::segment::{self, Segment};
@@ -58,16 +59,26 @@ pub fn read_only(disk: &dyn Disk, dir: &Path, at: &walpb::Snapshot) -> Result<Re
 ///
 /// The log ends in front of a last SNAPSHOT that no commit index covers: a crash has kept that from it. If it stayed, it would
 /// count as soon as later entries are committed, and nothing else knows of it.
-pub(crate) fn replay(segments: &[Segment], at: &walpb::Snapshot, keeps_data: bool) -> Result<(Replay, End)> {
+pub(crate) fn replay(
+    segments: &[Segment],
+    at: &walpb::Snapshot,
+    keeps_data: bool,
+) -> Result<(Replay, End, Overwrites)> {
     let mut reader = Reader::new(segments)?;
     let mut state = Collected::new(at);
-    let mut last_snapshot = None;
+    let (mut last_snapshot, mut overwrites) = (None, Overwrites::default());
     let mut end = loop {
         let before = (reader.place(), state.last_index);
         match reader.next()? {
             Next::Record(record) => {
                 last_snapshot = (record.kind == Kind::Snapshot).then_some(before);
                 state.take(record)?;
+                let (segment, offset, _) = reader.place();
+                state
+                    .taken_index
+                    .take()
+                    .into_iter()
+                    .for_each(|index| overwrites.note(index, (segment, offset)));
                 state
                     .entries
                     .last_mut()
@@ -103,7 +114,7 @@ pub(crate) fn replay(segments: &[Segment], at: &walpb::Snapshot, keeps_data: boo
         last_index: LogIndex(state.last_index),
         torn,
     };
-    Ok((replay, end))
+    Ok((replay, end, overwrites))
 }
 
 /// The snapshots that the log in `dir` can be opened at, in the order written: all that the commit index of the last
@@ -215,6 +226,8 @@ struct Collected {
     last_index: u64,
     /// Of the last SNAPSHOT.
     snapshot_index: u64,
+    /// Of the last record, if that was an entry.
+    taken_index: Option<u64>,
 }
 
 impl Collected {
@@ -231,6 +244,7 @@ impl Collected {
             is_backup: false,
             last_index: at.index,
             snapshot_index: 0,
+            taken_index: None,
         }
     }
 
@@ -265,6 +279,7 @@ impl Collected {
             return Err(record.corrupt("an entry of type 0 to 2", format!("type {}", entry.r#type)));
         }
         check_index(record, entry.index)?;
+        self.taken_index = Some(entry.index);
         if entry.index <= self.at_index {
             self.is_backup = false;
             self.term_there = (entry.index == self.at_index).then_some(entry.term);

@@ -1,7 +1,7 @@
 //! The log as it is written.
 
 use crate::error::{Error, Result};
-use crate::read_back::{Place, Wanted, read_back};
+use crate::read_back::{Overwrites, Place, Wanted, read_back};
 use crate::reader::End;
 use crate::record::Batch;
 use crate::repair::keep_broken_copy;
@@ -56,6 +56,7 @@ pub struct Wal {
     is_in_doubt: bool,
     /// Where the last read has ended.
     read_to: std::collections::VecDeque<Place>,
+    overwrites: Overwrites,
 }
 
 impl Wal {
@@ -119,6 +120,7 @@ impl Wal {
             synced: Synced { segment: SegmentName::FIRST, offset, crc: batch.crc(), last_index },
             batch,
             is_in_doubt: false,
+            overwrites: Overwrites::default(),
             read_to: Default::default(),
             closed: Vec::new(),
         })
@@ -166,7 +168,7 @@ impl Wal {
         for name in names {
             segments.push(Segment::open_to_write(cx, &**disk, dir, name).await?);
         }
-        let (mut replay, end) = replay(&segments, at, keeps_data)?;
+        let (mut replay, end, overwrites) = replay(&segments, at, keeps_data)?;
         let tail = &segments[segments.len() - 1];
         if let Some(torn) = &mut replay.torn {
             torn.copy = Some(keep_broken_copy(cx, &**disk, tail).await?);
@@ -193,6 +195,7 @@ impl Wal {
             batch: Batch::new(end.crc),
             synced,
             is_in_doubt: false,
+            overwrites,
             read_to: Default::default(),
             closed: Vec::new(),
         };
@@ -269,7 +272,7 @@ impl Wal {
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Disk`], or [`Error::NoSegment`] if the first entry is in none.
     pub async fn read_back(&mut self, cx: &Cx, wanted: &Wanted) -> Result<Vec<raftpb::Entry>> {
-        read_back(cx, &*self.disk, &self.dir, wanted, &mut self.read_to).await
+        read_back(cx, &*self.disk, &self.dir, wanted, &self.overwrites, &mut self.read_to).await
     }
 
     /// Makes everything written durable, also a commit index that [`Wal::save`] did not wait for. Before a clean stop.

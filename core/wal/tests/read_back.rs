@@ -121,3 +121,21 @@ fn closed_segments_stay_until_they_are_released() {
         assert_eq!(read(&mut log, (until, 2000), u64::MAX, &[(1, 1)]).unwrap(), entries(until..=2000, 1));
     }
 }
+
+/// Go etcd's `--force-new-cluster` replaces the uncommitted entries by membership changes of the same term.
+#[test]
+fn entries_that_were_replaced_within_their_term_are_not_read() {
+    let disk = new_disk();
+    let mut log = Log::create(&disk, SMALL).unwrap();
+    log.save(Some(state(1, 1, 29)), &entries(1..=100, 1)).unwrap();
+    let forced = |range| entries(range, 1).into_iter().map(|it| Entry { data: Some("forced".into()), ..it });
+    log.save(Some(state(1, 1, 31)), &Vec::from_iter(forced(30..=32))).unwrap();
+    log.save(Some(state(1, 1, 33)), &Vec::from_iter(forced(32..=33))).unwrap();
+    drop(log);
+    let (mut log, replay) = Log::open(&disk, SMALL).unwrap();
+    assert_eq!(replay.entries, [entries(1..=29, 1), forced(30..=33).collect()].concat());
+    for from in [1, 29, 30, 31, 33] {
+        let found = read(&mut log, (from, 100), u64::MAX, &[(1, 1)]).unwrap();
+        assert_eq!(found, replay.entries[usize::try_from(from - 1).unwrap()..], "from {from}");
+    }
+}
