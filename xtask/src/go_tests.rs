@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+/// Some tests expect the server to report the version of their own module, which is published later than the server's.
+const EXPECTS_OUR_VERSION: &str = "-ldflags=-X=go.etcd.io/etcd/api/v3/version.Version=3.7.5";
+
 /// How a test ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
@@ -64,7 +67,9 @@ impl GoTests {
             let package = format!("go.etcd.io/etcd/tests/v3/{suite}");
             let program = tests.program(suite);
             process::run(
-                go(&["test", "-p=2", "-c", "-vet=off", "-tags=e2e", "-o"]).arg(program).arg(package),
+                go(&["test", "-p=2", "-c", "-vet=off", "-tags=e2e", EXPECTS_OUR_VERSION, "-o"])
+                    .arg(program)
+                    .arg(package),
             )?;
         }
         let directory =
