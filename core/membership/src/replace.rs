@@ -131,6 +131,18 @@ impl Replacement {
         }
     }
 
+    /// [`Replacement::next`] for a member that replaces itself. It does not vote meanwhile, so one healthy voter shows that
+    /// the others are a quorum, even if it cannot reach them all.
+    ///
+    /// # Errors
+    /// [`Obstacle`].
+    pub fn next_of_self(&self, seen: Observation<'_>) -> Result<Step, Obstacle> {
+        match (self.next(seen), self.old) {
+            (Err(Obstacle::NoQuorum { healthy: 1.., .. }), Some(old)) => Ok(Step::Remove(old)),
+            (step, _) => step,
+        }
+    }
+
     fn remove(&self, old: MemberId, seen: Observation<'_>) -> Result<Step, Obstacle> {
         let voters = seen.members.iter().filter(|member| !member.is_learner).map(|voter| MemberId(voter.id));
         let needed = voters.clone().count() / 2 + 1;
@@ -238,6 +250,16 @@ mod tests {
             let replacement = Replacement::of_self(&["u3".into()], fenced, &members);
             assert_eq!(next(&replacement, &members, &[1, 2]), Ok(step));
         }
+    }
+
+    #[test]
+    fn one_healthy_voter_lets_a_member_replace_itself() {
+        let members = members(Some((3, "m3", false)));
+        let replacement = Replacement::of_self(&["u3".into()], None, &members);
+        let step = |healthy| replacement.next_of_self(Observation { members: &members, healthy });
+        assert_eq!(step(&[MemberId(1)]), Ok(Step::Remove(MemberId(3))));
+        assert_eq!(step(&[]), Err(Obstacle::NoQuorum { healthy: 0, needed: 2 }));
+        assert_eq!(step(&[MemberId(1), MemberId(3)]), Err(Obstacle::Healthy(MemberId(3))));
     }
 
     #[test]

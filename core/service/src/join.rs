@@ -115,9 +115,14 @@ pub struct Place {
 /// # Errors
 /// [`Rejection`], but never [`Rejection::Bootstrapped`].
 pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Place, Rejection> {
-    // A peer that is catching up knows no members yet, or those of long ago, so any peer's list will do.
+    // For this a peer makes a linearizable read. All at once, so that one that drops packets costs one timeout.
+    let urls = other_urls(flags);
+    let downgrades = all(urls.iter().map(|url| peers.downgrade_is_enabled(url))).await;
+    // A peer that lags may list the member that was replaced at these URLs, so those that have read come first.
+    let mut urls: Vec<_> = urls.into_iter().zip(&downgrades).collect();
+    urls.sort_by_key(|(_, response)| response.is_none());
     let (mut found, mut rejection) = (None, Rejection::Unreachable);
-    for url in other_urls(flags) {
+    for (url, _) in urls {
         let Some((cluster, members)) = peers.members(url).await.filter(|(_, list)| !list.is_empty()) else {
             continue;
         };
@@ -137,7 +142,7 @@ pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Place, 
     let has_run = check_never_ran(joining.member, &members).is_err()
         || check_never_ran(joining.member, &member_lists(peers, other_urls(flags)).await.concat()).is_err();
     let others: Vec<_> = members.iter().filter(|member| member.id != joining.member).cloned().collect();
-    check_versions(peers, &others).await?;
+    check_versions(peers, &others, downgrades.into_iter().flatten().next() == Some(true)).await?;
     Ok(Place { joining, members, has_run })
 }
 
@@ -204,17 +209,14 @@ async fn name_of<'a>(
 }
 
 /// At least one peer must report a cluster version that this release can serve, and none another one.
-async fn check_versions(peers: &impl Peers, others: &[Member]) -> Result<(), Rejection> {
+async fn check_versions(
+    peers: &impl Peers,
+    others: &[Member],
+    is_downgrading: bool,
+) -> Result<(), Rejection> {
     let own = types::ETCD_VERSION.level();
-    // All at once, so that a peer that drops packets costs one timeout.
-    let urls = others.iter().flat_map(|member| &member.peer_urls);
-    let is_downgrading =
-        all(urls.map(|url| peers.downgrade_is_enabled(url))).await.into_iter().flatten().next();
-    let supported = if is_downgrading == Some(true) {
-        own.one_above()..=own.one_above()
-    } else {
-        Version::new(3, 0, 0)..=own
-    };
+    let supported =
+        if is_downgrading { own.one_above()..=own.one_above() } else { Version::new(3, 0, 0)..=own };
     let versions = all(others.iter().map(|member| peers.cluster_version(member))).await;
     let mut has_found_one = false;
     for (member, version) in others.iter().zip(versions) {

@@ -204,16 +204,17 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     };
     let is_fenced = runtime.fence().is_some();
     let thread = crate::drive::wal_thread::spawn(driver, runtime, &peers.pool)?;
+    let site = site(options.site, &options.extensions.settings, &member);
+    serve_monitoring(&net, monitoring, &site)?;
     if is_fenced && let Err(error) = await_fence_review(&received) {
         // A panic was printed by its thread.
         let _ = thread.join();
+        net.stop();
         socket_files.iter().for_each(grpc::SocketFile::remove);
         return Err(error);
     }
     let (data_dir, enables_v2) = (options.boot.data_dir, options.extensions.settings.v2 == V2Api::V2Store);
     peers.pool.run_on(0, move || crate::tasks::v2_tasks::spawn(local(), &data_dir, enables_v2));
-    let site = site(options.site, &options.extensions.settings, &member);
-    serve_monitoring(&net, monitoring, &site)?;
     Ok(Running {
         member,
         info,

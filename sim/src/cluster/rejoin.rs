@@ -177,7 +177,7 @@ impl Cluster {
             }
             Replacement::of_self(&peer_urls, fence.and_then(|fence| fence.own), members)
         };
-        let change = match replacement.next(Observation { members, healthy }) {
+        let change = match replacement.next_of_self(Observation { members, healthy }) {
             Ok(Step::Remove(id)) => Change::Remove(id),
             Ok(Step::AddLearner) => {
                 let id = membership::member_id(&peer_urls, "", Some(self.now / SECOND_NS));

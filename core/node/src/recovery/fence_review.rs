@@ -56,6 +56,8 @@ pub(crate) struct FenceReview {
     began_at: Option<u64>,
     leaning: Option<(Outcome, u64)>,
     report_at: u64,
+    /// A peer says so, and none will tell this member anything more.
+    is_removed: bool,
 }
 
 impl FenceReview {
@@ -86,6 +88,7 @@ impl FenceReview {
             began_at: None,
             leaning: None,
             report_at: 0,
+            is_removed: false,
         })
     }
 
@@ -93,6 +96,7 @@ impl FenceReview {
     pub fn take(&mut self, input: Input) -> Option<Message> {
         match input {
             Input::Connections(peers) => self.connected = peers.into_iter().map(|(id, _)| id).collect(),
+            Input::Removed => self.is_removed = true,
             Input::Message(message) => return self.take_message(&message),
             _ => {}
         }
@@ -136,6 +140,7 @@ impl FenceReview {
     pub fn outcome(&mut self, now: u64) -> Option<Outcome> {
         let voters: Vec<_> = self.fence.members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
         let leaning = match &self.question {
+            _ if self.is_removed => return Some(Outcome::Uphold),
             Question::Rollback(rollback) if rollback.proof().is_some() => return rollback.proof(),
             Question::Rollback(rollback) => rollback.leaning(&voters),
             Question::Divergence { digest, peers } => compare(digest, peers, self.info.member, &voters),

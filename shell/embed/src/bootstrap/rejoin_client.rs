@@ -54,7 +54,7 @@ impl Rejoin {
                     MemberId(twin.id)
                 )));
             }
-            match replacement.next(Observation { members, healthy: &survey.healthy() })? {
+            match replacement.next_of_self(Observation { members, healthy: &survey.healthy() })? {
                 Step::Remove(id) => {
                     client.member_remove(pb::MemberRemoveRequest { id: id.0 }).await?;
                     tracing::warn!("old-member-id" = %id, "removed this member's old ID, whose WAL is lost");
