@@ -1,17 +1,26 @@
 //! Members that return without their data or with an old copy, and copies that must not return at all.
 
 use crate::clusters::{ask, check_hashes, put_at_last};
-use crate::hanging_disk::wait_until;
 use crate::monitoring::get;
 use crate::rejoin::assert_rejected;
 use interop::{Cluster, Place, Programs, Server, free_ports, ours};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 const PROGRAMS: [&str; 4] = ["etcd", "etcdctl", "etcd-3.7", "etcdctl-3.7"];
 const FLAGS: [&str; 3] =
     ["--heartbeat-interval=50", "--election-timeout=500", "--strict-reconfig-check=false"];
+
+/// For what takes several election timeouts, or a retry that backs off.
+fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(90);
+    while !is_so() {
+        assert!(Instant::now() < deadline, "{what}: not in time");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
 
 fn id_of(programs: &Programs, cluster: &Cluster, index: usize) -> String {
     let (members, name) =
@@ -69,6 +78,7 @@ fn an_emptied_quorum_is_rejected_with_the_way_out() {
     cluster.spawn_with_flags(0, &etcd, &[]);
     cluster.server(0).wait_for("waiting to recover the lost Raft log");
     assert_rejected(&mut cluster, 1, &[], &["2 of 3 voters have lost their data", "--force-new-cluster"]);
+    assert_eq!(cluster.server(0).wait().code(), Some(1), "both exit, whichever is first");
     cluster.kill(2);
     cluster.run(2, &etcd, &["--force-new-cluster"]);
     put_at_last(&programs, &cluster.endpoint(2), "v");
@@ -174,7 +184,7 @@ fn one_of_two_members_returns_from_an_old_copy_under_a_restart_loop() {
     let Some(programs) = Programs::find(&PROGRAMS) else { return };
     let etcd = ours("etcd");
     // The leader must be in office when the copy starts, so it gets a long election timeout.
-    let mut cluster = Cluster::start("rollback-pair", &[&*etcd; 2], &["--election-timeout=3000"]);
+    let mut cluster = Cluster::start("rollback-pair", &[&*etcd; 2], &["--election-timeout=2000"]);
     move_leader(&programs, &cluster, 1);
     let old = cluster.data(0).with_extension("old");
     cluster.stop(0);
