@@ -18,6 +18,7 @@ use apply::PrivateEntry;
 use bytes::Bytes;
 use proto::raftpb::{Entry, Message, MessageType};
 use raft::Participation;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use types::{LogIndex, MemberId};
 
@@ -70,6 +71,8 @@ pub(crate) struct LostLog {
     /// The index of the last append that was rejected since the last heartbeat.
     rejected: Option<u64>,
     transfers: u32,
+    /// The voters whose last report was that they have lost their log too.
+    lost_peers: BTreeSet<MemberId>,
     quorum_lost_at: Option<u64>,
 }
 
@@ -78,7 +81,7 @@ impl LostLog {
     pub fn begin(replica: &mut Replica, loss: Loss) -> Self {
         replica.supervisor = Supervisor::new(true);
         replica.raft.set_participation(loss.participation());
-        let (entry, commit, rejected, quorum_lost_at) = Default::default();
+        let (entry, commit, rejected, lost_peers, quorum_lost_at) = Default::default();
         let nonce = Bytes::copy_from_slice(&replica.ids.next_id().0.to_be_bytes());
         Self {
             loss,
@@ -89,6 +92,7 @@ impl LostLog {
             is_leader_ahead: false,
             rejected,
             transfers: 0,
+            lost_peers,
             quorum_lost_at,
         }
     }
@@ -188,9 +192,13 @@ impl LostLog {
         }
     }
 
-    /// A voter that is merely down may return, so only those count that report the loss of their log.
+    /// A voter that is merely down may return, so only those count that have reported the loss of their log. A report holds
+    /// while its sender is down: that may have exited for this very reason.
     fn fail_if_quorum_is_lost(&mut self, replica: &mut Replica, now: u64) {
-        let has_lost = |id: &MemberId| *id == replica.settings.own || replica.peers.is_recovering(*id);
+        let peers = &replica.peers;
+        self.lost_peers.retain(|id| !peers.announces(*id) && !peers.is_mute(*id));
+        self.lost_peers.extend(self.loss.voters().filter(|id| peers.is_recovering(*id)));
+        let has_lost = |id: &MemberId| *id == replica.settings.own || self.lost_peers.contains(id);
         let (voters, lost) = (self.loss.voters().count(), self.loss.voters().filter(has_lost).count());
         let needed = if self.loss.is_pair() { 1 } else { voters / 2 + 1 };
         self.quorum_lost_at =
