@@ -1,7 +1,7 @@
 //! Faults that stay. Wherever plain Raft serves under them, the members must serve too, within a bounded number of terms.
 //!
 //! The other modes heal every fault before they ask for service, so they cannot see a safeguard that makes a fault worse.
-//! This one freezes the faults of a moment, adds some, and runs [`reference`] on the same logs, links and disks.
+//! This one freezes the faults of a moment, adds some, and runs plain Raft (`reference.rs`) on the same logs, links and disks.
 
 mod reference;
 #[cfg(test)]
