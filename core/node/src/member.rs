@@ -481,7 +481,7 @@ impl Member {
         let replica = &mut self.replica;
         let mut messages = replica.raft.take_messages();
         self.slow_disk.withhold(replica, &mut messages);
-        self.lost_log.iter_mut().for_each(|lost_log| lost_log.withhold(&mut messages));
+        self.lost_log.iter().for_each(|lost_log| lost_log.withhold(&mut messages));
         let mut has_news = !messages.is_empty();
         self.transfers.send(replica, messages);
         // Before the WAL's turn: Raft may find that it must read the entries back.

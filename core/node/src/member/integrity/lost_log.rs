@@ -116,22 +116,19 @@ impl LostLog {
                 replica.tell(MemberId(message.from), &PeerMessage::ResetProgress(status.last));
             }
         }
-        !self.is_leader_ahead || message.r#type() != MessageType::MsgApp
+        if message.r#type() != MessageType::MsgApp {
+            return true;
+        }
+        // Until a heartbeat shows that the leader is ahead, an append beyond the log is rejected only once.
+        let is_repeated =
+            message.index > status.last.0 && self.rejected.replace(message.index) == Some(message.index);
+        !self.is_leader_ahead && !is_repeated
     }
 
     /// If a leader that is ahead needs this member for its quorum, silence makes it step down. That gives the new term that a
     /// Go leader needs.
-    ///
-    /// Until the next heartbeat shows that, such a leader responds to each rejection with the same append. So a rejection is
-    /// repeated only once per heartbeat.
-    pub fn withhold(&mut self, messages: &mut Vec<Message>) {
-        messages.retain(|message| match message.r#type() {
-            MessageType::MsgHeartbeatResp => !self.is_leader_ahead,
-            MessageType::MsgAppResp if message.reject => {
-                self.rejected.replace(message.index) != Some(message.index)
-            }
-            _ => true,
-        });
+    pub fn withhold(&self, messages: &mut Vec<Message>) {
+        messages.retain(|message| !self.is_leader_ahead || message.r#type() != MessageType::MsgHeartbeatResp);
     }
 
     pub fn take_committed(&mut self, entries: &[Entry]) {
