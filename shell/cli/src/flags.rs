@@ -4,7 +4,7 @@ use super::command::{Command, Flag, HELP_FLAG, Kind};
 use crate::format::{parse_bool, parse_duration, parse_int, parse_uint, quote};
 use gostd::arg::{escape, to_bytes, to_lossy, to_path};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -62,6 +62,10 @@ enum Value {
 pub struct Flags {
     scope: Vec<&'static Flag>,
     given: BTreeMap<&'static str, Value>,
+    /// The flags of the command itself.
+    own: &'static [Flag],
+    /// Warnings about what the command line had and parsing dropped.
+    dropped: BTreeSet<String>,
 }
 
 impl Flags {
@@ -69,8 +73,14 @@ impl Flags {
     pub(super) fn of(path: &[&'static Command]) -> Self {
         let mut scope = vec![&HELP_FLAG];
         scope.extend(path.iter().flat_map(|command| command.shared_flags));
-        scope.extend(path.last().into_iter().flat_map(|command| command.flags));
-        Self { scope, given: BTreeMap::new() }
+        let own = path.last().map_or(&[][..], |command| command.flags);
+        scope.extend(own);
+        Self { scope, given: BTreeMap::new(), own, dropped: BTreeSet::new() }
+    }
+
+    /// Warns of the values and arguments that parsing has dropped.
+    pub fn warn_of_dropped(&self) {
+        self.dropped.iter().for_each(crate::warning);
     }
 
     pub(super) fn by_name(&self, name: &str) -> Option<&'static Flag> {
@@ -196,7 +206,10 @@ impl Flags {
                 }
                 [b'-', b'-', ..] => self.parse_long(&escape(&arg), &mut args)?,
                 // pflag skips the flags of Go's test runner.
-                _ if arg.starts_with(b"-test.") => {}
+                _ if arg.starts_with(b"-test.") => {
+                    self.dropped
+                        .insert("ignored an argument that begins with -test.; put -- before it".to_owned());
+                }
                 [b'-', _, ..] => self.parse_short(&escape(&arg), &mut args)?,
                 _ => positional.push(arg),
             }
@@ -248,6 +261,12 @@ impl Flags {
     }
 
     fn set_named(&mut self, flag: &Flag, text: &str) -> Result<(), String> {
+        // Aliases and wrappers override global flags on purpose.
+        if self.own.iter().any(|own| own.name == flag.name)
+            && matches!(self.given.get(flag.name), Some(Value::Text(earlier)) if earlier != text)
+        {
+            self.dropped.insert(format!("ignored all but the last --{}; give it once", flag.name));
+        }
         self.set(flag.name, text).map_err(|error| {
             let name = match flag.short {
                 Some(short) => format!("-{short}, --{}", flag.name),

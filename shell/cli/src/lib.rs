@@ -1,11 +1,13 @@
 //! The command-line framework of `etcdctl`, `etcdutl` and the proxies, driven by tables of commands and flags.
 //!
-//! Layer: shell, above `gostd` only. It follows cobra and pflag, which Go etcd's tools use: flags may come before or after
+//! Layer: shell, above `gostd` and `os`. It follows cobra and pflag, which Go etcd's tools use: flags may come before or after
 //! the command; a command may be abbreviated to a unique prefix; a group without a command prints its help and succeeds;
 //! a parse error prints the usage on stderr and exits with 1.
 
 mod command;
 mod complete;
+mod dropped;
+mod explain;
 mod failure;
 mod find;
 mod flags;
@@ -17,9 +19,11 @@ mod resolve;
 
 pub use command::{Arguments, Command, Flag, Kind, Program, Run, validate};
 pub use complete::COMPLETION;
+pub use explain::before_error;
 pub use failure::{Failure, code};
 pub use flags::{Flags, Invocation};
 pub use help::{help, options, usage};
-pub use output::{print, warn};
+pub use os::signals::exit_on_stop_signals;
+pub use output::{note, print, warn, warning};
 pub use progress::Progress;
 pub use resolve::{Resolved, perform, process_args, resolve};

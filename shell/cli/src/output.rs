@@ -15,6 +15,16 @@ pub fn warn(line: impl AsRef<str>) {
     check(writeln!(stderr().lock(), "{}", line.as_ref()));
 }
 
+/// Writes `Warning: text` to stderr. A closed stderr does not end the command.
+pub fn warning(text: impl AsRef<str>) {
+    let _ = writeln!(stderr().lock(), "Warning: {}", text.as_ref());
+}
+
+/// As [`warning`], for `Note: text`.
+pub fn note(text: impl AsRef<str>) {
+    let _ = writeln!(stderr().lock(), "Note: {}", text.as_ref());
+}
+
 /// What a shell shows for a process that the pipe signal ended.
 const PIPE_SIGNAL_STATUS: i32 = 128 + 13;
 

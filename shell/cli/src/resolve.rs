@@ -2,11 +2,12 @@
 
 use super::command::{Arguments, Command, HELP, Program};
 use super::complete::{COMPLETE, complete};
+use super::explain::explain;
 use super::failure::code;
 use super::find::{Found, find, suggestions};
 use super::flags::{Flags, Invocation, path_name};
 use super::help::{help, usage};
-use super::output::{print, warn};
+use super::output::{print, warn, warning};
 use crate::format::quote;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -47,9 +48,16 @@ pub fn perform(resolved: Resolved) -> ExitCode {
         Resolved::Run { invocation, notes } => {
             notes.iter().for_each(warn);
             let run = invocation.command().run.expect("only commands that run are resolved to run");
-            match run(&invocation) {
+            invocation.flags.warn_of_dropped();
+            let outcome = run(&invocation);
+            // Only now is it known whether the command rejects arguments itself.
+            if !outcome.as_ref().is_err_and(|failure| failure.code == code::BAD_ARGUMENTS) {
+                invocation.warn_of_unexpected_arguments();
+            }
+            match outcome {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(failure) => {
+                    explain(&failure);
                     if !failure.message.is_empty() {
                         warn(format!("Error: {failure}"));
                     }
@@ -66,6 +74,8 @@ pub fn process_args() -> Vec<Vec<u8>> {
 }
 
 /// Finds out what `args`, the program's name excluded, ask for.
+///
+/// An unknown word after a group asks for the group's help and succeeds, as in Go. That prints a warning at once.
 pub fn resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Resolved {
     if let [first, words @ ..] = args.as_slice()
         && first == COMPLETE.as_bytes()
@@ -92,6 +102,10 @@ pub fn resolve(program: &'static Program, args: Vec<Vec<u8>>) -> Resolved {
         return help_topic(program, args);
     }
     if flags.bool(HELP) || command.run.is_none() {
+        if let Some(word) = unknown.filter(|_| !flags.bool(HELP)) {
+            let (word, group) = (quote(word.as_bytes()), path_name(&path));
+            warning(format!("ignored the unknown command {word} of `{group}`; nothing was done"));
+        }
         return Resolved::Help(help(program, &path));
     }
     if let Err(message) = check_arguments(command, &path, &args) {

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::mem::MaybeUninit;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// A signal that asks the process to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,7 +92,8 @@ impl Signals {
 
 /// Ends the process as `signal` does by default, so that its parent sees what ended it.
 ///
-/// The first process of a container is not ended by default actions: it exits with code 0, as etcd does.
+/// The first process of a container is not ended by default actions: it exits with code 0, as etcd does, or as described
+/// at [`exit_on_stop_signals`] if that was called.
 pub fn end_by(signal: Signal) -> ! {
     if std::process::id() != 1 {
         // SAFETY: the default action is a valid one for both signals.
@@ -101,7 +103,70 @@ pub fn end_by(signal: Signal) -> ! {
         // SAFETY: raising a signal that has its default action touches no memory of ours.
         unsafe { libc::raise(signal.number()) };
     }
-    std::process::exit(0)
+    std::process::exit(if EXITS_ON_SIGNALS.load(Ordering::SeqCst) { SIGNALED + signal.number() } else { 0 })
+}
+
+/// Makes SIGINT and SIGTERM end a command-line tool whenever no [`Deferral`] exists.
+///
+/// The default action is not enough. The kernel drops it for PID 1, which therefore exits with 128 plus the signal's number.
+/// And Tokio never restores it after listening for a signal, but does call a handler that was installed before.
+pub fn exit_on_stop_signals() {
+    EXITS_ON_SIGNALS.store(true, Ordering::SeqCst);
+    for number in [libc::SIGINT, libc::SIGTERM] {
+        // SAFETY: all zeros are a valid `sigaction`, which the first call fills. The handler is async-signal-safe.
+        unsafe {
+            let mut action: libc::sigaction = std::mem::zeroed();
+            libc::sigaction(number, std::ptr::null(), &raw mut action);
+            // A shell starts its background jobs with SIGINT ignored.
+            if action.sa_sigaction != libc::SIG_IGN {
+                libc::signal(number, exit_unless_deferred as extern "C" fn(i32) as libc::sighandler_t);
+            }
+        }
+    }
+}
+
+extern "C" fn exit_unless_deferred(number: i32) {
+    if DEFERRALS.load(Ordering::SeqCst) > 0 {
+        return;
+    }
+    // SAFETY: these calls are async-signal-safe. The raised signal is delivered when the handler returns.
+    unsafe {
+        if libc::getpid() == 1 {
+            libc::_exit(SIGNALED + number);
+        }
+        libc::signal(number, libc::SIG_DFL);
+        libc::raise(number);
+    }
+}
+
+/// Suspends [`exit_on_stop_signals`] while its owner handles the signals.
+#[derive(Debug)]
+pub struct Deferral(());
+
+impl Deferral {
+    /// Suspends it until the value is dropped.
+    pub fn begin() -> Self {
+        DEFERRALS.fetch_add(1, Ordering::SeqCst);
+        Self(())
+    }
+}
+
+impl Drop for Deferral {
+    fn drop(&mut self) {
+        DEFERRALS.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+static EXITS_ON_SIGNALS: AtomicBool = AtomicBool::new(false);
+static DEFERRALS: AtomicUsize = AtomicUsize::new(0);
+/// A shell adds this to the number of the signal that ended a process.
+const SIGNALED: i32 = 128;
+
+/// Sends a signal from PID 1 to all other processes of its PID namespace.
+pub(crate) fn send_to_namespace(number: i32) {
+    assert_eq!(std::process::id(), 1, "only PID 1 owns all processes that it can see");
+    // SAFETY: sending a signal touches no memory of this process.
+    unsafe { libc::kill(-1, number) };
 }
 
 fn set_of(signals: &[Signal]) -> libc::sigset_t {
