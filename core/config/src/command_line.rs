@@ -3,7 +3,7 @@
 use crate::flag::Kind;
 use crate::flags;
 use crate::go::quote;
-use crate::settings::{Origin, Settings};
+use crate::settings::{Origin, Setting, Settings};
 
 /// How reading ended, when it did not fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,8 +16,8 @@ pub(crate) enum Outcome {
 
 /// Sets in `settings` what `args` (without the program's name) say.
 ///
-/// The rules are Go's: one dash or two; `--x v` or `--x=v`, booleans only `--x` or `--x=v`; the last of several wins;
-/// the first word that is no flag, or `--`, ends it.
+/// The rules are Go's: one dash or two; `--x v` or `--x=v`, booleans only `--x` or `--x=v`; the last of several wins,
+/// except for [`JOINED_LISTS`]; the first word that is no flag, or `--`, ends it.
 ///
 /// # Errors
 /// The line that Go prints.
@@ -49,10 +49,25 @@ pub(crate) fn read(args: &[String], settings: &mut Settings) -> Result<Outcome, 
             None if flag.kind.is_boolean() => "true",
             None => args.next().ok_or_else(|| format!("flag needs an argument: -{name}"))?,
         };
+        let value = &joined(settings.get(flag.name), value);
         settings.set(flag, value, Origin::CommandLine).map_err(|why| match flag.kind {
             Kind::Bool => format!("invalid boolean value {} for -{name}: {why}", quote(value)),
             _ => format!("invalid value {} for flag -{name}: {why}", quote(value)),
         })?;
     }
     Ok(Outcome::Read { left_over: None })
+}
+
+/// oxetcd's own comma-separated flags. Repeating one adds to the list: a dropped recipient could not decrypt the backup.
+const JOINED_LISTS: [&str; 2] = ["backup-recipients", "client-rate-limits"];
+
+/// The text of a flag after the command line has given it `value`.
+fn joined(earlier: &Setting, value: &str) -> String {
+    if earlier.origin != Origin::CommandLine || !JOINED_LISTS.contains(&earlier.flag.name) {
+        return value.to_owned();
+    }
+    // A later `KEY=VALUE` overrides an earlier one with the same key.
+    let key = |item: &str| item.rsplit_once('=').map_or(item, |(key, _)| key).trim().to_owned();
+    let kept = earlier.text.split(',').filter(|item| value.split(',').all(|later| key(later) != key(item)));
+    kept.chain([value]).filter(|item| !item.is_empty()).collect::<Vec<_>>().join(",")
 }

@@ -163,3 +163,11 @@ fn keys_of_go_stay_strict() {
     let (value, logged) = in_file("corrupt-check-time", "60").unwrap();
     assert_eq!((value, logged.contains("nanoseconds")), (duration("60ns"), false));
 }
+
+#[test]
+fn repeated_lists_are_joined() {
+    for name in ["backup-recipients", "client-rate-limits"] {
+        let args = ["a,b=1", "", "b=2,c"].map(|value| format!("--{name}={value}"));
+        assert_eq!(start(name, &args, &[], "").unwrap().0, Value::Text("a,b=2,c".to_owned()));
+    }
+}
