@@ -191,6 +191,19 @@ impl Applier {
         self.markers.fallback = rules::applies_as(release);
     }
 
+    /// Whether entries that are not applied yet may need a marker, in a cluster with `peers`.
+    ///
+    /// From cluster version 3.7 on, only an alarm exposes a rule that differs, and only to a peer that lacks the rule. If an
+    /// unapplied entry raises an alarm and no peer lacks it, every member decides an unmarked entry alike.
+    pub fn may_need_markers(&self, peers: impl IntoIterator<Item = PeerRelease>) -> bool {
+        let is_before_3_7 =
+            !self.all_follow(Rule::CHECKS_NESTED_TXNS) || self.cluster().downgrade_is_enabled();
+        let lacks_a_rule = |release| rules::release_differences(release).next().is_some();
+        is_before_3_7
+            || !self.alarms.is_empty()
+            || peers.into_iter().filter_map(rules::applies_as).any(lacks_a_rule)
+    }
+
     /// Whether a backported rule may change what `entry` does to the present state. A needless marker changes nothing.
     pub(crate) fn depends_on_release(&self, entry: &Entry) -> bool {
         let varies = |rule| !self.all_follow(rule);

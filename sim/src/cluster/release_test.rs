@@ -124,3 +124,33 @@ fn members_take_the_state_of_the_one_that_has_decided_an_unmarked_entry() {
     }
     assert_eq!(outcomes.len(), 2, "the belief of the deciding member counts");
 }
+
+/// etcd's own tools, such as the WAL reader of its robustness suite, fail on an entry that Go etcd never writes.
+#[test]
+fn a_leader_appends_a_marker_only_where_the_releases_can_matter() {
+    for (has_alarm, peer_patch, markers) in [(false, 5, 0), (true, 5, 1), (false, 0, 1)] {
+        let (mut cluster, leader) = super::slow_disk_test::calm_with(super::features::Drawn::default());
+        cluster.clients.have_stopped = true;
+        cluster.holders.stop();
+        if has_alarm {
+            assert!(forward(&mut cluster, &raise_alarm()).is_ok());
+        }
+        super::slow_disk_test::run(&mut cluster, 1);
+        let release = PeerRelease::Etcd(Version::new(3, 7, peer_patch));
+        let releases = Vec::from_iter(cluster.nodes.iter().map(|node| (node.id, release)));
+        let member = cluster.nodes[leader].machine.as_mut().unwrap().member_mut();
+        member.set_peer_releases(&releases);
+        let before = member.status().last.0;
+        let change =
+            membership::Change::Update { id: releases[0].0, peer_urls: vec!["http://moved:2380".into()] };
+        let change = raftpb::Entry {
+            r#type: raftpb::EntryType::EntryConfChange.into(),
+            data: Some(change.to_conf_change(None).encode_to_vec().into()),
+            ..Default::default()
+        };
+        assert!(forward(&mut cluster, &nested_put("key".into())).is_ok());
+        assert!(propose(&mut cluster, leader, vec![change]).is_ok());
+        let after = cluster.nodes[leader].machine.as_mut().unwrap().member_mut().status().last.0;
+        assert_eq!(after - before, 2 + markers, "alarm: {has_alarm}, peers: 3.7.{peer_patch}");
+    }
+}

@@ -1,7 +1,7 @@
 //! A leader never lets an entry go without the release marker that it may need (`docs/internals/formats/raft-entries.md 2.4`).
 //!
 //! The search for a marker ends at a membership change, and after 32 MiB. So the leader appends a marker before either, unless
-//! it has applied all earlier entries, which shows that they have theirs.
+//! it has applied all earlier entries, which shows that they have theirs, or no entry can depend on the peers' releases.
 
 use crate::member::io::Failure;
 use crate::member::replica::Replica;
@@ -53,7 +53,10 @@ impl Replica {
         } else if is_new_term || applied == status.last {
             guard.span = MarkerSpan::default();
         }
-        if entries.clone().any(|(kind, data)| guard.span.needs_marker_before(kind, data)) {
+        let peers = guard.releases.iter().map(|(_, release)| *release);
+        if entries.clone().any(|(kind, data)| guard.span.needs_marker_before(kind, data))
+            && self.apply.applier().may_need_markers(peers)
+        {
             let marker = apply::release_marker(
                 LogIndex(applied.0 + 1),
                 self.releases_of_members().into_iter().flatten(),
