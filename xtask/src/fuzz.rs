@@ -34,6 +34,7 @@ const TARGETS: &[Target] = &[
     Target { name: "membership", input_max: 4096 },
     Target { name: "grpc", input_max: 1024 },
     Target { name: "authority", input_max: 512 },
+    Target { name: "grpc_response", input_max: 512 },
     Target { name: "peer_frames", input_max: 512 },
     Target { name: "peer_messages", input_max: 1024 },
     Target { name: "gateway", input_max: 1024 },

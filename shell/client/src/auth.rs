@@ -1,7 +1,8 @@
 //! Calls about users, roles and whether they count.
 
-use crate::client::{Client, Method, once, repeatable};
+use crate::client::Client;
 use crate::error::Result;
+use crate::method::{Method, once, repeatable};
 use proto::etcdserverpb as pb;
 
 const ENABLE: Method = once("/etcdserverpb.Auth/AuthEnable");

@@ -1,25 +1,18 @@
-//! The client, and calls with one answer.
+//! The client, its configuration, and the unary RPCs of the KV, Cluster and Maintenance services.
 
-use crate::connections::{Connection, Connections, RECONNECT_PAUSE, Slot, Target};
-use crate::credentials::{Credentials, Token};
+use crate::credentials::Credentials;
 use crate::endpoint::{ConnectionOptions, Encryption, Endpoint};
 use crate::error::{Error, Result};
-use crate::forward::Raw;
-use crate::preface::ENDED;
-use http::uri::PathAndQuery;
-use prost::Message;
+use crate::method::{Method, once, repeatable};
+use crate::pool::{Health, Pool, Target};
+use crate::rpc::{BoxFuture, malformed};
+use crate::transport::{Call, Failure, Keepalive, framed};
+use prost::Message as _;
 use proto::etcdserverpb as pb;
-use std::pin::Pin;
+use proto::etcdserverpb::request_op::Request;
 use std::sync::Arc;
 use std::time::Duration;
 use tls::Protocol;
-use tokio::time::{Instant, sleep, timeout_at};
-use tonic::client::Grpc;
-use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
-use tonic_prost::ProstCodec;
-use types::ETCD_VERSION;
 
 /// Whom to call, and within which bounds.
 #[derive(Clone, Debug)]
@@ -51,9 +44,6 @@ pub struct Config {
     pub report: Option<fn(&str)>,
 }
 
-/// What a call comes to, whatever it does on the way.
-pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
 /// Longer than anybody waits.
 const NO_BOUND: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -76,66 +66,31 @@ impl Default for Config {
     }
 }
 
-/// A client of one cluster. Clones share its connection; calls may be made at once.
+/// A client of one cluster. Clones share its connections, and RPCs may be made concurrently.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) config: Arc<Config>,
-    pub(crate) connections: Arc<Connections>,
+    pub(crate) pool: Arc<Pool>,
     /// See [`Client::with_require_leader`].
     pub(crate) requires_leader: Option<bool>,
 }
 
-/// A method of the API.
-#[derive(Clone, Copy)]
-pub(crate) struct Method {
-    path: &'static str,
-    /// A call of it may be sent twice.
-    is_repeatable: bool,
-    /// The answer comes in messages that make one together.
-    is_stream: bool,
-    /// The server may withhold its response indefinitely.
-    is_blocking: bool,
-}
-
-/// A method that changes nothing, or nothing more when it is called again.
-pub(crate) const fn repeatable(path: &'static str) -> Method {
-    Method { path, is_repeatable: true, is_stream: false, is_blocking: false }
-}
-
-/// A method that must not be called twice for one request.
-pub(crate) const fn once(path: &'static str) -> Method {
-    Method { path, is_repeatable: false, is_stream: false, is_blocking: false }
-}
-
-/// As [`once`], for a method that waits for other clients.
-pub(crate) const fn blocking(path: &'static str) -> Method {
-    Method { is_blocking: true, ..once(path) }
-}
-
 const RANGE: Method = repeatable("/etcdserverpb.KV/Range");
-const RANGE_STREAM: Method = Method { is_stream: true, ..repeatable("/etcdserverpb.KV/RangeStream") };
-const PUT: Method = once("/etcdserverpb.KV/Put");
-const DELETE_RANGE: Method = once("/etcdserverpb.KV/DeleteRange");
+const PUT: Method = once("/etcdserverpb.KV/Put").needing_leader(true);
+pub(crate) const DELETE_RANGE: Method = once("/etcdserverpb.KV/DeleteRange").needing_leader(true);
 const TXN: Method = once("/etcdserverpb.KV/Txn");
-const COMPACT: Method = once("/etcdserverpb.KV/Compact");
+const COMPACT: Method = once("/etcdserverpb.KV/Compact").needing_leader(true);
 const MEMBER_LIST: Method = repeatable("/etcdserverpb.Cluster/MemberList");
 const MEMBER_ADD: Method = once("/etcdserverpb.Cluster/MemberAdd");
 const MEMBER_REMOVE: Method = once("/etcdserverpb.Cluster/MemberRemove");
 const MEMBER_UPDATE: Method = once("/etcdserverpb.Cluster/MemberUpdate");
 const MEMBER_PROMOTE: Method = once("/etcdserverpb.Cluster/MemberPromote");
 const DEFRAGMENT: Method = once("/etcdserverpb.Maintenance/Defragment");
-const MOVE_LEADER: Method = once("/etcdserverpb.Maintenance/MoveLeader");
+const MOVE_LEADER: Method = repeatable("/etcdserverpb.Maintenance/MoveLeader");
 const DOWNGRADE: Method = once("/etcdserverpb.Maintenance/Downgrade");
-const ALARM: Method = once("/etcdserverpb.Maintenance/Alarm");
+const ALARM: Method = repeatable("/etcdserverpb.Maintenance/Alarm").needing_leader(true);
 const STATUS: Method = repeatable("/etcdserverpb.Maintenance/Status");
 const HASH_KV: Method = repeatable("/etcdserverpb.Maintenance/HashKV");
-
-/// How a member without a vote refuses most calls.
-const LEARNER: &str = "etcdserver: rpc not supported for learner";
-/// How a member without a leader rejects an RPC that requires one.
-const NO_LEADER: &str = "etcdserver: no leader";
-/// Bound of the times one read is sent.
-const ATTEMPTS_MAX: usize = 100;
 
 impl Client {
     /// Makes a client. Nothing is connected before the first call.
@@ -150,23 +105,25 @@ impl Client {
             uses_proxy: !targets[0].0.is_exempt_from_proxy(),
             // As in Go's client none is no bound.
             dial_timeout: if config.dial_timeout.is_zero() { NO_BOUND } else { config.dial_timeout },
-            keepalive_time: config.keepalive_time,
-            keeps_idle_alive: config.keeps_idle_alive,
-            keepalive_timeout: config.keepalive_timeout,
+            keepalive: Keepalive {
+                time: config.keepalive_time,
+                timeout: config.keepalive_timeout,
+                pings_idle: config.keeps_idle_alive,
+            },
         };
-        let connections = Arc::new(Connections::new(targets, options));
-        Ok(Self { config: Arc::new(config), connections, requires_leader: None })
+        let pool = Arc::new(Pool::new(targets, options));
+        Ok(Self { config: Arc::new(config), pool, requires_leader: None })
     }
 
     /// Calls `reporter` with each endpoint and the cause of its failure when an RPC stops waiting for a connection, or has
     /// waited for 5 s. An unchanged cause is reported once. By default the causes are logged as warnings.
     pub fn on_connect_failure(&self, reporter: fn(&str, &str)) {
-        *self.connections.diagnosis.reporter.lock() = reporter;
+        *self.pool.diagnosis().reporter.lock() = reporter;
     }
 
     /// The addresses that are called.
     pub fn endpoints(&self) -> Vec<Arc<str>> {
-        self.connections.endpoints()
+        self.pool.endpoints()
     }
 
     /// Asks for the members of the cluster and calls them from now on, in place of the endpoints so far: those that have
@@ -179,23 +136,22 @@ impl Client {
         let members = members.into_iter().filter(|member| !member.name.is_empty() && !member.is_learner);
         let mut endpoints: Vec<String> = members.flat_map(|member| member.client_ur_ls).collect();
         endpoints.sort_unstable();
-        if self.connections.endpoints().iter().map(|known| &**known).eq(&endpoints) {
+        if self.pool.endpoints().iter().map(|known| &**known).eq(&endpoints) {
             return Ok(None);
         }
-        self.connections.replace(targets(&self.config, &endpoints)?);
+        self.pool.replace(targets(&self.config, &endpoints)?);
         Ok(Some(endpoints))
     }
 
     /// Reads a range of keys.
     pub async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
-        self.call(RANGE, request).await
+        self.call(range_method(&request), request).await
     }
 
     /// Reads a range of keys, which the server sends in parts; no message is large, however much there is.
     pub async fn range_stream(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
-        // Parts that are merged as protobuf merges messages are one answer.
-        let whole: pb::RangeStreamResponse = self.call(RANGE_STREAM, request).await?;
-        Ok(whole.range_response.unwrap_or_default())
+        // A stream that requires a leader would also be ended midway by an election.
+        self.call_with(repeatable("/etcdserverpb.KV/RangeStream"), framed(&request), read_merged).await
     }
 
     /// Writes a key.
@@ -210,9 +166,7 @@ impl Client {
 
     /// Compares and then reads and writes, atomically.
     pub async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse> {
-        let writes = |ops: &[pb::RequestOp]| ops.iter().any(|op| !is_range(op));
-        let is_repeatable = !writes(&request.success) && !writes(&request.failure);
-        self.call(Method { is_repeatable, ..TXN }, request).await
+        self.call(txn_method(&request), request).await
     }
 
     /// Drops history below a revision.
@@ -222,7 +176,7 @@ impl Client {
 
     /// Lists the members of the cluster.
     pub async fn member_list(&self, request: pb::MemberListRequest) -> Result<pb::MemberListResponse> {
-        self.call(MEMBER_LIST, request).await
+        self.call(MEMBER_LIST.needing_leader(request.linearizable), request).await
     }
 
     /// Adds a member.
@@ -277,142 +231,33 @@ impl Client {
     pub async fn hash_kv(&self, request: pb::HashKvRequest) -> Result<pb::HashKvResponse> {
         self.call(HASH_KV, request).await
     }
-
-    pub(crate) async fn call<Q, R>(&self, method: Method, request: Q) -> Result<R>
-    where
-        Q: Message,
-        R: Message + Default,
-    {
-        let answer = self.call_encoded(method, encoded(&request)).await?;
-        decoded(answer)
-    }
-
-    /// The same for all messages, and behind a pointer: what is below is compiled once, not in every program that calls.
-    fn call_encoded(&self, method: Method, request: Raw) -> BoxFuture<'_, Result<Parts>> {
-        Box::pin(async move {
-            let size = request.0.len();
-            if size > self.config.send_bytes_max {
-                let limit = self.config.send_bytes_max;
-                let message = format!("trying to send message larger than max ({size} vs. {limit})");
-                return Err(Error::Status { code: Code::ResourceExhausted, message });
-            }
-            let deadline = self.config.call_timeout.map(|timeout| Instant::now() + timeout);
-            let attempts = self.with_token(deadline, |token| {
-                let request = request.clone();
-                async move { self.reach(method, request, &token, deadline).await }
-            });
-            match deadline {
-                Some(deadline) => {
-                    timeout_at(deadline, attempts).await.unwrap_or(Err(Error::DeadlineExceeded))
-                }
-                None => attempts.await,
-            }
-        })
-    }
-
-    /// Makes a call, again if that can do no harm while no server can be reached.
-    pub(crate) async fn reach(
-        &self,
-        method: Method,
-        request: Raw,
-        token: &Token,
-        deadline: Option<Instant>,
-    ) -> Result<Parts> {
-        for attempt in 1.. {
-            let (connection, _slot) = if method.is_blocking {
-                self.connections.get_with_slot().await
-            } else {
-                (self.connections.get().await, Slot::default())
-            };
-            let mut unanswered = Unanswered {
-                connections: &self.connections,
-                connection: Some(&connection),
-                since: Instant::now(),
-            };
-            let sent = self.send(&connection, method, request.clone(), token, deadline).await;
-            if !matches!(sent, Err(Error::DeadlineExceeded)) {
-                unanswered.connection = None;
-            }
-            let error = match sent {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
-            };
-            // Nothing has happened there, and somebody else may have a vote.
-            let is_at_learner = error.says(LEARNER) && self.connections.has_several();
-            if error.is_unavailable() || is_at_learner {
-                self.connections.give_up(&connection);
-            }
-            let fails_fast = self.requires_leader == Some(true) && error.says(NO_LEADER);
-            let may_repeat = is_at_learner || (error.is_unavailable() && method.is_repeatable && !fails_fast);
-            if !may_repeat || attempt >= ATTEMPTS_MAX {
-                return Err(error);
-            }
-            sleep(RECONNECT_PAUSE).await;
-        }
-        unreachable!("the attempts are counted up to a bound")
-    }
-
-    async fn send(
-        &self,
-        connection: &Connection,
-        method: Method,
-        message: Raw,
-        token: &Token,
-        deadline: Option<Instant>,
-    ) -> Result<Parts> {
-        let mut request = request(message, token);
-        if self.requires_leader == Some(true) {
-            require_leader(&mut request);
-        }
-        if let Some(deadline) = deadline {
-            request.set_timeout(deadline.saturating_duration_since(Instant::now()));
-        }
-        let mut grpc = self.ready(connection).await?;
-        let path = PathAndQuery::from_static(method.path);
-        let answer = if method.is_stream {
-            collected(&mut grpc, request, path).await
-        } else {
-            let answer = grpc.unary(request, path, ProstCodec::default()).await;
-            answer.map(|response| vec![response.into_inner()])
-        };
-        match answer {
-            Ok(response) => Ok(response),
-            // Caller, transport and server watch the same deadline: whoever sees it pass first, it is one event.
-            Err(status) if is_timeout(&status) && deadline.is_some() => Err(Error::DeadlineExceeded),
-            Err(status) => Err(status.into()),
-        }
-    }
-
-    /// What makes a call on `connection`, once it can.
-    pub(crate) async fn ready(&self, connection: &Connection) -> Result<Grpc<Channel>> {
-        let mut grpc =
-            Grpc::new(connection.channel.clone()).max_decoding_message_size(self.config.receive_bytes_max);
-        grpc.ready().await.map_err(|_| Error::unavailable(ENDED))?;
-        Ok(grpc)
-    }
 }
 
-/// A call without an answer. If it is given up after a while, by whoever waits for it, so is its connection: the member may be
-/// gone without a word, and others answer.
-struct Unanswered<'a> {
-    connections: &'a Connections,
-    /// Until there is an answer.
-    connection: Option<&'a Connection>,
-    since: Instant,
+pub(crate) fn range_method(request: &pb::RangeRequest) -> Method {
+    RANGE.needing_leader(!request.serializable)
 }
 
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        if let Some(connection) = self.connection
-            && self.since.elapsed() >= PATIENCE
-        {
-            self.connections.give_up(connection);
+pub(crate) fn txn_method(request: &pb::TxnRequest) -> Method {
+    let ops = || request.success.iter().chain(&request.failure).map(|op| &op.request);
+    let is_read_only = ops().all(|op| matches!(op, Some(Request::RequestRange(_))));
+    let is_serializable =
+        ops().all(|op| matches!(op, Some(Request::RequestRange(range)) if range.serializable));
+    Method { is_repeatable: is_read_only, ..TXN.needing_leader(!is_serializable) }
+}
+
+/// The messages of a RangeStream, merged as protobuf merges messages, are one response.
+fn read_merged(
+    mut call: Call,
+    _: Arc<Health>,
+) -> BoxFuture<'static, std::result::Result<pb::RangeResponse, Failure>> {
+    Box::pin(async move {
+        let mut whole = pb::RangeStreamResponse::default();
+        while let Some(part) = call.message().await? {
+            whole.merge(part).map_err(|error| Failure::responded(malformed(&error)))?;
         }
-    }
+        Ok(whole.range_response.unwrap_or_default())
+    })
 }
-
-/// Whoever gives up earlier has changed his mind.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The endpoints with what encrypts connections to them.
 fn targets(config: &Config, endpoints: &[String]) -> Result<Vec<Target>> {
@@ -438,65 +283,6 @@ fn targets(config: &Config, endpoints: &[String]) -> Result<Vec<Target>> {
         (endpoint, tls)
     };
     Ok(endpoints.into_iter().map(with_tls).collect())
-}
-
-/// An answer as it came: one message, or several that make one together.
-pub(crate) type Parts = Vec<Raw>;
-
-async fn collected(
-    grpc: &mut Grpc<Channel>,
-    request: Request<Raw>,
-    path: PathAndQuery,
-) -> std::result::Result<Parts, Status> {
-    let mut messages = grpc.server_streaming(request, path, ProstCodec::default()).await?.into_inner();
-    let mut parts = Vec::new();
-    while let Some(part) = messages.message().await? {
-        parts.push(part);
-    }
-    Ok(parts)
-}
-
-pub(crate) fn encoded(message: &impl Message) -> Raw {
-    Raw(message.encode_to_vec().into())
-}
-
-/// Puts the parts of an answer together.
-pub(crate) fn decoded<R: Message + Default>(parts: Parts) -> Result<R> {
-    let bad = |error: prost::DecodeError| Status::internal(error.to_string());
-    let mut parts = parts.into_iter();
-    let mut whole = R::decode(parts.next().unwrap_or_default().0).map_err(bad)?;
-    for part in parts {
-        whole.merge(part.0).map_err(bad)?;
-    }
-    Ok(whole)
-}
-
-/// A request with the metadata that every request has.
-pub(crate) fn request<T>(content: T, token: &Token) -> Request<T> {
-    let mut request = Request::new(content);
-    token.add_to(&mut request);
-    // The server counts requests by what the client calls itself.
-    let version = MetadataValue::try_from(ETCD_VERSION.to_string()).expect("digits and dots are ASCII");
-    request.metadata_mut().insert("client-api-version", version);
-    request
-}
-
-/// Makes the RPC fail while its member has no leader.
-pub(crate) fn require_leader<T>(request: &mut Request<T>) {
-    request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-}
-
-fn is_timeout(status: &Status) -> bool {
-    match status.code() {
-        Code::DeadlineExceeded => true,
-        // The words of the transport's own timer.
-        Code::Cancelled => status.message() == "Timeout expired",
-        _ => false,
-    }
-}
-
-fn is_range(op: &pb::RequestOp) -> bool {
-    matches!(op.request, Some(pb::request_op::Request::RequestRange(_)))
 }
 
 #[cfg(test)]

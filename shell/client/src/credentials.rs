@@ -1,16 +1,18 @@
 //! Who calls: a user with a password, for which the server gives a token, or a token that somebody else has issued.
 
-use crate::client::{BoxFuture, Client, Method, decoded, encoded, repeatable};
+use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::preface::ENDED;
+use crate::method::{Method, repeatable};
+use crate::rpc::{BoxFuture, decoded, read_unary};
+use crate::transport::framed;
+use http::HeaderValue;
 use parking_lot::Mutex;
 use proto::etcdserverpb as pb;
 use std::fmt;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
-use tonic::metadata::{Ascii, MetadataValue};
 
-const AUTHENTICATE: Method = repeatable("/etcdserverpb.Auth/Authenticate");
+const AUTHENTICATE: Method = repeatable("/etcdserverpb.Auth/Authenticate").needing_leader(true);
 
 /// Bound of the tokens that one call is made with. Each change to users and roles ends those that carry their revision.
 const TOKENS_MAX: usize = 10;
@@ -47,9 +49,9 @@ struct Newest {
 
 /// What calls are made with.
 #[derive(Clone, Default)]
-pub(crate) struct Token {
+struct Token {
     /// Nothing while the server asks for no token.
-    value: Option<MetadataValue<Ascii>>,
+    value: Option<HeaderValue>,
     number: u64,
 }
 
@@ -103,17 +105,8 @@ impl fmt::Debug for Credentials {
     }
 }
 
-impl Token {
-    /// Adds it to what is sent before a request.
-    pub(crate) fn add_to<T>(&self, request: &mut tonic::Request<T>) {
-        if let Some(value) = &self.value {
-            request.metadata_mut().insert("token", value.clone());
-        }
-    }
-}
-
-fn value_of(token: &str) -> Result<MetadataValue<Ascii>> {
-    let mut value: MetadataValue<Ascii> = token.parse().map_err(|_| Error::BadToken)?;
+fn value_of(token: &str) -> Result<HeaderValue> {
+    let mut value: HeaderValue = token.parse().map_err(|_| Error::BadToken)?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -140,7 +133,7 @@ impl Client {
     pub(crate) async fn with_token<T, F>(
         &self,
         deadline: Option<Instant>,
-        attempt: impl Fn(Token) -> F,
+        attempt: impl Fn(Option<HeaderValue>) -> F,
     ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
@@ -149,14 +142,10 @@ impl Client {
         loop {
             count += 1;
             let token = self.token(deadline).await?;
-            let error = match attempt(token.clone()).await {
+            let error = match attempt(token.value.clone()).await {
                 Ok(done) => return Ok(done),
                 Err(error) => error,
             };
-            if error.is_message(ENDED) && count < TOKENS_MAX {
-                // It was not sent.
-                continue;
-            }
             let may_renew = match &self.config.credentials {
                 Some(credentials) => credentials.may_renew(&token, &error),
                 // The server knows the caller by its certificate, as of one revision of its users.
@@ -176,7 +165,6 @@ impl Client {
         self.next_token(credentials, deadline).await
     }
 
-    /// Behind a pointer, as [`Client::call_encoded`].
     fn next_token<'a>(
         &'a self,
         credentials: &'a Credentials,
@@ -191,7 +179,7 @@ impl Client {
                 unreachable!("a token that was issued is never forgotten")
             };
             let request = pb::AuthenticateRequest { name: name.clone(), password: password.clone() };
-            let answer = self.reach(AUTHENTICATE, encoded(&request), &Token::default(), deadline).await;
+            let answer = self.reach(AUTHENTICATE, framed(&request), None, deadline, read_unary).await;
             let value = match answer.and_then(decoded::<pb::AuthenticateResponse>) {
                 Ok(answer) => Some(value_of(&answer.token)?),
                 Err(error) if error.says(NOT_ENABLED) => None,

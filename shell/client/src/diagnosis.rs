@@ -12,7 +12,7 @@ const SLOW_STEP: Duration = Duration::from_millis(400);
 /// Receives an endpoint and the cause of its failure.
 pub(crate) type Reporter = fn(&str, &str);
 
-/// What happened at each endpoint since the last successful connection.
+/// What happened at each endpoint since its last successful connection.
 #[derive(Debug)]
 pub(crate) struct Diagnosis {
     pub reporter: Mutex<Reporter>,
@@ -41,8 +41,8 @@ impl Diagnosis {
         self.endpoints.lock().entry(endpoint.clone()).or_default().failure = Some(cause);
     }
 
-    pub(crate) fn clear(&self) {
-        self.endpoints.lock().clear();
+    pub(crate) fn clear(&self, endpoint: &Arc<str>) {
+        self.endpoints.lock().remove(endpoint);
     }
 
     /// Reports the causes that have changed since the last report.
@@ -63,10 +63,17 @@ impl Diagnosis {
 }
 
 /// Reports when its holder stops waiting for a connection.
-pub(crate) struct ReportOnDrop<'a>(pub &'a Diagnosis);
+pub(crate) struct ReportOnDrop<'a>(pub Option<&'a Diagnosis>);
+
+impl ReportOnDrop<'_> {
+    /// The holder has got its connection.
+    pub(crate) fn cancel(mut self) {
+        self.0 = None;
+    }
+}
 
 impl Drop for ReportOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.report();
+        self.0.into_iter().for_each(Diagnosis::report);
     }
 }

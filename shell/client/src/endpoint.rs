@@ -2,23 +2,23 @@
 
 use crate::diagnosis::Diagnosis;
 use crate::error::{Error, Result};
-use crate::preface::{CLOSED, ENDED, Greeted};
+use crate::transport::{Connection, Keepalive};
 use dial::{Address, Proxies, Route, SocketOptions};
-use hyper_util::rt::TokioIo;
 use std::ffi::OsString;
 use std::fmt;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tonic::transport;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// One address: `host:port`, `http://host:port`, `unix:PATH` or `unix://PATH`; with TLS `https://host:port`, `unixs:PATH`
 /// or `unixs://PATH`. An empty host is this machine, and the path `@NAME` an abstract socket.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     text: Arc<str>,
-    transport: transport::Endpoint,
+    /// Scheme and authority of requests.
+    origin: http::Uri,
     /// Where a connection leads.
     place: Place,
     encryption: Encryption,
@@ -45,15 +45,6 @@ impl Encryption {
     }
 }
 
-/// Any smaller window ends honest connections: the transport charges unread small frames against it.
-const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
-/// The stream window bounds the memory of a stream that the caller does not read. grpc-go's grows to 16 MiB.
-const STREAM_WINDOW_BYTES_MIN: u32 = 1 << 20;
-const STREAM_WINDOW_BYTES_MAX: u32 = 32 << 20;
-/// The bandwidth that the stream window allows for.
-const BYTES_PER_MICROSECOND: u128 = 1000;
-/// gRPC's Go library pings no more often than this, whatever is asked for.
-const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 /// What grpc-go gives proxy, TLS handshake and server preface, whatever the dial timeout.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(20);
 
@@ -63,16 +54,7 @@ pub(crate) struct ConnectionOptions {
     pub report: Option<fn(&str)>,
     pub uses_proxy: bool,
     pub dial_timeout: Duration,
-    pub keepalive_time: Duration,
-    pub keeps_idle_alive: bool,
-    pub keepalive_timeout: Duration,
-}
-
-/// A new connection.
-pub(crate) struct Established {
-    pub channel: transport::Channel,
-    /// The server's limit on concurrent streams.
-    pub streams_max: usize,
+    pub keepalive: Keepalive,
 }
 
 impl Endpoint {
@@ -105,14 +87,14 @@ impl Endpoint {
         let place = place.ok_or_else(bad)?;
         // Scheme and authority are part of every request, and say no more.
         let scheme = if scheme == "https" { "https" } else { "http" };
-        let origin = |authority: &str| transport::Endpoint::from_shared(format!("{scheme}://{authority}"));
-        let transport = match &place {
+        let origin = |authority: &str| http::Uri::try_from(format!("{scheme}://{authority}"));
+        let origin = match &place {
             Place::Tcp(address) => origin(&address.authority()),
             // Go's client sends the name of the socket.
             Place::Unix(_) => origin(rest.rsplit('/').next().unwrap_or(rest).trim_start_matches('@'))
                 .or_else(|_| origin("localhost")),
         };
-        Ok(Self { text: text.into(), transport: transport.map_err(|_| bad())?, place, encryption })
+        Ok(Self { text: text.into(), origin: origin.map_err(|_| bad())?, place, encryption })
     }
 
     pub(crate) fn place(&self) -> &Place {
@@ -138,7 +120,7 @@ impl Endpoint {
         options: ConnectionOptions,
         tls: Option<&tls::Client>,
         diagnosis: &Diagnosis,
-    ) -> Option<Established> {
+    ) -> Option<Connection> {
         let report = |text: &str| {
             if let Some(report) = options.report {
                 report(&format!("{self}: {text}"));
@@ -147,7 +129,10 @@ impl Endpoint {
         report("connecting");
         let connected = self.attempt(options, tls, diagnosis).await;
         report(connected.as_ref().err().map_or("connected", String::as_str));
-        connected.map_err(|cause| diagnosis.failed(&self.text, cause)).ok()
+        connected
+            .inspect(|_| diagnosis.clear(&self.text))
+            .map_err(|cause| diagnosis.failed(&self.text, cause))
+            .ok()
     }
 
     async fn attempt(
@@ -155,7 +140,7 @@ impl Endpoint {
         options: ConnectionOptions,
         tls: Option<&tls::Client>,
         diagnosis: &Diagnosis,
-    ) -> std::result::Result<Established, String> {
+    ) -> std::result::Result<Connection, String> {
         let text = |error: std::io::Error| error.to_string();
         let proxies = if options.uses_proxy { Proxies::from_env() } else { &Proxies::default() };
         diagnosis.waits_for(&self.text, "the DNS lookup");
@@ -171,7 +156,7 @@ impl Endpoint {
             let io = route.connect(socket, &tls::Handshaker(tls)).await.map_err(text)?;
             step = "the server preface: the server accepts connections but does not respond";
             diagnosis.waits_for(&self.text, step);
-            self.start_http2(io, dialed, options)
+            Connection::start(io, self.origin.clone(), dialed, options.keepalive)
                 .await
                 .map_err(|cause| format!("error reading server preface: {cause}"))
         };
@@ -179,35 +164,6 @@ impl Endpoint {
         let connected = tokio::time::timeout(timeout, connected).await;
         connected.unwrap_or_else(|_| Err(format!("i/o timeout after {timeout:?} waiting for {step}")))
     }
-
-    async fn start_http2(
-        &self,
-        io: dial::Stream,
-        dialed: Instant,
-        options: ConnectionOptions,
-    ) -> std::result::Result<Established, String> {
-        let io = Greeted::exchange(io).await?;
-        let streams_max = io.streams_max;
-        let connecting = self
-            .transport
-            .clone()
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .initial_stream_window_size(stream_window(dialed.elapsed()))
-            .http2_keep_alive_interval(options.keepalive_time.max(KEEPALIVE_TIME_MIN))
-            .keep_alive_timeout(options.keepalive_timeout)
-            .keep_alive_while_idle(options.keeps_idle_alive);
-        let mut io = Some(TokioIo::new(io));
-        // A lost connection is not made again here: another endpoint may be the better choice.
-        let once = move |_| std::future::ready(io.take().ok_or_else(|| std::io::Error::other(ENDED)));
-        let channel = connecting.connect_with_connector(tower::service_fn(once)).await.map_err(|_| CLOSED)?;
-        Ok(Established { channel, streams_max })
-    }
-}
-
-/// The window for a server whose preface came `setup` after dialing: one to four RTTs, also across a TCP proxy.
-fn stream_window(setup: Duration) -> u32 {
-    let bytes = u32::try_from(setup.as_micros() * BYTES_PER_MICROSECOND).unwrap_or(u32::MAX);
-    bytes.clamp(STREAM_WINDOW_BYTES_MIN, STREAM_WINDOW_BYTES_MAX)
 }
 
 /// `host:port`; a path after it is ignored.
@@ -242,7 +198,7 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(50)).await;
             let empty_settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
             tokio::io::AsyncWriteExt::write_all(&mut socket, &empty_settings).await.unwrap();
-            let window = [&[0, 4][..], &STREAM_WINDOW_BYTES_MAX.to_be_bytes()].concat();
+            let window = [&[0, 4][..], &(32_u32 << 20).to_be_bytes()].concat();
             let mut received = Vec::new();
             while !received.windows(window.len()).any(|setting| setting == window) {
                 let read = tokio::io::AsyncReadExt::read_buf(&mut socket, &mut received);
@@ -254,18 +210,14 @@ mod tests {
             report: None,
             uses_proxy: false,
             dial_timeout: Duration::from_millis(1),
-            keepalive_time: KEEPALIVE_TIME_MIN,
-            keeps_idle_alive: false,
-            keepalive_timeout: KEEPALIVE_TIME_MIN,
+            keepalive: Keepalive {
+                time: ATTEMPT_TIMEOUT_MIN,
+                timeout: ATTEMPT_TIMEOUT_MIN,
+                pings_idle: false,
+            },
         };
         let (endpoint, diagnosis) = (Endpoint::parse(&format!("unix:@{name}")).unwrap(), Diagnosis::new());
         tokio::join!(endpoint.attempt(options, None, &diagnosis), server).0.unwrap();
-    }
-
-    #[test]
-    fn the_stream_window_grows_with_the_delay_within_bounds() {
-        let windows = [300, 10_000, u64::MAX].map(|micros| stream_window(Duration::from_micros(micros)));
-        assert_eq!(windows, [1 << 20, 10_000_000, 32 << 20]);
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Calls that are made for somebody else, as proxies make them.
 
-use crate::client::{Client, Config, blocking, once};
+use crate::client::{Client, Config};
 use crate::credentials::Credentials;
 use crate::error::Result;
+use crate::method::{Shape, once};
 use crate::stream::{Answers, Exchange};
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{DecodeContext, WireType, skip_field};
@@ -44,7 +45,7 @@ impl Message for Raw {
 }
 
 impl Client {
-    /// A client for the calls of somebody else, who has these credentials and waits so long. It shares the connection.
+    /// A client for the calls of somebody else, who has these credentials and waits so long. It shares the connections.
     #[must_use]
     pub fn on_behalf(&self, credentials: Option<Credentials>, call_timeout: Option<Duration>) -> Self {
         let config = Config { credentials, call_timeout, ..(*self.config).clone() };
@@ -52,7 +53,7 @@ impl Client {
     }
 
     /// A client whose RPCs fail with `etcdserver: no leader` while their member has none, or never do. By default only
-    /// watches and keep-alives require a leader. It shares the connection.
+    /// watches and keep-alives require a leader. It shares the connections.
     #[must_use]
     pub fn with_require_leader(&self, is_required: bool) -> Self {
         Self { requires_leader: Some(is_required), ..self.clone() }
@@ -66,7 +67,7 @@ impl Client {
     /// As [`Client::forward`], for a method such as `Lock` that may wait indefinitely. However many of these wait, they leave
     /// other RPCs room under the server's limit on concurrent streams.
     pub async fn forward_blocking(&self, path: &'static str, request: Raw) -> Result<Raw> {
-        self.call(blocking(path), request).await
+        self.call(once(path).shaped(Shape::Blocking), request).await
     }
 
     /// Makes the call `/service/method`, which is answered by many messages.
@@ -76,11 +77,7 @@ impl Client {
 
     /// Begins the call `/service/method`, in which both sides send many messages.
     pub async fn forward_exchange(&self, path: &'static str, first: Raw) -> Result<Exchange<Raw, Raw>> {
-        self.with_token(None, |token| {
-            let first = first.clone();
-            async move { self.exchange(path, first, &token).await }
-        })
-        .await
+        self.with_token(None, |token| self.exchange(path, &first, token)).await
     }
 }
 

@@ -3,36 +3,40 @@
 //!
 //! Layer: shell, above `proto`. Runs on any tokio runtime, a single-threaded one included.
 //!
-//! A [`Client`] connects when the first call is made: it dials every endpoint at once and keeps the first that answers,
-//! trying again until the call's time is up. Reads, grants and revocations are sent again when the server becomes
-//! unreachable; other writes only as long as nothing was sent. With [`Credentials`] it logs in before, and again when the
-//! server refuses its token.
+//! A [`Client`] connects at its first RPC. It has one connection to each endpoint and uses them in turn, but skips a member
+//! that is slow, has no leader or is a learner while another one is healthy. Reads, lease grants and revocations are retried
+//! after any failure of the connection; a write only if it was certainly not processed. With [`Credentials`] it logs in
+//! first, and again when the server rejects its token.
 //!
 //! A [`Watcher`] goes on where it was when the connection is lost. A [`KeepAlive`] renews a lease, a [`Session`] does so
 //! beside other work, and a [`Lock`] or a [`Candidate`] lasts as long as its session.
 
 mod auth;
 mod client;
-mod connections;
 mod credentials;
 mod diagnosis;
 mod election;
 mod endpoint;
 mod error;
-mod first_ack;
 mod forward;
+mod incoming;
 mod lease;
 mod lock;
+mod method;
 mod metrics;
 mod password_file;
-mod preface;
+mod pool;
 mod prefix;
 mod queue;
+mod renewals;
+mod retry;
+mod rpc;
 mod session;
 mod snapshot;
 mod standby;
 mod stream;
 mod survey;
+mod transport;
 mod usage_report;
 mod watch;
 
@@ -42,14 +46,18 @@ pub use election::{Candidate, Observer};
 pub use endpoint::Endpoint;
 pub use error::{Error, Result, code_name};
 pub use forward::Raw;
+pub use incoming::Incoming;
 pub use lease::KeepAlive;
 pub use lock::Lock;
 pub use password_file::PasswordFile;
 pub use prefix::prefix_end;
+pub use renewals::Renewals;
 pub use session::Session;
 pub use snapshot::Snapshot;
 pub use stream::{Answers, Exchange, Sender};
 pub use survey::Survey;
 /// The status codes of gRPC, as [`Error::Status`] carries them.
 pub use tonic::Code;
+#[doc(hidden)]
+pub use transport::fuzz_response;
 pub use watch::{Watcher, WithoutLeader};

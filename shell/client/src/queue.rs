@@ -1,8 +1,9 @@
 //! Queues of those who want to be the only one, as every client of etcd forms them: below `NAME/` each has a key that ends
 //! in the ID of its lease, and the one whose key is the oldest has its turn.
 
-use crate::client::{Client, Method, repeatable};
+use crate::client::Client;
 use crate::error::{Error, Result};
+use crate::method::{Method, repeatable};
 use crate::session::Session;
 use crate::watch::WithoutLeader;
 use bytes::Bytes;
@@ -15,7 +16,9 @@ use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::mvccpb::event::EventType;
 
 /// Transactions that end in the same state when they are sent twice.
-const TXN: Method = repeatable("/etcdserverpb.KV/Txn");
+const TXN: Method = repeatable("/etcdserverpb.KV/Txn").needing_leader(true);
+
+const DELETION_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The place of one session in a queue.
 #[derive(Debug)]
@@ -100,6 +103,30 @@ impl<'a> Place<'a> {
         let response = self.session.client().range(request).await?;
         let revision = response.header.unwrap_or_default().revision;
         Ok(response.kvs.into_iter().next().map(|kv| (kv.key, revision)))
+    }
+
+    /// Waits until the key that entered the queue is gone. Errors prove nothing, and are retried.
+    pub(crate) async fn deleted(&self) {
+        loop {
+            let gone = async {
+                while let Some(revision) = self.seen_at().await? {
+                    wait_for_deletion(self.session.client(), self.key.clone(), revision + 1).await?;
+                }
+                Ok::<_, Error>(())
+            };
+            if gone.await.is_ok() {
+                return;
+            }
+            tokio::time::sleep(DELETION_RETRY_PAUSE).await;
+        }
+    }
+
+    /// The current revision, if the key that entered the queue still exists.
+    pub(crate) async fn seen_at(&self) -> Result<Option<i64>> {
+        let request = pb::RangeRequest { key: self.key.clone(), ..Default::default() };
+        let own = self.session.client().range(request).await?;
+        let is_there = own.kvs.first().is_some_and(|kv| kv.create_revision == self.create_revision);
+        Ok(is_there.then(|| own.header.unwrap_or_default().revision))
     }
 
     /// Changes the value of the own key; whether that key still is the one that entered the queue.

@@ -1,7 +1,8 @@
 //! The RPCs of a standby, which Go etcd lacks. Their messages are the JSON of `usage::standby`.
 
-use crate::client::{Client, Method, repeatable};
+use crate::client::Client;
 use crate::error::Result;
+use crate::method::{Method, repeatable};
 use bytes::Bytes;
 
 const STATUS: Method = repeatable("/oxetcd.Standby/Status");

@@ -1,39 +1,32 @@
-//! Calls whose sides send one message after another.
+//! Streaming RPCs.
 
-use crate::client::{BoxFuture, Client, decoded, encoded, request, require_leader};
-use crate::connections::{Connection, Connections, Slot};
-use crate::credentials::Token;
+use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::forward::Raw;
-use http::uri::PathAndQuery;
+use crate::method::{Shape, once, repeatable};
+use crate::pool::Health;
+use crate::retry;
+use crate::rpc::{BoxFuture, decoded};
+use crate::transport::{Call, Failure, RequestStream, framed};
+use http::HeaderValue;
 use prost::Message;
 use std::marker::PhantomData;
 use std::sync::Arc;
-use tokio::sync::mpsc;
-use tokio_stream::Stream;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
-use tonic_prost::ProstCodec;
 
-/// How many requests may wait for the transport.
-const REQUESTS_WAITING_MAX: usize = 4;
-
-/// A call in which the client goes on asking.
+/// An RPC in which both sides send many messages.
 #[derive(Debug)]
 pub struct Exchange<Q, R> {
-    requests: mpsc::Sender<Raw>,
+    sender: Sender<Q>,
     answers: Answers<R>,
-    of: PhantomData<fn(Q)>,
 }
 
 /// The sending half of an [`Exchange`]. Dropping it tells the server that no more requests follow.
 #[derive(Debug)]
 pub struct Sender<Q> {
-    requests: mpsc::Sender<Raw>,
+    requests: RequestStream,
     of: PhantomData<fn(Q)>,
 }
 
-/// What a server sends in one call. Dropping it ends the call.
+/// The responses of a streaming RPC. Dropping it ends the RPC.
 #[derive(Debug)]
 pub struct Answers<R> {
     opened: Opened,
@@ -42,96 +35,67 @@ pub struct Answers<R> {
 
 #[derive(Debug)]
 struct Opened {
-    messages: Streaming<Raw>,
-    connection: Connection,
-    connections: Arc<Connections>,
-    _slot: Slot,
+    call: Call,
+    health: Arc<Health>,
 }
 
 impl Client {
-    /// Begins an exchange with its first request. A member that has no leader refuses it, or ends it later.
+    /// Begins an exchange with its first request, which a server may wait for before it sends anything. A member that has no
+    /// leader rejects it, or ends it later.
     ///
-    /// Waits for the first sign of the server, and for a connection as long as it takes.
-    pub(crate) async fn exchange<Q, R>(
+    /// Waits without limit for a connection and for the response to begin.
+    pub(crate) async fn exchange<Q: Message, R>(
         &self,
         path: &'static str,
-        first: Q,
-        token: &Token,
-    ) -> Result<Exchange<Q, R>>
-    where
-        Q: Message,
-    {
-        let (requests, receiver) = mpsc::channel(REQUESTS_WAITING_MAX);
-        // A server may say nothing before it has something to answer.
-        requests.try_send(encoded(&first)).expect("a new channel has room");
-        let opened = self.open(path, Box::new(ReceiverStream::new(receiver)), token, true).await?;
-        Ok(Exchange { requests, answers: Answers { opened, of: PhantomData }, of: PhantomData })
+        first: &Q,
+        token: Option<HeaderValue>,
+    ) -> Result<Exchange<Q, R>> {
+        // Callers reopen a stream themselves, because they know where to resume.
+        let opened = self.reach(once(path).shaped(Shape::Exchange), framed(first), token, None, open).await?;
+        let sender = Sender { requests: opened.call.request_stream(), of: PhantomData };
+        Ok(Exchange { sender, answers: Answers { opened, of: PhantomData } })
     }
 
-    /// Asks once for many messages.
-    pub(crate) async fn download<Q, R>(&self, path: &'static str, message: Q) -> Result<Answers<R>>
-    where
-        Q: Message,
-    {
-        let message = encoded(&message);
-        let opened = self.with_token(None, |token| {
-            let message = tokio_stream::once(message.clone());
-            // What a member has can be saved without a leader, above all when there will never be one again.
-            async move { self.open(path, Box::new(message), &token, false).await }
-        });
-        Ok(Answers { opened: opened.await?, of: PhantomData })
+    /// Asks once for many messages. It needs no leader: a member's data can be saved even if there will never be one again.
+    pub(crate) async fn download<Q: Message, R>(&self, path: &'static str, message: Q) -> Result<Answers<R>> {
+        let (method, frame) = (repeatable(path).shaped(Shape::Download), framed(&message));
+        let opened =
+            self.with_token(None, |token| self.reach(method, frame.clone(), token, None, open)).await?;
+        Ok(Answers { opened, of: PhantomData })
     }
 
-    /// The same for all messages, and behind a pointer: see [`Client::call_encoded`]. With `needs_leader` the call ends when its
-    /// member sees no leader.
-    fn open<'a>(
-        &'a self,
-        path: &'static str,
-        messages: Box<dyn Stream<Item = Raw> + Send + Unpin>,
-        token: &'a Token,
-        needs_leader: bool,
-    ) -> BoxFuture<'a, Result<Opened>> {
-        Box::pin(async move {
-            let (connection, slot) = self.connections.get_with_slot().await;
-            let mut request = request(messages, token);
-            if self.requires_leader.unwrap_or(needs_leader) {
-                require_leader(&mut request);
-            }
-            let opened = match self.ready(&connection).await {
-                Ok(mut grpc) => grpc
-                    .streaming(request, PathAndQuery::from_static(path), ProstCodec::<Raw, Raw>::default())
-                    .await
-                    .map_err(Error::from),
-                Err(error) => Err(error),
-            };
-            match opened {
-                Ok(response) => {
-                    let connections = Arc::clone(&self.connections);
-                    Ok(Opened { messages: response.into_inner(), connection, connections, _slot: slot })
-                }
-                Err(error) => {
-                    if error.is_unavailable() {
-                        self.connections.give_up(&connection);
-                    }
-                    Err(error)
-                }
-            }
-        })
+    /// Whether a watch or keep-alive stream that has ended with `error` is worth reopening.
+    pub fn may_reopen_after(&self, error: &Error) -> bool {
+        retry::is_transient(error, self.pool.len())
     }
 }
 
+fn open(mut call: Call, health: Arc<Health>) -> BoxFuture<'static, std::result::Result<Opened, Failure>> {
+    Box::pin(async move { call.accepted().await.map(|()| Opened { call, health }) })
+}
+
 impl<Q: Message, R: Message + Default> Exchange<Q, R> {
-    /// Sends one more request; if the call has ended, [`Exchange::receive`] tells why.
+    /// Sends one more request; if the RPC has ended, [`Exchange::receive`] tells why.
     pub async fn send(&self, message: Q) {
-        let _ = self.requests.send(encoded(&message)).await;
+        self.sender.send(message).await;
+    }
+
+    /// As [`Exchange::send`], without waiting for flow control. The caller bounds what it has queued.
+    pub(crate) fn push(&self, message: &Q) {
+        self.sender.requests.push(framed(message));
+    }
+
+    /// Makes new RPCs prefer other endpoints, because this one has not responded in time.
+    pub(crate) fn distrust(&self) {
+        self.answers.opened.health.fail();
     }
 
     /// Separates the directions, so that waiting to send does not stop receiving.
     pub fn split(self) -> (Sender<Q>, Answers<R>) {
-        (Sender { requests: self.requests, of: PhantomData }, self.answers)
+        (self.sender, self.answers)
     }
 
-    /// Sends no more; what is still answered comes out of what is returned.
+    /// Sends no more, and returns the remaining responses.
     pub fn finish(self) -> Answers<R> {
         self.answers
     }
@@ -139,43 +103,32 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
     /// The next message. May be dropped while it waits: nothing is lost then.
     ///
     /// # Errors
-    /// Why the call has ended, an end in order included.
+    /// Why the RPC has ended, also if it ended with status OK.
     pub async fn receive(&mut self) -> Result<R> {
-        match self.answers.receive().await? {
-            Some(message) => Ok(message),
-            None => Err(Error::unavailable("the server closed the stream")),
-        }
+        self.answers.receive().await?.ok_or_else(|| Error::unavailable("the server closed the stream"))
     }
 }
 
 impl<Q: Message> Sender<Q> {
     /// Sends one more request; if the RPC has ended, [`Answers::receive`] tells why.
     pub async fn send(&self, message: Q) {
-        let _ = self.requests.send(encoded(&message)).await;
+        self.requests.send(framed(&message)).await;
     }
 }
 
 impl<R: Message + Default> Answers<R> {
-    /// The next message; `None` behind the last. May be dropped while it waits.
+    /// The next message; `None` after the last. May be dropped while it waits.
     ///
     /// # Errors
-    /// Why the call has ended early.
+    /// Why the RPC has ended early.
     pub async fn receive(&mut self) -> Result<Option<R>> {
-        let Some(message) = self.opened.receive().await? else { return Ok(None) };
-        decoded(vec![message]).map(Some)
-    }
-}
-
-impl Opened {
-    async fn receive(&mut self) -> Result<Option<Raw>> {
-        match self.messages.message().await {
-            Ok(message) => Ok(message),
-            Err(status) => {
-                let error = Error::from(status);
-                if error.is_unavailable() {
-                    self.connections.give_up(&self.connection);
+        match self.opened.call.message().await {
+            Ok(message) => message.map(decoded).transpose(),
+            Err(failure) => {
+                if retry::shows_trouble(&failure) {
+                    self.opened.health.fail();
                 }
-                Err(error)
+                Err(failure.error)
             }
         }
     }

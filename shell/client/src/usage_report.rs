@@ -1,7 +1,8 @@
 //! The report of a member's load, which Go etcd lacks.
 
-use crate::client::{Client, Method, repeatable};
+use crate::client::Client;
 use crate::error::Result;
+use crate::method::{Method, repeatable};
 use bytes::Bytes;
 
 const REPORT: Method = repeatable("/oxetcd.Usage/Report");

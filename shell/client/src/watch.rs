@@ -1,13 +1,13 @@
 //! Watching keys, across lost connections.
 
 use crate::client::Client;
-use crate::connections::RECONNECT_PAUSE;
 use crate::error::{Error, Result};
+use crate::pool::RETRY_PAUSE;
+use crate::retry::NO_LEADER;
 use crate::stream::Exchange;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::time::sleep;
-use tonic::Code;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
@@ -90,7 +90,7 @@ impl Watcher {
         let opened = client.with_token(None, |token| {
             let request = request.clone();
             async move {
-                let mut stream = client.exchange(WATCH, request, &token).await?;
+                let mut stream = client.exchange(WATCH, &request, token).await?;
                 let created: pb::WatchResponse = stream.receive().await?;
                 if created.canceled {
                     return Err(canceled(pb::WatchResponse { header: None, ..created }));
@@ -111,15 +111,12 @@ impl Watcher {
     /// Waits a little if another stream may do better; otherwise `error` is the end.
     async fn lose(&mut self, error: Error) -> Result<()> {
         self.stream = None;
-        let is_final = match &error {
-            _ if error.is_message("etcdserver: no leader") => self.without_leader == WithoutLeader::Fail,
-            Error::Status { code, .. } => !matches!(code, Code::Unavailable | Code::Internal),
-            _ => true,
-        };
+        let fails_fast = self.without_leader == WithoutLeader::Fail && error.is_message(NO_LEADER);
+        let is_final = fails_fast || !self.client.may_reopen_after(&error);
         if is_final {
             return Err(error);
         }
-        sleep(RECONNECT_PAUSE).await;
+        sleep(RETRY_PAUSE).await;
         Ok(())
     }
 }

@@ -4,14 +4,14 @@
 //! The prefaces are exchanged before the HTTP/2 library starts, because its windows are fixed from then on and should
 //! depend on how long the exchange took.
 
-use crate::first_ack::{FirstAck, SETTINGS};
+use super::activity::Activity;
+use super::first_ack::{FirstAck, SETTINGS};
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
-/// Why a call was not made: the connection had ended before.
-pub(crate) const ENDED: &str = "the connection was closed";
 pub(crate) const CLOSED: &str = "the server closed the connection; check whether it requires TLS or a client certificate, is a peer port, or is a proxy whose members are down";
 /// A client begins with these two. Source: RFC 9113, section 3.4.
 const MAGIC: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -28,11 +28,12 @@ pub(crate) struct Greeted {
     unread: Vec<u8>,
     /// The server's limit on concurrent streams.
     pub streams_max: usize,
+    activity: Arc<Activity>,
 }
 
 impl Greeted {
     /// Sends the client preface and waits for the server's first bytes.
-    pub(crate) async fn exchange(mut io: dial::Stream) -> Result<Self, String> {
+    pub(super) async fn exchange(mut io: dial::Stream, activity: Arc<Activity>) -> Result<Self, String> {
         // After a failed write, the read finds the cause, such as a TLS alert.
         if io.write_all(&[MAGIC, EMPTY_SETTINGS].concat()).await.is_ok() {
             let _read_tells = io.flush().await;
@@ -41,7 +42,14 @@ impl Greeted {
         judge(&io.read_buf(&mut bytes).await.map(drop), &bytes)?;
         let (mut first_ack, mut unread) = (FirstAck::default(), Vec::new());
         first_ack.filter(&bytes, &mut unread);
-        Ok(Self { io, magic_left: MAGIC.len(), first_ack, unread, streams_max: streams_max(&bytes) })
+        Ok(Self {
+            io,
+            magic_left: MAGIC.len(),
+            first_ack,
+            unread,
+            streams_max: streams_max(&bytes),
+            activity,
+        })
     }
 }
 
@@ -74,10 +82,10 @@ impl AsyncRead for Greeted {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { io, first_ack, unread, .. } = &mut *self;
+        let Self { io, first_ack, unread, activity, .. } = &mut *self;
         while unread.is_empty() {
             if first_ack.is_removed() {
-                return Pin::new(io).poll_read(cx, buffer);
+                return Pin::new(io).poll_read(cx, buffer).map_ok(|()| activity.note_read());
             }
             let mut bytes = [0; READ_BYTES];
             let mut read = ReadBuf::new(&mut bytes);
@@ -87,6 +95,7 @@ impl AsyncRead for Greeted {
             }
             first_ack.filter(read.filled(), unread);
         }
+        activity.note_read();
         buffer.put_slice(unread.drain(..unread.len().min(buffer.remaining())).as_slice());
         Poll::Ready(Ok(()))
     }
