@@ -54,6 +54,17 @@ pub(super) async fn reserve_read(
     Ok(memory)
 }
 
+/// Waits for `bytes`. A response that is larger than any client's share waits for over half of one instead, so that a client
+/// holds one such response at a time.
+pub(super) async fn reserve_nearly(memory: &mut Reservation, mut bytes: u64) -> Result<(), Status> {
+    loop {
+        match memory.wait_for(bytes).await {
+            Err(Rejection::TooLarge { .. }) if bytes > LIST_BYTES => bytes /= 2,
+            outcome => return outcome.map_err(rejected),
+        }
+    }
+}
+
 fn rejected(rejection: Rejection) -> Status {
     Status::new(Code::ResourceExhausted, rejection.to_string())
 }

@@ -4,10 +4,12 @@ use super::budget::{forwarding, reserve_read, returning_values};
 use super::cache::Found;
 use super::identity::token;
 use super::leasing::{Leasing, Range};
+use super::relay::{Delivery, Options, Relayed};
 use super::{Proxy, status};
+use admission::Reservation;
 use bytes::Bytes;
 use client::Client;
-use grpc::{Admitted, Code, Context, Services, Status};
+use grpc::{Admitted, Answer as _, Code, Context, Reply, Services, Status};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
@@ -29,11 +31,13 @@ pub(super) fn register(services: &mut Services, proxy: &Rc<Proxy>) {
     });
     let proxy = this();
     services.unary_admitted(KV, "DeleteRange", move |request: pb::DeleteRangeRequest, context, admitted| {
-        returning_values(request.prev_kv, admitted, proxy.clone().delete_range(request, context))
+        let memory = Reservation::new(&admitted.account);
+        returning_values(request.prev_kv, admitted, proxy.clone().delete_range(request, context, memory))
     });
     let proxy = this();
     services.unary_admitted(KV, "Txn", move |request, context, admitted| {
-        forwarding(admitted, proxy.clone().txn(request, context))
+        let memory = Reservation::new(&admitted.account);
+        forwarding(admitted, proxy.clone().txn(request, context, memory))
     });
     for path in ["/etcdserverpb.KV/Put", "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn"] {
         services.keep_responses(path);
@@ -72,13 +76,13 @@ impl Proxy {
         request: pb::RangeRequest,
         context: Context,
         admitted: Admitted,
-    ) -> Result<pb::RangeResponse, Status> {
+    ) -> Result<Reply, Status> {
         check_key(&request.key)?;
-        let _memory = reserve_read(&admitted.account, &request).await?;
+        let memory = reserve_read(&admitted.account, &request).await?;
         let place = self.cache.borrow().place(&request, token(&context));
         if request.serializable {
             match self.cache.borrow_mut().find(&place, request.revision) {
-                Found::Answer(response) => return Ok(response),
+                Found::Answer(response) => return response.into_reply(),
                 Found::Compacted => {
                     let text = "etcdserver: mvcc: required revision has been compacted";
                     return Err(Status::new(Code::OutOfRange, text));
@@ -94,23 +98,54 @@ impl Proxy {
             Some(leasing) => self.read_by_lease(leasing, &caller, &request).await.map_err(status)?,
             None => None,
         };
-        let mut response = match by_lease {
-            Some(response) => response,
-            None => caller.range(upstream.clone()).await.map_err(status)?,
+        let delivery = match by_lease {
+            Some(response) => {
+                self.is_behind(response.header);
+                Delivery::Whole(response, memory)
+            }
+            None => self.read(&caller, upstream, memory, &admitted).await?,
         };
-        if self.settings.orders_reads && request.serializable && self.is_behind(&response) {
-            response =
-                caller.range(pb::RangeRequest { serializable: false, ..upstream }).await.map_err(status)?;
+        match delivery {
+            Delivery::Whole(mut response, _memory) => {
+                self.namespace.strip_all(&mut response.kvs);
+                self.cache.borrow_mut().add(place, &request, &response);
+                response.into_reply()
+            }
+            Delivery::InPieces(reply) => {
+                self.cache.borrow_mut().forget(&place);
+                Ok(reply)
+            }
         }
-        self.is_behind(&response);
-        self.namespace.strip_all(&mut response.kvs);
-        self.cache.borrow_mut().add(place, &request, &response);
-        Ok(response)
     }
 
-    /// Whether an answer is older than one that was given before.
-    fn is_behind(&self, response: &pb::RangeResponse) -> bool {
-        let revision = response.header.as_ref().map_or(0, |header| header.revision);
+    /// Reads from a member.
+    async fn read(
+        &self,
+        caller: &Client,
+        mut request: pb::RangeRequest,
+        memory: Reservation,
+        admitted: &Admitted,
+    ) -> Result<Delivery<pb::RangeResponse>, Status> {
+        let options = self.relay_options(false);
+        let mut relayed =
+            Relayed::begin(memory, options, async || caller.begin_range(&request).await).await?;
+        if self.is_behind(relayed.incoming.header()) && self.settings.orders_reads && request.serializable {
+            drop(relayed);
+            request.serializable = false;
+            let memory = reserve_read(&admitted.account, &request).await?;
+            relayed = Relayed::begin(memory, options, async || caller.begin_range(&request).await).await?;
+            self.is_behind(relayed.incoming.header());
+        }
+        relayed.deliver().await
+    }
+
+    fn relay_options(&self, is_write: bool) -> Options {
+        Options { is_write, is_rewritten: !self.namespace.0.is_empty() }
+    }
+
+    /// Notes the revision of a response; returns whether an earlier response was newer.
+    fn is_behind(&self, header: Option<pb::ResponseHeader>) -> bool {
+        let revision = header.map_or(0, |header| header.revision);
         self.revision_seen.replace(self.revision_seen.get().max(revision)) > revision
     }
 
@@ -130,6 +165,7 @@ impl Proxy {
                 _ => return Err(foreign_answer()),
             },
         };
+        self.cache.borrow_mut().note_write(response.header);
         response.prev_kv.iter_mut().for_each(|kv| self.namespace.strip(&mut kv.key));
         Ok(response)
     }
@@ -138,13 +174,22 @@ impl Proxy {
         self: Rc<Self>,
         request: pb::DeleteRangeRequest,
         context: Context,
-    ) -> Result<pb::DeleteRangeResponse, Status> {
+        memory: Reservation,
+    ) -> Result<Reply, Status> {
         check_key(&request.key)?;
         let caller = self.caller(&context)?;
         let mut writing = self.writing(vec![(request.key.clone(), request.range_end.clone())], Vec::new());
         let request = self.namespace.delete(request);
         let mut response = match &self.leasing {
-            None => caller.delete_range(request).await.map_err(status)?,
+            None => {
+                let begin = async || caller.begin_delete_range(&request).await;
+                let relayed = Relayed::begin(memory, self.relay_options(true), begin).await?;
+                self.cache.borrow_mut().note_write(relayed.incoming.header());
+                match relayed.deliver().await? {
+                    Delivery::Whole(response, _memory) => response,
+                    Delivery::InPieces(reply) => return Ok(reply),
+                }
+            }
             Some(leasing) => {
                 match writing.perform(leasing, &caller, Request::RequestDeleteRange(request)).await? {
                     (header, Some(Response::ResponseDeleteRange(response))) => {
@@ -154,15 +199,17 @@ impl Proxy {
                 }
             }
         };
+        self.cache.borrow_mut().note_write(response.header);
         self.namespace.strip_all(&mut response.prev_kvs);
-        Ok(response)
+        response.into_reply()
     }
 
     async fn txn(
         self: Rc<Self>,
         request: pb::TxnRequest,
         context: Context,
-    ) -> Result<pb::TxnResponse, Status> {
+        memory: Reservation,
+    ) -> Result<Reply, Status> {
         let (mut written, mut compared) = (Vec::new(), Vec::new());
         push_ranges(&request, &mut written, &mut compared)?;
         let caller = self.caller(&context)?;
@@ -175,10 +222,20 @@ impl Proxy {
                     _ => return Err(foreign_answer()),
                 }
             }
-            _ => caller.txn(request).await.map_err(status)?,
+            _ => {
+                let options = self.relay_options(!writing.written.is_empty());
+                let relayed =
+                    Relayed::begin(memory, options, async || caller.begin_txn(&request).await).await?;
+                self.cache.borrow_mut().note_write(relayed.incoming.header());
+                match relayed.deliver().await? {
+                    Delivery::Whole(response, _memory) => response,
+                    Delivery::InPieces(reply) => return Ok(reply),
+                }
+            }
         };
+        self.cache.borrow_mut().note_write(response.header);
         self.namespace.strip_txn(&mut response);
-        Ok(response)
+        response.into_reply()
     }
 
     async fn compact(

@@ -1,12 +1,18 @@
-//! What names keys among the calls about leases.
+//! The Lease RPCs that the proxy cannot just forward: those that affect its cache or return keys, and keep-alives.
 
 use super::{Proxy, status};
-use grpc::{Context, Services, Status};
+use grpc::{Context, Replies, Requests, Services, Status};
 use proto::etcdserverpb as pb;
 use std::rc::Rc;
 
+/// The proxy reads no further renewals of a stream while this many lack a response.
+const RENEWALS_PENDING_MAX: usize = 1024;
+
 pub(super) fn register(services: &mut Services, proxy: &Rc<Proxy>) {
-    let (proxy, revoker) = (proxy.clone(), proxy.clone());
+    let (proxy, revoker, keeper) = (proxy.clone(), proxy.clone(), proxy.clone());
+    services.stream("etcdserverpb.Lease", "LeaseKeepAlive", move |requests, replies, context| {
+        keeper.clone().keep_alive(requests, replies, context)
+    });
     services.unary("etcdserverpb.Lease", "LeaseRevoke", move |request, context| {
         revoker.clone().revoke(request, context)
     });
@@ -25,6 +31,32 @@ impl Drop for Revoking {
 }
 
 impl Proxy {
+    /// The client's stream outlives those to members. Every response comes from a member, so none overstates a lease's life.
+    async fn keep_alive(
+        self: Rc<Self>,
+        mut requests: Requests<pb::LeaseKeepAliveRequest>,
+        replies: Replies,
+        context: Context,
+    ) -> Result<(), Status> {
+        let mut renewals = self.caller(&context)?.renewals();
+        let mut is_closed = false;
+        while !is_closed || renewals.pending() > 0 {
+            tokio::select! {
+                request = requests.next(), if !is_closed && renewals.pending() < RENEWALS_PENDING_MAX => {
+                    match request? {
+                        Some(request) => renewals.request(request.id),
+                        None => is_closed = true,
+                    }
+                }
+                renewed = renewals.next() => {
+                    replies.send(renewed.map_err(status)?.0)?;
+                    replies.ready_regardless().await;
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn revoke(
         self: Rc<Self>,
         request: pb::LeaseRevokeRequest,

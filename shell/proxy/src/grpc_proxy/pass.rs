@@ -69,10 +69,6 @@ pub(super) fn register(services: &mut Services, proxy: &Rc<Proxy>) {
             download(proxy.clone(), path, requests, replies, context)
         });
     }
-    let proxy = proxy.clone();
-    services.stream("etcdserverpb.Lease", "LeaseKeepAlive", move |requests, replies, context| {
-        exchange(proxy.clone(), "/etcdserverpb.Lease/LeaseKeepAlive", requests, replies, context)
-    });
 }
 
 /// The path of a method. There are as many as methods, made once for each thread.
@@ -90,29 +86,6 @@ async fn download(
     let request = requests.only().await?;
     let answers = proxy.caller(&context)?.forward_download(path, request).await.map_err(status)?;
     pass_rest(answers, &replies).await
-}
-
-async fn exchange(
-    proxy: Rc<Proxy>,
-    path: &'static str,
-    mut requests: Requests<Raw>,
-    replies: Replies,
-    context: Context,
-) -> Result<(), Status> {
-    let Some(first) = requests.next().await? else { return Ok(()) };
-    let (sender, answers) =
-        proxy.caller(&context)?.forward_exchange(path, first).await.map_err(status)?.split();
-    let pass_requests = async move {
-        while let Some(request) = requests.next().await? {
-            sender.send(request).await;
-        }
-        Ok::<(), Status>(())
-    };
-    // The member's status ends the RPC, also after the client has closed its side.
-    tokio::select! {
-        Err(failure) = pass_requests => Err(failure),
-        ended = pass_rest(answers, &replies) => ended,
-    }
 }
 
 /// Passes answers on as the client takes them.

@@ -1,5 +1,6 @@
 //! `etcd grpc-proxy`, ours and Go's, in front of a member.
 
+mod lists;
 mod streams;
 
 use crate::command_line::{unescape, without_log, words};

@@ -169,11 +169,7 @@ impl Upstream {
                 Err(error) => (error, false),
             };
             let lacks_leader = error.is_message("etcdserver: no leader");
-            let is_transient = matches!(
-                error,
-                Error::Status { code: Code::Unavailable | Code::Internal | Code::Cancelled, .. }
-            );
-            if !is_transient || (lacks_leader && self.requires_leader) {
+            if !self.client.may_reopen_after(&error) || (lacks_leader && self.requires_leader) {
                 return error;
             }
             requires_leader = was_open || !lacks_leader;

@@ -12,21 +12,21 @@ use std::ops::RangeInclusive;
 use std::process::Command;
 use std::time::Instant;
 
-const MEMBERS: [&str; 2] = ["etcd", "etcd-3.7"];
+pub(super) const MEMBERS: [&str; 2] = ["etcd", "etcd-3.7"];
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-struct Setup {
+pub(super) struct Setup {
     programs: Programs,
     member: Option<Server>,
-    proxy: Server,
+    pub proxy: Server,
     place: Place,
-    door: Place,
+    pub door: Place,
     /// A client of the member.
-    direct: Client,
+    pub direct: Client,
 }
 
 impl Setup {
-    fn start(member: &str, member_flags: &[&str], proxy_flags: &[&str]) -> Option<Self> {
+    pub fn start(member: &str, member_flags: &[&str], proxy_flags: &[&str]) -> Option<Self> {
         let programs = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"])?;
         let (place, door) = (Place::new("streams-member"), Place::new("streams-door"));
         let member =
@@ -35,7 +35,7 @@ impl Setup {
         Some(Self { direct: connect(&place), programs, member, proxy, place, door })
     }
 
-    async fn put(&self, key: &str, bytes: usize) -> i64 {
+    pub async fn put(&self, key: &str, bytes: usize) -> i64 {
         self.direct.put(put(key, bytes)).await.unwrap().header.unwrap().revision
     }
 
@@ -50,7 +50,7 @@ impl Setup {
         self.expect_metric_in(name, value..=value).await;
     }
 
-    async fn expect_metric_in(&self, name: &str, expected: RangeInclusive<u64>) {
+    pub async fn expect_metric_in(&self, name: &str, expected: RangeInclusive<u64>) {
         let path = if name.starts_with("etcd_grpc_proxy") { "/proxy/metrics" } else { "/metrics" };
         let start = Instant::now();
         loop {
@@ -66,13 +66,13 @@ impl Setup {
     }
 }
 
-fn connect(to: &Place) -> Client {
+pub(super) fn connect(to: &Place) -> Client {
     let (endpoints, call_timeout) = (vec![to.endpoint()], Some(LIMIT));
     let config = Config { endpoints, call_timeout, send_bytes_max: 64 << 20, ..Config::default() };
     Client::new(config).unwrap().with_require_leader(false)
 }
 
-fn put(key: &str, bytes: usize) -> pb::PutRequest {
+pub(super) fn put(key: &str, bytes: usize) -> pb::PutRequest {
     pb::PutRequest { key: key.to_owned().into(), value: vec![b'v'; bytes].into(), ..Default::default() }
 }
 
@@ -84,7 +84,7 @@ fn key(key: &str) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: key.to_owned().into(), ..Default::default() }
 }
 
-async fn in_time<T>(future: impl Future<Output = T>) -> T {
+pub(super) async fn in_time<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(LIMIT, future).await.expect("the proxy responds")
 }
 
