@@ -1,4 +1,4 @@
-//! A member's `/metrics` page.
+//! A member's HTTP pages, such as `/metrics`.
 
 use crate::endpoint::{Endpoint, Place};
 use dial::{Proxies, Route, SocketOptions};
@@ -7,7 +7,7 @@ use hyper_util::rt::TokioIo;
 use std::io;
 
 /// etcd's metrics are some hundred kilobytes.
-const METRICS_BYTES_MAX: usize = 16 << 20;
+const PAGE_BYTES_MAX: usize = 16 << 20;
 
 impl Endpoint {
     /// Fetches `/metrics` over HTTP/1. An endpoint without a scheme uses TLS if `tls` is given. The caller sets the timeout.
@@ -15,26 +15,54 @@ impl Endpoint {
     /// # Errors
     /// The member cannot be reached, or responds with an error.
     pub async fn metrics(&self, tls: Option<&tls::Client>, proxies: &Proxies) -> io::Result<String> {
-        let is_tls = self.encryption().applies(tls.is_some());
-        let route = match self.place() {
-            Place::Tcp(address) => Route::http(address, is_tls, proxies).await?,
-            Place::Unix(path) => Route::unix(path, is_tls),
-        };
+        let route = self.http_route(tls.is_some(), proxies).await?;
         let io = route.connect(SocketOptions::default(), &tls::Handshaker(tls)).await?;
-        let mut request = http::Request::get("/metrics").body(String::new()).map_err(io::Error::other)?;
-        route.request_target().apply(&mut request);
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(io)).await.map_err(io::Error::other)?;
-        // It ends with `sender`, and its failure is that of the request.
-        tokio::spawn(connection);
-        let response = sender.send_request(request).await.map_err(io::Error::other)?;
-        if !response.status().is_success() {
-            return Err(io::Error::other(format!("GET /metrics: {}", response.status())));
+        let page = get_page(&route, io, "/metrics").await?;
+        if !page.status().is_success() {
+            return Err(io::Error::other(format!("GET /metrics: {}", page.status())));
         }
-        let body = Limited::new(response.into_body(), METRICS_BYTES_MAX)
-            .collect()
-            .await
-            .map_err(io::Error::other)?;
-        Ok(String::from_utf8_lossy(&body.to_bytes()).into_owned())
+        Ok(page.into_body())
+    }
+
+    /// The route for HTTP/1 requests. `has_tls_by_default` decides for an endpoint without a scheme.
+    ///
+    /// # Errors
+    /// The host or the proxy does not resolve.
+    pub async fn http_route(&self, has_tls_by_default: bool, proxies: &Proxies) -> io::Result<Route> {
+        let is_tls = self.encryption().applies(has_tls_by_default);
+        match self.place() {
+            Place::Tcp(address) => Route::http(address, is_tls, proxies).await,
+            Place::Unix(path) => Ok(Route::unix(path, is_tls)),
+        }
+    }
+
+    /// Sends `GET path` on `io`, a new connection over `route`, and returns the status code and the body. The caller sets the
+    /// timeout.
+    ///
+    /// # Errors
+    /// The connection fails, or the body exceeds 16 MiB.
+    pub async fn page(route: &Route, io: dial::Stream, path: &str) -> io::Result<(u16, String)> {
+        let page = get_page(route, io, path).await?;
+        Ok((page.status().as_u16(), page.into_body()))
+    }
+}
+
+async fn get_page(route: &Route, io: dial::Stream, path: &str) -> io::Result<http::Response<String>> {
+    let mut request = http::Request::get(path).body(String::new()).map_err(io::Error::other)?;
+    route.request_target().apply(&mut request);
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(io)).await.map_err(io::Error::other)?;
+    // It ends with `sender`, and its failure is that of the request.
+    tokio::spawn(connection);
+    let (head, body) = sender.send_request(request).await.map_err(with_cause)?.into_parts();
+    let body = Limited::new(body, PAGE_BYTES_MAX).collect().await.map_err(io::Error::other)?;
+    Ok(http::Response::from_parts(head, String::from_utf8_lossy(&body.to_bytes()).into_owned()))
+}
+
+/// With TLS 1.3, the rejection of a client certificate arrives in place of the response, and hyper's text omits it.
+fn with_cause(error: hyper::Error) -> io::Error {
+    match std::error::Error::source(&error).and_then(|cause| cause.downcast_ref::<io::Error>()) {
+        Some(cause) => io::Error::new(cause.kind(), tls::describe(cause)),
+        None => io::Error::other(error),
     }
 }

@@ -10,6 +10,7 @@ mod check;
 mod compaction;
 mod del;
 mod discovery;
+mod doctor;
 mod downgrade;
 mod elect;
 mod endpoint;

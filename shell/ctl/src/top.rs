@@ -14,6 +14,9 @@ mod reading;
 mod screen;
 mod text;
 
+pub(crate) use reading::{parse as parse_report, parse_alarm, vitals_of};
+pub(crate) use text::printable;
+
 use crate::print::Format;
 use crate::session::{Session, block_on};
 use cli::{Arguments, Command, Failure, Flag, Invocation};
@@ -47,7 +50,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     }
     let session = Session::new(invocation, &[Format::Simple, Format::Json, Format::Table])?;
     // Logs in at any endpoint, so that a wrong password is an error and not a view of failed endpoints.
-    session.client().map_err(|failure| Failure { message: text::printable(&failure.message), ..failure })?;
+    session.client().map_err(|failure| Failure { message: printable(&failure.message), ..failure })?;
     let poller = Poller::new(&session.config)?;
     let (format, is_cluster) = (session.style.format, session.flags.bool("cluster"));
     if session.flags.bool("once") || format != Format::Simple || !has_terminal() {

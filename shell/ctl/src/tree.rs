@@ -1,8 +1,8 @@
 //! Every command of the original, and the global flags.
 
 use crate::{
-    alarm, auth, check, compaction, del, downgrade, elect, endpoint, get, lease, lock, make_mirror, member,
-    put, role, snapshot, standby, top, txn, upkeep, user, version, watch,
+    alarm, auth, check, compaction, del, doctor, downgrade, elect, endpoint, get, lease, lock, make_mirror,
+    member, put, role, snapshot, standby, top, txn, upkeep, user, version, watch,
 };
 use cli::{COMPLETION, Command, Failure, Flag, Invocation, Kind, Program, options, print, warn};
 
@@ -33,6 +33,7 @@ static ROOT: Command = Command {
         Command { group: UTILITY, ..COMPLETION },
         Command { group: CLUSTER, ..upkeep::DEFRAG },
         Command { group: KEYS, ..del::COMMAND },
+        Command { group: CLUSTER, ..doctor::COMMAND },
         DOWNGRADE,
         Command { group: CONCURRENCY, ..elect::COMMAND },
         Command {

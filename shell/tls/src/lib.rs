@@ -41,6 +41,7 @@ mod revoked;
 pub mod self_signed;
 mod server;
 mod sni;
+mod validity;
 mod verify;
 mod x509;
 
@@ -60,6 +61,7 @@ pub use handshaker::Handshaker;
 pub use parameters::Parameters;
 pub use pem::first_pem_block;
 pub use server::{Accepted, ClientAuthentication, Role, Server, ServerOptions, ServerStream};
+pub use validity::Validity;
 #[doc(hidden)]
 pub use x509::path::fuzz_certificate;
 

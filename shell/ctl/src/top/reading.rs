@@ -77,7 +77,7 @@ pub(super) async fn read(client: &Client) -> Result<Reading, ReadError> {
 }
 
 /// The report in `json`.
-pub(super) fn parse(json: &[u8]) -> serde_json::Result<DetailedReport> {
+pub(crate) fn parse(json: &[u8]) -> serde_json::Result<DetailedReport> {
     sanitized(serde_json::from_slice(json)?)
 }
 
@@ -103,24 +103,15 @@ fn from_status(status: &pb::StatusResponse, mut listed: Vec<pb::Member>) -> Repo
     if listed.iter().all(|member| member.id != header.member_id) {
         listed.push(pb::Member { id: header.member_id, is_learner: status.is_learner, ..Default::default() });
     }
-    let size = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
-    let vitals = Vitals {
-        term: status.raft_term,
-        commit_index: status.raft_index,
-        applied_index: status.raft_applied_index,
-        revision: header.revision,
-        db_bytes: size(status.db_size),
-        db_in_use_bytes: size(status.db_size_in_use),
-        quota_bytes: size(status.db_size_quota),
-        ..Vitals::default()
-    };
+    let vitals = vitals_of(status);
+    let alarms: Vec<_> = status.errors.iter().filter_map(|error| parse_alarm(error)).collect();
     let member = |member: pb::Member| Member {
         id: format!("{:x}", member.id),
         name: member.name,
         client_urls: member.client_ur_ls,
         is_leader: member.id == status.leader,
         is_learner: member.is_learner,
-        alarms: status.errors.iter().filter_map(|error| alarm_of(error, member.id)).collect(),
+        alarms: alarms.iter().filter(|(_, id)| *id == member.id).map(|(alarm, _)| alarm.clone()).collect(),
         lag_entries: None,
         vitals: (member.id == header.member_id).then(|| vitals.clone()),
     };
@@ -128,12 +119,25 @@ fn from_status(status: &pb::StatusResponse, mut listed: Vec<pb::Member>) -> Repo
     Report { member_id: format!("{:x}", header.member_id), members, ..Report::default() }
 }
 
-/// The alarm in a Status error such as `memberID:42 alarm:NOSPACE`, if it is that member's.
-fn alarm_of(error: &str, member: u64) -> Option<String> {
+/// The Raft indexes, the revision and the sizes in `status`.
+pub(crate) fn vitals_of(status: &pb::StatusResponse) -> Vitals {
+    let size = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
+    Vitals {
+        term: status.raft_term,
+        commit_index: status.raft_index,
+        applied_index: status.raft_applied_index,
+        revision: status.header.unwrap_or_default().revision,
+        db_bytes: size(status.db_size),
+        db_in_use_bytes: size(status.db_size_in_use),
+        quota_bytes: size(status.db_size_quota),
+        ..Vitals::default()
+    }
+}
+
+/// The alarm and its member in a Status error such as `memberID:42 alarm:NOSPACE`. The ID 0 is left out there.
+pub(crate) fn parse_alarm(error: &str) -> Option<(String, u64)> {
     let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
-    field("alarm:")
-        .filter(|_| field("memberID:").and_then(|id| id.parse().ok()) == Some(member))
-        .map(str::to_owned)
+    Some((field("alarm:")?.to_owned(), field("memberID:").and_then(|id| id.parse().ok()).unwrap_or(0)))
 }
 
 /// Far more than a member sends.

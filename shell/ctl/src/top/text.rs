@@ -5,7 +5,7 @@ use std::fmt::Write;
 /// `text` without anything that a terminal would act on, and of bounded length.
 ///
 /// Backslashes stay, so that what a member has escaped is not escaped twice.
-pub(super) fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let mut shown = String::new();
     for character in text.chars() {
         if shown.len() >= TEXT_BYTES_MAX {

@@ -1,0 +1,174 @@
+//! The diagnosis: pure functions from the facts to findings and gaps. docs/troubleshooting.md lists the thresholds.
+
+mod certificates;
+mod consistency;
+mod coverage;
+mod membership;
+mod quorum;
+mod services;
+mod speed;
+mod storage;
+#[cfg(test)]
+mod tests;
+
+use super::cluster::{Cluster, Member, Presence};
+use super::commands::Etcdctl;
+use super::facts::Facts;
+use super::report::{Check, Finding, Gap, MemberRow, Report, Severity, Verdict, safe};
+
+/// The cluster under examination, and what the checks have said about it so far.
+struct Exam<'a> {
+    cluster: &'a Cluster<'a>,
+    etcdctl: &'a Etcdctl,
+    findings: Vec<Finding>,
+    gaps: Vec<Gap>,
+    not_applicable: Vec<Check>,
+    /// Checks that have not passed, although the finding belongs to another one.
+    covered: Vec<Check>,
+}
+
+pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
+    let cluster = &Cluster::of(facts);
+    let mut exam = Exam {
+        cluster,
+        etcdctl,
+        findings: Vec::new(),
+        gaps: Vec::new(),
+        not_applicable: Vec::new(),
+        covered: Vec::new(),
+    };
+    coverage::check(&mut exam);
+    services::check_waiting(&mut exam);
+    certificates::check(&mut exam);
+    if !cluster.members.is_empty() {
+        quorum::check(&mut exam);
+        membership::check(&mut exam);
+        storage::check(&mut exam);
+        speed::check(&mut exam);
+        consistency::check(&mut exam);
+        services::check(&mut exam);
+    }
+    exam.into_report()
+}
+
+/// The symptoms in `facts` that may pass within seconds, in a form that can be compared between rounds.
+pub(super) fn passing_symptoms(facts: &Facts) -> Vec<(&'static str, Vec<String>)> {
+    let report = diagnose(facts, &Etcdctl::default());
+    let findings = report.findings.into_iter().filter(|finding| finding.may_pass);
+    let mut symptoms: Vec<_> = findings.map(|finding| (finding.code, finding.members)).collect();
+    if report.members.is_empty() {
+        symptoms.push(("no-response", Vec::new()));
+    }
+    // A member that restarts reaches its peers before it serves clients.
+    let unseen = report.members.into_iter().filter(|member| member.presence == Presence::SeenByPeers);
+    symptoms.extend(unseen.map(|member| ("not-examined", vec![member.name])));
+    symptoms
+}
+
+impl Exam<'_> {
+    /// The command line that sends `command` to the working voters.
+    fn command(&self, command: &str) -> String {
+        self.etcdctl.at(&self.cluster.endpoints(), command)
+    }
+
+    /// The command line that sends `command` to the working voters other than `member`.
+    fn command_without(&self, member: &Member, command: &str) -> String {
+        let mut endpoints = self.cluster.endpoints();
+        if endpoints.len() > 1 {
+            endpoints.retain(|url| Some(*url) != member.url());
+        }
+        self.etcdctl.at(&endpoints, command)
+    }
+
+    /// Adds the step that replaces `member`, a running one, or else restores the cluster if the others have no quorum.
+    fn with_replacement(&self, finding: Finding, member: &Member) -> Finding {
+        let others =
+            self.cluster.voters().filter(|other| other.id != member.id && other.is_working()).count();
+        if self.cluster.voters().count() == 1 && !member.is_learner {
+            let restore = "etcdutl snapshot restore BACKUP --data-dir NEW_DIR".to_owned();
+            finding.run("No other member has the data. Stop it, and restore a backup", [restore])
+        } else if others >= self.cluster.quorum() {
+            let replace = self.command_without(member, &format!("member replace {:x} --force", member.id));
+            finding
+                .run(format!("Stop {}, move its data directory away, and replace it", member.name), [replace])
+        } else {
+            finding.advise(format!(
+                "The others have no quorum without {}. Bring all members up before you replace it, or restart an intact one \
+                 alone with --force-new-cluster",
+                member.name
+            ))
+        }
+    }
+
+    fn into_report(self) -> Report {
+        let Self { cluster, mut findings, gaps, mut not_applicable, covered, .. } = self;
+        findings.sort_by_key(|finding| finding.severity);
+        let is_mentioned = |check: &Check| {
+            covered.contains(check)
+                || findings.iter().any(|it| it.check == *check)
+                || gaps.iter().any(|it| it.checks.contains(check))
+        };
+        not_applicable =
+            Check::ALL.into_iter().filter(|it| not_applicable.contains(it) && !is_mentioned(it)).collect();
+        let passed =
+            Check::ALL.into_iter().filter(|it| !is_mentioned(it) && !not_applicable.contains(it)).collect();
+        let verdict = match findings.first().map(|finding| finding.severity) {
+            Some(Severity::Critical) => Verdict::Critical,
+            _ if cluster.members.is_empty() => Verdict::Incomplete,
+            Some(Severity::Warning) => Verdict::Warning,
+            None if gaps.iter().any(|gap| gap.essential) => Verdict::Incomplete,
+            None => Verdict::Healthy,
+        };
+        Report {
+            verdict,
+            cluster_id: cluster.id.map(|id| format!("{id:x}")),
+            members: cluster.members.iter().map(|member| row(cluster, member)).collect(),
+            findings,
+            not_checked: gaps,
+            passed,
+            not_applicable,
+        }
+    }
+}
+
+fn row(cluster: &Cluster, member: &Member) -> MemberRow {
+    let role = match member {
+        _ if member.standby_state().is_some() => "standby",
+        _ if cluster.leader().is_some_and(|leader| leader.id == member.id) => "leader",
+        Member { is_learner: true, .. } => "learner",
+        _ if cluster.is_listed || member.presence == Presence::Examined => "voter",
+        _ => "unknown",
+    };
+    let vitals = member.vitals.as_ref();
+    MemberRow {
+        id: format!("{:x}", member.id),
+        name: safe(&member.name),
+        role,
+        presence: member.presence,
+        endpoint: member.url().or(member.client_urls.first().map(String::as_str)).map(safe),
+        version: member.version().map(safe),
+        db_bytes: vitals.map(|it| it.db_bytes),
+        db_in_use_bytes: vitals.map(|it| it.db_in_use_bytes),
+        quota_bytes: vitals.map(|it| it.quota_bytes).filter(|bytes| *bytes > 0),
+    }
+}
+
+/// As `m1, m2`.
+fn names(members: &[&Member]) -> String {
+    members.iter().map(|member| &*member.name).collect::<Vec<_>>().join(", ")
+}
+
+/// Why `member` did not respond at its advertised client URLs.
+fn why_unreached(cluster: &Cluster, member: &Member) -> String {
+    match (member.attempts(cluster.facts).next(), member.client_urls.first()) {
+        (Some(visit), _) => match visit.fault() {
+            Some(fault) => format!("{}: {fault}", visit.url),
+            None if visit.cluster_id().is_some_and(|id| Some(id) != cluster.id) => {
+                format!("{} is served by another cluster", visit.url)
+            }
+            None => format!("{} leads to another member", visit.url),
+        },
+        (None, Some(url)) => format!("it advertises {url}, which is local to its host"),
+        (None, None) => "its client URL is unknown".to_owned(),
+    }
+}

@@ -1,0 +1,104 @@
+//! Certificates that have expired, or will soon.
+
+use super::super::facts::{Chain, Origin};
+use super::super::report::{Check, Finding, Gap};
+use super::Exam;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tls::Validity;
+
+pub(super) fn check(exam: &mut Exam) {
+    let facts = exam.cluster.facts;
+    if facts.chains.is_empty() {
+        exam.not_applicable.push(Check::Certificates);
+    }
+    let mut unread = Vec::new();
+    for chain in &facts.chains {
+        match &chain.certificates {
+            Ok(certificates) => {
+                let in_use = certificates.iter().filter(|it| is_in_use(it, chain, &facts.chains));
+                let first_to_end = in_use.min_by_key(|it| (it.not_before <= facts.now, it.not_after));
+                exam.findings.extend(first_to_end.and_then(|it| expiry(it, &chain.origin, facts.now)));
+            }
+            Err(fault) => unread.push(format!("{} ({fault})", place(&chain.origin))),
+        }
+    }
+    if exam.cluster.members.is_empty() {
+        return;
+    }
+    if !unread.is_empty() {
+        exam.gaps.push(Gap::minor(&[Check::Certificates], unread.join(", ")));
+    }
+    if !exam.cluster.is_listed {
+        exam.gaps.push(Gap::minor(&[Check::Certificates], "the peer URLs are unknown"));
+    }
+}
+
+/// A CA counts only if it has issued one of the certificates, and the same bundle has no renewal of it.
+fn is_in_use(certificate: &Validity, own: &Chain, all: &[Chain]) -> bool {
+    let is_bundle = |chain: &Chain| matches!(chain.origin, Origin::CaFile(_));
+    let siblings = own.certificates.as_deref().unwrap_or_default();
+    if !is_bundle(own) && siblings.first() == Some(certificate) {
+        return true;
+    }
+    let mut issued =
+        all.iter().filter(|chain| !is_bundle(chain)).flat_map(|chain| chain.certificates.iter().flatten());
+    issued.any(|other| other.issuer == certificate.subject)
+        && !siblings
+            .iter()
+            .any(|other| other.subject == certificate.subject && other.not_after > certificate.not_after)
+}
+
+fn expiry(certificate: &Validity, origin: &Origin, now: i64) -> Option<Finding> {
+    let Validity { subject, issuer, not_before, not_after, .. } = certificate;
+    let what = format!("the certificate \"{subject}\" of {}", place(origin));
+    let left = not_after.saturating_sub(now);
+    // Short-lived certificates are renewed automatically, usually with a third of their lifetime left.
+    let notice = NOTICE_SECONDS.min(not_after.saturating_sub(*not_before) / 5);
+    let finding = if now < *not_before {
+        let message = format!("{what} is not valid before {}", date(*not_before));
+        return Some(
+            Finding::critical(Check::Certificates, "certificate-not-yet-valid", message)
+                .advise("Correct the clock of this machine or of the CA, and issue the certificate again"),
+        );
+    } else if left < 0 {
+        // With --peer-auto-tls, members do not verify each other.
+        let is_unverified = subject == issuer && matches!(origin, Origin::PeerUrl(_));
+        let finding = if is_unverified { Finding::warning } else { Finding::critical };
+        finding(Check::Certificates, "certificate-expired", format!("{what} expired at {}", date(*not_after)))
+    } else if left < notice {
+        let time = if left < 2 * DAY { format!("{} h", left / 3600) } else { format!("{} days", left / DAY) };
+        let message = format!("{what} expires in {time}, at {}", date(*not_after));
+        Finding::warning(Check::Certificates, "certificate-expiring", message)
+    } else {
+        return None;
+    };
+    Some(finding.advise(match origin {
+        Origin::ClientUrl(_) | Origin::PeerUrl(_) if subject == issuer => {
+            "Renew it. If it comes from --auto-tls or --peer-auto-tls, delete fixtures/ in the data directory and restart the member"
+        }
+        Origin::ClientUrl(_) => "Renew it, and overwrite that member's --cert-file and --key-file. No restart is needed",
+        Origin::PeerUrl(_) => {
+            "Renew it, and overwrite that member's --peer-cert-file and --peer-key-file. No restart is needed"
+        }
+        Origin::CertFile(_) => "Renew it, here and on the clients that share it",
+        Origin::CaFile(_) => "Renew the CA, and distribute it to all members and clients. Go etcd must be restarted to load it",
+    }))
+}
+
+fn place(origin: &Origin) -> String {
+    match origin {
+        Origin::ClientUrl(url) => format!("the client URL {url}"),
+        Origin::PeerUrl(url) => format!("the peer URL {url}"),
+        Origin::CertFile(path) => format!("--cert {path}"),
+        Origin::CaFile(path) => format!("--cacert {path}"),
+    }
+}
+
+fn date(seconds: i64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp(seconds).ok().and_then(|time| time.format(&Rfc3339).ok());
+    time.unwrap_or_else(|| "an invalid time".to_owned())
+}
+
+const DAY: i64 = 24 * 3600;
+const NOTICE_SECONDS: i64 = 30 * DAY;

@@ -1,0 +1,149 @@
+//! What could not be examined, and what is wrong with the given endpoints.
+
+use super::super::cluster::{Member, Presence};
+use super::super::facts::{Fault, Visit};
+use super::super::report::{Check, Finding, Gap};
+use super::super::urls;
+use super::{Exam, names, why_unreached};
+use std::collections::BTreeMap;
+
+/// The checks that need a member's `/metrics`.
+const FROM_METRICS: [Check; 6] =
+    [Check::Compaction, Check::Disks, Check::Links, Check::State, Check::Backup, Check::Standby];
+
+pub(super) fn check(exam: &mut Exam) {
+    let given: Vec<_> = exam.cluster.facts.visits.iter().filter(|visit| visit.is_given).collect();
+    if exam.cluster.members.is_empty() {
+        exam.gaps.push(Gap::essential(&Check::ALL, "no member has responded"));
+    } else {
+        member_list(exam, &given);
+        unexamined_members(exam);
+        missing_metrics(exam);
+    }
+    other_clusters(exam, &given);
+    given.iter().for_each(|visit| failed_endpoint(exam, visit));
+}
+
+fn member_list(exam: &mut Exam, given: &[&Visit]) {
+    if exam.cluster.is_listed {
+        return;
+    }
+    let faults = given.iter().filter(|visit| visit.fault().is_none()).filter_map(|it| it.list.as_ref().err());
+    let cause = match faults.min_by_key(|fault| !matches!(fault, Fault::Denied(_))) {
+        Some(Fault::Denied(cause)) if cause.starts_with("a login") => {
+            format!("{cause}. Give all members in --endpoints, or use a client certificate")
+        }
+        Some(Fault::Denied(cause)) => format!("{cause}. Give valid credentials with --user or --cert"),
+        Some(fault) => format!("{fault}. Give the client URL of a voter in --endpoints"),
+        None => "no response".to_owned(),
+    };
+    let checks = [Check::Quorum, Check::Members];
+    exam.gaps.push(Gap::essential(
+        &checks,
+        format!("the member list, and so the failure tolerance, is unknown: {cause}"),
+    ));
+}
+
+fn unexamined_members(exam: &mut Exam) {
+    let cluster = exam.cluster;
+    for member in &cluster.members {
+        let mut checks = FROM_METRICS.to_vec();
+        checks.extend(member.vitals.is_none().then_some(Check::Space));
+        checks.extend((!member.is_learner).then_some(Check::Hashes));
+        checks.push(Check::Versions);
+        let (name, cause) = (&member.name, why_unreached(cluster, member));
+        let remedy = "Add a URL that reaches it to --endpoints";
+        let reason = match member.presence {
+            Presence::Examined | Presence::Unstarted => continue,
+            Presence::Down | Presence::Silent => format!("on {name}, which has not responded"),
+            Presence::SeenByPeers => {
+                format!(
+                    "on {name}, which is connected to its peers but not reachable from here ({cause}). {remedy}"
+                )
+            }
+            Presence::Unknown => {
+                checks.extend([Check::Quorum, Check::Members]);
+                format!("on {name}, which is down or not reachable from here ({cause}). {remedy}")
+            }
+        };
+        checks.sort_by_key(|check| *check as u8);
+        exam.gaps.push(Gap::essential(&checks, reason));
+    }
+}
+
+fn missing_metrics(exam: &mut Exam) {
+    let lacking: Vec<&Member> = exam.cluster.examined().filter(|member| member.metrics.is_none()).collect();
+    let Some(first) = lacking.first() else { return };
+    let cause = match first.visit.map(|visit| &visit.metrics) {
+        Some(Err(fault)) => fault.to_string(),
+        _ => "a proxy sent the request to another member".to_owned(),
+    };
+    let mut checks = FROM_METRICS.to_vec();
+    // The status of etcd 3.5 has no quota.
+    if lacking.iter().any(|member| member.status.is_none_or(|status| status.db_size_quota == 0)) {
+        checks.insert(0, Check::Space);
+    }
+    if lacking.iter().any(|member| member.version().is_none()) {
+        checks.push(Check::Versions);
+    }
+    let reason = format!(
+        "no metrics of {} ({cause}). Add the URLs that serve /metrics to --endpoints",
+        names(&lacking)
+    );
+    exam.gaps.push(Gap::essential(&checks, reason));
+}
+
+fn other_clusters(exam: &mut Exam, given: &[&Visit]) {
+    let mut clusters = BTreeMap::<u64, Vec<&str>>::new();
+    for visit in given {
+        if let Some(id) = visit.cluster_id() {
+            clusters.entry(id).or_default().push(&visit.url);
+        }
+    }
+    if clusters.len() < 2 {
+        return;
+    }
+    let parts: Vec<_> = clusters.iter().map(|(id, urls)| format!("{id:x} at {}", urls.join(", "))).collect();
+    let message = format!(
+        "the endpoints belong to {} clusters, so clients that use them all see different data: {}. This report is about {:x}",
+        clusters.len(),
+        parts.join("; "),
+        exam.cluster.id.unwrap_or(0)
+    );
+    let commands = clusters.values().map(|urls| exam.etcdctl.at(urls, "doctor"));
+    let finding = Finding::critical(Check::Members, "several-clusters", message)
+        .run("Give clients the endpoints of one cluster only. To examine each", commands);
+    exam.findings.push(finding);
+}
+
+/// An endpoint of a member that is down is covered by the finding about that member.
+fn failed_endpoint(exam: &mut Exam, visit: &Visit) {
+    let Some(fault) = visit.fault() else { return };
+    let is_covered = |member: &Member| {
+        member.client_urls.contains(&visit.url)
+            && matches!(member.presence, Presence::Down | Presence::Silent)
+    };
+    if exam.cluster.members.iter().any(is_covered) {
+        return;
+    }
+    let cause = fault.to_string();
+    let advice = match fault {
+        Fault::Silent => {
+            "It accepts connections. A member does not respond until it has reached a quorum after its start: start the \
+             others, and read its server log. Its --listen-metrics-urls respond earlier, and can be given in --endpoints"
+        }
+        _ if cause.contains("x509") => {
+            "Give --cacert the server's CA, and use a host name that its certificate has"
+        }
+        _ if cause.contains("certificate") => {
+            "Give a client certificate that the server accepts, with --cert and --key"
+        }
+        _ if cause.contains("refused") || cause.contains("dial ") || cause.contains("DNS") => {
+            "Start the member there, or correct --endpoints"
+        }
+        _ if urls::has_tls(&visit.url) => "Check that this is a client URL with TLS; otherwise use http://",
+        _ => "Check that this is a client URL. If it has TLS, use https:// and --cacert",
+    };
+    let finding = Finding::warning(Check::Members, "endpoint-unreachable", format!("{}: {cause}", visit.url));
+    exam.findings.push(finding.advise(advice).if_it_lasts());
+}

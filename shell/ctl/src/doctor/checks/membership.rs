@@ -1,0 +1,146 @@
+//! Members that are down, were never started, are cut off or lag, and members of different versions.
+
+use super::super::cluster::{Member, Presence};
+use super::super::commands::quoted;
+use super::super::facts::Read;
+use super::super::report::{Check, Finding};
+use super::{Exam, names, why_unreached};
+use std::collections::BTreeMap;
+use types::Version;
+
+pub(super) fn check(exam: &mut Exam) {
+    for member in &exam.cluster.members {
+        let finding = match member.presence {
+            Presence::Down => Some(down(exam, member)),
+            Presence::Silent => Some(silent(exam, member)),
+            Presence::Unstarted => Some(unstarted(exam, member)),
+            Presence::Examined => cut_off(exam, member).or_else(|| lagging(exam, member)),
+            Presence::SeenByPeers | Presence::Unknown => None,
+        };
+        exam.findings.extend(finding.map(|finding| finding.about(&[member]).if_it_lasts()));
+    }
+    exam.findings.extend(downgrade(exam).or_else(|| mixed_versions(exam)));
+}
+
+fn down(exam: &Exam, member: &Member) -> Finding {
+    let (name, cause) = (&member.name, why_unreached(exam.cluster, member));
+    let message = format!("{name} is down or cut off: no peer is connected to it, and {cause}");
+    let finding = Finding::warning(Check::Members, "member-down", message)
+        .advise(format!("Start {name}. If it exits, its server log says why"));
+    // Membership changes need a quorum.
+    if exam.cluster.has_quorum() != Some(true) {
+        return finding;
+    }
+    finding
+        .run("If its data is lost", [exam.command(&format!("member replace {:x}", member.id))])
+        .run("If it is no longer needed", [exam.command(&format!("member remove {:x}", member.id))])
+}
+
+fn silent(exam: &Exam, member: &Member) -> Finding {
+    let name = &member.name;
+    let message =
+        format!("{name} accepts connections at {} but does not respond", member.client_urls.join(", "));
+    let advice = match exam.cluster.has_quorum() {
+        Some(true) => {
+            "It is starting, frozen or overloaded. Read its server log, and restart it if that shows no progress"
+        }
+        _ => "A member does not respond until it has reached a quorum after its start. Start the others",
+    };
+    Finding::warning(Check::Members, "member-not-responding", message).advise(advice)
+}
+
+fn unstarted(exam: &Exam, member: &Member) -> Finding {
+    let effect = if member.is_learner { "as a learner" } else { "as a voter, and counts toward the quorum" };
+    let urls = member.peer_urls.join(",");
+    let message = format!("{} at {urls} has never started; it was added {effect}", member.name);
+    let mut initial = Vec::new();
+    for other in &exam.cluster.members {
+        let name = if other.id == member.id { "NAME" } else { &other.name };
+        initial.extend(other.peer_urls.iter().map(|url| format!("{name}={url}")));
+    }
+    let start = format!(
+        "etcd ITS_OTHER_FLAGS --name=NAME --initial-cluster-state=existing --initial-advertise-peer-urls={} --initial-cluster={}",
+        quoted(&urls),
+        quoted(&initial.join(","))
+    );
+    let finding = Finding::warning(Check::Members, "member-never-started", message)
+        .run("Start it on an empty data directory, under a name of your choice", [start]);
+    if exam.cluster.has_quorum() != Some(true) {
+        return finding;
+    }
+    finding.run("If it was added by mistake", [exam.command(&format!("member remove {:x}", member.id))])
+}
+
+/// A member that does not serve while others do. The state of an oxetcd member may give the reason instead.
+fn cut_off(exam: &Exam, member: &Member) -> Option<Finding> {
+    let has_reason = member.state().is_some_and(|state| !["serving", "unverified"].contains(&state));
+    if member.read() != Read::Failed || exam.cluster.has_quorum() != Some(true) || has_reason {
+        return None;
+    }
+    let (name, urls) = (&member.name, member.peer_urls.join(", "));
+    let message = format!("{name} runs, but its linearizable reads fail while the others have a quorum");
+    let advice = format!(
+        "Check its disk, and the network between its peer URL {urls} and those of the others, in both directions. Until \
+         then, take it out of the clients' endpoints"
+    );
+    Some(Finding::critical(Check::Members, "member-cut-off", message).advise(advice))
+}
+
+/// Compares with the commit index of the first round, so that entries in flight do not count.
+fn lagging(exam: &Exam, member: &Member) -> Option<Finding> {
+    let committed =
+        exam.cluster.examined().filter_map(|it| Some(it.earlier_vitals.as_ref()?.commit_index)).max()?;
+    let lag = committed.saturating_sub(member.vitals.as_ref()?.applied_index);
+    (lag > LAG_ENTRIES_MAX).then(|| {
+        Finding::warning(
+            Check::Members,
+            "member-lagging",
+            format!("{} is at least {lag} entries behind", member.name),
+        )
+        .run(
+            "If it has just started, wait. Otherwise check its disk, CPU and network. To watch it catch up",
+            [exam.command("top --cluster")],
+        )
+    })
+}
+
+fn downgrade(exam: &Exam) -> Option<Finding> {
+    let mut downgrades = exam.cluster.examined().filter_map(|member| member.status?.downgrade_info.as_ref());
+    let target = &downgrades.find(|downgrade| downgrade.enabled)?.target_version;
+    let finding = Finding::warning(
+        Check::Versions,
+        "downgrade-unfinished",
+        format!("a downgrade to {target} is in progress"),
+    )
+    .advise(format!("Restart the members with version {target}, one at a time"))
+    .run("To give it up", [exam.command("downgrade cancel")]);
+    Some(finding)
+}
+
+/// oxetcd states the version of etcd that it matches, so its patch number cannot be compared with a Go member's.
+fn mixed_versions(exam: &Exam) -> Option<Finding> {
+    let known: Vec<(Version, &Member)> = exam
+        .cluster
+        .examined()
+        .filter_map(|member| Some((member.version()?.parse().ok()?, member)))
+        .collect();
+    let is_older = |(version, member): &&(Version, &Member)| {
+        known.iter().any(|(newer, other)| {
+            newer.level() > version.level() || (newer > version && other.is_oxetcd() == member.is_oxetcd())
+        })
+    };
+    let older: Vec<_> = known.iter().filter(is_older).map(|(_, member)| *member).collect();
+    if older.is_empty() {
+        return None;
+    }
+    let mut groups = BTreeMap::<Version, Vec<&Member>>::new();
+    known.iter().for_each(|(version, member)| groups.entry(*version).or_default().push(member));
+    let parts: Vec<_> =
+        groups.iter().map(|(version, members)| format!("{version} on {}", names(members))).collect();
+    let message = format!("the members run different versions: {}", parts.join("; "));
+    let advice =
+        format!("Finish the upgrade: restart {} with the newer version, one at a time", names(&older));
+    Some(Finding::warning(Check::Versions, "mixed-versions", message).about(&older).advise(advice))
+}
+
+const LAG_ENTRIES_MAX: u64 = 1000;

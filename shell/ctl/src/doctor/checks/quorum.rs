@@ -1,0 +1,155 @@
+//! Whether the cluster can commit, and how many more failures it survives.
+
+use super::super::cluster::{Member, Presence};
+use super::super::facts::{Read, Visit};
+use super::super::report::{Check, Finding, Gap};
+use super::{Exam, names};
+
+pub(super) fn check(exam: &mut Exam) {
+    let cluster = exam.cluster;
+    if cluster.examined().all(|member| member.standby_state().is_some()) {
+        exam.not_applicable.push(Check::Quorum);
+        return;
+    }
+    match cluster.has_quorum() {
+        Some(false) => exam.findings.push(no_quorum(exam)),
+        Some(true) => {
+            exam.findings.extend(split_brain(exam));
+            exam.findings.extend(failure_tolerance(exam));
+        }
+        None => exam
+            .gaps
+            .push(Gap::essential(&[Check::Quorum], "no member could be asked for a linearizable read")),
+    }
+    exam.findings.extend(cluster.examined().filter_map(frequent_elections).take(1));
+}
+
+fn no_quorum(exam: &Exam) -> Finding {
+    let cluster = exam.cluster;
+    let (up, missing): (Vec<&Member>, Vec<&Member>) = cluster.voters().partition(|member| member.is_up());
+    let (voters, needed) = (up.len() + missing.len(), cluster.quorum());
+    let finding = |detail: String| {
+        let message = format!("writes and linearizable reads fail: {detail}");
+        Finding::critical(Check::Quorum, "no-quorum", message).if_it_lasts()
+    };
+    let connections = |member: &Member| member.metrics.map(|metrics| metrics.connected_peers().len());
+    if !cluster.is_listed {
+        let part =
+            |member: &Member| Some(format!("{} is connected to {} peers", member.name, connections(member)?));
+        let parts: Vec<_> = cluster.examined().filter_map(part).collect();
+        let finding = finding(parts.join(", "))
+            .advise("Start the members that are down, or restore the network to them");
+        return with_last_resort(finding, &up);
+    }
+    if up.len() >= needed {
+        let urls: Vec<_> = up.iter().flat_map(|member| &member.peer_urls).map(String::as_str).collect();
+        return finding(format!("{} of {voters} voters are up, but no leader serves them", up.len())).advise(format!(
+            "Fix the other findings first. Then check the disks, and that the members reach each other at {}. Their \
+             server logs say why a connection fails",
+            urls.join(", ")
+        ));
+    }
+    let finding = finding(format!("{} of {voters} voters are reachable, and {needed} are needed", up.len()))
+        .about(&missing)
+        .advise(format!(
+            "Start {}, or restore the network between the members. That loses no data",
+            names(&missing)
+        ));
+    with_last_resort(finding, &up)
+}
+
+/// Membership changes need a quorum, so only a forced new cluster helps if the others do not return.
+fn with_last_resort(finding: Finding, up: &[&Member]) -> Finding {
+    let known = up.iter().filter_map(|member| Some((member.vitals.as_ref()?.commit_index, member)));
+    let Some((_, newest)) = known.max_by_key(|(index, _)| *index) else { return finding };
+    let text = format!(
+        "Only if the others are lost for good, and are not running elsewhere: stop all members, and start {} once as below. \
+         Writes that it lacks are lost",
+        newest.name
+    );
+    finding.run(text, ["etcd ITS_USUAL_FLAGS --force-new-cluster".to_owned()])
+}
+
+/// Two members that both lead and serve reads under one cluster ID, as after `--force-new-cluster` on a live member.
+fn split_brain(exam: &Exam) -> Option<Finding> {
+    let leads = |visit: &&Visit| {
+        visit.cluster_id() == exam.cluster.id
+            && visit.read == Read::Served
+            && visit.status.as_ref().is_ok_and(|status| Some(status.leader) == visit.member_id())
+    };
+    let leaders: Vec<_> = exam.cluster.facts.visits.iter().filter(leads).collect();
+    let first = leaders.first()?;
+    let second = leaders.iter().find(|other| other.member_id() != first.member_id())?;
+    let message = format!("{} and {} both lead, and accept different writes", first.url, second.url);
+    let lists = [first, second].map(|visit| exam.etcdctl.at(&[&visit.url], "member list"));
+    let text = "Choose the side to keep. Stop the members of the other, and add them again with empty data directories. To see the sides";
+    Some(Finding::critical(Check::Quorum, "split-brain", message).run(text, lists).if_it_lasts())
+}
+
+fn failure_tolerance(exam: &Exam) -> Option<Finding> {
+    let cluster = exam.cluster;
+    let (voters, needed) = (cluster.voters().count(), cluster.quorum());
+    let failed: Vec<_> =
+        cluster.voters().filter(|it| !it.is_working() && it.presence != Presence::Unknown).collect();
+    if !cluster.is_listed {
+        return None;
+    }
+    if failed.is_empty() {
+        return surplus_voters(exam, voters);
+    }
+    let working = voters - failed.len();
+    (working <= needed).then(|| {
+        let message = format!("{working} of {voters} voters work, so one more failure stops the cluster");
+        Finding::warning(Check::Quorum, "no-failure-tolerance", message)
+            .about(&failed)
+            .advise(format!("Restart no other member until you have fixed {}", names(&failed)))
+            .if_it_lasts()
+    })
+}
+
+/// A voter that adds no failure tolerance only makes the quorum larger.
+fn surplus_voters(exam: &Exam, voters: usize) -> Option<Finding> {
+    let cluster = exam.cluster;
+    let finding = if voters > VOTERS_MAX {
+        let message = format!("{voters} voters slow down every write; {VOTERS_MAX} tolerate three failures");
+        Finding::warning(Check::Quorum, "too-many-voters", message)
+    } else if voters.is_multiple_of(2) {
+        let tolerated = voters - cluster.quorum();
+        let message =
+            format!("{voters} voters tolerate no more failures than {} do: {tolerated}", voters - 1);
+        let finding = Finding::warning(Check::Quorum, "even-voters", message);
+        match cluster.members.iter().find(|member| member.is_learner && member.is_up()) {
+            Some(learner) => {
+                let promote = exam.command(&format!("member promote {:x}", learner.id));
+                return Some(finding.run(format!("Promote the learner {}", learner.name), [promote]));
+            }
+            None => finding.run(
+                "Add a member, and promote it once it runs",
+                [exam.command("member add NAME --learner --peer-urls=URL")],
+            ),
+        }
+    } else {
+        return None;
+    };
+    let follower =
+        cluster.voters().filter(|it| cluster.leader().is_none_or(|leader| leader.id != it.id)).last()?;
+    let remove = exam.command_without(follower, &format!("member remove {:x}", follower.id));
+    Some(finding.run(format!("To do with fewer, remove one, such as {}", follower.name), [remove]))
+}
+
+fn frequent_elections(member: &Member) -> Option<Finding> {
+    let changes = member.metric("etcd_server_leader_changes_seen_total")?;
+    let hours = member.uptime_seconds? / 3600.0;
+    (changes >= LEADER_CHANGES_MIN && changes >= LEADER_CHANGES_PER_HOUR * hours).then(|| {
+        let message = format!("{} has seen {changes} leaders in the {hours:.1} h since its start", member.name);
+        Finding::warning(Check::Quorum, "frequent-elections", message).about(&[member]).advise(
+            "Look for a slow disk or link, a starved CPU, or a member that keeps restarting. On a slow network, raise \
+             --heartbeat-interval and --election-timeout on all members",
+        )
+    })
+}
+
+const VOTERS_MAX: usize = 7;
+/// More than a rolling restart of the largest cluster causes.
+const LEADER_CHANGES_MIN: f64 = 10.0;
+const LEADER_CHANGES_PER_HOUR: f64 = 4.0;

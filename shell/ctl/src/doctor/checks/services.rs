@@ -1,0 +1,203 @@
+//! What a member says about itself: liveness, resources, and for oxetcd its supervisor's state, backup and standby.
+
+use super::super::cluster::Member;
+use super::super::report::{Check, Finding};
+use super::Exam;
+
+pub(super) fn check(exam: &mut Exam) {
+    let cluster = exam.cluster;
+    for member in cluster.examined() {
+        let findings = [
+            not_live(member),
+            state(exam, member),
+            corruption(member),
+            rejections(exam, member),
+            file_descriptors(exam, member),
+            backup(member),
+            ambiguous_backup(member),
+            standby(exam, member),
+        ];
+        exam.findings.extend(findings.into_iter().flatten().map(|finding| finding.about(&[member])));
+    }
+    if cluster.examined().all(|member| member.metric(BACKUP_LAG).is_none()) {
+        exam.not_applicable.push(Check::Backup);
+    }
+    if cluster.examined().all(|member| member.standby_state().is_none()) {
+        exam.not_applicable.push(Check::Standby);
+    }
+}
+
+/// A member without data has no ID yet, and responds only at its `--listen-metrics-urls`.
+pub(super) fn check_waiting(exam: &mut Exam) {
+    for visit in &exam.cluster.facts.visits {
+        if let Some(goal) =
+            visit.metrics.as_ref().ok().and_then(|it| it.active("oxetcd_member_waiting", "to"))
+        {
+            let message = format!("the member at {} has no data, and waits to {goal}", visit.url);
+            let readiness =
+                format!("curl {}", super::super::commands::quoted(&format!("{}/readyz", visit.url)));
+            let finding = Finding::critical(Check::State, "member-waiting", message);
+            exam.findings.push(
+                finding.run("Start the other members. To see what it waits for", [readiness]).if_it_lasts(),
+            );
+        }
+    }
+}
+
+fn not_live(member: &Member) -> Option<Finding> {
+    let failure = member.visit?.liveness_failure.as_ref()?;
+    let check = if failure.contains("disk") { Check::Disks } else { Check::State };
+    let finding =
+        Finding::critical(check, "member-not-live", format!("{} fails /livez: {failure}", member.name));
+    Some(
+        finding
+            .run("Check its disk, and then restart it. On its host", ["dmesg | tail".to_owned()])
+            .if_it_lasts(),
+    )
+}
+
+fn state(exam: &Exam, member: &Member) -> Option<Finding> {
+    let name = &member.name;
+    let warning = |code, what: &str| Finding::warning(Check::State, code, format!("{name} {what}"));
+    let critical = |code, what: &str| Finding::critical(Check::State, code, format!("{name} {what}"));
+    let finding = match member.state()? {
+        "serving" => return None,
+        "starting" => {
+            warning("member-starting", "is starting: it catches up and compares its history before it serves")
+                .advise("Wait. If the others have no quorum, start them")
+        }
+        "unverified" => warning("member-unverified", "serves, but could not compare its history with a peer")
+            .advise("Make /members/hashkv reachable at the peer URLs of the others. It keeps trying"),
+        "recovering" => warning("member-recovering", "has lost its Raft log, and does not vote or serve yet")
+            .advise(
+                "Keep all other members running. It recovers once they have committed a write without it",
+            ),
+        "repairing" => warning("member-repairing", "is repairing its corrupt database, and does not serve")
+            .advise("Keep the other members running, and leave room on its disk for a second database"),
+        "suspended" => critical(
+            "member-suspended",
+            "serves no keys, because no quorum agrees with its history",
+        )
+        .advise(
+            "Start the members that are down. If all run, stop them, start the one whose data you keep with \
+             --force-new-cluster, and add the others again with empty data directories",
+        ),
+        "fenced" => exam.with_replacement(
+            critical("member-fenced", "has lost its WAL, or holds another history"),
+            member,
+        ),
+        other => warning("member-not-serving", &format!("is {other}"))
+            .advise("Its server log has the reason, as \"member state changed\""),
+    };
+    Some(finding.if_it_lasts())
+}
+
+fn corruption(member: &Member) -> Option<Finding> {
+    let count = member.metric("oxetcd_corruption_detected_total").filter(|count| *count > 0.0)?;
+    let message =
+        format!("{} has found corruption in its files since its start (count: {count})", member.name);
+    let text = "It repairs itself, but its disk or memory is suspect. On its host";
+    Some(
+        Finding::warning(Check::State, "corruption-detected", message).run(text, ["dmesg | tail".to_owned()]),
+    )
+}
+
+fn rejections(exam: &Exam, member: &Member) -> Option<Finding> {
+    const REJECTED: &str = "oxetcd_requests_rejected_total";
+    let count = member.metric(REJECTED)? - member.earlier_metrics?.value(REJECTED)?;
+    (count > 0.0).then(|| {
+        let message = format!(
+            "{} has just rejected {count} requests for a memory, rate, size or lease limit",
+            member.name
+        );
+        Finding::warning(Check::State, "requests-rejected", message)
+            .run("Find the client that causes it", [exam.command("top --cluster")])
+    })
+}
+
+fn file_descriptors(exam: &Exam, member: &Member) -> Option<Finding> {
+    let (open, limit) = (member.metric("process_open_fds")?, member.metric("process_max_fds")?);
+    (limit > 0.0 && open >= 0.9 * limit).then(|| {
+        let message = format!("{} uses {open} of its {limit} file descriptors", member.name);
+        let finding = Finding::warning(Check::State, "file-descriptors", message)
+            .advise("Restart it with a higher limit, such as LimitNOFILE=65536, or stop the client that leaks connections");
+        if member.is_oxetcd() { finding.run("To see the clients", [exam.command("top --cluster")]) } else { finding }
+    })
+}
+
+fn backup(member: &Member) -> Option<Finding> {
+    let lag = member.metric(BACKUP_LAG)?;
+    let log = "Its server log has the cause, as \"failed to archive\"";
+    let (code, what, advice) = match member.metrics?.active("oxetcd_backup_problem", "problem") {
+        Some("no_quorum") => {
+            ("backup-failing", "cannot tell whether it is complete", "Restore the quorum".to_owned())
+        }
+        Some("history_lost") => (
+            "backup-history-lost",
+            "has lost objects",
+            "Find what deletes or changes objects at its --backup-url, such as a lifecycle rule".to_owned(),
+        ),
+        Some(_) => (
+            "backup-failing",
+            "fails",
+            format!("Check the address, credentials and free space of its --backup-url. {log}"),
+        ),
+        None if lag > LAG_SECONDS_MAX => (
+            "backup-behind",
+            "is behind",
+            "Check that its --backup-url responds, and is fast enough".to_owned(),
+        ),
+        None => return None,
+    };
+    let message = format!("the continuous backup of {} {what}; its lag is {lag:.0} s", member.name);
+    Some(Finding::warning(Check::Backup, code, message).advise(advice).if_it_lasts())
+}
+
+fn ambiguous_backup(member: &Member) -> Option<Finding> {
+    member.metric("oxetcd_backup_other_histories").filter(|count| *count > 0.0)?;
+    let message = format!(
+        "another cluster has written to the --backup-url of {}, so a restore is ambiguous",
+        member.name
+    );
+    let text = "Give the other cluster its own URL, and move its timeline away. To list the timelines";
+    Some(
+        Finding::warning(Check::Backup, "backup-ambiguous", message)
+            .run(text, ["etcdutl backup list URL".to_owned()]),
+    )
+}
+
+fn standby(exam: &Exam, member: &Member) -> Option<Finding> {
+    let problem = member.visit.and_then(|visit| visit.standby_problem.as_ref());
+    let problem = problem.map(|text| format!(": {text}")).unwrap_or_default();
+    let message = |what: &str| format!("the standby {} {what}{problem}", member.name);
+    let lag = member.metric("oxetcd_standby_lag_seconds").unwrap_or(0.0);
+    let (finding, advice) = match member.standby_state()? {
+        "following" if lag <= LAG_SECONDS_MAX => return None,
+        "following" => (
+            Finding::warning(Check::Standby, "standby-behind", message(&format!("is {lag:.0} s behind"))),
+            "Check that the primary runs and archives, and that the clocks of both sites agree",
+        ),
+        "bootstrapping" => (
+            Finding::warning(Check::Standby, "standby-bootstrapping", message("has no base snapshot yet")),
+            "Wait while it reads one. Otherwise check that --standby-url is the primary's --backup-url",
+        ),
+        "forked" => (
+            Finding::critical(
+                Check::Standby,
+                "standby-forked",
+                message("has stopped at a fork of the primary's history"),
+            ),
+            "To follow the new history, restart it on an empty data directory",
+        ),
+        _ => (
+            Finding::warning(Check::Standby, "standby-stalled", message("cannot follow the archive")),
+            "Fix its access to --standby-url. It then continues by itself",
+        ),
+    };
+    let status = member.url().map(|url| exam.etcdctl.at(&[url], "standby status"));
+    Some(finding.advise(advice).run("For details", status).if_it_lasts())
+}
+
+const BACKUP_LAG: &str = "oxetcd_backup_lag_seconds";
+/// As in the Prometheus rules of the Helm chart.
+const LAG_SECONDS_MAX: f64 = 60.0;

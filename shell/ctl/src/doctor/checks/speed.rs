@@ -1,0 +1,136 @@
+//! Slow disks, and slow or broken links between members. One slow fsync or probe is normal, so the rules use medians.
+
+use super::super::cluster::Member;
+use super::super::metrics::Histogram;
+use super::super::report::{Check, Finding, Gap};
+use super::{Exam, names};
+
+pub(super) fn check(exam: &mut Exam) {
+    let cluster = exam.cluster;
+    for member in cluster.examined() {
+        exam.findings.extend(slow_disk(exam, member));
+    }
+    if cluster.members.len() == 1 {
+        exam.not_applicable.push(Check::Links);
+    }
+    let running: Vec<_> = cluster.members.iter().filter(|member| member.is_up()).collect();
+    let (mut broken, mut slow, mut is_unmeasured) = (Vec::new(), Vec::new(), false);
+    for (at, a) in running.iter().enumerate() {
+        for b in &running[at + 1..] {
+            match link(a, b) {
+                Link::Broken => broken.push([*a, *b]),
+                Link::Slow(seconds) => slow.push(([*a, *b], seconds)),
+                Link::Unmeasured => is_unmeasured = true,
+                Link::Fine | Link::Unknown => {}
+            }
+        }
+    }
+    exam.findings.extend(broken_links(&broken));
+    exam.findings.extend(slow.into_iter().map(|(ends, seconds)| slow_link(ends, seconds)));
+    if is_unmeasured {
+        exam.gaps.push(Gap::minor(
+            &[Check::Links],
+            "members that have just started have not measured round trips yet",
+        ));
+    }
+}
+
+fn slow_disk(exam: &Exam, member: &Member) -> Option<Finding> {
+    let total = member.metrics?.histogram(FSYNC, None);
+    let recent = member.earlier_metrics.map(|it| total.since(&it.histogram(FSYNC, None))).unwrap_or_default();
+    let (evidence, is_recent) = match slowness(&recent, 5.0, 2.0) {
+        Some(evidence) => (format!("{evidence} just now"), true),
+        None => (format!("{} since its start", slowness(&total, 20.0, 5.0)?), false),
+    };
+    let message = format!("the disk of {} is slow: {evidence}", member.name);
+    let mut finding = Finding::warning(Check::Disks, "slow-disk", message)
+        .about(&[member])
+        .advise("Stop other I/O on that disk, or move the data directory or --wal-dir to an SSD");
+    let is_fast = |other: &&Member| {
+        other.id != member.id
+            && other.is_working()
+            && other.metrics.is_some_and(|it| slowness(&it.histogram(FSYNC, None), 1.0, 1.0).is_none())
+    };
+    if exam.cluster.leader().is_some_and(|leader| leader.id == member.id)
+        && let (Some(url), Some(target)) = (member.url(), exam.cluster.voters().find(is_fast))
+    {
+        let command = exam.etcdctl.at(&[url], &format!("move-leader {:x}", target.id));
+        finding = finding.run(format!("Until then, let {} lead", target.name), [command]);
+    }
+    Some(if is_recent { finding.if_it_lasts() } else { finding })
+}
+
+/// Describes `fsyncs` if half of at least `count_min` are slow, or if over 1% and at least `stalls_min` are stalls.
+fn slowness(fsyncs: &Histogram, count_min: f64, stalls_min: f64) -> Option<String> {
+    let (count, median, stalls) =
+        (fsyncs.count(), fsyncs.median_exceeds(), fsyncs.count_above(STALL_SECONDS));
+    if count >= count_min && median >= SLOW_FSYNC_SECONDS {
+        return Some(format!("the median of {count} WAL fsyncs took over {:.0} ms", median * 1e3));
+    }
+    (stalls >= stalls_min && stalls > count / 100.0)
+        .then(|| format!("{stalls} of {count} WAL fsyncs took over {:.0} ms", STALL_SECONDS * 1e3))
+}
+
+enum Link {
+    Fine,
+    Broken,
+    /// What the median round trip exceeds, in seconds.
+    Slow(f64),
+    Unmeasured,
+    /// Neither end has given its metrics.
+    Unknown,
+}
+
+fn link(a: &Member, b: &Member) -> Link {
+    let views: Vec<_> =
+        [(a, b), (b, a)].into_iter().filter_map(|(from, to)| Some((from.metrics?, to.id))).collect();
+    if views.is_empty() {
+        return Link::Unknown;
+    }
+    if views.iter().any(|(metrics, to)| !metrics.connected_peers().contains(to)) {
+        return Link::Broken;
+    }
+    // Go etcd records a moving average, which one probe of a starting peer inflates for a minute. That affects one direction
+    // only, whereas a slow link is slow in both.
+    let probes: Vec<_> = views.iter().map(|(metrics, to)| metrics.histogram(ROUND_TRIP, Some(*to))).collect();
+    let measured = probes.iter().filter(|probes| probes.count() > 0.0);
+    let count_min = if probes.len() == 2 { 2.0 } else { 8.0 };
+    match measured.map(Histogram::median_exceeds).reduce(f64::min) {
+        Some(seconds) if seconds < SLOW_ROUND_TRIP_SECONDS => Link::Fine,
+        Some(seconds) if probes.iter().all(|probes| probes.count() >= count_min) => Link::Slow(seconds),
+        _ => Link::Unmeasured,
+    }
+}
+
+fn broken_links(links: &[[&Member; 2]]) -> Option<Finding> {
+    let mut ends: Vec<_> = links.iter().flatten().copied().collect();
+    ends.sort_by_key(|member| (&member.name, member.id));
+    ends.dedup_by_key(|member| member.id);
+    let pairs: Vec<_> = links.iter().map(|[a, b]| format!("{} and {}", a.name, b.name)).collect();
+    let urls: Vec<_> = ends.iter().flat_map(|member| &member.peer_urls).map(String::as_str).collect();
+    let message = format!("there is no Raft connection between {}", pairs.join(", "));
+    let advice = format!(
+        "Check firewalls, DNS and certificates for the peer URLs {}. The server logs of {} have the error",
+        urls.join(", "),
+        names(&ends)
+    );
+    (!links.is_empty()).then(|| {
+        Finding::warning(Check::Links, "link-down", message).about(&ends).advise(advice).if_it_lasts()
+    })
+}
+
+fn slow_link([a, b]: [&Member; 2], seconds: f64) -> Finding {
+    let message =
+        format!("the median round trip between {} and {} takes over {:.0} ms", a.name, b.name, seconds * 1e3);
+    Finding::warning(Check::Links, "slow-link", message).about(&[a, b]).advise(
+        "Check the network and the CPU load of both. If the distance is intended, set --heartbeat-interval to the round \
+         trip time and --election-timeout to ten times that, on all members",
+    )
+}
+
+const FSYNC: &str = "etcd_disk_wal_fsync_duration_seconds";
+const ROUND_TRIP: &str = "etcd_network_peer_round_trip_time_seconds";
+// Each is just below or at a bucket bound of its histogram.
+const SLOW_FSYNC_SECONDS: f64 = 0.03;
+const STALL_SECONDS: f64 = 0.512;
+const SLOW_ROUND_TRIP_SECONDS: f64 = 0.1;

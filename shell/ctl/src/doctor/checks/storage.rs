@@ -1,0 +1,221 @@
+//! Alarms, the quota, fragmentation and missing compaction.
+
+use super::super::cluster::Member;
+use super::super::report::{Check, Finding, Gap};
+use super::{Exam, names};
+use cli::format::size_text;
+use std::collections::BTreeSet;
+use usage::report::Vitals;
+
+pub(super) fn check(exam: &mut Exam) {
+    let alarms = alarms(exam);
+    let raised = |kind: &str| -> Option<Vec<&Member>> {
+        let ids: Vec<_> = alarms.iter().filter(|(name, _)| name == kind).map(|(_, id)| *id).collect();
+        (!ids.is_empty()).then(|| ids.iter().filter_map(|id| exam.cluster.member(*id)).collect())
+    };
+    let (corrupt, full) = (raised("CORRUPT"), raised("NOSPACE"));
+    exam.findings.extend(corrupt.map(|members| corrupt_alarm(exam, &members)));
+    match full {
+        Some(members) => {
+            // The finding about the alarm gives the sizes.
+            exam.findings.push(nospace_alarm(exam, &members));
+            exam.covered.push(Check::Space);
+        }
+        None => exam.findings.extend(near_quota(exam).or_else(|| fragmented(exam))),
+    }
+    let Some(mut finding) = exam.cluster.examined().find_map(|member| missing_compaction(exam, member))
+    else {
+        return;
+    };
+    // A second compaction at the same revision would fail.
+    if !exam.findings.iter().any(|it| ["alarm-nospace", "quota-nearly-full"].contains(&it.code)) {
+        finding =
+            finding.run("Drop the history; watchers that are behind must then list again", compact(exam));
+    }
+    let advice = "Unless a client such as kube-apiserver should compact, give all members --auto-compaction-retention=1h";
+    exam.findings.push(finding.advise(advice));
+}
+
+/// The active alarms, each with its member's ID or 0. A member that is cut off may know alarms that have been disarmed.
+fn alarms(exam: &mut Exam) -> BTreeSet<(String, u64)> {
+    let cluster = exam.cluster;
+    let informed =
+        || cluster.examined().filter(|member| member.is_working() || cluster.has_quorum() != Some(true));
+    let statuses: Vec<_> = informed().filter_map(|member| member.status).collect();
+    if !statuses.is_empty() {
+        return statuses
+            .iter()
+            .flat_map(|it| &it.errors)
+            .filter_map(|it| crate::top::parse_alarm(it))
+            .collect();
+    }
+    let reasons: Vec<_> = informed().filter_map(|member| member.visit?.health_reason.as_deref()).collect();
+    let named = reasons.iter().filter_map(|reason| reason.strip_prefix("ALARM "));
+    let alarms: BTreeSet<_> = named.map(|name| (name.to_owned(), 0)).collect();
+    if alarms.is_empty() && !reasons.contains(&"") {
+        exam.gaps.push(Gap::essential(
+            &[Check::Alarms],
+            "neither the status nor /health of any member tells them",
+        ));
+    }
+    alarms
+}
+
+fn corrupt_alarm(exam: &Exam, members: &[&Member]) -> Finding {
+    let message = format!("the CORRUPT alarm{} blocks requests", raised_for(members));
+    let mut finding = Finding::critical(Check::Alarms, "alarm-corrupt", message)
+        .about(members)
+        .run("Confirm which member differs from the others", [exam.command("endpoint hashkv --cluster")]);
+    finding = match members {
+        [member] => exam.with_replacement(finding, member),
+        _ => finding.run("Replace that member", [exam.command("member replace ID --force")]),
+    };
+    finding.run("Then", [exam.command("alarm disarm")])
+}
+
+fn nospace_alarm(exam: &Exam, members: &[&Member]) -> Finding {
+    let sized: Vec<_> = sized(exam).collect();
+    let fullest = sized.iter().max_by(|a, b| quota_used(a.1).total_cmp(&quota_used(b.1)));
+    let detail = fullest.map(|(member, vitals)| format!("; {}", usage(member, vitals))).unwrap_or_default();
+    let message = format!("the NOSPACE alarm{} blocks writes{detail}", raised_for(members));
+    let finding = Finding::critical(Check::Alarms, "alarm-nospace", message).about(members);
+    let disarm = exam.command("alarm disarm");
+    let full: Vec<_> =
+        sized.iter().filter(|(_, it)| quota_used(it) >= QUOTA_USED_MAX).map(|it| it.0).collect();
+    // A large write raises the alarm well below the quota.
+    let has_room = sized.len() == exam.cluster.members.len()
+        && sized.iter().all(|(_, it)| it.quota_bytes > 0 && quota_used(it) < 0.5);
+    if has_room {
+        return finding.run(once_possible(exam, "There is room again, so disarm it"), [disarm]);
+    }
+    let all: Vec<_> = sized.iter().map(|(member, _)| *member).collect();
+    let commands = compact(exam).into_iter().chain(defragment(exam, &all)).chain([disarm]);
+    let finding =
+        finding.run(once_possible(exam, "Drop the key history, return the free space, and disarm"), commands);
+    with_other_defragmentations(finding, &full).advise(IF_STILL_FULL)
+}
+
+fn near_quota(exam: &Exam) -> Option<Finding> {
+    let (members, parts) = matching(exam, |vitals| quota_used(vitals) >= QUOTA_USED_MAX)?;
+    let message = format!("writes stop at the quota, and {parts}");
+    let commands = compact(exam).into_iter().chain(defragment(exam, &members));
+    let finding = Finding::warning(Check::Space, "quota-nearly-full", message)
+        .about(&members)
+        .run(once_possible(exam, "Drop the key history, and return the free space"), commands);
+    Some(with_other_defragmentations(finding, &members).advise(IF_STILL_FULL))
+}
+
+fn fragmented(exam: &Exam) -> Option<Finding> {
+    let (members, parts) = matching(exam, |vitals| {
+        let free = vitals.db_bytes.saturating_sub(vitals.db_in_use_bytes);
+        let worthwhile =
+            if vitals.quota_bytes == 0 { FREE_BYTES_MIN } else { FREE_BYTES_MIN.min(vitals.quota_bytes / 4) };
+        free > vitals.db_in_use_bytes && free >= worthwhile
+    })?;
+    let mut finding =
+        Finding::warning(Check::Space, "fragmented", format!("most of the database is free pages: {parts}"))
+            .about(&members);
+    if let Some(command) = defragment(exam, &members) {
+        finding =
+            finding.run("Return the free space; a Go etcd member serves no requests meanwhile", [command]);
+    }
+    Some(with_other_defragmentations(finding, &members))
+}
+
+/// Old revisions are normal between two compactions, so they count only when they are many, large or old.
+fn missing_compaction(exam: &Exam, member: &Member) -> Option<Finding> {
+    let vitals =
+        member.vitals.as_ref().filter(|_| member.standby_state().is_none() && member.is_working())?;
+    let compacted = member.metric("etcd_debugging_mvcc_compact_revision")?.max(0.0);
+    let keys = member.metric("etcd_debugging_mvcc_keys_total")?;
+    let superseded = vitals.revision as f64 - compacted - keys;
+    // The time of the last compaction is 0 after a restart.
+    let since_last =
+        exam.cluster.facts.now as f64 - member.metric("etcd_debugging_mvcc_db_compaction_last")?;
+    let idle_seconds = since_last.min(member.uptime_seconds?);
+    let is_overdue = compacted == 0.0 || idle_seconds > 2.0 * HOUR;
+    let is_large = vitals.quota_bytes > 0 && vitals.db_in_use_bytes >= vitals.quota_bytes / 4;
+    let is_costly = is_large || superseded >= 1e6 || (superseded >= 1e4 && idle_seconds > 24.0 * HOUR);
+    (is_overdue && is_costly && superseded > keys.max(3.0)).then(|| {
+        let when = match compacted {
+            0.0 => "has never been compacted".to_owned(),
+            _ => format!("has not been compacted for {:.0} h", idle_seconds / HOUR),
+        };
+        let (revisions, size) = (superseded + keys, size_text(vitals.db_in_use_bytes));
+        let keys = if keys == 1.0 { "1 key".to_owned() } else { format!("{keys} keys") };
+        let message = format!("the key history {when}: {revisions} revisions of {keys} take {size}");
+        Finding::warning(Check::Compaction, "no-compaction", message)
+    })
+}
+
+/// `None` if the newest revision is compacted already, because the command would fail.
+fn compact(exam: &Exam) -> Option<String> {
+    let members = || exam.cluster.examined();
+    let revision = members().filter_map(|member| Some(member.vitals.as_ref()?.revision)).max()?;
+    let is_done =
+        members().any(|it| it.metric("etcd_debugging_mvcc_compact_revision") >= Some(revision as f64));
+    (!is_done).then(|| exam.command(&format!("compaction {revision} --physical {LONG_TIMEOUT}")))
+}
+
+/// Names the URLs, because `--cluster` fails at a member that is down or out of reach.
+fn defragment(exam: &Exam, members: &[&Member]) -> Option<String> {
+    let urls: Vec<_> = members.iter().filter(|member| !member.is_learner).filter_map(|it| it.url()).collect();
+    (!urls.is_empty()).then(|| exam.etcdctl.at(&urls, &format!("defrag {LONG_TIMEOUT}")))
+}
+
+/// Adds the steps for the members that [`defragment`] leaves out.
+fn with_other_defragmentations(mut finding: Finding, members: &[&Member]) -> Finding {
+    for member in members {
+        if member.is_learner {
+            let text = format!("The learner {} rejects defrag. Stop it, and run on its host", member.name);
+            finding = finding.run(text, ["etcdutl defrag --data-dir DIR".to_owned()]);
+        } else if member.url().is_none() {
+            finding = finding
+                .run(format!("On the host of {}", member.name), [format!("etcdctl defrag {LONG_TIMEOUT}")]);
+        }
+    }
+    finding
+}
+
+/// The members whose sizes satisfy `is_wanted`, and those sizes as text; `None` if there are none.
+fn matching<'a>(
+    exam: &Exam<'a>,
+    is_wanted: impl Fn(&Vitals) -> bool,
+) -> Option<(Vec<&'a Member<'a>>, String)> {
+    let (members, parts): (Vec<_>, Vec<_>) =
+        sized(exam).filter(|(_, it)| is_wanted(it)).map(|(member, it)| (member, usage(member, it))).unzip();
+    (!members.is_empty()).then(|| (members, parts.join("; ")))
+}
+
+fn sized<'a>(exam: &Exam<'a>) -> impl Iterator<Item = (&'a Member<'a>, &'a Vitals)> + use<'a> {
+    exam.cluster.members.iter().filter_map(|member| Some((member, member.vitals.as_ref()?)))
+}
+
+fn quota_used(vitals: &Vitals) -> f64 {
+    if vitals.quota_bytes == 0 { 0.0 } else { vitals.db_bytes as f64 / vitals.quota_bytes as f64 }
+}
+
+fn usage(member: &Member, vitals: &Vitals) -> String {
+    let [size, used, quota] = [vitals.db_bytes, vitals.db_in_use_bytes, vitals.quota_bytes].map(size_text);
+    let quota = if vitals.quota_bytes == 0 { String::new() } else { format!(" of {quota}") };
+    format!("{} takes {size}{quota}, with {used} in use", member.name)
+}
+
+fn raised_for(members: &[&Member]) -> String {
+    if members.is_empty() { String::new() } else { format!(" of {}", names(members)) }
+}
+
+fn once_possible(exam: &Exam, text: &str) -> String {
+    if exam.cluster.has_quorum() == Some(false) {
+        format!("{text}, once there is a quorum")
+    } else {
+        text.to_owned()
+    }
+}
+
+const QUOTA_USED_MAX: f64 = 0.8;
+const FREE_BYTES_MIN: u64 = 100_000_000;
+const HOUR: f64 = 3600.0;
+/// The default of 5 s is too short for a large database.
+const LONG_TIMEOUT: &str = "--command-timeout=10m";
+const IF_STILL_FULL: &str = "If that frees too little, delete keys and repeat it, or restart the members with a larger --quota-backend-bytes";

@@ -1,0 +1,268 @@
+//! The facts, sorted by member. Each response counts for the member that it names, whichever URL it came from.
+
+use super::facts::{Facts, Fault, Read, Visit};
+use super::metrics::Metrics;
+use super::urls;
+use proto::etcdserverpb as pb;
+use serde::Serialize;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use usage::report::Vitals;
+
+/// Bounds the work that a member list can cause.
+pub(super) const MEMBERS_MAX: usize = 32;
+
+/// The cluster that most of the given endpoints belong to.
+pub(super) struct Cluster<'a> {
+    pub facts: &'a Facts,
+    /// Unknown if all RPCs were denied.
+    pub id: Option<u64>,
+    /// By name.
+    pub members: Vec<Member<'a>>,
+    /// Whether `members` is the member list. Otherwise it has those that metrics mention, without names or roles.
+    pub is_listed: bool,
+}
+
+pub(super) struct Member<'a> {
+    pub id: u64,
+    /// Its ID in hex if the name is unknown.
+    pub name: String,
+    pub client_urls: Vec<String>,
+    pub peer_urls: Vec<String>,
+    pub is_learner: bool,
+    pub presence: Presence,
+    /// Where it responded.
+    pub visit: Option<&'a Visit>,
+    pub status: Option<&'a pb::StatusResponse>,
+    pub metrics: Option<&'a Metrics>,
+    /// From its status, its metrics or a peer. Only Raft indexes, revision and sizes are set.
+    pub vitals: Option<Vitals>,
+    /// Those of the first round.
+    pub earlier_metrics: Option<&'a Metrics>,
+    pub earlier_vitals: Option<Vitals>,
+    /// By the clock of this machine.
+    pub uptime_seconds: Option<f64>,
+}
+
+/// What is known about whether a member runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Presence {
+    /// It has responded.
+    Examined,
+    /// It has not, but a peer has a Raft connection with it.
+    SeenByPeers,
+    /// Its client URL accepts connections and does not respond.
+    Silent,
+    /// No member that has responded has a Raft connection with it.
+    Down,
+    /// It was added, and has never published its client URLs.
+    Unstarted,
+    /// It has not responded, and no peer's metrics are available.
+    Unknown,
+}
+
+impl<'a> Cluster<'a> {
+    pub(super) fn of(facts: &'a Facts) -> Self {
+        let id = main_cluster_id(&facts.visits);
+        let own = |visits: &'a [Visit]| -> Vec<&'a Visit> {
+            visits.iter().filter(|visit| visit.cluster_id().is_none_or(|it| Some(it) == id)).collect()
+        };
+        let (visits, earlier) = (own(&facts.visits), own(&facts.earlier));
+        let list = newest_list(&visits);
+        let listed = list.map_or_else(|| mentioned(&visits), |list| list.members.clone());
+        let mut members: Vec<_> =
+            listed.iter().map(|it| Member::new(it, &visits, &earlier, facts.now)).collect();
+        let witnesses: Vec<_> = members.iter().filter_map(|member| member.metrics).collect();
+        for member in members.iter_mut().filter(|member| member.presence != Presence::Examined) {
+            let is_silent = member.attempts(facts).any(|visit| visit.fault() == Some(&Fault::Silent));
+            let is_connected = witnesses.iter().any(|peer| peer.connected_peers().contains(&member.id));
+            member.presence = match () {
+                () if list.is_some() && member.client_urls.is_empty() => Presence::Unstarted,
+                () if is_silent => Presence::Silent,
+                () if is_connected => Presence::SeenByPeers,
+                () if witnesses.is_empty() => Presence::Unknown,
+                () => Presence::Down,
+            };
+            member.vitals = facts.relayed.get(&member.id).cloned();
+        }
+        members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+        Self { facts, id, members, is_listed: list.is_some() }
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = &Member<'a>> {
+        self.members.iter().filter(|member| !member.is_learner)
+    }
+
+    pub(super) fn examined(&self) -> impl Iterator<Item = &Member<'a>> {
+        self.members.iter().filter(|member| member.presence == Presence::Examined)
+    }
+
+    pub(super) fn member(&self, id: u64) -> Option<&Member<'a>> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    /// The number of voters that a commit needs.
+    pub(super) fn quorum(&self) -> usize {
+        self.voters().count() / 2 + 1
+    }
+
+    /// `None` if no member could be asked for a linearizable read.
+    pub(super) fn has_quorum(&self) -> Option<bool> {
+        let any = |read| self.examined().any(|member| member.read() == read);
+        if any(Read::Served) { Some(true) } else { any(Read::Failed).then_some(false) }
+    }
+
+    pub(super) fn leader(&self) -> Option<&Member<'a>> {
+        let informed = self.examined().filter(|member| member.read() != Read::Failed);
+        self.member(informed.filter_map(Member::leader_id).next()?)
+    }
+
+    /// The URLs to send a command to: those of the voters that work, or else of all that responded.
+    pub(super) fn endpoints(&self) -> Vec<&'a str> {
+        let working: Vec<_> = self.voters().filter(|it| it.is_working()).filter_map(Member::url).collect();
+        if working.is_empty() { self.examined().filter_map(Member::url).collect() } else { working }
+    }
+}
+
+impl<'a> Member<'a> {
+    fn new(listed: &pb::Member, visits: &[&'a Visit], earlier: &[&'a Visit], now: i64) -> Self {
+        let id = listed.id;
+        let client_urls: Vec<_> = listed.client_ur_ls.iter().map(|url| urls::normalize(url, false)).collect();
+        let best = |visits: &[&'a Visit]| {
+            let own = visits.iter().copied().filter(|visit| visit.member_id() == Some(id));
+            // An advertised URL is less likely to be that of a load balancer.
+            own.min_by_key(|it| (it.status.is_err(), it.read != Read::Served, !client_urls.contains(&it.url)))
+        };
+        let status_in = |visits| best(visits).and_then(|visit| visit.status.as_ref().ok());
+        let metrics_in = |visits: &[&'a Visit]| {
+            visits
+                .iter()
+                .filter_map(|visit| visit.metrics.as_ref().ok())
+                .find(|it| it.member_id() == Some(id))
+        };
+        let (visit, status, metrics) = (best(visits), status_in(visits), metrics_in(visits));
+        let is_learner = metrics.and_then(|it| it.value("etcd_server_is_learner")) == Some(1.0);
+        Self {
+            id,
+            name: if listed.name.is_empty() { format!("{id:x}") } else { listed.name.clone() },
+            peer_urls: listed.peer_ur_ls.iter().map(|url| urls::normalize(url, false)).collect(),
+            is_learner: listed.is_learner || (listed.name.is_empty() && is_learner),
+            presence: if visit.is_some() || metrics.is_some() {
+                Presence::Examined
+            } else {
+                Presence::Unknown
+            },
+            visit,
+            status,
+            metrics,
+            vitals: vitals(status, metrics),
+            earlier_metrics: metrics_in(earlier),
+            earlier_vitals: vitals(status_in(earlier), metrics_in(earlier)),
+            uptime_seconds: metrics
+                .and_then(|it| it.value("process_start_time_seconds"))
+                .map(|at| now as f64 - at),
+            client_urls,
+        }
+    }
+
+    pub(super) fn url(&self) -> Option<&'a str> {
+        self.visit.map(|visit| &*visit.url)
+    }
+
+    /// The visits to its advertised client URLs.
+    pub(super) fn attempts<'f>(&self, facts: &'f Facts) -> impl Iterator<Item = &'f Visit> {
+        facts.visits.iter().filter(|visit| self.client_urls.contains(&visit.url))
+    }
+
+    pub(super) fn metric(&self, name: &str) -> Option<f64> {
+        self.metrics?.value(name)
+    }
+
+    pub(super) fn read(&self) -> Read {
+        match self.visit {
+            Some(visit) => visit.read,
+            None if self.metric("etcd_server_has_leader") == Some(0.0) => Read::Failed,
+            None => Read::Unknown,
+        }
+    }
+
+    /// Whether it runs, and nothing shows that it is cut off from the quorum.
+    pub(super) fn is_working(&self) -> bool {
+        self.is_up() && self.read() != Read::Failed
+    }
+
+    pub(super) fn is_up(&self) -> bool {
+        matches!(self.presence, Presence::Examined | Presence::SeenByPeers)
+    }
+
+    pub(super) fn is_oxetcd(&self) -> bool {
+        let compiler = self.metrics.and_then(|it| it.active("etcd_server_go_version", "server_go_version"));
+        compiler.is_some_and(|name| name.starts_with("rustc"))
+    }
+
+    /// The state of its supervisor, if it runs oxetcd.
+    pub(super) fn state(&self) -> Option<&'a str> {
+        self.metrics?.active("oxetcd_member_state", "state")
+    }
+
+    /// The state of a standby that has not been promoted.
+    pub(super) fn standby_state(&self) -> Option<&'a str> {
+        self.metrics?.active("oxetcd_standby_state", "state").filter(|state| *state != "promoted")
+    }
+
+    pub(super) fn version(&self) -> Option<&'a str> {
+        self.status
+            .map(|it| &*it.version)
+            .or_else(|| self.metrics?.active("etcd_server_version", "server_version"))
+    }
+
+    fn leader_id(&self) -> Option<u64> {
+        let own = || (self.metric("etcd_server_is_leader") == Some(1.0)).then_some(self.id);
+        self.status.map(|status| status.leader).filter(|id| *id != 0).or_else(own)
+    }
+}
+
+/// The ID that most given endpoints have; of equals, the first.
+fn main_cluster_id(visits: &[Visit]) -> Option<u64> {
+    let ids: Vec<_> = visits.iter().filter(|visit| visit.is_given).filter_map(Visit::cluster_id).collect();
+    ids.iter().copied().min_by_key(|id| Reverse(ids.iter().filter(|other| *other == id).count()))
+}
+
+/// A member that is cut off may have an old list.
+fn newest_list<'a>(visits: &[&'a Visit]) -> Option<&'a pb::MemberListResponse> {
+    let lists = visits.iter().filter_map(|visit| Some((visit, visit.list.as_ref().ok()?)));
+    let applied = |visit: &Visit| visit.status.as_ref().map_or(0, |status| status.raft_applied_index);
+    lists.min_by_key(|(visit, _)| Reverse((visit.read == Read::Served, applied(visit)))).map(|(_, list)| list)
+}
+
+/// The members that have responded, and those that their metrics know.
+fn mentioned(visits: &[&Visit]) -> Vec<pb::Member> {
+    let mut ids: BTreeSet<_> = visits.iter().filter_map(|visit| visit.member_id()).collect();
+    for metrics in visits.iter().filter_map(|visit| visit.metrics.as_ref().ok()) {
+        ids.extend(
+            metrics.member_id().into_iter().chain(metrics.known_peers()).chain(metrics.connected_peers()),
+        );
+    }
+    ids.into_iter().take(MEMBERS_MAX).map(|id| pb::Member { id, ..Default::default() }).collect()
+}
+
+fn vitals(status: Option<&pb::StatusResponse>, metrics: Option<&Metrics>) -> Option<Vitals> {
+    // The conversion makes 0 of the negative number that stands for no quota.
+    let metric = |name| Some(metrics?.value(name)? as u64);
+    let quota_bytes = metric("etcd_server_quota_backend_bytes");
+    if let Some(status) = status {
+        let vitals = crate::top::vitals_of(status);
+        // The status of etcd 3.5 has no quota.
+        return Some(Vitals { quota_bytes: quota_bytes.unwrap_or(vitals.quota_bytes), ..vitals });
+    }
+    Some(Vitals {
+        commit_index: metric("etcd_server_proposals_committed_total")?,
+        applied_index: metric("etcd_server_proposals_applied_total")?,
+        revision: metrics?.value("etcd_debugging_mvcc_current_revision")? as i64,
+        db_bytes: metric("etcd_mvcc_db_total_size_in_bytes")?,
+        db_in_use_bytes: metric("etcd_mvcc_db_total_size_in_use_in_bytes")?,
+        quota_bytes: quota_bytes?,
+        ..Vitals::default()
+    })
+}

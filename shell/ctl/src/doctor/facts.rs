@@ -1,0 +1,144 @@
+//! What the examination has collected. Strings in it come from servers, and are not yet escaped.
+
+use super::metrics::Metrics;
+use proto::etcdserverpb as pb;
+use std::collections::BTreeMap;
+use tls::Validity;
+use usage::report::Vitals;
+
+/// The input of the diagnosis.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Facts {
+    /// In Unix seconds.
+    pub now: i64,
+    /// The last round of visits, the given endpoints first.
+    pub visits: Vec<Visit>,
+    /// The first round, if there were several. Rates are differences from it.
+    pub earlier: Vec<Visit>,
+    pub hashes: Hashes,
+    /// `--hash`.
+    pub is_hash_required: bool,
+    pub chains: Vec<Chain>,
+    /// By member ID: what an oxetcd member has heard from peers that could not be visited.
+    pub relayed: BTreeMap<u64, Vitals>,
+}
+
+/// The responses at one URL. Behind a load balancer, `status` and `metrics` may come from different members.
+#[derive(Clone, Debug)]
+pub(super) struct Visit {
+    pub url: String,
+    /// From `--endpoints`, and not from the member list.
+    pub is_given: bool,
+    pub status: Result<pb::StatusResponse, Fault>,
+    pub list: Result<pb::MemberListResponse, Fault>,
+    pub metrics: Result<Metrics, Fault>,
+    pub read: Read,
+    /// The body of `/livez`, if that probe fails.
+    pub liveness_failure: Option<String>,
+    /// The `reason` of `/health`, empty if it passes. Requested only if there is no status.
+    pub health_reason: Option<String>,
+    /// What keeps a standby from following.
+    pub standby_problem: Option<String>,
+}
+
+/// Why there is no response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// The connection was accepted, and then nothing came.
+    Silent,
+    /// The credentials are missing, wrong or insufficient, or the login is not possible.
+    Denied(String),
+    /// No connection, or another error.
+    Failed(String),
+}
+
+/// The outcome of a linearizable read, which succeeds only if the member reaches a quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Read {
+    Served,
+    Failed,
+    /// Not tried, or rejected for a reason that says nothing about the quorum.
+    Unknown,
+}
+
+/// The comparison of the members' keys.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Hashes {
+    /// Not requested, or there are no two voters to ask.
+    #[default]
+    NotAsked,
+    /// The bytes in use of the largest database.
+    TooLarge(u64),
+    /// By member ID.
+    Asked(BTreeMap<u64, Result<Hash, Fault>>),
+}
+
+/// Two hashes are comparable if they cover the same revisions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Hash {
+    pub compact_revision: i64,
+    pub revision: i64,
+    pub value: u32,
+}
+
+/// The certificates at one place.
+#[derive(Clone, Debug)]
+pub(super) struct Chain {
+    pub origin: Origin,
+    pub certificates: Result<Vec<Validity>, Fault>,
+}
+
+/// A URL or a path.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Origin {
+    ClientUrl(String),
+    PeerUrl(String),
+    /// `--cert`.
+    CertFile(String),
+    /// `--cacert`.
+    CaFile(String),
+}
+
+impl Visit {
+    /// A visit that got no response.
+    pub(super) fn failed(url: &str, is_given: bool, fault: &Fault) -> Self {
+        Self {
+            url: url.to_owned(),
+            is_given,
+            status: Err(fault.clone()),
+            list: Err(fault.clone()),
+            metrics: Err(fault.clone()),
+            read: Read::Unknown,
+            liveness_failure: None,
+            health_reason: None,
+            standby_problem: None,
+        }
+    }
+
+    /// The member that responded.
+    pub(super) fn member_id(&self) -> Option<u64> {
+        self.header().map(|header| header.member_id).or_else(|| self.metrics.as_ref().ok()?.member_id())
+    }
+
+    pub(super) fn cluster_id(&self) -> Option<u64> {
+        self.header().map(|header| header.cluster_id)
+    }
+
+    fn header(&self) -> Option<pb::ResponseHeader> {
+        self.status.as_ref().ok().and_then(|status| status.header).or_else(|| self.list.as_ref().ok()?.header)
+    }
+
+    /// Why nothing that looks like etcd has responded.
+    pub(super) fn fault(&self) -> Option<&Fault> {
+        self.status.as_ref().err().filter(|fault| !matches!(fault, Fault::Denied(_)) && self.metrics.is_err())
+    }
+}
+
+impl std::fmt::Display for Fault {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Silent => f.write_str("no response in time"),
+            Self::Denied(cause) | Self::Failed(cause) => f.write_str(cause),
+        }
+    }
+}

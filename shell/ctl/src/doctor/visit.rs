@@ -1,0 +1,295 @@
+//! The requests to one URL. All are reads. Only a login goes through the Raft log, so it is made only where needed.
+
+use super::facts::{Fault, Read, Visit};
+use super::metrics::Metrics;
+use super::urls;
+use crate::security::Security;
+use crate::session::Session;
+use cli::Failure;
+use client::{Client, Code, Config, Endpoint};
+use dial::{Proxies, Route, SocketOptions};
+use proto::etcdserverpb as pb;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+use tls::Validity;
+use tokio::time::timeout;
+use usage::standby::StandbyStatus;
+
+/// How members are reached.
+pub(super) struct Access {
+    /// Its endpoints are normalized and distinct.
+    pub config: Config,
+    /// The timeout of each request.
+    pub step: Duration,
+    page_tls: Option<Arc<tls::Client>>,
+    /// Accepts any certificate, so that an expired one can be read. No data is sent with it.
+    inspecting_tls: tls::Client,
+    /// The credentials are a JWT, which needs no login.
+    has_token: bool,
+}
+
+/// The clients of one URL.
+#[derive(Clone)]
+pub(super) struct Caller {
+    anonymous: Client,
+    /// Or why there is none.
+    authenticated: Result<Client, &'static str>,
+}
+
+impl Access {
+    /// `timeout` is that of the whole examination.
+    pub(super) fn new(session: &Session, timeout: Duration) -> Result<Self, Failure> {
+        let (flags, given) = (&session.flags, &session.config.endpoints);
+        // As in the client, `https://a:1,b:1` has TLS to both.
+        let has_tls_by_default = session.config.has_tls_by_default
+            || given.first().is_some_and(|first| urls::has_tls(&urls::normalize(first, false)));
+        let mut endpoints = Vec::new();
+        for url in given.iter().map(|endpoint| urls::normalize(endpoint, has_tls_by_default)) {
+            if !endpoints.contains(&url) {
+                endpoints.push(url);
+            }
+        }
+        let identity = tls::Identity::from_flags(&flags.escaped("cert"), &flags.escaped("key"));
+        let identity = identity.map_err(Failure::arguments)?;
+        let inspecting = tls::ClientOptions { identity, trust: tls::Trust::Anybody, ..Default::default() };
+        Ok(Self {
+            config: Config {
+                endpoints,
+                has_tls_by_default,
+                call_timeout: None,
+                receive_bytes_max: RESPONSE_BYTES_MAX,
+                ..session.config.clone()
+            },
+            step: (timeout / 5).min(STEP_MAX),
+            page_tls: Security::speaking(tls::Protocol::Http1, flags, "")?.client,
+            inspecting_tls: tls::Client::new(inspecting).map_err(Failure::arguments)?,
+            has_token: !flags.text("auth-jwt-token").is_empty(),
+        })
+    }
+
+    /// Examines `url`. `listed` has the IDs of the member list that it comes from, and is empty if it was given.
+    pub(super) async fn visit(&self, url: &str, listed: &[u64]) -> (Visit, Option<Caller>) {
+        match self.try_visit(url, listed).await {
+            Ok((visit, caller)) => (visit, Some(caller)),
+            Err(fault) => (Visit::failed(url, listed.is_empty(), &fault), None),
+        }
+    }
+
+    /// The certificates that the server at `url` presents.
+    pub(super) async fn chain(&self, url: &str) -> Result<Vec<Validity>, Fault> {
+        let shaking = async { self.inspecting_tls.server_chain(&self.route(url).await?).await };
+        timeout(self.step, shaking).await.map_err(|_| Fault::Silent)?.map_err(failed)
+    }
+
+    async fn try_visit(&self, url: &str, listed: &[u64]) -> Result<(Visit, Caller), Fault> {
+        let anonymous = self.client(url, None)?;
+        let (metrics, status) = self.first_contact(url, &anonymous).await?;
+        let authenticated = match self.login_obstacle(metrics.as_ref().ok(), listed) {
+            Some(obstacle) => Err(obstacle),
+            None => Ok(self.client(url, self.config.credentials.clone())?),
+        };
+        let mut caller = Caller { anonymous, authenticated };
+        let status = match status {
+            Err(Fault::Denied(_)) => {
+                caller.call(self.step, |client| async move { client.status().await }).await
+            }
+            other => other,
+        };
+        if matches!(status, Err(Fault::Silent | Fault::Failed(_))) && caller.authenticated.is_ok() {
+            caller.authenticated = Err("the member does not respond to authenticated requests");
+        }
+        let mut visit = Visit { status, metrics, ..Visit::failed(url, listed.is_empty(), &Fault::Silent) };
+        let (list, read, liveness_failure, health_reason, standby_problem) = tokio::join!(
+            self.member_list(&visit, &caller),
+            self.read(&visit, &caller),
+            self.liveness_failure(url),
+            self.health_reason(&visit),
+            self.standby_problem(&visit, &caller),
+        );
+        visit = Visit { list, read, liveness_failure, health_reason, standby_problem, ..visit };
+        Ok((visit, caller))
+    }
+
+    /// Gets the metrics and the status, or the reason why there are neither. The client retries a connection until its
+    /// timeout, so the cause comes from the HTTP request.
+    async fn first_contact(
+        &self,
+        url: &str,
+        client: &Client,
+    ) -> Result<(Result<Metrics, Fault>, Result<pb::StatusResponse, Fault>), Fault> {
+        let metrics = async {
+            match self.page(url, "/metrics").await {
+                Ok((200, page)) => {
+                    Ok(Metrics::parse(&page).ok_or_else(|| failed("/metrics is not a member's")))
+                }
+                Ok((code, _)) => Ok(Err(failed(format!("/metrics responds with HTTP {code}")))),
+                Err(error) if rules_out_rpcs(&error) => Err(failed(error)),
+                Err(error) if error.to_string() == SILENT => Ok(Err(Fault::Silent)),
+                Err(error) => Ok(Err(failed(error))),
+            }
+        };
+        let status = async { Ok(within(self.step, client.status()).await) };
+        match tokio::try_join!(metrics, status)? {
+            (Err(cause), Err(Fault::Silent)) => Err(cause),
+            (Err(_), Err(cause @ Fault::Failed(_))) => Err(cause),
+            responses => Ok(responses),
+        }
+    }
+
+    /// All clients share one token and wait for one login, so a login that cannot succeed would block the others.
+    fn login_obstacle(&self, metrics: Option<&Metrics>, listed: &[u64]) -> Option<&'static str> {
+        let is_stranger = |id: u64| !listed.is_empty() && !listed.contains(&id);
+        if self.config.credentials.is_none() {
+            Some("")
+        } else if metrics.and_then(Metrics::member_id).is_some_and(is_stranger) {
+            Some("credentials are not sent to a server outside the cluster")
+        } else if !self.has_token && metrics.and_then(|it| it.value("etcd_server_has_leader")) == Some(0.0) {
+            Some("a login needs a quorum")
+        } else {
+            None
+        }
+    }
+
+    async fn member_list(&self, visit: &Visit, caller: &Caller) -> Result<pb::MemberListResponse, Fault> {
+        if let Err(fault @ (Fault::Silent | Fault::Failed(_))) = &visit.status {
+            return Err(fault.clone());
+        }
+        let request = pb::MemberListRequest { linearizable: false };
+        let mut list =
+            caller.call(self.step, |client| async move { client.member_list(request).await }).await?;
+        if list.members.is_empty() || list.members.iter().any(|member| member.id == 0) {
+            return Err(failed("the endpoint is a gRPC proxy, which lists only proxies"));
+        }
+        list.members.truncate(super::cluster::MEMBERS_MAX);
+        Ok(list)
+    }
+
+    /// Tries a linearizable read: by RPC, or through a health check if RPCs are denied.
+    async fn read(&self, visit: &Visit, caller: &Caller) -> Read {
+        let has_leader = match (&visit.status, &visit.metrics) {
+            (Ok(status), _) => status.leader != 0,
+            (_, Ok(metrics)) => metrics.value("etcd_server_has_leader") == Some(1.0),
+            _ => true,
+        };
+        if !has_leader {
+            return Read::Failed;
+        }
+        if visit.status.is_ok() {
+            let request = pb::RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
+            match timeout(self.step, caller.anonymous.range(request)).await {
+                Ok(Ok(_)) => return Read::Served,
+                Ok(Err(error)) if error.is_access_denied() => {}
+                Ok(Err(error)) if is_rejected_by_role(&error) => return Read::Unknown,
+                Ok(Err(_)) | Err(_) => return Read::Failed,
+            }
+        }
+        // Releases before 3.5.12 have only `/health`.
+        for (path, passed, failed) in [
+            ("/readyz?verbose", "[+]linearizable_read", "[-]linearizable_read"),
+            ("/health?exclude=NOSPACE", r#""health":"true""#, "RAFT NO LEADER"),
+        ] {
+            match self.page(&visit.url, path).await {
+                Ok((404, _)) => {}
+                Ok((_, body)) if body.contains(passed) => return Read::Served,
+                Ok((_, body)) if body.contains(failed) && !body.contains("learner") => return Read::Failed,
+                Err(error) if error.to_string() == SILENT && visit.metrics.is_ok() => return Read::Failed,
+                Ok(_) | Err(_) => break,
+            }
+        }
+        Read::Unknown
+    }
+
+    async fn liveness_failure(&self, url: &str) -> Option<String> {
+        let (code, body) = self.page(url, "/livez").await.ok()?;
+        let failures: Vec<_> = body.lines().filter_map(|line| line.strip_prefix("[-]")).collect();
+        (code == 503 && !failures.is_empty()).then(|| failures.join("; "))
+    }
+
+    /// `/health` names an active alarm, and needs no credentials.
+    async fn health_reason(&self, visit: &Visit) -> Option<String> {
+        if visit.status.is_ok() {
+            return None;
+        }
+        let (_, body) = self.page(&visit.url, "/health?serializable=true").await.ok()?;
+        let health: serde_json::Value = serde_json::from_str(&body).ok()?;
+        health.get("health").map(|_| health["reason"].as_str().unwrap_or_default().to_owned())
+    }
+
+    async fn standby_problem(&self, visit: &Visit, caller: &Caller) -> Option<String> {
+        visit.metrics.as_ref().ok()?.active("oxetcd_standby_state", "state")?;
+        let json =
+            caller.call(self.step, |client| async move { client.standby_status().await }).await.ok()?;
+        serde_json::from_slice::<StandbyStatus>(&json).ok()?.problem
+    }
+
+    /// The status code and the body.
+    async fn page(&self, url: &str, path: &str) -> std::io::Result<(u16, String)> {
+        let mut failure = "timeout in the DNS lookup";
+        let fetching = async {
+            let route = self.route(url).await?;
+            // The dial timeout comes first, and has a text of its own.
+            failure = SILENT;
+            let options = SocketOptions { timeout: self.step * 9 / 10, ..SocketOptions::default() };
+            let io = route.connect(options, &tls::Handshaker(self.page_tls.as_deref())).await?;
+            Endpoint::page(&route, io, path).await
+        };
+        let fetched = timeout(self.step, fetching).await;
+        fetched.unwrap_or_else(|_| Err(std::io::Error::other(failure)))
+    }
+
+    async fn route(&self, url: &str) -> std::io::Result<Route> {
+        let endpoint = Endpoint::parse(url).map_err(std::io::Error::other)?;
+        endpoint.http_route(self.config.has_tls_by_default, Proxies::from_env()).await
+    }
+
+    fn client(&self, url: &str, credentials: Option<client::Credentials>) -> Result<Client, Fault> {
+        let config = Config { endpoints: vec![url.to_owned()], credentials, ..self.config.clone() };
+        Client::new(config).inspect(|client| client.on_connect_failure(|_, _| {})).map_err(failed)
+    }
+}
+
+impl Caller {
+    /// Makes an RPC without credentials, and with them if that is denied. Each attempt has the timeout `limit`.
+    pub(super) async fn call<T, F>(&self, limit: Duration, rpc: impl Fn(Client) -> F) -> Result<T, Fault>
+    where
+        F: Future<Output = client::Result<T>>,
+    {
+        match (within(limit, rpc(self.anonymous.clone())).await, &self.authenticated) {
+            (Err(Fault::Denied(_)), Ok(client)) => within(limit, rpc(client.clone())).await,
+            (Err(Fault::Denied(_)), Err(obstacle)) if !obstacle.is_empty() => {
+                Err(Fault::Denied((*obstacle).to_owned()))
+            }
+            (outcome, _) => outcome,
+        }
+    }
+}
+
+async fn within<T>(limit: Duration, rpc: impl Future<Output = client::Result<T>>) -> Result<T, Fault> {
+    match timeout(limit, rpc).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(error)) if error.is_access_denied() => Err(Fault::Denied(error.to_string())),
+        Ok(Err(client::Error::DeadlineExceeded)) | Err(_) => Err(Fault::Silent),
+        Ok(Err(error)) => Err(failed(error)),
+    }
+}
+
+/// Other errors may concern only HTTP/1, as on a port that serves only gRPC.
+fn rules_out_rpcs(error: &std::io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound)
+        || error.to_string().contains("certificate")
+}
+
+/// A learner and a standby reject linearizable reads, and so does every member during a CORRUPT alarm.
+fn is_rejected_by_role(error: &client::Error) -> bool {
+    error.to_string().contains("learner")
+        || matches!(error, client::Error::Status { code, .. } if *code != Code::Unavailable)
+}
+
+fn failed(cause: impl ToString) -> Fault {
+    Fault::Failed(cause.to_string())
+}
+
+const SILENT: &str = "no response";
+const STEP_MAX: Duration = Duration::from_secs(20);
+const RESPONSE_BYTES_MAX: usize = 4 << 20;

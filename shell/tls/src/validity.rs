@@ -1,0 +1,75 @@
+//! When certificates expire: those in a file, and those that a server presents.
+
+use std::io;
+use std::path::Path;
+
+use parking_lot::Mutex;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
+
+use crate::Client;
+use crate::pem::Pem;
+
+/// The names and the validity period of a certificate. Nothing in it is verified or escaped.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Validity {
+    /// Its distinguished name, such as `CN=m1`.
+    pub subject: String,
+    /// That of its CA.
+    pub issuer: String,
+    /// In Unix seconds.
+    pub not_before: i64,
+    /// In Unix seconds.
+    pub not_after: i64,
+}
+
+impl Validity {
+    /// Those of the certificates in a PEM file. Other blocks are skipped.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn of_file(path: &Path) -> io::Result<Vec<Self>> {
+        let blocks = Pem::parse(&std::fs::read(path)?).blocks;
+        Ok(blocks.iter().filter_map(|block| Self::of_der(&block.der)).collect())
+    }
+
+    fn of_der(der: &[u8]) -> Option<Self> {
+        let (_, certificate) = X509Certificate::from_der(der).ok()?;
+        Some(Self {
+            subject: certificate.subject().to_string(),
+            issuer: certificate.issuer().to_string(),
+            not_before: certificate.validity().not_before.timestamp(),
+            not_after: certificate.validity().not_after.timestamp(),
+        })
+    }
+}
+
+impl Client {
+    /// Makes a handshake over `route`, sends no data, and returns the chain that the server presented, its own certificate
+    /// first. The chain is empty if the route has no TLS. The caller sets the timeout.
+    ///
+    /// # Errors
+    /// The connection or the handshake fails.
+    pub async fn server_chain(&self, route: &dial::Route) -> io::Result<Vec<Validity>> {
+        let recorder = Recorder { client: self, chain: Mutex::default() };
+        route.connect(dial::SocketOptions::default(), &recorder).await?;
+        Ok(recorder.chain.into_inner())
+    }
+}
+
+/// Keeps the chain of the last handshake, which is the one with the server if a proxy has TLS too.
+struct Recorder<'a> {
+    client: &'a Client,
+    chain: Mutex<Vec<Validity>>,
+}
+
+impl dial::Tls for Recorder<'_> {
+    fn handshake<'a>(&'a self, io: dial::Stream, host: &'a str) -> dial::Handshake<'a> {
+        Box::pin(async move {
+            let stream = self.client.connect(io, host).await?;
+            let presented = stream.get_ref().1.peer_certificates().unwrap_or_default();
+            *self.chain.lock() = presented.iter().filter_map(|der| Validity::of_der(der)).collect();
+            Ok(Box::new(stream) as dial::Stream)
+        })
+    }
+}
