@@ -16,7 +16,7 @@ jobs:
         include:
           - steps: bench patroni site-losses restores releases
             build: test
-          - steps: bit-flips robustness soak
+          - steps: bit-flips client-matrix robustness soak
             build: test
           - steps: suites sim
             build: test

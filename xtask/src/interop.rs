@@ -157,6 +157,17 @@ pub fn leader_losses(losses: u32) -> anyhow::Result<()> {
     tally::run_tests(test.args(["--", "leader_losses::", "--nocapture"]))
 }
 
+/// Runs both clients and both gRPC proxies through `faults`.
+///
+/// # Errors
+/// As [`test()`], and when the machine cannot run the test.
+pub fn client_matrix(faults: &str) -> anyhow::Result<()> {
+    // With CI set, a skip is a failure.
+    tally::run_tests(
+        prepare()?.env("OXETCD_FAULTS", faults).env("CI", "true").args(["--", "client_matrix::"]),
+    )
+}
+
 /// Compares `count` point-in-time restores with the cluster that was archived.
 ///
 /// # Errors

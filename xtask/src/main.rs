@@ -100,6 +100,12 @@ enum Task {
         #[arg(long, default_value_t = 20)]
         losses: u32,
     },
+    /// Compares the client library and grpc-proxy with Go's under faults of members, links and load balancers.
+    ClientMatrix {
+        /// Comma-separated names of faults, or `all`.
+        #[arg(long, default_value = "all")]
+        faults: String,
+    },
     /// Archives three members to S3 under load, leader kills and outages, then compares restores with the live cluster.
     Restores {
         /// Number of restores, each to a random revision; every 25 add three kills and two outages.
@@ -227,6 +233,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Interop { filter } => interop::run(filter.as_deref()),
         Task::Soak { minutes } => interop::soak(minutes),
         Task::LeaderLosses { losses } => interop::leader_losses(losses),
+        Task::ClientMatrix { faults } => interop::client_matrix(&faults),
         Task::Restores { count, seed } => interop::restores(count, seed),
         Task::SiteLosses { count, seconds, keys, bound_ms } => {
             interop::site_losses(count, seconds, keys, bound_ms)

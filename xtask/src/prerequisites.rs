@@ -34,7 +34,7 @@ pub const MICROMAMBA: Tool = Tool {
     probe: "micromamba --version",
 };
 pub const APT: Tool = Tool {
-    name: "apt with package lists, which fetches Prometheus",
+    name: "apt with package lists, which fetches Prometheus and nginx",
     probe: "apt-cache show prometheus | grep -q ^Filename:",
 };
 pub const CURL: Tool = Tool { name: "curl with HTTP/2", probe: "curl --version | grep HTTP2" };

@@ -46,6 +46,7 @@ const OWN_GO_PROGRAMS: &[GoProgram] = &[
     GoProgram { name: "churn", module: "interop/go/v3.7", package: "./cmd/churn" },
     GoProgram { name: "leases", module: "interop/go/v3.7", package: "./cmd/leases" },
     GoProgram { name: "stalls", module: "interop/go/v3.7", package: "./cmd/stalls" },
+    GoProgram { name: "subject", module: "interop/go/v3.7", package: "./cmd/subject" },
     GoProgram { name: "jury", module: "suites", package: "./cmd/jury" },
 ];
 
@@ -222,6 +223,8 @@ pub fn run() -> anyhow::Result<()> {
     if APT.is_available()? {
         let prometheus = debian::unpack("prometheus")?.join("usr/bin/prometheus");
         write_script("prometheus", &format!("exec '{}' \"$@\"", prometheus.display()))?;
+        let nginx = debian::unpack("nginx")?.join("usr/sbin/nginx");
+        write_script("nginx", &format!("exec '{}' \"$@\"", nginx.display()))?;
     }
     if process::is_installed("weed") || MICROMAMBA.is_available()? {
         // 4.18 holds back writes for its first 15 s.

@@ -1,12 +1,30 @@
-//! A TCP relay on loopback that simulates outages of the server behind it.
+//! A TCP relay on loopback that simulates faults of the network, and outages of the server behind it.
 
+use rustix::net::sockopt::set_socket_linger;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
-pub(crate) struct Relay {
-    pub port: u16,
+/// Forwards each connection to a server, until the value is dropped.
+pub struct Relay {
+    port: u16,
     shared: Arc<Shared>,
+}
+
+/// What [`Relay::stall`] holds back.
+#[derive(Default)]
+pub enum Traffic {
+    /// Nothing.
+    #[default]
+    None,
+    /// Both directions of every connection.
+    All,
+    /// What the server sends.
+    Responses,
+    /// Both directions of the connections whose client has sent this text near the start.
+    Mentioning(String),
 }
 
 #[derive(Default)]
@@ -18,14 +36,37 @@ struct Shared {
 #[derive(Default)]
 struct State {
     is_down: bool,
-    is_stalled: bool,
     is_dropped: bool,
-    sockets: Vec<Weak<TcpStream>>,
+    stalled: Traffic,
+    connections: Vec<Weak<Connection>>,
+}
+
+struct Connection {
+    client: TcpStream,
+    server: TcpStream,
+    /// What the client has sent, until it exceeds [`HEAD_BYTES`].
+    head: Mutex<String>,
+    is_reset: AtomicBool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Direction {
+    ToServer,
+    ToClient,
 }
 
 impl Relay {
+    /// Listens on a free port.
     pub fn start(server_port: u16) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a loopback port is free");
+        Self::listen(0, server_port)
+    }
+
+    /// Listens on `port`.
+    ///
+    /// # Panics
+    /// If it is in use.
+    pub fn listen(port: u16, server_port: u16) -> Self {
+        let listener = TcpListener::bind(("127.0.0.1", port)).expect("the loopback port is free");
         let relay = Self { port: listener.local_addr().expect("it is bound").port(), shared: Arc::default() };
         let shared = relay.shared.clone();
         std::thread::spawn(move || {
@@ -37,11 +78,12 @@ impl Relay {
                 if !state.is_down
                     && let Ok(server) = TcpStream::connect(("127.0.0.1", server_port))
                 {
-                    let [client, server] = [client, server].map(Arc::new);
-                    for (from, to) in [(client.clone(), server.clone()), (server, client)] {
-                        state.sockets.push(Arc::downgrade(&from));
-                        let shared = shared.clone();
-                        std::thread::spawn(move || shared.forward(&from, &to));
+                    let (head, is_reset) = Default::default();
+                    let connection = Arc::new(Connection { client, server, head, is_reset });
+                    state.connections.push(Arc::downgrade(&connection));
+                    for direction in [Direction::ToServer, Direction::ToClient] {
+                        let (shared, connection) = (shared.clone(), connection.clone());
+                        std::thread::spawn(move || shared.forward(&connection, direction));
                     }
                 }
             }
@@ -49,18 +91,41 @@ impl Relay {
         relay
     }
 
+    /// The port on which it listens.
+    pub fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// While it is unreachable, it closes every connection.
     pub fn set_reachable(&self, is_reachable: bool) {
         let mut state = self.shared.lock();
         state.is_down = !is_reachable;
         if state.is_down {
-            for socket in state.sockets.drain(..).filter_map(|socket| socket.upgrade()) {
-                let _ = socket.shutdown(Shutdown::Both);
+            for connection in state.connections.drain(..).filter_map(|connection| connection.upgrade()) {
+                let _ = connection.client.shutdown(Shutdown::Both);
+                let _ = connection.server.shutdown(Shutdown::Both);
             }
         }
     }
 
-    pub fn set_stalled(&self, is_stalled: bool) {
-        self.shared.lock().is_stalled = is_stalled;
+    /// Holds back `traffic` and releases the rest. Connections stay open, and new ones are accepted.
+    pub fn stall(&self, traffic: Traffic) {
+        self.shared.lock().stalled = traffic;
+        self.shared.changed.notify_all();
+    }
+
+    /// Sends a TCP reset to both ends of every connection, discards what was held back, and ends the stall.
+    pub fn reset(&self) {
+        let mut state = self.shared.lock();
+        for connection in state.connections.drain(..).filter_map(|connection| connection.upgrade()) {
+            connection.is_reset.store(true, Ordering::SeqCst);
+            for socket in [&connection.client, &connection.server] {
+                // This wakes the forwarding threads. The last one closes the sockets, which sends the resets.
+                let _ = set_socket_linger(socket, Some(Duration::ZERO));
+                let _ = socket.shutdown(Shutdown::Read);
+            }
+        }
+        state.stalled = Traffic::None;
         self.shared.changed.notify_all();
     }
 }
@@ -68,7 +133,7 @@ impl Relay {
 impl Drop for Relay {
     fn drop(&mut self) {
         self.set_reachable(false);
-        self.set_stalled(false);
+        self.stall(Traffic::None);
         let mut state = self.shared.lock();
         state.is_dropped = true;
         let _wakes_the_listener = TcpStream::connect(("127.0.0.1", self.port));
@@ -80,15 +145,44 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn forward(&self, mut from: &TcpStream, mut to: &TcpStream) {
+    fn forward(&self, connection: &Connection, direction: Direction) {
+        let (mut from, mut to) = match direction {
+            Direction::ToServer => (&connection.client, &connection.server),
+            Direction::ToClient => (&connection.server, &connection.client),
+        };
+        let is_reset = || connection.is_reset.load(Ordering::SeqCst);
         let _ = to.set_nodelay(true);
         let mut buffer = vec![0; 64 << 10];
         while let Ok(count @ 1..) = from.read(&mut buffer) {
-            drop(self.changed.wait_while(self.lock(), |state| state.is_stalled));
-            if to.write_all(&buffer[..count]).is_err() {
+            if direction == Direction::ToServer && connection.head().len() < HEAD_BYTES {
+                connection.head().push_str(&String::from_utf8_lossy(&buffer[..count]));
+            }
+            drop(self.changed.wait_while(self.lock(), |state| state.stalled.includes(connection, direction)));
+            if is_reset() || to.write_all(&buffer[..count]).is_err() {
                 break;
             }
         }
-        let _ = to.shutdown(Shutdown::Write);
+        if !is_reset() {
+            let _ = to.shutdown(Shutdown::Write);
+        }
     }
 }
+
+impl Connection {
+    fn head(&self) -> MutexGuard<'_, String> {
+        self.head.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Traffic {
+    fn includes(&self, connection: &Connection, direction: Direction) -> bool {
+        match self {
+            Self::None => false,
+            Self::All => true,
+            Self::Responses => direction == Direction::ToClient,
+            Self::Mentioning(text) => connection.head().contains(text),
+        }
+    }
+}
+
+const HEAD_BYTES: usize = 16 << 10;

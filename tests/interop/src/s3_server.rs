@@ -1,6 +1,6 @@
 //! A real S3 server on loopback: SeaweedFS, with telemetry off.
 
-use crate::relay::Relay;
+use crate::relay::{Relay, Traffic};
 use crate::{Authority, Outcome, Programs, Scratch, free_ports};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -86,7 +86,7 @@ impl S3Server {
 
     /// The backup URL for `prefix`. More parameters can follow after `&`.
     pub fn url(&self, prefix: &str) -> String {
-        format!("s3://{BUCKET}/{prefix}?endpoint=http://127.0.0.1:{}", self.relay.port)
+        format!("s3://{BUCKET}/{prefix}?endpoint=http://127.0.0.1:{}", self.relay.port())
     }
 
     /// The same over TLS and without outages, and the file of the server's CA.
@@ -96,7 +96,7 @@ impl S3Server {
 
     /// Static credentials and the endpoint, so that a client contacts nothing else.
     pub fn env(&self) -> Vec<(String, String)> {
-        let endpoint = format!("http://127.0.0.1:{}", self.relay.port);
+        let endpoint = format!("http://127.0.0.1:{}", self.relay.port());
         let env = [
             ("AWS_ACCESS_KEY_ID", ACCESS_KEY),
             ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
@@ -113,7 +113,7 @@ impl S3Server {
 
     /// While stalled, connections stay open and their bytes are held back.
     pub fn set_stalled(&self, is_stalled: bool) {
-        self.relay.set_stalled(is_stalled);
+        self.relay.stall(if is_stalled { Traffic::All } else { Traffic::None });
     }
 
     /// Sends a signed request for the bucket's URL plus `path`, also during an outage.

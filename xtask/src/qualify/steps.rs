@@ -22,6 +22,7 @@ pub const STEPS: &[Step] = &[
     step("restores", 60, &["cargo xtask restores --seed $SEED"]),
     step("releases", 90, &["cargo xtask releases"]),
     step("bit-flips", 90, &["cargo xtask bit-flips --seed $SEED"]),
+    step("client-matrix", 45, &["cargo xtask client-matrix"]),
     step("robustness", 120, &["cargo xtask robustness"]),
     step("suites", 180, &["cargo xtask suites"]),
     step("soak", 90, &["cargo xtask soak"]),
