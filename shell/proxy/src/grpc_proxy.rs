@@ -5,6 +5,7 @@
 
 mod budget;
 mod cache;
+mod common_metrics;
 mod flags;
 mod http;
 mod identity;
@@ -14,6 +15,7 @@ mod leasing;
 mod namespace;
 mod pass;
 mod register;
+mod relay;
 mod watch;
 
 pub(crate) use flags::START;
@@ -21,7 +23,7 @@ pub(crate) use flags::START;
 use budget::Budget;
 use cache::Cache;
 use client::{Client, Credentials};
-use grpc::{Code, Context, EndSpan, Limits, Listener, NetPool, Protocols, Services, Status};
+use grpc::{Code, Context, EndSpan, Limits, Listener, MethodStats, NetPool, Protocols, Services, Status};
 use leasing::Leasing;
 use namespace::Namespace;
 use register::Advertised;
@@ -70,6 +72,10 @@ struct Proxy {
     budget: Rc<Budget>,
     /// The newest revision that was told.
     revision_seen: Cell<i64>,
+    /// The counters of the RPCs that clients send.
+    methods: RefCell<Vec<Arc<MethodStats>>>,
+    /// Requests for `/proxy/metrics` so far.
+    scrapes: Cell<u64>,
 }
 
 impl Proxy {
@@ -169,6 +175,8 @@ fn proxy(settings: &Settings) -> Rc<Proxy> {
             watches: Upstreams::new(settings.namespace.clone(), budget.common_account()),
             budget,
             revision_seen: Cell::new(0),
+            methods: RefCell::default(),
+            scrapes: Cell::new(0),
             settings: settings.clone(),
         });
         if !settings.advertised.prefix.is_empty() {
@@ -200,6 +208,7 @@ fn services(proxy: &Rc<Proxy>) -> Services {
     register::register(&mut services, proxy);
     pass::register(&mut services, proxy);
     answer_http(&mut services, proxy, proxy.settings.has_profiles);
+    proxy.methods.borrow_mut().extend(services.stats().cloned());
     services
 }
 

@@ -16,6 +16,8 @@ pub const COMMANDS: [&str; 2] = ["gateway", "grpc-proxy"];
 
 /// Runs the command that the arguments of this process ask for, the first of which is one of [`COMMANDS`].
 pub fn main() -> ExitCode {
+    // A proxy has no state to save.
+    cli::exit_on_stop_signals();
     cli::perform(cli::resolve(&PROGRAM, cli::process_args()))
 }
 

@@ -1,4 +1,6 @@
-//! Answers to reads, kept until a write that passed by here touches them.
+//! Responses to reads, kept until a write through the proxy touches them.
+//!
+//! The proxy does not see a lease expire, so it keeps no response that an expiry could change.
 
 use bytes::Bytes;
 use proto::etcdserverpb as pb;
@@ -21,6 +23,8 @@ pub(crate) struct Cache {
     budget_bytes: Option<u64>,
     /// How often something was invalidated.
     invalidations: u64,
+    /// The revision of the newest write through the proxy.
+    written: i64,
     /// Reads below this revision were refused, or will be.
     compacted: i64,
     /// Reads that were answered from here.
@@ -93,13 +97,17 @@ impl Cache {
         Found::Answer(entry.response.clone())
     }
 
-    /// Keeps an answer, unless something was written since `place` was made: it may be older than that.
+    /// Replaces the response at `place`. The old one goes also if the new one cannot be kept.
     pub(crate) fn add(&mut self, place: Place, request: &pb::RangeRequest, response: &pb::RangeResponse) {
-        let bytes = prost::Message::encoded_len(response) + 2 * place.key.len();
-        if place.invalidations != self.invalidations || bytes > self.bytes_max() / 16 {
+        self.remove(&place.key);
+        let is_current = !reads_history(request);
+        if is_current && (self.may_predate_a_write(&place, response) || may_expire(request, response)) {
             return;
         }
-        self.remove(&place.key);
+        let bytes = prost::Message::encoded_len(response) + 2 * place.key.len();
+        if bytes > self.bytes_max() / 16 {
+            return;
+        }
         self.clock += 1;
         self.by_use.insert(self.clock, place.key.clone());
         let entry =
@@ -107,6 +115,21 @@ impl Cache {
         self.entries.insert(place.key, entry);
         self.bytes += bytes;
         self.evict();
+    }
+
+    /// Drops the response at `place`, because a newer one has passed that is too large to keep.
+    pub(crate) fn forget(&mut self, place: &Place) {
+        self.remove(&place.key);
+    }
+
+    /// Whether a write ended while the read was in flight, or the member that responded has yet to apply one.
+    fn may_predate_a_write(&self, place: &Place, response: &pb::RangeResponse) -> bool {
+        place.invalidations != self.invalidations || revision_of(response.header) < self.written
+    }
+
+    /// Notes the response header of a write through the proxy.
+    pub(crate) fn note_write(&mut self, header: Option<pb::ResponseHeader>) {
+        self.written = self.written.max(revision_of(header));
     }
 
     /// Follows a change of the budget.
@@ -127,7 +150,7 @@ impl Cache {
         self.invalidations += 1;
         let is_touched = |entry: &Entry| {
             let request = &entry.request;
-            request.revision == 0
+            !reads_history(request)
                 && begins_before_end(&request.key, key, range_end)
                 && begins_before_end(key, &request.key, &request.range_end)
         };
@@ -152,6 +175,25 @@ impl Cache {
     }
 }
 
+/// Members take a negative revision for the latest, like zero.
+fn reads_history(request: &pb::RangeRequest) -> bool {
+    request.revision > 0
+}
+
+fn revision_of(header: Option<pb::ResponseHeader>) -> i64 {
+    header.map_or(0, |header| header.revision)
+}
+
+/// Whether the end of a lease could change `response`.
+fn may_expire(request: &pb::RangeRequest, response: &pb::RangeResponse) -> bool {
+    let has_lease = response.kvs.iter().any(|kv| kv.lease != 0);
+    // The count includes keys that a limit, a filter or `count_only` left out, and their leases are unknown.
+    let counts_other_keys = usize::try_from(response.count) != Ok(response.kvs.len());
+    // From etcd 3.7 on, a member may serve these from its index, which has no leases.
+    let may_omit_leases = request.keys_only && !response.kvs.is_empty();
+    has_lease || counts_other_keys || may_omit_leases
+}
+
 /// Whether `first` lies before the end of the range from `key` to `range_end`, as requests name it.
 fn begins_before_end(first: &[u8], key: &[u8], range_end: &[u8]) -> bool {
     match range_end {
@@ -169,14 +211,50 @@ mod tests {
         pb::RangeRequest { key: key.into(), range_end: range_end.into(), revision, ..Default::default() }
     }
 
-    fn answer(count: i64) -> pb::RangeResponse {
-        pb::RangeResponse { count, ..Default::default() }
+    fn answer(revision: i64) -> pb::RangeResponse {
+        let header = Some(pb::ResponseHeader { revision, ..Default::default() });
+        pb::RangeResponse { header, ..Default::default() }
+    }
+
+    fn is_kept(cache: &mut Cache, request: &pb::RangeRequest, response: &pb::RangeResponse) -> bool {
+        cache.add(cache.place(request, ""), request, response);
+        cache.find(&cache.place(request, ""), request.revision) != Found::Nothing
+    }
+
+    #[test]
+    fn a_response_that_an_expiry_could_change_is_not_kept_and_ends_the_one_before() {
+        let found = |leases: &[i64], count| {
+            let kv = |lease: &i64| proto::mvccpb::KeyValue { lease: *lease, ..Default::default() };
+            pb::RangeResponse { kvs: leases.iter().map(kv).collect(), count, ..answer(1) }
+        };
+        let keys_only = pb::RangeRequest { keys_only: true, ..read("a", "z", 0) };
+        for (request, response, expected) in [
+            (read("a", "z", 0), found(&[0, 0], 2), true),
+            (read("a", "z", 0), found(&[0, 7], 2), false),
+            (read("a", "z", -1), found(&[7], 1), false),
+            (read("a", "z", 0), found(&[0], 2), false),
+            (read("a", "z", 0), found(&[], 1), false),
+            (keys_only, found(&[0], 1), false),
+            (read("a", "z", 1), found(&[7], 2), true),
+        ] {
+            let mut cache = Cache::default();
+            assert!(is_kept(&mut cache, &request, &found(&[], 0)));
+            assert_eq!(is_kept(&mut cache, &request, &response), expected, "{request:?} {response:?}");
+        }
+    }
+
+    #[test]
+    fn the_response_of_a_member_that_lags_behind_a_write_is_not_kept() {
+        let mut cache = Cache::default();
+        cache.note_write(answer(5).header);
+        assert!(!is_kept(&mut cache, &read("a", "", 0), &answer(4)));
+        assert!(is_kept(&mut cache, &read("a", "", 0), &answer(5)));
     }
 
     #[test]
     fn a_write_ends_the_answers_that_it_touches() {
         let reads =
-            [read("a", "", 0), read("a", "c", 0), read("b", "\0", 0), read("c", "", 0), read("b", "", 7)];
+            [read("a", "", 0), read("a", "c", -1), read("b", "\0", 0), read("c", "", 0), read("b", "", 7)];
         for (key, range_end, left) in [
             ("a", "", [false, false, true, true, true]),
             ("b", "", [true, false, false, true, true]),

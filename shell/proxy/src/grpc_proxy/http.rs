@@ -1,6 +1,7 @@
 //! Plain HTTP: metrics and health, of the members and of the proxy.
 
 use super::Proxy;
+use super::common_metrics::common_metrics;
 use client::{Error, WithoutLeader};
 use grpc::{Body, HttpRequest, HttpResponse, text_error};
 use http::header::CONTENT_TYPE;
@@ -117,7 +118,8 @@ impl Proxy {
             let name = format!("etcd_grpc_proxy_{name}");
             let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}");
         }
-        text
+        self.scrapes.set(self.scrapes.get() + 1);
+        text + &common_metrics(self.methods.borrow(), self.scrapes.get()).into_text()
     }
 
     async fn metrics_of_member(&self) -> io::Result<String> {
