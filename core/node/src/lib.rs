@@ -39,7 +39,7 @@ pub use member::io::{
 pub use member::queues::Queues;
 pub use member::requests::early_reads::EarlyReads;
 pub use member::supervisor::Condition;
-pub use offline::backup::{BackupConfig, backup};
+pub use offline::backup::{BackupConfig, backup, lacks_v2_store};
 pub use offline::from_snapshot::{
     Copied, RestoreConfig, RestoreError, Restored, restore_database, restore_point, restore_snapshot,
 };
@@ -50,6 +50,7 @@ pub use offline::offline_check;
 pub use offline::preflight;
 pub use offline::replay::{Contents, Replay, ReplayError, position_of};
 pub use offline::salvage;
+pub use offline::stored_keys::{StoredKeys, StoredKeysError};
 pub use offline::survey::{survey, survey_wal, survey_with_topology};
 pub use recovery::boot;
 pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};

@@ -7,4 +7,5 @@ pub mod offline_check;
 pub mod preflight;
 pub(crate) mod replay;
 pub mod salvage;
+pub(crate) mod stored_keys;
 pub(crate) mod survey;

@@ -14,6 +14,7 @@ use apply::Payload;
 use proto::raftpb::Entry;
 use std::path::PathBuf;
 use std::sync::Arc;
+use types::LogIndex;
 use vfs::{Cx, Disk};
 
 /// What is backed up, and where.
@@ -56,17 +57,38 @@ pub async fn backup(cx: &Cx, disk: Arc<dyn Disk>, config: BackupConfig) -> Resul
     restore_with(cx, disk, restore, additions, |_| {}).await.map(drop)
 }
 
+/// Whether a backup of this member has v3 data only, because there is no `.snap` file to take v2 keys from.
+///
+/// # Errors
+/// The WAL or the snapshot directory cannot be read.
+pub fn lacks_v2_store(disk: &dyn Disk, config: &BackupConfig) -> Result<bool, BootError> {
+    let paths = &Paths::new(&config.data_dir, config.wal_dir.as_deref());
+    let (log, records) = (&read_existing_log(disk, paths)?, &membership::Cluster::default());
+    has_no_v2_store(&Recovery { disk, paths, log, records, consistent: LogIndex(0), now: config.now })
+}
+
+/// Go etcd after 3.7 writes no `.snap` files. A corrupt file, or any sign of v2 keys, remains an error.
+fn has_no_v2_store(recovery: &Recovery<'_>) -> Result<bool, BootError> {
+    let index = recovery.log.snapshot.index;
+    let has_file = recovery.paths.snapshots(recovery.disk)?.iter().any(|name| name.index.0 == index);
+    Ok(!has_file && recovery.for_boot()?.is_none())
+}
+
 fn read(disk: &dyn Disk, paths: &Paths, scan: &Scan, config: &BackupConfig) -> Result<Additions, BootError> {
     let (log, consistent) = (read_existing_log(disk, paths)?, scan.consistent());
     if config.with_v3 && consistent.0 < log.snapshot.index {
         return Err(paths.refused("the member has not installed its last snapshot; start it once"));
     }
     let records = &load_cluster(paths, scan)?;
-    let store =
-        Recovery { disk, paths, log: &log, records, consistent, now: config.now }.store_at(u64::MAX)?;
+    let recovery = Recovery { disk, paths, log: &log, records, consistent, now: config.now };
+    let v2 = match recovery.store_at(u64::MAX) {
+        Ok(store) => Some(store),
+        Err(_) if config.with_v3 && has_no_v2_store(&recovery)? => None,
+        Err(error) => return Err(error),
+    };
     let is_needed = |entry: &Entry| config.with_v3 && entry.index > consistent.0 && is_for_backend(entry);
     let entries = log.entries.into_iter().filter(is_needed).collect();
-    Ok(Additions { v2: Some(store), entries, skips_database: !config.with_v3, ..Additions::default() })
+    Ok(Additions { v2, entries, skips_database: !config.with_v3, ..Additions::default() })
 }
 
 /// Whether `entry` changes neither v2 keys nor the old members.

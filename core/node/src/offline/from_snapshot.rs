@@ -11,6 +11,7 @@ use crate::member::internal::alarms::FIRST_TERM;
 use crate::recovery::boot::{BootError, Identity, create_buckets};
 use crate::recovery::checksums::checksums_path;
 use crate::recovery::foreign_database::{membership_changes, open};
+use crate::recovery::inspect::unsupported_version;
 use crate::recovery::paths::{Paths, make_dirs, missing_dirs};
 use crate::recovery::restore::Scan;
 use aws_lc_rs::digest::{Context, SHA256};
@@ -210,6 +211,13 @@ pub(crate) async fn restore_with(
         check_free(&*disk, &config, &paths)?;
     }
     let source = Source::open(&*disk, &config)?;
+    if !additions.skips_database
+        && let Some(reason) = peek_at_versions(&*disk, &config.snapshot)?
+    {
+        // Corruption can look like another version.
+        source.read(cx, None, |_| {}).await?;
+        return Err(RestoreError::Unusable { path: config.snapshot, reason });
+    }
 
     let mut new_dirs = [missing_dirs(&*disk, &paths.snap)?, missing_dirs(&*disk, &paths.wal)?].concat();
     let mut new_files = Vec::new();
@@ -235,6 +243,33 @@ fn check_free(disk: &dyn Disk, config: &RestoreConfig, paths: &Paths) -> Result<
         return Err(RestoreError::WalDirExists(paths.wal.clone()));
     }
     Ok(())
+}
+
+/// [`check_versions`] before anything is written. A file that is in use or corrupt passes: its copy is checked in full.
+fn peek_at_versions(disk: &dyn Disk, path: &Path) -> vfs::Result<Option<String>> {
+    let read = || {
+        let (root, mut scan) = (bolt::Root::open_read_only(disk, path)?, Scan::default());
+        for name in [Bucket::Meta, Bucket::Cluster].map(|bucket| bucket.name().as_bytes()) {
+            let Some(bucket) = root.bucket(name) else { continue };
+            let mut cursor = bucket.cursor(&[]);
+            while let Some((key, value)) = cursor.next()? {
+                scan.visit(name, key, value);
+            }
+        }
+        Ok(scan)
+    };
+    match read() {
+        Ok(scan) => Ok(check_versions(&scan)),
+        Err(bolt::Error::Disk(error)) if error.kind != vfs::ErrorKind::Locked => Err(error),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Why a member of this release would not start with the versions in `scan`.
+pub(crate) fn check_versions(scan: &Scan) -> Option<String> {
+    let cluster = scan.version(&scan.cluster, backend::CLUSTER_VERSION).and_then(Result::ok);
+    let reason = unsupported_version(scan, cluster)?;
+    Some(format!("{reason}; restore it with the release that wrote it, or use an older backup"))
 }
 
 /// Checks again that there is no member: one may have been started since [`check_free`], by systemd or the kubelet.
@@ -265,7 +300,8 @@ async fn make(
     if additions.moves_database {
         cx.rename(&config.snapshot, &unfinished).await?;
     } else if !additions.skips_database {
-        source.copy(cx, &**disk, &unfinished, report).await?;
+        let copy = disk.open(&unfinished, OpenMode::Truncate { mode: 0o600 })?;
+        source.read(cx, Some(&*copy), report).await?;
     }
 
     let unusable = |reason: String| RestoreError::Unusable { path: config.snapshot.clone(), reason };
@@ -364,7 +400,8 @@ async fn make_log(
 fn check_content(root: &bolt::Root, scan: &Scan) -> Option<String> {
     let is_missing = |bucket: &Bucket| root.bucket(bucket.name().as_bytes()).is_none();
     let missing = [Bucket::Key, Bucket::Meta].into_iter().find(is_missing);
-    missing.map(|bucket| format!("it has no bucket {}", bucket.name())).or_else(|| scan.bad.clone())
+    let missing = missing.map(|bucket| format!("it has no bucket {}", bucket.name()));
+    missing.or_else(|| scan.bad.clone()).or_else(|| check_versions(scan))
 }
 
 fn drop_alarms(root: &bolt::Root, batch: &mut bolt::Batch) -> bolt::Result<()> {
@@ -427,15 +464,13 @@ impl Source {
         bolt::verify(disk, copy, checksums.as_deref(), &mut |_, _, _| {}, &mut |_, _| {}).map(drop)
     }
 
-    /// Copies the database to `path`, which is not durable then, and verifies it.
-    async fn copy(
+    /// Verifies the SHA-256, and writes the database to `copy`, which is not durable then.
+    async fn read(
         &self,
         cx: &Cx,
-        disk: &dyn Disk,
-        path: &Path,
+        copy: Option<&dyn File>,
         mut report: impl FnMut(Copied) + Send,
     ) -> Result<(), RestoreError> {
-        let copy = disk.open(path, OpenMode::Truncate { mode: 0o600 })?;
         let mut hasher = Context::new(&SHA256);
         let mut buffer = vec![0; COPY_BYTES];
         let mut offset = 0;
@@ -446,7 +481,9 @@ impl Source {
                 break;
             }
             hasher.update(&buffer[..read]);
-            copy.write_at(offset, &buffer[..read])?;
+            if let Some(copy) = copy {
+                copy.write_at(offset, &buffer[..read])?;
+            }
             offset += read as u64;
             report(Copied { bytes: offset, of_bytes: self.database_bytes });
             cx.yield_now().await;

@@ -5,6 +5,7 @@ use crate::recovery::foreign_wal;
 use crate::recovery::paths::Paths;
 use crate::recovery::restore::Scan;
 use crate::recovery::skew::Skew;
+use crate::recovery::v2_recovery::Recovery;
 use crate::recovery::verify_database::verify_and_scan;
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use snap::SnapshotName;
@@ -134,6 +135,9 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
         let name = SnapshotName { term: Term(log.snapshot.term), index };
         checks.push(match snap::verify(disk, &paths.snap, name) {
             Ok(()) => Check::new(&paths.snap.join(name.to_string()), Verdict::Verified, "CRC matches"),
+            Err(snap::Error::Disk(error)) if error.kind == ErrorKind::NotFound => {
+                missing_snap_file(disk, &paths, &log, &error.path)
+            }
             Err(snap::Error::Disk(error)) => Check::of_disk(error, REWRITE),
             Err(snap::Error::Corrupt { path, expected, found }) => {
                 Check::corrupt(&path, format!("expected {expected}, found {found}"), REWRITE)
@@ -142,6 +146,24 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
     }
     checks.extend(pairing);
     checks
+}
+
+/// Only the v2 store needs a `.snap` file, and Go etcd after 3.7 writes none. The verdict is that of boot.
+fn missing_snap_file(disk: &dyn Disk, paths: &Paths, log: &LogContent, path: &Path) -> Check {
+    let records = &membership::Cluster::default();
+    let consequence = match (Recovery { disk, paths, log, records, consistent: LogIndex(0), now: 0 })
+        .for_boot()
+    {
+        Ok(Some(_)) => "the WAL can rebuild it",
+        Ok(None) => "v3 data does not need it, but any v2 keys were only there",
+        Err(BootError::Inconsistent { .. }) => {
+            return Check::corrupt(path, "missing, and the member has v2 keys", REWRITE);
+        }
+        Err(error) => {
+            return Check { remedy: Some(ACCESS), ..Check::new(path, Verdict::Failed, error.to_string()) };
+        }
+    };
+    Check::new(path, Verdict::Partial, format!("absent, as Go etcd after 3.7 leaves it; {consequence}"))
 }
 
 /// Judges database and WAL as boot does. `log` gets the snapshot whose `.snap` file boot would read.
@@ -253,7 +275,7 @@ fn segments(
 }
 
 /// Checks the SHA-256 that `snapshot save` appends.
-fn digest(disk: &dyn Disk, path: &Path, progress: Progress<'_>) -> vfs::Result<Check> {
+pub(crate) fn digest(disk: &dyn Disk, path: &Path, progress: Progress<'_>) -> vfs::Result<Check> {
     let file = disk.open(path, OpenMode::Read)?;
     let file_len = file.len()?;
     // A database is whole pages.

@@ -74,6 +74,9 @@ impl Replay {
         })?;
         crate::recovery::verify_database::check_buckets(&db.root(), &Bucket::ALL).map_err(invalid)?;
         scan.bad.take().map_or(Ok(()), |reason| Err(invalid(reason)))?;
+        if let Some(reason) = crate::offline::from_snapshot::check_versions(&scan) {
+            return Err(invalid(reason));
+        }
         let auth = scan.take_auth().ok_or_else(|| invalid("a user or a role is malformed"))?;
         let cluster = scan.load_cluster().map_err(invalid)?;
         let (index, interrupted) = (scan.consistent(), scan.interrupted_compaction());

@@ -42,7 +42,7 @@ pub(crate) fn check(
         is_certain || is_probable
     } else {
         paths.snapshots(disk)?.into_iter().any(is_first_term)
-            && (has_other_term(scan, log) || shares_no_snapshot(disk, paths, log)?)
+            && (has_other_term(scan, log) || writes_snap_files(scan) && shares_no_snapshot(disk, paths, log)?)
     };
     if is_foreign { Err(old_wal(paths, "")) } else { check_default_dir(disk, paths, scan, log) }
 }
@@ -111,6 +111,12 @@ fn has_other_term(scan: &Scan, log: &LogContent) -> bool {
     scan.meta.contains_key(backend::META_STORAGE_VERSION)
         && scan.consistent().0 <= log.hard_state.commit
         && scan.term().zip(log.term(scan.consistent())).is_some_and(|(applied, logged)| applied != logged.0)
+}
+
+/// Whether the release that wrote the backend has a `.snap` file for each snapshot. Go etcd after 3.7 has none.
+fn writes_snap_files(scan: &Scan) -> bool {
+    let version = scan.version(&scan.meta, backend::META_STORAGE_VERSION).and_then(Result::ok);
+    version.is_none_or(|version| version.level() <= types::Version::new(3, 7, 0))
 }
 
 /// Whether `log` records none of the `.snap` files. A restored WAL records one from its beginning.

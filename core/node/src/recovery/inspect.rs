@@ -34,16 +34,11 @@ pub(crate) fn check(
     {
         return Err(paths.bad_backend(format!("the backend has no bucket {}", missing.name())));
     }
-    let level = types::ETCD_VERSION.level();
-    let storage = match scan.version(&scan.meta, backend::META_STORAGE_VERSION) {
-        Some(Err(reason)) => return Err(paths.inconsistent(format!("storage version: {reason}"))),
-        Some(Ok(version)) => Some(version),
-        None => None,
-    };
-    for (what, version) in [("storage", storage), ("cluster", cluster.version())] {
-        if let Some(version) = version.filter(|version| version.level() > level) {
-            return Err(paths.refused(format!("its {what} version {version} is above {level}; downgrade it with the etcd release that wrote it")));
-        }
+    if let Some(Err(reason)) = scan.version(&scan.meta, backend::META_STORAGE_VERSION) {
+        return Err(paths.inconsistent(format!("storage version: {reason}")));
+    }
+    if let Some(reason) = unsupported_version(scan, cluster.version()) {
+        return Err(paths.refused(format!("{reason}; downgrade it with the etcd release that wrote it")));
     }
     if let (Some(hold), Some(version)) = (demands.hold, cluster.version())
         && version > hold
@@ -61,6 +56,19 @@ pub(crate) fn check(
     }
     check_log(paths, scan, log)?;
     check_entries(demands, paths, scan, cluster, log)
+}
+
+/// Why this release cannot serve the storage version in `scan`, or the `cluster` version.
+pub(crate) fn unsupported_version(scan: &Scan, cluster: Option<Version>) -> Option<String> {
+    let storage = match scan.version(&scan.meta, backend::META_STORAGE_VERSION).transpose() {
+        Ok(version) => version,
+        Err(reason) => return Some(format!("its storage version {reason}")),
+    };
+    let level = types::ETCD_VERSION.level();
+    [("storage", storage), ("cluster", cluster)].into_iter().find_map(|(what, version)| {
+        let version = version.filter(|version| version.level() > level)?;
+        Some(format!("its {what} version {version} is above {level}"))
+    })
 }
 
 fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootError> {
