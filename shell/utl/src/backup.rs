@@ -11,7 +11,7 @@ mod source;
 mod time;
 mod verify;
 
-use crate::cli::{Command, Failure, Flag, Invocation};
+use crate::cli::{Command, Failure, Flag, Invocation, warning};
 use node::{BackupConfig, BootError, RestoreError};
 use std::fs;
 use std::sync::Arc;
@@ -78,6 +78,10 @@ const MEMBER: &str = "member";
 fn copy(config: BackupConfig) -> Result<(), Failure> {
     let disk: Arc<dyn Disk> = Arc::new(os::RealDisk::new());
     let shared = disk.clone();
+    // The backup reports what makes this fail.
+    if config.with_v3 && node::lacks_v2_store(&*disk, &config).is_ok_and(|lacks| lacks) {
+        warning("the member has no current .snap file, so the backup has no v2 keys");
+    }
     match drive(&*disk, Job::new(move |cx| async move { node::backup(&cx, shared, config).await })) {
         Err(RestoreError::Directory(BootError::InUse(dir))) => Err(Failure::error(format!(
             "a member is running on {}; stop it, or back up only the v2 store with --with-v3=false",

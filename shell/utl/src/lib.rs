@@ -10,12 +10,17 @@ mod check;
 mod database;
 mod defrag;
 pub mod discovery;
+mod get;
 mod hashkv;
 mod log;
 mod login;
 mod migrate;
 mod preflight;
 mod print;
+#[doc(hidden)]
+pub mod range_flags;
+#[doc(hidden)]
+pub mod responses;
 mod restore;
 mod salvage;
 #[cfg(test)]

@@ -2,7 +2,8 @@
 
 use crate::cli::{COMPLETION, Command, Flag, Program};
 use crate::{
-    analyze, backup, check, defrag, hashkv, migrate, preflight, restore, salvage, status, verify, version,
+    analyze, backup, check, defrag, get, hashkv, migrate, preflight, restore, salvage, status, verify,
+    version,
 };
 
 /// `etcdutl`.
@@ -33,7 +34,7 @@ static ROOT: Command = Command {
         Command {
             name: "snapshot",
             about: "Inspects and restores snapshot files",
-            commands: &[restore::COMMAND, status::COMMAND],
+            commands: &[get::COMMAND, restore::COMMAND, status::COMMAND],
             ..Command::EMPTY
         },
         verify::COMMAND,
@@ -76,7 +77,7 @@ mod tests {
     #[test]
     fn commands_flags_and_values_are_completed() {
         check("sna", &["snapshot"]);
-        check("snapshot ", &["restore", "status"]);
+        check("snapshot ", &["get", "restore", "status"]);
         check("--timeout 5s snap s", &["status"]);
         check("snapshot status --w", &["--write-out"]);
         check("snapshot status -w j", &["json"]);

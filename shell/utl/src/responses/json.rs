@@ -8,19 +8,19 @@ use stdx::json::{push_string, push_strings};
 
 /// An object, written field by field.
 #[derive(Default)]
-pub(crate) struct Object {
+pub struct Object {
     text: String,
 }
 
 impl Object {
     /// An object without fields.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self::default()
     }
 
     /// Adds a field whose value is JSON already.
     #[must_use]
-    pub(crate) fn raw(mut self, name: &str, json: impl Display) -> Self {
+    pub fn raw(mut self, name: &str, json: impl Display) -> Self {
         self.text.push(if self.text.is_empty() { '{' } else { ',' });
         push_string(&mut self.text, name);
         self.text.push_str(&format!(":{json}"));
@@ -29,7 +29,7 @@ impl Object {
 
     /// Adds a field if there is a value; the value is JSON already.
     #[must_use]
-    pub(crate) fn optional(self, name: &str, json: Option<impl Display>) -> Self {
+    pub fn optional(self, name: &str, json: Option<impl Display>) -> Self {
         match json {
             Some(json) => self.raw(name, json),
             None => self,
@@ -38,20 +38,20 @@ impl Object {
 
     /// Adds a number or a boolean unless it is zero.
     #[must_use]
-    pub(crate) fn scalar<T: Display + Default + PartialEq>(self, name: &str, value: T) -> Self {
+    pub fn scalar<T: Display + Default + PartialEq>(self, name: &str, value: T) -> Self {
         let is_zero = value == T::default();
         self.optional(name, (!is_zero).then_some(value))
     }
 
     /// Adds bytes unless there are none.
     #[must_use]
-    pub(crate) fn bytes(self, name: &str, bytes: &[u8]) -> Self {
+    pub fn bytes(self, name: &str, bytes: &[u8]) -> Self {
         self.optional(name, (!bytes.is_empty()).then(|| format!("\"{}\"", base64(bytes))))
     }
 
     /// Adds a text, empty or not.
     #[must_use]
-    pub(crate) fn text(self, name: &str, text: &str) -> Self {
+    pub fn text(self, name: &str, text: &str) -> Self {
         let mut json = String::new();
         push_string(&mut json, text);
         self.raw(name, json)
@@ -59,35 +59,35 @@ impl Object {
 
     /// Adds a text unless it is empty.
     #[must_use]
-    pub(crate) fn text_or_none(self, name: &str, text: &str) -> Self {
+    pub fn text_or_none(self, name: &str, text: &str) -> Self {
         if text.is_empty() { self } else { self.text(name, text) }
     }
 
     /// The object.
-    pub(crate) fn finish(self) -> String {
+    pub fn finish(self) -> String {
         if self.text.is_empty() { "{}".to_owned() } else { self.text + "}" }
     }
 }
 
 /// An array of what is JSON already.
-pub(crate) fn array(items: impl IntoIterator<Item = String>) -> String {
+pub fn array(items: impl IntoIterator<Item = String>) -> String {
     format!("[{}]", items.into_iter().collect::<Vec<_>>().join(","))
 }
 
 /// An array of texts, or nothing if there are none.
-pub(crate) fn strings(items: &[String]) -> Option<String> {
+pub fn strings(items: &[String]) -> Option<String> {
     let mut json = String::new();
     push_strings(&mut json, items);
     (!items.is_empty()).then_some(json)
 }
 
 /// A header.
-pub(crate) fn header(header: &ResponseHeader) -> String {
+pub fn header(header: &ResponseHeader) -> String {
     header_object(header).finish()
 }
 
 /// A header to which fields can be added.
-pub(crate) fn header_object(header: &ResponseHeader) -> Object {
+pub fn header_object(header: &ResponseHeader) -> Object {
     Object::new()
         .scalar("cluster_id", header.cluster_id)
         .scalar("member_id", header.member_id)
@@ -96,7 +96,7 @@ pub(crate) fn header_object(header: &ResponseHeader) -> Object {
 }
 
 /// A header with its identities as hexadecimal texts.
-pub(crate) fn hex_header(header: &ResponseHeader) -> String {
+pub fn hex_header(header: &ResponseHeader) -> String {
     Object::new()
         .text("cluster_id", &format!("{:x}", header.cluster_id))
         .text("member_id", &format!("{:x}", header.member_id))
@@ -151,7 +151,8 @@ fn name_of(response: &Response) -> &'static str {
     }
 }
 
-pub(super) fn pair(kv: &KeyValue) -> String {
+/// A key-value.
+pub fn pair(kv: &KeyValue) -> String {
     Object::new()
         .bytes("key", &kv.key)
         .scalar("create_revision", kv.create_revision)
@@ -163,7 +164,7 @@ pub(super) fn pair(kv: &KeyValue) -> String {
 }
 
 /// Standard base64 with padding.
-pub(crate) fn base64(bytes: &[u8]) -> String {
+pub fn base64(bytes: &[u8]) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
     for chunk in bytes.chunks(3) {

@@ -31,7 +31,8 @@ fn push_answer(out: &mut Vec<u8>, response: &Response, style: Style) {
     }
 }
 
-pub(super) fn push_pair(out: &mut Vec<u8>, kv: &KeyValue, style: Style) {
+/// Appends a key-value.
+pub fn push_pair(out: &mut Vec<u8>, kv: &KeyValue, style: Style) {
     let mut push_line = |bytes: &[u8]| {
         if style.is_hex {
             bytes.iter().for_each(|byte| out.extend_from_slice(format!("\\x{byte:02x}").as_bytes()));

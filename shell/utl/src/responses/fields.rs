@@ -30,7 +30,7 @@ pub(super) fn answer(response: &Response, is_hex: bool) -> String {
 }
 
 /// The lines of a header; an absent one counts as all zero.
-pub(crate) fn header(header: Option<ResponseHeader>, is_hex: bool) -> String {
+pub fn header(header: Option<ResponseHeader>, is_hex: bool) -> String {
     let header = header.unwrap_or_default();
     let id = |name, id: u64| if is_hex { line(name, format_args!("{id:x}")) } else { line(name, id) };
     let revision = if header.revision > 0 { line("Revision", header.revision) } else { String::new() };
@@ -41,11 +41,12 @@ pub(crate) fn header(header: Option<ResponseHeader>, is_hex: bool) -> String {
 }
 
 /// One line.
-pub(crate) fn line(name: &str, value: impl Display) -> String {
+pub fn line(name: &str, value: impl Display) -> String {
     format!("\"{name}\" : {value}\n")
 }
 
-pub(super) fn pair(prefix: &str, kv: &KeyValue, is_hex: bool) -> String {
+/// A key-value.
+pub fn pair(prefix: &str, kv: &KeyValue, is_hex: bool) -> String {
     let line = |name: &str, value: String| line(&format!("{prefix}{name}"), value);
     line("Key", quote(&kv.key))
         + &line("CreateRevision", kv.create_revision.to_string())
