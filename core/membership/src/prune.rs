@@ -30,6 +30,39 @@ pub struct NoQuorum {
     needed: usize,
 }
 
+/// The names in `keep` that match no member, neither by name nor by peer URL. A typing error there would remove a member.
+pub fn unmatched<'a>(keep: &'a InitialCluster, members: &[Member]) -> Vec<&'a str> {
+    let is_unmatched =
+        |(name, urls): &(&str, &[String])| !members.iter().any(|member| matches(name, urls, member));
+    keep.iter().filter(is_unmatched).map(|(name, _)| name).collect()
+}
+
+/// An unstarted member has no name yet.
+fn matches(name: &str, urls: &[String], member: &Member) -> bool {
+    name == member.name || shares_url(urls, &member.peer_ur_ls)
+}
+
+/// All steps before [`Step::Done`], if the health of the members does not change.
+///
+/// # Errors
+/// [`NoQuorum`].
+pub fn plan(
+    keep: &InitialCluster,
+    seen: Observation<'_>,
+    mut leader: Option<MemberId>,
+) -> Result<Vec<Step>, NoQuorum> {
+    let (mut members, mut steps) = (seen.members.to_vec(), Vec::new());
+    loop {
+        let step = next(keep, Observation { members: &members, ..seen }, leader)?;
+        match step {
+            Step::MoveLeader(to) => leader = Some(to),
+            Step::Remove(id) => members.retain(|member| member.id != id.0),
+            Step::Done => return Ok(steps),
+        }
+        steps.push(step);
+    }
+}
+
 /// Decides the next step. A member stays if `keep` has its name or one of its peer URLs.
 ///
 /// # Errors
@@ -39,9 +72,7 @@ pub fn next(
     seen: Observation<'_>,
     leader: Option<MemberId>,
 ) -> Result<Step, NoQuorum> {
-    let is_kept = |member: &&Member| {
-        keep.iter().any(|(name, urls)| name == member.name || shares_url(urls, &member.peer_ur_ls))
-    };
+    let is_kept = |member: &&Member| keep.iter().any(|(name, urls)| matches(name, urls, member));
     let is_healthy = |member: &Member| seen.healthy.contains(&MemberId(member.id));
     let (kept, surplus): (Vec<_>, Vec<_>) = seen.members.iter().partition(is_kept);
     // Learners first, which could be promoted meanwhile; then those that add to the quorum without helping to reach it.
@@ -76,6 +107,17 @@ mod tests {
             }
         }
         assert!(finished > 1000, "{finished}");
+    }
+
+    #[test]
+    fn an_entry_must_match_a_name_or_a_peer_url() {
+        let member = |name: &str, url: &str| Member {
+            name: name.to_owned(),
+            peer_ur_ls: vec![url.to_owned()],
+            ..Member::default()
+        };
+        let keep = InitialCluster::parse("a=http://moved:1,new=http://new:1,typo=http://typo:1").unwrap();
+        assert_eq!(unmatched(&keep, &[member("a", "http://a:1"), member("", "http://new:1")]), ["typo"]);
     }
 
     fn prune(count: u64, kept: u64, healthy: &[MemberId], mut leader: MemberId) -> bool {

@@ -50,6 +50,11 @@ impl<'a> Candidate<'a> {
         self.place.leave().await
     }
 
+    /// Waits until the key of an elected candidate is deleted; see [`crate::Lock::deleted`].
+    pub async fn deleted(&self) {
+        self.place.deleted().await;
+    }
+
     /// The key that exists as long as the candidate stands or leads.
     pub fn key(&self) -> &Bytes {
         self.place.key()

@@ -37,6 +37,17 @@ impl<'a> Lock<'a> {
         self.place.leave().await
     }
 
+    /// Waits until the key of an acquired lock is deleted, by a client or with its lease. It keeps waiting while the cluster
+    /// is unreachable, so select on [`Session::expired`] too.
+    pub async fn deleted(&self) {
+        self.place.deleted().await;
+    }
+
+    /// Whether the key of an acquired lock has been deleted, by a linearizable read.
+    pub async fn is_deleted(&self) -> Result<bool> {
+        Ok(self.place.seen_at().await?.is_none())
+    }
+
     /// The key that exists as long as the session holds the lock or waits for it.
     pub fn key(&self) -> &Bytes {
         self.place.key()

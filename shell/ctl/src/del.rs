@@ -4,7 +4,7 @@ use crate::get::{check_prefix_or_from_key, range};
 use crate::print::{Format, answer};
 use crate::session::{Session, block_on};
 use cli::format::quote;
-use cli::{Command, Failure, Flag, Invocation, print, warn};
+use cli::{Command, Failure, Flag, Invocation, print, warn, warning};
 use proto::etcdserverpb as pb;
 use std::time::Duration;
 
@@ -45,6 +45,10 @@ pub(crate) fn request(invocation: &Invocation) -> Result<pb::DeleteRangeRequest,
     }
     check_prefix_or_from_key(flags)?;
     let (key, range_end) = range(invocation)?;
+    if args.len() == 1 && args[0].is_empty() && !range_end.is_empty() {
+        let flag = if flags.bool("prefix") { "--prefix" } else { "--from-key" };
+        warning(format!("the key is empty, so `del {flag}` deletes every key"));
+    }
     if let [start, end] = args.as_slice()
         && !flags.bool("range")
     {

@@ -1,10 +1,11 @@
 //! `elect`: stand for election, or look who leads.
 
 use crate::interrupt::Interrupt;
-use crate::lock::{INTERRUPTED, give_back, show_key};
+use crate::lock::{INTERRUPTED, KEY_DELETED, LEASE_ENDED, give_back, show_key};
 use crate::print::{Format, Style, answer};
 use crate::session::{Session, block_on};
-use cli::{Command, Failure, Flag, Invocation, print};
+use cli::format::quote;
+use cli::{Command, Failure, Flag, Invocation, print, warning};
 use client::{Candidate, Client, Error, Observer};
 use proto::etcdserverpb as pb;
 
@@ -69,10 +70,22 @@ async fn lead(
         },
         () = interrupt.wait() => return Err(Failure::error(INTERRUPTED)),
     }
-    show_key(lease.client(), candidate.key(), style).await?;
+    let leading = async {
+        show_key(lease.client(), candidate.key(), style).await?;
+        let cause = tokio::select! {
+            () = candidate.deleted() => KEY_DELETED,
+            () = lease.expired() => LEASE_ENDED,
+        };
+        warning(format!(
+            "lost the leadership of {}: {cause}. Another candidate may lead now",
+            quote(election)
+        ));
+        lease.expired().await;
+        Err(expired())
+    };
     tokio::select! {
         () = interrupt.wait() => Ok(()),
-        () = lease.expired() => Err(expired()),
+        failed = leading => failed,
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::print::{
     Format, Object, Style, array, comma_lines, fields_header, fields_line, json_header, json_strings, table,
 };
-use crate::session::{Session, block_on};
+use crate::session::{Session, block_on, timeout};
 use cli::format::{duration_text, quote, size_text};
 use cli::{Command, Failure, Flag, Invocation, code, print, warn};
 use client::Client;
@@ -55,19 +55,20 @@ pub(crate) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
 fn status(invocation: &Invocation) -> Result<(), Failure> {
     let session = Session::new(invocation, &Format::OF_ENDPOINTS)?;
     let mut answers = Vec::new();
-    let mut has_failed = false;
+    let mut errors = Vec::new();
     for endpoint in endpoints(&session)? {
         let client = session.client_of(&endpoint)?;
         match block_on(client.status())? {
             Ok(response) => answers.push((endpoint, response)),
             Err(error) => {
                 warn(format!("Failed to get the status of endpoint {endpoint} ({error})"));
-                has_failed = true;
+                errors.push((endpoint, error.to_string()));
             }
         }
     }
     print(status_text(&answers, session.style));
-    if has_failed { Err(Failure { code: code::ERROR, message: String::new() }) } else { Ok(()) }
+    timeout::explain_at_endpoints(&errors, &session.config);
+    if errors.is_empty() { Ok(()) } else { Err(Failure { code: code::ERROR, message: String::new() }) }
 }
 
 fn status_text(answers: &[(String, pb::StatusResponse)], style: Style) -> String {
@@ -259,6 +260,8 @@ fn health(invocation: &Invocation) -> Result<(), Failure> {
     } else {
         print(health_text(&found, session.style.format));
     }
+    let errors: Vec<_> = found.into_iter().map(|health| (health.endpoint, health.error)).collect();
+    timeout::explain_at_endpoints(&errors, &session.config);
     if is_sick { Err(Failure::error("unhealthy cluster")) } else { Ok(()) }
 }
 

@@ -7,6 +7,7 @@ use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
+use tokio::task::JoinError;
 
 /// Why a command has not succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,12 +25,25 @@ pub(crate) async fn run(
     words: &[Vec<u8>],
     variables: Vec<(&'static str, Vec<u8>)>,
 ) -> Result<(), CommandFailure> {
+    let mut command = command(words, variables);
+    outcome(words, tokio::task::spawn_blocking(move || command.status()).await)
+}
+
+/// The command that [`run`] runs.
+pub(crate) fn command(words: &[Vec<u8>], variables: Vec<(&'static str, Vec<u8>)>) -> Command {
     let mut words_of_os = words.iter().cloned().map(OsString::from_vec);
     let mut command = Command::new(words_of_os.next().unwrap_or_default());
     command.args(words_of_os).stdin(Stdio::null());
     command.envs(variables.into_iter().map(|(name, value)| (name, OsString::from_vec(value))));
-    let outcome = tokio::task::spawn_blocking(move || command.status()).await;
-    match outcome.unwrap_or_else(|error| Err(io::Error::other(error))) {
+    command
+}
+
+/// The result of the command `words`, from that of the thread that waited for it.
+pub(crate) fn outcome(
+    words: &[Vec<u8>],
+    waited: Result<io::Result<ExitStatus>, JoinError>,
+) -> Result<(), CommandFailure> {
+    match waited.unwrap_or_else(|error| Err(io::Error::other(error))) {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(CommandFailure {
             text: status_text(status),

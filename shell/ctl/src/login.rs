@@ -30,7 +30,15 @@ pub(crate) fn new_password(name: &str) -> Result<String, Failure> {
 
 /// The first word on the next line of standard input; empty if there is none.
 pub(crate) fn read_word() -> String {
-    read_line().trim_start_matches(' ').split(' ').next().unwrap_or_default().to_owned()
+    let line = read_line();
+    let mut words = line.split(' ').filter(|word| !word.is_empty());
+    let first = words.next().unwrap_or_default();
+    if words.next().is_some() {
+        cli::warning(
+            "ignored the password after its first space; omit --interactive=false to keep all of it",
+        );
+    }
+    first.to_owned()
 }
 
 /// Reads a line behind `prompt`; a terminal does not show what is typed, and shows it again whatever happens.

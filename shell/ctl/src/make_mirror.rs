@@ -4,6 +4,7 @@ use crate::get::prefix_range;
 use crate::login;
 use crate::print::Format;
 use crate::security::Security;
+use crate::session::timeout::explain_on_failure;
 use crate::session::{Session, block_on};
 use bytes::Bytes;
 use cli::{Command, Failure, Flag, Invocation, print};
@@ -74,6 +75,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let Security { client: tls, is_default: has_tls_by_default } = Security::new(flags, "dest-")?;
     let config = Config { tls, has_tls_by_default, credentials, ..session.config.clone() };
     let at_destination = Session { config, ..session.clone() };
+    let of_destination = Config { endpoints: vec![destination.to_string()], ..at_destination.config.clone() };
+    explain_on_failure(vec![("source: ", session.config.clone()), ("destination: ", of_destination)]);
     let mirror = Mirror {
         source: session.client()?,
         destination: at_destination.client_of(&destination)?,

@@ -2,11 +2,14 @@
 
 mod change;
 mod prune;
+mod quorum;
 mod replace;
+mod target;
 
 pub(crate) use change::{ADD, PROMOTE, REMOVE, UPDATE};
 pub(crate) use prune::PRUNE;
 pub(crate) use replace::REPLACE;
+pub(crate) use target::{Target, label};
 
 use crate::get::is_serializable;
 use crate::print::{

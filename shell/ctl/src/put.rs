@@ -66,6 +66,7 @@ pub(crate) fn request(
         None if ignore_value => Vec::new(),
         None => stdin().ok_or_else(|| Failure::arguments(BAD_ARGUMENTS))?,
     };
+    invocation.warn_of_arguments_after(2, "quote a value that has spaces");
     let lease = parse_int(&flags.text("lease"), 16)
         .map_err(|error| Failure::arguments(format!("bad lease ID ({error}), expecting ID in Hex")))?;
     Ok(pb::PutRequest {

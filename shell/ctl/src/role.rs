@@ -114,6 +114,7 @@ fn grant_permission(invocation: &Invocation) -> Result<(), Failure> {
     let perm_type = Type::from_str_name(&kind.to_uppercase())
         .ok_or_else(|| Failure::arguments(format!("invalid permission type: {kind}")))?;
     let (key, range_end) = range_of(&invocation.flags, key, ends)?;
+    warn_of_dropped_keys(invocation, 2);
     let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
     let request = pb::AuthRoleGrantPermissionRequest { name: name.clone().into_owned(), perm };
@@ -137,6 +138,7 @@ fn revoke_permission(invocation: &Invocation) -> Result<(), Failure> {
     };
     let role = String::from_utf8_lossy(role).into_owned();
     let (key, range_end) = range_of(&invocation.flags, given_key, ends)?;
+    warn_of_dropped_keys(invocation, 1);
     let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
     let (shown_key, end) = (String::from_utf8_lossy(given_key), String::from_utf8_lossy(&range_end));
     let what = match &range_end {
@@ -149,6 +151,15 @@ fn revoke_permission(invocation: &Invocation) -> Result<(), Failure> {
     let response = block_on(session.client()?.role_revoke_permission(request))?.map_err(Failure::error)?;
     print(acknowledgement(&response, response.header, session.style, &simple));
     Ok(())
+}
+
+/// `position` is that of the key among the arguments.
+fn warn_of_dropped_keys(invocation: &Invocation, position: usize) {
+    if invocation.args[position].is_empty() {
+        invocation.warn_of_arguments_after(position + 1, "a range cannot start at an empty key");
+    } else {
+        invocation.warn_of_arguments_after(position + 2, "it takes one key, or the start and end of a range");
+    }
 }
 
 fn only_argument(invocation: &Invocation, command: &str) -> Result<String, Failure> {

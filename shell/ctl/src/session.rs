@@ -1,5 +1,8 @@
 //! The global flags and the environment of a command that connects.
 
+pub(crate) mod census;
+pub(crate) mod timeout;
+
 use crate::discovery;
 use crate::legacy::{API_VARIABLE, api_note};
 use crate::log::{debug_line, log_line};
@@ -81,6 +84,7 @@ impl Session {
             ..Config::default()
         };
         let style = Style { format, is_hex: flags.bool("hex"), is_value_only: false };
+        timeout::explain_on_failure(vec![("", config.clone())]);
         Ok(Self { config, style, flags })
     }
 
@@ -94,6 +98,11 @@ impl Session {
     /// A client of all endpoints, logged in.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         self.log_in()?;
+        self.new_client()
+    }
+
+    /// A client of all endpoints that logs in with its first RPC. Unlike [`Session::client`], it can be made in a runtime.
+    pub(crate) fn new_client(&self) -> Result<Client, Failure> {
         client(self.config.clone())
     }
 
@@ -137,7 +146,7 @@ fn password_file(flags: &Flags) -> Result<PasswordFile, Failure> {
 }
 
 fn client(config: Config) -> Result<Client, Failure> {
-    Client::new(config).inspect(|client| client.on_connect_failure(crate::log::connect_failure)).map_err(
+    Client::new(config).inspect(|client| client.on_connect_failure(timeout::connect_failure)).map_err(
         |error| match error {
             client::Error::NoEndpoints => Failure { code: code::BAD_CONNECTION, message: error.to_string() },
             _ => Failure::error(error),
@@ -186,9 +195,8 @@ fn flags_from(
     variables: &[(OsString, OsString)],
 ) -> Result<(Flags, Vec<String>), Failure> {
     let mut flags = invocation.flags.clone();
-    let above = &invocation.path[..invocation.path.len() - 1];
     let shared: Vec<&str> =
-        above.iter().flat_map(|command| command.shared_flags).map(|flag| flag.name).collect();
+        invocation.path.iter().flat_map(|command| command.shared_flags).map(|flag| flag.name).collect();
     let flag_of = |variable: &str| shared.iter().find(|flag| variable_of(flag) == variable);
     let ours = variables.iter().filter(|(name, _)| name.as_bytes().starts_with(VARIABLE_PREFIX.as_bytes()));
     let mut remarks = Vec::new();

@@ -110,6 +110,7 @@ fn parse_request(line: &str) -> Result<pb::RequestOp, Failure> {
         }
         Resolved::Help(_) => return Err(invalid()),
     };
+    invocation.flags.warn_of_dropped();
     let request = match invocation.command().name {
         "put" => Request::RequestPut(put::request(&invocation, || None)?),
         "get" => Request::RequestRange(get::request(&invocation)?),

@@ -1,9 +1,10 @@
 //! `defrag` and `move-leader`, which ask members one by one.
 
 use crate::endpoint::endpoints;
+use crate::member::Target;
 use crate::print::Format;
-use crate::session::{Session, block_on};
-use cli::format::{duration_text, parse_uint};
+use crate::session::{Session, block_on, timeout};
+use cli::format::duration_text;
 use cli::{Command, Failure, Flag, Invocation, code, print, warn};
 use proto::etcdserverpb as pb;
 use std::time::{Duration, Instant};
@@ -21,7 +22,7 @@ pub(crate) const DEFRAG: Command = Command {
 
 pub(crate) const MOVE_LEADER: Command = Command {
     name: "move-leader",
-    usage: "<transferee-member-id>",
+    usage: "<transferee-member-id or name>",
     about: "Transfers leadership to another member",
     run: Some(move_leader),
     ..Command::EMPTY
@@ -37,7 +38,7 @@ fn defrag(invocation: &Invocation) -> Result<(), Failure> {
         return utl::defragment_directory(&data_dir, LOCK_TIMEOUT);
     }
     let session = Session::new(invocation, &Format::ALL)?;
-    let mut has_failed = false;
+    let mut errors = Vec::new();
     for endpoint in endpoints(&session)? {
         let client = session.client_of(&endpoint)?;
         let began = Instant::now();
@@ -47,18 +48,20 @@ fn defrag(invocation: &Invocation) -> Result<(), Failure> {
             Ok(_) => print(format!("Finished defragmenting etcd member[{endpoint}]. took {took}\n")),
             Err(error) => {
                 warn(format!("Failed to defragment etcd member[{endpoint}]. took {took}. ({error})"));
-                has_failed = true;
+                errors.push((endpoint, error.to_string()));
             }
         }
     }
-    if has_failed { Err(Failure { code: code::ERROR, message: String::new() }) } else { Ok(()) }
+    timeout::explain_at_endpoints(&errors, &session.config);
+    if errors.is_empty() { Ok(()) } else { Err(Failure { code: code::ERROR, message: String::new() }) }
 }
 
 fn move_leader(invocation: &Invocation) -> Result<(), Failure> {
     let target = invocation.text(0).filter(|_| invocation.args.len() == 1);
     let target = target.ok_or_else(|| Failure::arguments("move-leader command needs 1 argument"))?;
-    let target_id = parse_uint(&target, 16).map_err(Failure::arguments)?;
+    let target = Target::parse(&target, Failure::arguments)?;
     let session = Session::new(invocation, &Format::OF_CHANGES)?;
+    let target_id = target.resolve(&session)?;
     for endpoint in &session.config.endpoints {
         let client = session.client_of(endpoint)?;
         // The leader's identity, if this is the leader and has done it.
@@ -70,7 +73,9 @@ fn move_leader(invocation: &Invocation) -> Result<(), Failure> {
             client.move_leader(pb::MoveLeaderRequest { target_id }).await?;
             Ok::<_, client::Error>(Some(status.leader))
         };
-        let Some(leader) = block_on(asking)?.map_err(Failure::error)? else { continue };
+        let Some(leader) = block_on(asking)?.map_err(|error| target.failure(&error, &session))? else {
+            continue;
+        };
         print(match session.style.format {
             Format::Json => "{}\n".to_owned(),
             Format::Protobuf => String::new(),

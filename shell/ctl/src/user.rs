@@ -71,6 +71,9 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
     let flags = &invocation.flags;
     let given = flags.text("new-user-password");
     let no_password = flags.bool("no-password");
+    if no_password && !given.is_empty() {
+        cli::warning("ignored --new-user-password because of --no-password");
+    }
     let (name, password) = match name.split_once(':') {
         _ if no_password => (name, String::new()),
         _ if !given.is_empty() => (name, given),

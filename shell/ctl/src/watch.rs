@@ -42,6 +42,8 @@ a progress notification.",
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let variables = arguments::from_environment()?;
     if invocation.flags.bool("interactive") {
+        invocation
+            .warn_of_arguments_after(0, "with --interactive, it reads keys and commands from standard input");
         let session = Session::new(invocation, &Format::OF_KEYS)?;
         let client = session.client()?;
         return block_on(interactive::run(&client, &variables, session.style))?;

@@ -55,7 +55,10 @@ spec:
             - --if-available
             - --wait-timeout=20s
             {{- end }}
-          env: {{ include "oxetcd.etcdctlEnv" $ | nindent 12 }}
+          env:
+            # A pod that stays may not have joined yet. As a variable, an older image ignores it.
+            - {name: ETCDCTL_ALLOW_MISSING, value: "true"}
+            {{- with include "oxetcd.etcdctlEnv" $ | trim }}{{ nindent 12 . }}{{ end }}
           resources:
             requests: {cpu: 10m, memory: 32Mi}
             limits: {cpu: 500m, memory: 128Mi}

@@ -94,7 +94,7 @@ pub(super) async fn run(session: &Session, prefix: &str, load: Load) -> Result<O
     let mut workers = JoinSet::new();
     for number in 0..load.clients {
         let rng = Prng::new(seed.wrapping_add(number as u64));
-        let worker = Worker { client: session.client()?, next: next.clone(), start, rng };
+        let worker = Worker { client: session.new_client()?, next: next.clone(), start, rng };
         workers.spawn(worker.run(prefix.to_owned(), load));
     }
     let watching = next.clone();

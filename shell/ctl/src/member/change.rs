@@ -1,9 +1,10 @@
 //! `member add`, `remove`, `update` and `promote`.
 
-use super::{member_json, members_json};
+use super::quorum::{Change, Forecast};
+use super::{Target, member_json, members_json};
 use crate::print::{Format, Object, Style, json_header, json_hex_header};
 use crate::session::{Session, block_on};
-use cli::format::{parse_uint, quote};
+use cli::format::quote;
 use cli::{Command, Failure, Flag, Invocation, print};
 use prost::Message;
 use proto::etcdserverpb as pb;
@@ -22,7 +23,7 @@ pub(crate) const ADD: Command = Command {
 
 pub(crate) const PROMOTE: Command = Command {
     name: "promote",
-    usage: "<memberID>",
+    usage: "<memberID or name>",
     about: "Promotes a learner to a voting member",
     run: Some(promote),
     ..Command::EMPTY
@@ -30,7 +31,7 @@ pub(crate) const PROMOTE: Command = Command {
 
 pub(crate) const REMOVE: Command = Command {
     name: "remove",
-    usage: "<memberID>",
+    usage: "<memberID or name>",
     about: "Removes a member",
     run: Some(remove),
     ..Command::EMPTY
@@ -38,7 +39,7 @@ pub(crate) const REMOVE: Command = Command {
 
 pub(crate) const UPDATE: Command = Command {
     name: "update",
-    usage: "<memberID> [options]",
+    usage: "<memberID or name> [options]",
     about: "Changes the peer URLs of a member",
     flags: &[Flag::text("peer-urls", "comma-separated new peer URLs")],
     run: Some(update),
@@ -57,7 +58,13 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
     let session = Session::new(invocation, &Format::OF_CHANGES)?;
     check_urls(&peer_ur_ls)?;
     let request = pb::MemberAddRequest { peer_ur_ls, is_learner: invocation.flags.bool("learner") };
-    let response = block_on(session.client()?.member_add(request))?.map_err(Failure::error)?;
+    let client = session.client()?;
+    let forecast = (!request.is_learner).then(|| Forecast::of(Change::AddVoter, &session.config));
+    let response = block_on(client.member_add(request))?;
+    if let Some(forecast) = forecast {
+        forecast.report(&response);
+    }
+    let response = response.map_err(Failure::error)?;
     let added = response.member.clone().unwrap_or_default();
     let answer = Answer { header: response.header, member: Some(&added), members: &response.members };
     let place = if added.is_learner { "added as learner to" } else { "added to" };
@@ -81,10 +88,13 @@ pub(super) fn environment(name: &str, peer_urls: &str, added: u64, members: &[pb
 }
 
 fn remove(invocation: &Invocation) -> Result<(), Failure> {
-    let id = member_id(invocation)?;
+    let target = target(invocation)?;
     let session = Session::new(invocation, &Format::OF_CHANGES)?;
-    let response = block_on(session.client()?.member_remove(pb::MemberRemoveRequest { id }))?;
-    let response = response.map_err(Failure::error)?;
+    let (client, id) = (session.client()?, target.resolve(&session)?);
+    let forecast = Forecast::of(Change::Remove(id), &session.config);
+    let response = block_on(client.member_remove(pb::MemberRemoveRequest { id }))?;
+    forecast.report(&response);
+    let response = response.map_err(|error| target.failure(&error, &session))?;
     let answer = Answer { header: response.header, member: None, members: &response.members };
     let simple = simple(id, "removed from", response.header);
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
@@ -92,12 +102,14 @@ fn remove(invocation: &Invocation) -> Result<(), Failure> {
 }
 
 fn update(invocation: &Invocation) -> Result<(), Failure> {
-    let id = member_id(invocation)?;
+    let target = target(invocation)?;
     let peer_ur_ls = peer_urls(invocation)?;
     let session = Session::new(invocation, &Format::OF_CHANGES)?;
     check_urls(&peer_ur_ls)?;
+    let id = target.resolve(&session)?;
     let request = pb::MemberUpdateRequest { id, peer_ur_ls };
-    let response = block_on(session.client()?.member_update(request))?.map_err(Failure::error)?;
+    let response = block_on(session.client()?.member_update(request))?;
+    let response = response.map_err(|error| target.failure(&error, &session))?;
     let answer = Answer { header: response.header, member: None, members: &response.members };
     let simple = simple(id, "updated in", response.header);
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
@@ -105,21 +117,25 @@ fn update(invocation: &Invocation) -> Result<(), Failure> {
 }
 
 fn promote(invocation: &Invocation) -> Result<(), Failure> {
-    let id = member_id(invocation)?;
+    let target = target(invocation)?;
     let session = Session::new(invocation, &Format::OF_CHANGES)?;
-    let response = block_on(session.client()?.member_promote(pb::MemberPromoteRequest { id }))?;
-    let response = response.map_err(Failure::error)?;
+    let (client, id) = (session.client()?, target.resolve(&session)?);
+    let forecast = Forecast::of(Change::Promote(id), &session.config);
+    let response = block_on(client.member_promote(pb::MemberPromoteRequest { id }))?;
+    forecast.report(&response);
+    let response = response.map_err(|error| target.failure(&error, &session))?;
     let answer = Answer { header: response.header, member: None, members: &response.members };
     let simple = simple(id, "promoted in", response.header);
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
     Ok(())
 }
 
-fn member_id(invocation: &Invocation) -> Result<u64, Failure> {
+fn target(invocation: &Invocation) -> Result<Target, Failure> {
     let id = invocation.text(0).filter(|_| invocation.args.len() == 1);
     let id = id.ok_or_else(|| Failure::arguments("member ID is not provided"))?;
-    parse_uint(&id, 16)
-        .map_err(|error| Failure::arguments(format!("bad member ID arg ({error}), expecting ID in Hex")))
+    Target::parse(&id, |error| {
+        Failure::arguments(format!("bad member ID arg ({error}), expecting ID in Hex"))
+    })
 }
 
 fn peer_urls(invocation: &Invocation) -> Result<Vec<String>, Failure> {

@@ -1,9 +1,11 @@
 //! `member prune`: drives [`membership::prune`] through the Cluster API.
 
 use super::change::simple;
+use super::target::{label, labels};
 use crate::print::Format;
 use crate::session::{Session, block_on};
-use cli::{Command, Failure, Flag, Invocation, print, warn};
+use cli::format::quote;
+use cli::{Command, Failure, Flag, Flags, Invocation, Kind, print, warn};
 use client::{Client, Config};
 use membership::InitialCluster;
 use membership::prune::{self, Step};
@@ -17,13 +19,19 @@ pub(crate) const PRUNE: Command = Command {
     usage: "--keep <name=peerURL,...> [options]",
     about: "Removes all members but those listed, after moving the leadership to one that stays",
     flags: &[
-        Flag::text("keep", "the members that stay, in the format of --initial-cluster"),
+        Flag::switch("dry-run", "print the steps, and change nothing"),
+        Flag {
+            kind: Kind::List,
+            ..Flag::text("keep", "the members that stay, in the format of --initial-cluster; may be repeated")
+        },
         Flag::switch(
             "if-available",
             "succeed without a change if the cluster has no quorum or cannot be reached",
         ),
         Flag::duration("wait-timeout", "1m0s", "how long to retry; the command can be run again"),
     ],
+    // A shared flag has a variable. The Helm chart sets that, because an older etcdctl would reject the flag.
+    shared_flags: &[Flag::switch("allow-missing", "accept entries of --keep that match no member")],
     run: Some(run),
     ..Command::EMPTY
 };
@@ -31,13 +39,14 @@ pub(crate) const PRUNE: Command = Command {
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
-    let keep = InitialCluster::parse(&invocation.flags.text("keep"))
+    let keep = InitialCluster::parse(&invocation.flags.list("keep").join(","))
         .map_err(|error| Failure::arguments(format!("--keep: {error}; write name=peerURL,name=peerURL")))?;
     if keep.iter().len() == 0 || !invocation.args.is_empty() {
         return Err(Failure::arguments("list the members that stay in --keep, as name=peerURL,name=peerURL"));
     }
     let session = Session::new(invocation, &[Format::Simple])?;
-    let mut driver = Driver { keep, config: session.config.clone(), has_reached: false };
+    let mut driver =
+        Driver { keep, config: session.config.clone(), flags: &session.flags, has_reached: false };
     let (began, mut reported) = (Instant::now(), String::new());
     loop {
         let failure = match block_on(driver.step())? {
@@ -49,6 +58,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
                     session.explain(&error)
                 )));
             }
+            Err(Setback::Unmatched(message)) => return Err(Failure::error(message)),
             Err(Setback::Rpc(error)) => error.to_string(),
             Err(Setback::NoQuorum(error)) => error.to_string(),
         };
@@ -70,6 +80,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 enum Setback {
     Rpc(client::Error),
     NoQuorum(prune::NoQuorum),
+    Unmatched(String),
 }
 
 impl From<client::Error> for Setback {
@@ -78,14 +89,15 @@ impl From<client::Error> for Setback {
     }
 }
 
-struct Driver {
+struct Driver<'a> {
     keep: InitialCluster,
     config: Config,
+    flags: &'a Flags,
     /// Whether a quorum has responded at any time.
     has_reached: bool,
 }
 
-impl Driver {
+impl Driver<'_> {
     /// Returns whether only the members to keep are left.
     async fn step(&mut self) -> Result<bool, Setback> {
         let survey = Client::new(self.config.clone())?
@@ -94,7 +106,14 @@ impl Driver {
         self.has_reached = true;
         let leader = survey.statuses.iter().find(|(_, id, status)| status.leader == id.0);
         let seen = Observation { members: &survey.list.members, healthy: &survey.healthy() };
-        let step = prune::next(&self.keep, seen, leader.map(|(_, id, _)| *id)).map_err(Setback::NoQuorum)?;
+        let steps = prune::plan(&self.keep, seen, leader.map(|(_, id, _)| *id));
+        self.check_names(seen.members, steps.as_ref().is_ok_and(Vec::is_empty))?;
+        let steps = steps.map_err(Setback::NoQuorum)?;
+        if self.flags.bool("dry-run") {
+            print(preview(&steps, seen.members));
+            return Ok(true);
+        }
+        let Some(&step) = steps.first() else { return Ok(true) };
         // Only the leader moves its leadership, and it is the one member that is not being removed.
         let endpoints =
             leader.map_or_else(|| self.config.endpoints.clone(), |(endpoint, ..)| vec![endpoint.clone()]);
@@ -114,5 +133,41 @@ impl Driver {
             _ => return Ok(true),
         }
         Ok(false)
+    }
+
+    /// Rejects entries of `--keep` that match no member.
+    fn check_names(&self, members: &[pb::Member], is_done: bool) -> Result<(), Setback> {
+        let unmatched = prune::unmatched(&self.keep, members);
+        if unmatched.is_empty() || self.flags.bool("allow-missing") {
+            return Ok(());
+        }
+        let names: Vec<_> = unmatched.iter().map(|name| quote(name.as_bytes())).collect();
+        let problem = format!("no member has the name or a peer URL of {} in --keep", names.join(", "));
+        // The hook of chart 0.3.0 also runs when the cluster grows.
+        if is_done && self.flags.bool("if-available") {
+            cli::warning(problem);
+            return Ok(());
+        }
+        let members = labels(members);
+        Err(Setback::Unmatched(format!(
+            "{problem}; the members are {members}. Correct the list, or pass --allow-missing"
+        )))
+    }
+}
+
+/// The output of `--dry-run`.
+fn preview(steps: &[Step], members: &[pb::Member]) -> String {
+    let line = |step: &Step| {
+        let (action, id) = match step {
+            Step::MoveLeader(id) => ("transfer leadership to", id),
+            Step::Remove(id) => ("remove member", id),
+            _ => return None,
+        };
+        Some(format!("Would {action} {}\n", label(members.iter().find(|member| member.id == id.0)?)))
+    };
+    if steps.is_empty() {
+        "Would remove no member\n".to_owned()
+    } else {
+        steps.iter().filter_map(line).collect()
     }
 }

@@ -3,7 +3,7 @@
 use super::change::{Answer, environment, simple, text};
 use crate::print::Format;
 use crate::session::{Session, block_on};
-use cli::{Command, Failure, Flag, Invocation, print, warn};
+use cli::{Command, Failure, Flag, Invocation, Kind, print, warn};
 use client::{Client, Config, Survey};
 use membership::replace::{Observation, Replacement, Step};
 use prost::Message;
@@ -20,10 +20,13 @@ pub(crate) const REPLACE: Command = Command {
             "force",
             "replace the member even if it is healthy, or if client URLs are unreachable from here",
         ),
-        Flag::text(
-            "peer-urls",
-            "comma-separated peer URLs of the new member, if they differ or the old one is removed",
-        ),
+        Flag {
+            kind: Kind::List,
+            ..Flag::text(
+                "peer-urls",
+                "comma-separated peer URLs of the new member, if they differ or the old one is removed",
+            )
+        },
         Flag::duration(
             "wait-timeout",
             "0s",
@@ -41,8 +44,9 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 fn replace(invocation: &Invocation) -> Result<(), Failure> {
     let target = invocation.text(0).filter(|target| invocation.args.len() == 1 && !target.is_empty());
     let target = target.ok_or_else(|| Failure::arguments("exactly one member ID or name is required"))?;
-    let urls = invocation.flags.text("peer-urls");
-    let urls: Result<Vec<_>, _> = urls.split_terminator(',').map(membership::parse_url).collect();
+    let urls = invocation.flags.list("peer-urls");
+    let urls: Result<Vec<_>, _> =
+        urls.iter().filter(|url| !url.is_empty()).map(|url| membership::parse_url(url)).collect();
     let urls = urls.map_err(Failure::arguments)?;
     let session = Session::new(invocation, &Format::OF_CHANGES)?;
     let client = session.client()?;

@@ -41,6 +41,9 @@ pub(super) fn parse(line: &str) -> Result<pb::Compare, Failure> {
         "<" => CompareResult::Less,
         _ => return Err(malformed("")),
     };
+    if parts.has_rest {
+        cli::warning("ignored the text after the value of a comparison; write one comparison per line");
+    }
     Ok(pb::Compare {
         result: result.into(),
         target: target.into(),
@@ -65,6 +68,8 @@ struct Parts<'a> {
     key: Option<Vec<u8>>,
     operator: Option<&'a str>,
     value: Option<Vec<u8>>,
+    /// Whether text follows the value.
+    has_rest: bool,
 }
 
 impl<'a> Parts<'a> {
@@ -82,7 +87,9 @@ impl<'a> Parts<'a> {
             return parts;
         }
         parts.operator = Some(&rest[..end]);
-        parts.value = unquote_prefix(rest[end..].trim_start()).map(|(value, _)| value);
+        if let Some((value, rest)) = unquote_prefix(rest[end..].trim_start()) {
+            (parts.value, parts.has_rest) = (Some(value), !rest.trim().is_empty());
+        }
         parts
     }
 }

@@ -59,6 +59,12 @@ pub(super) fn split(invocation: &Invocation, variables: &[Vec<u8>]) -> Result<Ar
     if keys.is_empty() && !has_dashes {
         return Err(Failure::arguments(BAD_NUMBER));
     }
+    if keys.len() > 2 {
+        let count = keys.len() - 1;
+        cli::warning(format!(
+            "ignored the {count} arguments after the key of `watch`; it takes one key or range, and a command only after --"
+        ));
+    }
     Ok(Arguments { keys: keys.to_vec(), command: command.to_vec() })
 }
 

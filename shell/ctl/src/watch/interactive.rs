@@ -73,12 +73,18 @@ impl Watches {
         let words = words::split(line).ok_or_else(|| Failure::input("invalid syntax"))?;
         match words.first().map(Vec::as_slice) {
             None => warn(format!("Invalid command: {line} (watch and progress supported)")),
-            Some(b"progress") => self.ask_for_progress(),
+            Some(b"progress") => {
+                if words.len() > 1 {
+                    cli::warning("ignored the arguments of `progress`; it applies to all watches");
+                }
+                self.ask_for_progress();
+            }
             Some(b"watch") if words.len() < 2 && variables.is_empty() => {
                 warn(format!("Invalid command {line} (command type or key is not provided)"));
             }
             Some(b"watch") => {
                 let invocation = parse(words)?;
+                invocation.flags.warn_of_dropped();
                 let Arguments { keys, command } = arguments::split(&invocation, variables)?;
                 match arguments::request(keys, &invocation.flags) {
                     Err(reason) => warn(format!("Invalid command {line} ({reason})")),

@@ -58,12 +58,21 @@ fn comparable(outcome: &Outcome) -> String {
     without_revisions(&format!("exit {}\n--- stdout\n{stdout}\n--- stderr\n{stderr}", outcome.code()))
 }
 
-/// What a program of Go's says on standard error, without its log.
+/// The beginnings of lines that only oxetcd prints; `accidents.rs` tests them.
+const REMARKS: [&str; 4] = [
+    "Warning: ignored ",
+    "Warning: the key is empty",
+    "Warning: this change ends",
+    "Note: no member is named",
+];
+
+/// What a program says on standard error, without Go's log and oxetcd's [`REMARKS`].
 pub(crate) fn without_log(stderr: &str) -> String {
     let is_no_log = |line: &&str| {
         !line.starts_with("{\"level\":") && !["\tinfo\t", "\twarn\t"].iter().any(|level| line.contains(level))
     };
-    let stderr: String = stderr.split_inclusive('\n').filter(is_no_log).collect();
+    let is_no_remark = |line: &&str| !REMARKS.iter().any(|remark| line.starts_with(remark));
+    let stderr: String = stderr.split_inclusive('\n').filter(is_no_log).filter(is_no_remark).collect();
     without_repeated_error(&stderr)
 }
 
@@ -76,7 +85,7 @@ fn without_repeated_error(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Usage texts without what describes commands and flags, and without the command that only ours has.
+/// Usage texts without what describes commands and flags, and without the commands and flags that only oxetcd has.
 fn without_descriptions(text: &str) -> String {
     if !["Usage:", "USAGE:"].iter().any(|word| text.contains(word)) {
         return text.to_owned();
@@ -84,9 +93,19 @@ fn without_descriptions(text: &str) -> String {
     let mut kept = String::new();
     let mut describes = false;
     for line in text.lines().filter(|line| {
-        !["analyze ", "backup ", "preflight ", "salvage ", "standby ", "top ", "verify "]
-            .iter()
-            .any(|own| line.trim_start().starts_with(own))
+        ![
+            "analyze ",
+            "backup ",
+            "doctor ",
+            "preflight ",
+            "salvage ",
+            "standby ",
+            "top ",
+            "verify ",
+            "--stop-on-loss ",
+        ]
+        .iter()
+        .any(|own| line.trim_start().starts_with(own))
     }) {
         // A section of prose ends at the next heading.
         let is_heading = !line.is_empty() && !line.starts_with([' ', '\t']);

@@ -93,7 +93,7 @@ fn a_cluster_shrinks_and_grows_again_on_the_old_directories() {
         programs.run_command(&mut command)
     };
     let mistyped = prune(&cluster, "other=http://127.0.0.1:1");
-    assert!(mistyped.code() == 1 && mistyped.stderr.contains("0 of the voters to keep"), "{mistyped:?}");
+    assert!(mistyped.code() == 1 && mistyped.stderr.contains("no member has the name"), "{mistyped:?}");
     cluster.stop(down);
     let output =
         prune(&cluster, &format!("{}={}", cluster.name(kept), cluster.peer_url(kept))).expect_success();

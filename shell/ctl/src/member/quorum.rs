@@ -1,0 +1,104 @@
+//! The warning that a membership change ends the quorum.
+
+use crate::session::census::{Census, quorum};
+use crate::session::timeout::is_symptom;
+use client::Config;
+use proto::etcdserverpb as pb;
+
+/// A change of the voters.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Change {
+    AddVoter,
+    Promote(u64),
+    Remove(u64),
+}
+
+/// The warning for a change, if it needs one.
+pub(super) struct Forecast(Option<String>);
+
+impl Forecast {
+    /// Counts the members. That must happen before the change, after which nothing may be able to log in.
+    pub(super) fn of(change: Change, config: &Config) -> Self {
+        let is_safe = |census: &Census| {
+            let (up, voters) = count_after(change, census, |member| census.has_reached(member));
+            !census.members.is_empty() && up >= quorum(voters)
+        };
+        Self(warning(change, &Census::take(config, is_safe)))
+    }
+
+    /// Prints the warning, unless the cluster has rejected the change.
+    pub(super) fn report<T>(self, outcome: &client::Result<T>) {
+        let may_be_applied = outcome.as_ref().err().map(ToString::to_string).is_none_or(|error| {
+            is_symptom(&error) || error.contains("server stopped") || error.contains("code = Unavailable")
+        });
+        if let Some(warning) = self.0.filter(|_| may_be_applied) {
+            cli::warning(warning);
+        }
+    }
+}
+
+fn warning(change: Change, census: &Census) -> Option<String> {
+    let reached = census.voters().filter(|voter| census.has_reached(voter)).count();
+    let is_view_partial = reached < quorum(census.voters().count());
+    let has_leader = census.replies.iter().any(|reply| reply.has_leader == Some(true));
+    // Nothing is known, or there is no quorum left to end.
+    if census.members.is_empty() || (is_view_partial && !has_leader) {
+        return None;
+    }
+    // A leader without a reachable quorum means that client URLs are unreachable from here, so silence proves nothing.
+    let is_up =
+        |member: &pb::Member| census.has_reached(member) || (is_view_partial && !member.name.is_empty());
+    let (up, voters) = count_after(change, census, is_up);
+    let remedy = match change {
+        Change::AddVoter => "until the new member has started; `member add --learner` avoids that",
+        Change::Promote(_) | Change::Remove(_) => "until enough of the other voters run",
+    };
+    (voters > 0 && up < quorum(voters)).then(|| {
+        format!(
+            "this change ends the quorum: {up} of {voters} voters reachable, and a quorum needs {}. The cluster is \
+             unavailable {remedy}",
+            quorum(voters)
+        )
+    })
+}
+
+/// The voters that are up after the change, and all voters.
+fn count_after(change: Change, census: &Census, is_up: impl Fn(&pb::Member) -> bool) -> (usize, usize) {
+    let votes = |member: &&pb::Member| match change {
+        Change::Promote(id) if id == member.id => true,
+        Change::Remove(id) if id == member.id => false,
+        _ => !member.is_learner,
+    };
+    let voters = || census.members.iter().filter(votes);
+    let added = usize::from(matches!(change, Change::AddVoter));
+    (voters().filter(|voter| is_up(voter)).count(), voters().count() + added)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_that_ends_the_quorum_is_warned_of() {
+        for (members, change, expected) in [
+            ("u", Change::AddVoter, Some("1 of 2")),
+            ("uu", Change::AddVoter, None),
+            ("uud", Change::AddVoter, Some("2 of 4")),
+            ("uud", Change::Remove(1), Some("1 of 2")),
+            ("uud", Change::Remove(3), None),
+            ("uud", Change::Remove(9), None),
+            ("uul", Change::Remove(1), None),
+            ("ul", Change::Promote(2), Some("1 of 2")),
+            ("uL", Change::Promote(2), None),
+            // There is a leader, so at least one of the silent members works.
+            ("udd", Change::Remove(1), None),
+            ("udn", Change::Remove(1), Some("1 of 2")),
+            ("", Change::AddVoter, None),
+        ] {
+            let warning = warning(change, &Census::sketch(members, true));
+            let count = warning.as_ref().map(|text| &text["this change ends the quorum: ".len()..][..6]);
+            assert_eq!(count, expected, "{members} {change:?}");
+        }
+        assert_eq!(warning(Change::AddVoter, &Census::sketch("udd", false)), None);
+    }
+}

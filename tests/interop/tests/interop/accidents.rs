@@ -1,0 +1,327 @@
+//! etcdctl and etcdutl mention what may be an accident, and end on a signal.
+
+use crate::clusters::id_of;
+use crate::command_line::words;
+use interop::{Cluster, Outcome, Place, Programs, Server, ours, skip};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use std::os::unix::process::ExitStatusExt;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// oxetcd's etcdctl at some endpoints.
+struct Ctl<'a>(&'a Programs, String);
+
+impl Ctl<'_> {
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(ours("etcdctl"));
+        command.arg(format!("--endpoints={}", self.1)).args(words(line));
+        command
+    }
+
+    fn run(&self, line: &str) -> Outcome {
+        let (line, input) = line.split_once(" <<< ").unwrap_or((line, ""));
+        self.0.run_command_with_input(&mut self.command(line), input)
+    }
+
+    /// Checks the exit code and a part of stderr, and returns stdout.
+    #[track_caller]
+    fn check(&self, line: &str, code: i32, stderr: &str) -> String {
+        let outcome = self.run(line);
+        assert!(outcome.code() == code && outcome.stderr.contains(stderr), "{line}: {outcome:?}");
+        outcome.stdout
+    }
+
+    /// Checks that the command succeeds without a word on stderr, and returns stdout.
+    #[track_caller]
+    fn quiet(&self, line: &str) -> String {
+        let outcome = self.run(line);
+        assert!(outcome.code() == 0 && outcome.stderr.is_empty(), "{line}: {outcome:?}");
+        outcome.stdout
+    }
+
+    /// Repeats a command until stderr has `text`: a note depends on responses that arrive within a second.
+    #[track_caller]
+    fn until_noted(&self, line: &str, text: &str) -> Outcome {
+        until(text, || Some(self.run(line)).filter(|outcome| outcome.stderr.contains(text)))
+    }
+}
+
+#[track_caller]
+fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(found) = attempt() {
+            return found;
+        }
+        assert!(began.elapsed() < Duration::from_secs(60), "never saw {what}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+fn pid(text: &str) -> Pid {
+    Pid::from_raw(text.trim().parse().expect("a number")).expect("a PID")
+}
+
+#[test]
+fn members_are_selected_by_name_and_pruned_as_listed() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdctl-3.7"]) else { return };
+    let cluster = Cluster::start("names", &[&*ours("etcd"); 3], &["--strict-reconfig-check=false"]);
+    let ctl = Ctl(&programs, cluster.endpoints());
+    let keep = |index| format!("--keep={}={}", cluster.name(index), cluster.peer_url(index));
+    let (all, two) = ([0, 1, 2].map(keep).join(" "), [0, 1].map(keep).join(" "));
+    let (name, id) = (cluster.name(2), id_of(&programs, &ctl.1, cluster.name(2)));
+
+    assert_eq!(ctl.check(&format!("member prune {all}"), 0, ""), "");
+    let typo = "--keep=typo=http://127.0.0.1:1";
+    ctl.check(&format!("member prune {two} {typo}"), 1, "peer URL of \"typo\" in --keep");
+    ctl.check(&format!("member prune {two} {typo} --if-available"), 1, "peer URL of \"typo\" in --keep");
+    // The hooks of chart 0.3.0 and of today's chart, when the cluster grows.
+    ctl.check(&format!("member prune {all} {typo} --if-available"), 0, "Warning: no member has");
+    let mut hook = ctl.command(&format!("member prune {all} {typo}"));
+    assert_eq!(programs.run_command(hook.env("ETCDCTL_ALLOW_MISSING", "true")).expect_success(), "");
+
+    assert!(ctl.quiet(&format!("move-leader {name}")).ends_with(&format!(" to {id}\n")));
+    let plan = ctl.check(&format!("member prune {two} --dry-run"), 0, "");
+    assert!(plan.starts_with("Would transfer leadership to "), "{plan}");
+    assert!(plan.ends_with(&format!("\nWould remove member {id} ({name})\n")), "{plan}");
+    assert_eq!(ctl.quiet("member list").lines().count(), 3);
+
+    assert!(ctl.quiet(&format!("member update {name} --peer-urls={}", cluster.peer_url(2))).contains(&id));
+    ctl.check(&format!("member promote {name}"), 1, "can only promote a learner");
+    ctl.quiet("member add new --learner --peer-urls=http://127.0.0.1:1");
+    ctl.check("member remove new", 128, "A member has no name until it has started");
+    ctl.check("member remove ''", 128, "Error: bad member ID arg");
+    ctl.quiet(&format!("move-leader {}", cluster.name(0)));
+    let removed = Ctl(&programs, cluster.endpoint(0)).check(&format!("member remove {name}"), 0, "");
+    assert!(removed.contains(&format!("{id} removed from")), "{removed}");
+}
+
+fn check_lost_quorum(server: &str, has_auth: bool) {
+    let Some(programs) = Programs::find(&[server, "etcdctl"]) else { return };
+    let place = Place::new("lost-quorum");
+    let peer = format!("http://{}", place.peer().trim_start_matches("http://"));
+    let _server =
+        place.start(&programs.path(server), &["--name=db1", &format!("--initial-cluster=db1={peer}")]);
+    let ctl = Ctl(&programs, place.endpoint());
+    let user = if has_auth { "--user=root:secret" } else { "" };
+    if has_auth {
+        for line in ["user add root:secret", "auth enable"] {
+            ctl.check(line, 0, "");
+        }
+    }
+    let patient = format!("{user} --dial-timeout=30s --command-timeout=30s");
+    let hex = ctl.until_noted(
+        &format!("member promote db1 {patient}"),
+        "\"db1\" is hexadecimal, so it was read as an ID",
+    );
+    assert_eq!(hex.code(), 1);
+
+    let warning = "Warning: this change ends the quorum: 1 of 2 voters reachable";
+    let added = ctl.check(&format!("member add two --peer-urls=http://127.0.0.1:1 {patient}"), 0, warning);
+    assert!(added.contains(" added to cluster "), "{added}");
+    let cause = if has_auth { "Note: no leader" } else { "Note: no leader: 1 of 2 voters reachable" };
+    let put = ctl.until_noted(&format!("put k v --command-timeout=300ms --dial-timeout=300ms {user}"), cause);
+    // The server may notice the deadline first.
+    let errors = ["\nError: context deadline exceeded\n", "\nError: etcdserver: request timed out\n"];
+    assert!(errors.iter().any(|error| put.stderr.ends_with(error)), "{put:?}");
+    ctl.until_noted(&format!("endpoint health --command-timeout=300ms --dial-timeout=300ms {user}"), cause);
+    assert_eq!((put.code(), &*put.stdout), (if has_auth { 2 } else { 1 }, ""));
+}
+
+#[test]
+fn a_lost_quorum_is_announced_and_explained() {
+    std::thread::scope(|scope| {
+        for server in ["etcd", "etcd-3.7"] {
+            scope.spawn(move || check_lost_quorum(server, false));
+            scope.spawn(move || check_lost_quorum(server, true));
+        }
+    });
+}
+
+#[test]
+fn removing_a_voter_that_the_quorum_needs_is_announced() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdctl-3.7"]) else { return };
+    let mut cluster = Cluster::start("needed", &[&*ours("etcd"); 3], &["--strict-reconfig-check=false"]);
+    let leader = cluster.leader(&programs);
+    cluster.kill((leader + 1) % 3);
+    let line = format!("member remove {} --command-timeout=30s", cluster.name((leader + 2) % 3));
+    Ctl(&programs, cluster.endpoint(leader)).check(&line, 0, "ends the quorum: 1 of 2 voters reachable");
+}
+
+#[test]
+fn dropped_arguments_and_empty_prefixes_are_mentioned() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
+    let place = Place::new("dropped");
+    let _server = place.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, place.endpoint());
+    for line in ["role add r", "put k v", "get a z", "del k --prefix", "member list", "lease", "version"] {
+        ctl.quiet(line);
+    }
+    for (line, warning) in [
+        ("put k two secret words", "ignored the last 2 arguments of `etcdctl put`"),
+        ("get a b secret", "ignored the last argument of `etcdctl get`"),
+        ("get a -test.secret", "ignored an argument that begins with -test."),
+        ("get a --order=ASCEND --order=DESCEND", "ignored all but the last --order"),
+        ("endpoint status secret", "ignored the last argument of `etcdctl endpoint status`"),
+        ("defrag secret", "ignored the last argument of `etcdctl defrag`"),
+        ("lease list secret", "ignored the last argument"),
+        ("member remvoe 1", "ignored the unknown command \"remvoe\""),
+        ("role grant-permission r read a b secret", "ignored the last argument"),
+        ("role revoke-permission r a b secret", "ignored the last argument"),
+        ("role grant-permission r read '' secret", "ignored the last argument"),
+        ("user add u --interactive=false <<< two secret\n", "ignored the password after its first space"),
+        ("txn <<< \nput k two secret\n\n\n", "ignored the last argument of `put`"),
+        ("txn <<< mod(\"a\") = \"0\" && secret\n\n\n\n", "ignored the text after the value"),
+        ("del '' --prefix", "the key is empty, so `del --prefix` deletes every key"),
+        ("del '' --from-key", "the key is empty, so `del --from-key` deletes every key"),
+        ("txn <<< \ndel \"\" --prefix\n\n\n", "the key is empty"),
+    ] {
+        let outcome = ctl.run(line);
+        assert!(
+            outcome.code() == 0 && outcome.stderr.starts_with(&format!("Warning: {warning}")),
+            "{line}: {outcome:?}"
+        );
+        assert!(
+            outcome.stderr.lines().count() == 1 && !outcome.stderr.contains("secret"),
+            "{line}: {outcome:?}"
+        );
+    }
+    assert!(!ctl.run("alarm list x").stderr.contains("Warning"), "it rejects the argument");
+    assert!(programs.run("etcdutl", &["version", "x"]).stderr.contains("ignored the last argument"));
+    Server::spawn(ctl.command("watch a b c"), place.path()).wait_for("ignored the 2 arguments after the key");
+}
+
+#[test]
+fn a_lost_lock_is_mentioned_and_can_stop_the_command() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("lost-lock");
+    let server = place.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, place.endpoint());
+    let spawn = |line: &str, ready: &str| {
+        let mut command = ctl.command(line);
+        command.current_dir(place.path());
+        let mut running = Server::spawn(command, place.path());
+        running.wait_for(ready);
+        running
+    };
+    let read = |name: &str| std::fs::read_to_string(place.path().join(name)).expect("the command wrote it");
+    assert_eq!(ctl.quiet("lock kept --stop-on-loss echo done"), "done\n");
+    ctl.check("lock kept --stop-on-loss -- sh -c 'exit 7'", 7, "Error: exit status 7");
+
+    // Without the flag, the command goes on and its exit code counts.
+    let mut plain = spawn("lock a -- sh -c 'echo started; until [ -e end ]; do sleep 0.05; done'", "started");
+    let mut holder = spawn("lock b", "b/");
+    let mut leader = spawn("elect c me", "me");
+    ctl.quiet("del a --from-key");
+    plain.wait_for("Warning: lost the lock \"a\": its key was deleted");
+    holder.wait_for("Warning: lost the lock \"b\"");
+    leader.wait_for("Warning: lost the leadership of \"c\"");
+    std::fs::write(place.path().join("end"), "").expect("a file can be made");
+    assert_eq!([plain.wait().code(), holder.stop().code(), leader.stop().code()], [Some(0); 3]);
+
+    // The descendants: an orphan in a session of its own, and a child that ignores SIGTERM.
+    let script = "(setsid sleep 300 & echo $! >orphan); trap \"\" TERM; sleep 300 & echo $! >stubborn; echo started; wait";
+    let mut revoked = spawn(&format!("lock d --stop-on-loss -- sh -c '{script}'"), "started");
+    let key = ctl.quiet("get d/ --prefix --keys-only");
+    ctl.quiet(&format!("lease revoke {}", key.trim().trim_start_matches("d/")));
+    revoked.wait_for("Warning: lost the lock \"d\"");
+
+    let mut cut_off = spawn("lock e --stop-on-loss --ttl=3 -- sh -c 'echo started; sleep 300'", "started");
+    server.kill();
+    for lock in [&mut revoked, &mut cut_off] {
+        assert_eq!(lock.wait().code(), Some(1));
+        assert!(lock.log().ends_with("Error: lock lost\n"), "{}", lock.log());
+    }
+    assert!(cut_off.log().contains("could not be renewed in time"), "{}", cut_off.log());
+    for name in ["orphan", "stubborn"] {
+        assert!(test_kill_process(pid(&read(name))).is_err(), "the {name} process still runs");
+    }
+}
+
+/// The first process of a new PID namespace.
+struct Init(Server);
+
+impl Init {
+    const UNSHARE: [&str; 4] = ["--map-root-user", "--pid", "--fork", "--kill-child"];
+
+    fn spawn(command: &Command, place: &Place) -> Self {
+        let mut unshare = Command::new("unshare");
+        unshare.args(Self::UNSHARE).arg(command.get_program()).args(command.get_args());
+        Self(Server::spawn(unshare, place.path()))
+    }
+
+    /// Sends the signal once the program handles it, and returns the exit code.
+    fn end_with(mut self, signal: Signal) -> Option<i32> {
+        let child = until("a signal handler", || {
+            let id = self.0.id();
+            let child = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).ok()?;
+            let status =
+                std::fs::read_to_string(format!("/proc/{}/status", child.split(' ').next()?)).ok()?;
+            let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"))?;
+            let is_caught = u64::from_str_radix(caught.trim(), 16).ok()? >> (signal.as_raw() - 1) & 1 == 1;
+            (is_caught && status.starts_with("Name:\tetcd")).then(|| pid(&child))
+        });
+        kill_process(child, signal).expect("the program runs");
+        self.0.wait().code()
+    }
+}
+
+#[test]
+fn signals_end_the_tools_as_pid_1() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdutl"]) else { return };
+    if !Command::new("unshare").args(Init::UNSHARE).arg("true").output().is_ok_and(|it| it.status.success()) {
+        return skip("user namespaces are needed");
+    }
+    let place = Place::new("pid-1");
+    let _server = place.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, place.endpoint());
+    let granted = ctl.quiet("lease grant 600");
+    let keep_alive = format!("lease keep-alive {}", granted.split(' ').nth(1).expect("an ID"));
+    let mirror = format!("make-mirror --prefix=x --dest-prefix=y {}", place.endpoint());
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let stuck = Ctl(&programs, silent.local_addr().expect("an address").to_string());
+    // It waits for the lock on the server's file.
+    let mut defrag = Command::new(ours("etcdutl"));
+    defrag.args(["defrag", "--timeout=0", "--data-dir"]).arg(place.data());
+    let save = format!("snapshot save {}/saved", place.path().display());
+    let commands = [
+        ctl.command("watch x"),
+        ctl.command(&keep_alive),
+        ctl.command(&mirror),
+        stuck.command(&save),
+        defrag,
+    ];
+    for command in &commands {
+        assert_eq!(Init::spawn(command, &place).end_with(Signal::TERM), Some(143), "{command:?}");
+    }
+
+    let keys =
+        |prefix: &str| ctl.quiet(&format!("get {prefix} --prefix --keys-only")).split_whitespace().count();
+    for signal in [Signal::TERM, Signal::INT] {
+        let script = "trap \"exit 7\" TERM; sleep 300 & echo started; wait";
+        let mut running = Init::spawn(&ctl.command(&format!("lock l -- sh -c '{script}'")), &place);
+        running.0.wait_for("started");
+        let waiting = Init::spawn(&ctl.command("lock l"), &place);
+        until("two keys", || (keys("l/") == 2).then_some(()));
+        assert_eq!([waiting.end_with(signal), running.end_with(signal)], [Some(1), Some(7)]);
+        assert_eq!(keys("l/"), 0, "both have revoked their leases");
+    }
+    let perf = Init::spawn(&ctl.command("check perf --prefix=perf/ --user=any:one"), &place);
+    until("a key", || (keys("perf/") > 0).then_some(()));
+    assert!(matches!(perf.end_with(Signal::TERM), Some(0 | 1)));
+    assert_eq!(keys("perf/"), 0, "it has deleted its keys");
+}
+
+#[test]
+fn signals_keep_their_status_also_after_a_password_prompt() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("prompted");
+    let _server = place.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, place.endpoint());
+    ctl.quiet("put k v");
+    for line in ["watch k --rev=1", "watch k --rev=1 --user=nobody"] {
+        let mut watch = Server::spawn(ctl.command(line), place.path());
+        watch.wait_for("PUT");
+        assert_eq!(watch.stop().signal(), Some(Signal::TERM.as_raw()), "{line}");
+    }
+}
