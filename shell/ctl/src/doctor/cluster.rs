@@ -37,6 +37,8 @@ pub(super) struct Member<'a> {
     pub metrics: Option<&'a Metrics>,
     /// From its status, its metrics or a peer. Only Raft indexes, revision and sizes are set.
     pub vitals: Option<Vitals>,
+    /// The state of its supervisor, if it runs oxetcd.
+    pub state: Option<&'a str>,
     /// Those of the first round.
     pub earlier_metrics: Option<&'a Metrics>,
     pub earlier_vitals: Option<Vitals>,
@@ -84,7 +86,9 @@ impl<'a> Cluster<'a> {
                 () if witnesses.is_empty() => Presence::Unknown,
                 () => Presence::Down,
             };
-            member.vitals = facts.relayed.get(&member.id).cloned();
+            if let Some(relayed) = facts.relayed.get(&member.id) {
+                (member.vitals, member.state) = (relayed.vitals.clone(), relayed.state.as_deref());
+            }
         }
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         Self { facts, id, members, is_listed: list.is_some() }
@@ -157,6 +161,7 @@ impl<'a> Member<'a> {
             status,
             metrics,
             vitals: vitals(status, metrics),
+            state: metrics.and_then(|it| it.active("oxetcd_member_state", "state")),
             earlier_metrics: metrics_in(earlier),
             earlier_vitals: vitals(status_in(earlier), metrics_in(earlier)),
             uptime_seconds: metrics
@@ -189,7 +194,7 @@ impl<'a> Member<'a> {
 
     /// Whether it runs, and nothing shows that it is cut off from the quorum.
     pub(super) fn is_working(&self) -> bool {
-        self.is_up() && self.read() != Read::Failed
+        self.is_up() && self.read() != Read::Failed && !self.is_held_back()
     }
 
     pub(super) fn is_up(&self) -> bool {
@@ -201,9 +206,9 @@ impl<'a> Member<'a> {
         compiler.is_some_and(|name| name.starts_with("rustc"))
     }
 
-    /// The state of its supervisor, if it runs oxetcd.
-    pub(super) fn state(&self) -> Option<&'a str> {
-        self.metrics?.active("oxetcd_member_state", "state")
+    /// Whether its supervisor keeps it from serving.
+    pub(super) fn is_held_back(&self) -> bool {
+        self.state.is_some_and(|state| !["serving", "unverified"].contains(&state))
     }
 
     /// The state of a standby that has not been promoted.

@@ -2,7 +2,7 @@
 
 use super::checks::passing_symptoms;
 use super::cluster::{Cluster, MEMBERS_MAX, Presence};
-use super::facts::{Chain, Facts, Fault, Origin, Visit};
+use super::facts::{Chain, Facts, Fault, Origin, Relayed, Visit};
 use super::visit::{Access, Caller};
 use super::{hashes, urls};
 use cli::Flags;
@@ -12,7 +12,6 @@ use std::time::Duration;
 use tls::Validity;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use usage::report::Vitals;
 
 /// The URLs to visit, each with the member IDs of the list that it comes from; none if it was given.
 type Targets = Vec<(String, Vec<u64>)>;
@@ -28,7 +27,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
     let (hashes, mut chains, relayed) = tokio::join!(
         hashes::collect(&cluster, &callers, facts.is_hash_required, end),
         server_chains(&access, &cluster, end),
-        relayed_vitals(&cluster, &callers, access.step, end),
+        relayed(&cluster, &callers, access.step, end),
     );
     for (flag, origin) in [("cert", Origin::CertFile as fn(String) -> Origin), ("cacert", Origin::CaFile)] {
         // A pipe has been read already, and would block.
@@ -137,20 +136,29 @@ async fn server_chains(access: &Arc<Access>, cluster: &Cluster<'_>, end: Instant
     chains
 }
 
-/// An oxetcd member gets the vitals of its peers over the peer port. That helps where their client URLs are out of reach.
-async fn relayed_vitals(
+/// An oxetcd member hears from its peers over the peer port. That helps where their client URLs are out of reach, and while
+/// they do not serve.
+async fn relayed(
     cluster: &Cluster<'_>,
     callers: &Callers,
     step: Duration,
     end: Instant,
-) -> BTreeMap<u64, Vitals> {
+) -> BTreeMap<u64, Relayed> {
     let asking = async {
-        cluster.members.iter().find(|member| member.presence == Presence::SeenByPeers)?;
+        cluster
+            .members
+            .iter()
+            .find(|member| matches!(member.presence, Presence::SeenByPeers | Presence::Silent))?;
         let relay = cluster.members.iter().find(|member| member.is_oxetcd() && member.status.is_some())?;
         let caller = callers.get(&relay.visit?.url)?;
         let json = caller.call(step, |client| async move { client.usage_report().await }).await.ok()?;
-        let members = crate::top::parse_report(&json).ok()?.report.members.into_iter();
-        Some(members.filter_map(|it| Some((u64::from_str_radix(&it.id, 16).ok()?, it.vitals?))).collect())
+        let detailed = crate::top::parse_report(&json).ok()?;
+        let of_member = |member: usage::report::Member| {
+            let state = detailed.details.members.get(&member.id).and_then(|details| details.state);
+            let state = serde_json::to_value(state).ok()?.as_str().map(str::to_owned);
+            Some((u64::from_str_radix(&member.id, 16).ok()?, Relayed { vitals: member.vitals, state }))
+        };
+        Some(detailed.report.members.into_iter().filter_map(of_member).collect())
     };
     timeout_at(end, asking).await.ok().flatten().unwrap_or_default()
 }

@@ -3,6 +3,7 @@
 use super::metrics::Metrics;
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tls::Validity;
 use usage::report::Vitals;
 
@@ -20,7 +21,15 @@ pub(super) struct Facts {
     pub is_hash_required: bool,
     pub chains: Vec<Chain>,
     /// By member ID: what an oxetcd member has heard from peers that could not be visited.
-    pub relayed: BTreeMap<u64, Vitals>,
+    pub relayed: BTreeMap<u64, Relayed>,
+}
+
+/// What a member has told a peer about itself.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Relayed {
+    pub vitals: Option<Vitals>,
+    /// The state of its supervisor, unless it simply serves.
+    pub state: Option<String>,
 }
 
 /// The responses at one URL. Behind a load balancer, `status` and `metrics` may come from different members.
@@ -33,9 +42,11 @@ pub(super) struct Visit {
     pub list: Result<pb::MemberListResponse, Fault>,
     pub metrics: Result<Metrics, Fault>,
     pub read: Read,
+    /// How much longer that read took than a serializable one, which needs no other member.
+    pub quorum_delay: Option<Duration>,
     /// The body of `/livez`, if that probe fails.
     pub liveness_failure: Option<String>,
-    /// The `reason` of `/health`, empty if it passes. Requested only if there is no status.
+    /// The `reason` of `/health`, empty if it passes. Requested only from oxetcd, or if there is no status.
     pub health_reason: Option<String>,
     /// What keeps a standby from following.
     pub standby_problem: Option<String>,
@@ -109,6 +120,7 @@ impl Visit {
             list: Err(fault.clone()),
             metrics: Err(fault.clone()),
             read: Read::Unknown,
+            quorum_delay: None,
             liveness_failure: None,
             health_reason: None,
             standby_problem: None,

@@ -36,6 +36,7 @@ pub(super) fn healthy(count: u64) -> Facts {
             list: Ok(pb::MemberListResponse { header, members: (1..=count).map(listed).collect() }),
             metrics: Ok(metrics(id, &peers, "")),
             read: Read::Served,
+            quorum_delay: None,
             liveness_failure: None,
             health_reason: None,
             standby_problem: None,

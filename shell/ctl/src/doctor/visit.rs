@@ -11,7 +11,7 @@ use dial::{Proxies, Route, SocketOptions};
 use proto::etcdserverpb as pb;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tls::Validity;
 use tokio::time::timeout;
 use usage::standby::StandbyStatus;
@@ -100,14 +100,14 @@ impl Access {
             caller.authenticated = Err("the member does not respond to authenticated requests");
         }
         let mut visit = Visit { status, metrics, ..Visit::failed(url, listed.is_empty(), &Fault::Silent) };
-        let (list, read, liveness_failure, health_reason, standby_problem) = tokio::join!(
+        let (list, (read, quorum_delay), liveness_failure, health_reason, standby_problem) = tokio::join!(
             self.member_list(&visit, &caller),
             self.read(&visit, &caller),
             self.liveness_failure(url),
             self.health_reason(&visit),
             self.standby_problem(&visit, &caller),
         );
-        visit = Visit { list, read, liveness_failure, health_reason, standby_problem, ..visit };
+        visit = Visit { list, read, quorum_delay, liveness_failure, health_reason, standby_problem, ..visit };
         Ok((visit, caller))
     }
 
@@ -165,25 +165,35 @@ impl Access {
         Ok(list)
     }
 
-    /// Tries a linearizable read: by RPC, or through a health check if RPCs are denied.
-    async fn read(&self, visit: &Visit, caller: &Caller) -> Read {
+    /// Tries a linearizable read: by RPC, or through a health check if RPCs are denied. Also returns [`Visit::quorum_delay`].
+    async fn read(&self, visit: &Visit, caller: &Caller) -> (Read, Option<Duration>) {
         let has_leader = match (&visit.status, &visit.metrics) {
             (Ok(status), _) => status.leader != 0,
             (_, Ok(metrics)) => metrics.value("etcd_server_has_leader") == Some(1.0),
             _ => true,
         };
         if !has_leader {
-            return Read::Failed;
+            return (Read::Failed, None);
         }
         if visit.status.is_ok() {
             let request = pb::RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
-            match timeout(self.step, caller.anonymous.range(request)).await {
-                Ok(Ok(_)) => return Read::Served,
+            let local = pb::RangeRequest { serializable: true, ..request.clone() };
+            let timed = |request| async move {
+                let start = Instant::now();
+                (timeout(self.step, caller.anonymous.range(request)).await, start.elapsed())
+            };
+            let ((outcome, took), (_, took_locally)) = tokio::join!(timed(request), timed(local));
+            match outcome {
+                Ok(Ok(_)) => return (Read::Served, Some(took.saturating_sub(took_locally))),
                 Ok(Err(error)) if error.is_access_denied() => {}
-                Ok(Err(error)) if is_rejected_by_role(&error) => return Read::Unknown,
-                Ok(Err(_)) | Err(_) => return Read::Failed,
+                Ok(Err(error)) if is_rejected_by_role(&error) => return (Read::Unknown, None),
+                Ok(Err(_)) | Err(_) => return (Read::Failed, None),
             }
         }
+        (self.read_by_health_check(visit).await, None)
+    }
+
+    async fn read_by_health_check(&self, visit: &Visit) -> Read {
         // Releases before 3.5.12 have only `/health`.
         for (path, passed, failed) in [
             ("/readyz?verbose", "[+]linearizable_read", "[-]linearizable_read"),
@@ -206,9 +216,10 @@ impl Access {
         (code == 503 && !failures.is_empty()).then(|| failures.join("; "))
     }
 
-    /// `/health` names an active alarm, and needs no credentials.
+    /// `/health` names an active alarm, and needs no credentials. That of oxetcd also tells when the memory is full.
     async fn health_reason(&self, visit: &Visit) -> Option<String> {
-        if visit.status.is_ok() {
+        let is_oxetcd = visit.metrics.as_ref().is_ok_and(|it| it.value("oxetcd_member_state").is_some());
+        if visit.status.is_ok() && !is_oxetcd {
             return None;
         }
         let (_, body) = self.page(&visit.url, "/health?serializable=true").await.ok()?;

@@ -102,7 +102,7 @@ fn uncompared(exam: &Exam, responses: &BTreeMap<u64, Result<Hash, Fault>>) -> Ve
     for member in exam.cluster.examined().filter(|member| !member.is_learner) {
         let cause = match responses.get(&member.id) {
             Some(Ok(_)) => continue,
-            Some(Err(Fault::Denied(_))) => "a hash needs the root role".to_owned(),
+            Some(Err(Fault::Denied(cause))) => format!("a hash needs the root role ({cause})"),
             Some(Err(Fault::Silent)) => "no hash in time; raise --timeout".to_owned(),
             Some(Err(fault)) => fault.to_string(),
             None => "no status to take a revision from".to_owned(),

@@ -46,25 +46,24 @@ fn member_list(exam: &mut Exam, given: &[&Visit]) {
 
 fn unexamined_members(exam: &mut Exam) {
     let cluster = exam.cluster;
-    for member in &cluster.members {
-        let mut checks = FROM_METRICS.to_vec();
-        checks.extend(member.vitals.is_none().then_some(Check::Space));
-        checks.extend((!member.is_learner).then_some(Check::Hashes));
-        checks.push(Check::Versions);
-        let (name, cause) = (&member.name, why_unreached(cluster, member));
-        let remedy = "Add a URL that reaches it to --endpoints";
-        let reason = match member.presence {
-            Presence::Examined | Presence::Unstarted => continue,
-            Presence::Down | Presence::Silent => format!("on {name}, which has not responded"),
+    let remedy = "Add client URLs that work from here to --endpoints";
+    for presence in [Presence::Down, Presence::Silent, Presence::SeenByPeers, Presence::Unknown] {
+        let members: Vec<_> = cluster.members.iter().filter(|member| member.presence == presence).collect();
+        let cause = |member: &&Member| format!("{} ({})", member.name, why_unreached(cluster, member));
+        let causes = members.iter().map(cause).collect::<Vec<_>>().join(", ");
+        let mut checks = [&FROM_METRICS[..], &[Check::Versions]].concat();
+        checks.extend(members.iter().any(|member| member.vitals.is_none()).then_some(Check::Space));
+        checks.extend(members.iter().any(|member| !member.is_learner).then_some(Check::Hashes));
+        let reason = match presence {
+            _ if members.is_empty() => continue,
             Presence::SeenByPeers => {
-                format!(
-                    "on {name}, which is connected to its peers but not reachable from here ({cause}). {remedy}"
-                )
+                format!("on {causes}: connected to peers, but not reachable from here. {remedy}")
             }
             Presence::Unknown => {
                 checks.extend([Check::Quorum, Check::Members]);
-                format!("on {name}, which is down or not reachable from here ({cause}). {remedy}")
+                format!("on {causes}: down, or not reachable from here. {remedy}")
             }
+            _ => format!("on {}: no response", names(&members)),
         };
         checks.sort_by_key(|check| *check as u8);
         exam.gaps.push(Gap::essential(&checks, reason));
@@ -129,7 +128,7 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit) {
     let cause = fault.to_string();
     let advice = match fault {
         Fault::Silent => {
-            "It accepts connections. A member does not respond until it has reached a quorum after its start: start the \
+            "It accepts connections, so it is frozen or starting. A member does not respond until it has reached a quorum: start the \
              others, and read its server log. Its --listen-metrics-urls respond earlier, and can be given in --endpoints"
         }
         _ if cause.contains("x509") => {

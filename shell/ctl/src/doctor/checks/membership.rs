@@ -12,6 +12,8 @@ pub(super) fn check(exam: &mut Exam) {
     for member in &exam.cluster.members {
         let finding = match member.presence {
             Presence::Down => Some(down(exam, member)),
+            // The finding about its state says more.
+            Presence::Silent if member.is_held_back() => None,
             Presence::Silent => Some(silent(exam, member)),
             Presence::Unstarted => Some(unstarted(exam, member)),
             Presence::Examined => cut_off(exam, member).or_else(|| lagging(exam, member)),
@@ -73,8 +75,7 @@ fn unstarted(exam: &Exam, member: &Member) -> Finding {
 
 /// A member that does not serve while others do. The state of an oxetcd member may give the reason instead.
 fn cut_off(exam: &Exam, member: &Member) -> Option<Finding> {
-    let has_reason = member.state().is_some_and(|state| !["serving", "unverified"].contains(&state));
-    if member.read() != Read::Failed || exam.cluster.has_quorum() != Some(true) || has_reason {
+    if member.read() != Read::Failed || exam.cluster.has_quorum() != Some(true) || member.is_held_back() {
         return None;
     }
     let (name, urls) = (&member.name, member.peer_urls.join(", "));

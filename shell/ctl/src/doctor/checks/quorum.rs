@@ -26,18 +26,16 @@ pub(super) fn check(exam: &mut Exam) {
 
 fn no_quorum(exam: &Exam) -> Finding {
     let cluster = exam.cluster;
-    let (up, missing): (Vec<&Member>, Vec<&Member>) = cluster.voters().partition(|member| member.is_up());
+    let (up, missing): (Vec<&Member>, Vec<&Member>) =
+        cluster.voters().partition(|member| member.is_up() && member.state != Some("recovering"));
     let (voters, needed) = (up.len() + missing.len(), cluster.quorum());
     let finding = |detail: String| {
         let message = format!("writes and linearizable reads fail: {detail}");
         Finding::critical(Check::Quorum, "no-quorum", message).if_it_lasts()
     };
-    let connections = |member: &Member| member.metrics.map(|metrics| metrics.connected_peers().len());
     if !cluster.is_listed {
-        let part =
-            |member: &Member| Some(format!("{} is connected to {} peers", member.name, connections(member)?));
-        let parts: Vec<_> = cluster.examined().filter_map(part).collect();
-        let finding = finding(parts.join(", "))
+        let failing: Vec<_> = cluster.examined().filter(|member| member.read() == Read::Failed).collect();
+        let finding = finding(format!("there is no quorum for {}", names(&failing)))
             .advise("Start the members that are down, or restore the network to them");
         return with_last_resort(finding, &up);
     }
@@ -49,10 +47,10 @@ fn no_quorum(exam: &Exam) -> Finding {
             urls.join(", ")
         ));
     }
-    let finding = finding(format!("{} of {voters} voters are reachable, and {needed} are needed", up.len()))
+    let finding = finding(format!("{} of {voters} voters are available, and {needed} are needed", up.len()))
         .about(&missing)
         .advise(format!(
-            "Start {}, or restore the network between the members. That loses no data",
+            "Bring back {}: start what is down, or restore the network. That loses no data",
             names(&missing)
         ));
     with_last_resort(finding, &up)
@@ -98,7 +96,7 @@ fn failure_tolerance(exam: &Exam) -> Option<Finding> {
         return surplus_voters(exam, voters);
     }
     let working = voters - failed.len();
-    (working <= needed).then(|| {
+    (voters > 1 && working <= needed).then(|| {
         let message = format!("{working} of {voters} voters work, so one more failure stops the cluster");
         Finding::warning(Check::Quorum, "no-failure-tolerance", message)
             .about(&failed)
@@ -114,23 +112,25 @@ fn surplus_voters(exam: &Exam, voters: usize) -> Option<Finding> {
         let message = format!("{voters} voters slow down every write; {VOTERS_MAX} tolerate three failures");
         Finding::warning(Check::Quorum, "too-many-voters", message)
     } else if voters.is_multiple_of(2) {
-        let tolerated = voters - cluster.quorum();
-        let message =
-            format!("{voters} voters tolerate no more failures than {} do: {tolerated}", voters - 1);
+        let message = match voters {
+            2 => "with 2 voters, the failure of either one stops the cluster".to_owned(),
+            _ => format!("{voters} voters tolerate no more failures than {} do", voters - 1),
+        };
         let finding = Finding::warning(Check::Quorum, "even-voters", message);
-        match cluster.members.iter().find(|member| member.is_learner && member.is_up()) {
-            Some(learner) => {
-                let promote = exam.command(&format!("member promote {:x}", learner.id));
-                return Some(finding.run(format!("Promote the learner {}", learner.name), [promote]));
-            }
-            None => finding.run(
-                "Add a member, and promote it once it runs",
-                [exam.command("member add NAME --learner --peer-urls=URL")],
-            ),
+        if let Some(learner) = cluster.members.iter().find(|member| member.is_learner) {
+            let promote = exam.command(&format!("member promote {:x}", learner.id));
+            return Some(
+                finding.run(format!("Promote the learner {} once it has caught up", learner.name), [promote]),
+            );
         }
+        let add = exam.command("member add NAME --learner --peer-urls=URL");
+        finding.run("Add a member, and promote it once it runs", [add])
     } else {
         return None;
     };
+    if voters == 2 {
+        return Some(finding);
+    }
     let follower =
         cluster.voters().filter(|it| cluster.leader().is_none_or(|leader| leader.id != it.id)).last()?;
     let remove = exam.command_without(follower, &format!("member remove {:x}", follower.id));

@@ -6,11 +6,12 @@ use super::Exam;
 
 pub(super) fn check(exam: &mut Exam) {
     let cluster = exam.cluster;
-    for member in cluster.examined() {
+    for member in &cluster.members {
         let findings = [
             not_live(member),
             state(exam, member),
             corruption(member),
+            memory_full(member),
             rejections(exam, member),
             file_descriptors(exam, member),
             backup(member),
@@ -60,7 +61,7 @@ fn state(exam: &Exam, member: &Member) -> Option<Finding> {
     let name = &member.name;
     let warning = |code, what: &str| Finding::warning(Check::State, code, format!("{name} {what}"));
     let critical = |code, what: &str| Finding::critical(Check::State, code, format!("{name} {what}"));
-    let finding = match member.state()? {
+    let finding = match member.state? {
         "serving" => return None,
         "starting" => {
             warning("member-starting", "is starting: it catches up and compares its history before it serves")
@@ -100,6 +101,13 @@ fn corruption(member: &Member) -> Option<Finding> {
     Some(
         Finding::warning(Check::State, "corruption-detected", message).run(text, ["dmesg | tail".to_owned()]),
     )
+}
+
+fn memory_full(member: &Member) -> Option<Finding> {
+    member.visit?.health_reason.as_ref().filter(|reason| *reason == "MEMORY FULL")?;
+    let message = format!("{} rejects writes, because keys and leases fill its memory", member.name);
+    let advice = "Delete keys and compact, or restart it with more memory. There is no alarm to disarm";
+    Some(Finding::critical(Check::State, "memory-full", message).advise(advice).if_it_lasts())
 }
 
 fn rejections(exam: &Exam, member: &Member) -> Option<Finding> {

@@ -4,6 +4,7 @@ use super::super::cluster::Member;
 use super::super::metrics::Histogram;
 use super::super::report::{Check, Finding, Gap};
 use super::{Exam, names};
+use std::time::Duration;
 
 pub(super) fn check(exam: &mut Exam) {
     let cluster = exam.cluster;
@@ -13,7 +14,12 @@ pub(super) fn check(exam: &mut Exam) {
     if cluster.members.len() == 1 {
         exam.not_applicable.push(Check::Links);
     }
-    let running: Vec<_> = cluster.members.iter().filter(|member| member.is_up()).collect();
+    // A member that recovers or is suspended may keep away from its peers.
+    let (held_back, running): (Vec<_>, Vec<_>) =
+        cluster.members.iter().filter(|it| it.is_up()).partition(|it| it.is_held_back());
+    if !held_back.is_empty() {
+        exam.gaps.push(Gap::minor(&[Check::Links], format!("on {}: not serving", names(&held_back))));
+    }
     let (mut broken, mut slow, mut is_unmeasured) = (Vec::new(), Vec::new(), false);
     for (at, a) in running.iter().enumerate() {
         for b in &running[at + 1..] {
@@ -27,12 +33,32 @@ pub(super) fn check(exam: &mut Exam) {
     }
     exam.findings.extend(broken_links(&broken));
     exam.findings.extend(slow.into_iter().map(|(ends, seconds)| slow_link(ends, seconds)));
+    // A slow disk or link is the cause then.
+    if exam.findings.iter().all(|finding| ![Check::Disks, Check::Links].contains(&finding.check)) {
+        exam.findings.extend(slow_reads(exam));
+    }
     if is_unmeasured {
         exam.gaps.push(Gap::minor(
             &[Check::Links],
             "members that have just started have not measured round trips yet",
         ));
     }
+}
+
+/// The histograms cover a member's whole run, and so miss a link that has just become slow. A read shows it at once.
+fn slow_reads(exam: &Exam) -> Option<Finding> {
+    let delay = |member: &Member| {
+        let visit = member.visit?;
+        let earlier = exam.cluster.facts.earlier.iter().find(|earlier| earlier.url == visit.url)?;
+        Some(visit.quorum_delay?.min(earlier.quorum_delay?)).filter(|delay| *delay >= SLOW_READ)
+    };
+    let (members, delays): (Vec<_>, Vec<_>) =
+        exam.cluster.examined().filter_map(|it| Some((it, delay(it)?))).unzip();
+    let least = delays.into_iter().min()?.as_millis();
+    let message = format!("linearizable reads on {} wait {least} ms or more for the quorum", names(&members));
+    let text = "Check the network to the leader, and the CPU and disk load of the members. To see the load";
+    let finding = Finding::warning(Check::Links, "slow-reads", message).about(&members);
+    Some(finding.run(text, [exam.command("top --cluster")]).if_it_lasts())
 }
 
 fn slow_disk(exam: &Exam, member: &Member) -> Option<Finding> {
@@ -130,6 +156,7 @@ fn slow_link([a, b]: [&Member; 2], seconds: f64) -> Finding {
 
 const FSYNC: &str = "etcd_disk_wal_fsync_duration_seconds";
 const ROUND_TRIP: &str = "etcd_network_peer_round_trip_time_seconds";
+const SLOW_READ: Duration = Duration::from_millis(200);
 // Each is just below or at a bucket bound of its histogram.
 const SLOW_FSYNC_SECONDS: f64 = 0.03;
 const STALL_SECONDS: f64 = 0.512;

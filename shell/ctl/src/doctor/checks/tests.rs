@@ -1,6 +1,6 @@
 //! The rules at their thresholds, and the situations that are hard to stage with real processes.
 
-use super::super::facts::{Chain, Fault, Hash, Hashes, Origin, Read, Visit};
+use super::super::facts::{Chain, Fault, Hash, Hashes, Origin, Read, Relayed, Visit};
 use super::super::fixtures::{NOW, healthy, metrics};
 use super::super::output;
 use super::*;
@@ -237,6 +237,34 @@ fn a_link_is_slow_only_in_both_directions() {
     assert!(!check(&facts, Verdict::Healthy, &[]).passed.contains(&Check::Links));
     facts.visits[1].metrics = Ok(metrics(2, &[1, 3], &probes(1, 2)));
     check(&facts, Verdict::Warning, &["slow-link"]);
+}
+
+#[test]
+fn reads_are_slow_only_if_they_were_in_the_first_round_too() {
+    let mut facts = healthy(3);
+    facts.visits[1].quorum_delay = Some(std::time::Duration::from_millis(200));
+    check(&facts, Verdict::Healthy, &[]);
+    facts.earlier = facts.visits.clone();
+    assert_eq!(check(&facts, Verdict::Warning, &["slow-reads"]).findings[0].members, ["m2"]);
+}
+
+#[test]
+fn a_peer_explains_why_a_member_is_silent() {
+    let mut facts = healthy(5);
+    facts.visits[4] = Visit::failed("http://m5:2379", false, &Fault::Silent);
+    check(&facts, Verdict::Warning, &["member-not-responding"]);
+    facts.relayed.insert(5, Relayed { vitals: None, state: Some("suspended".into()) });
+    check(&facts, Verdict::Critical, &["member-suspended"]);
+}
+
+#[test]
+fn full_memory_and_a_hanging_disk_are_critical() {
+    let mut facts = healthy(3);
+    facts.visits[1].health_reason = Some("MEMORY FULL".into());
+    facts.visits[2].liveness_failure = Some("disk failed: disk stalled".into());
+    assert!(
+        !check(&facts, Verdict::Critical, &["memory-full", "member-not-live"]).passed.contains(&Check::Disks)
+    );
 }
 
 #[test]

@@ -1,0 +1,658 @@
+//! `etcdctl doctor` names the cause of staged incidents, its commands fix them, and it finds nothing on healthy clusters.
+//!
+//! The scenarios mostly wait, so those of one test run concurrently, on oxetcd and on Go etcd.
+
+use crate::clusters::id_of;
+use interop::{Authority, Cluster, Place, Programs, Scratch, Server, free_ports, ours};
+use rustix::process::Signal;
+use serde_json::Value;
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+const SERVERS: [&str; 2] = ["etcd", "etcd-3.7"];
+const SECRET: &str = "s3cr3t";
+/// For a state that takes a while to come about.
+const LIMIT: Duration = Duration::from_secs(120);
+/// Findings about the machine, which other tests can make true.
+const OF_A_BUSY_MACHINE: [&str; 3] = ["slow-disk", "slow-link", "slow-reads"];
+
+#[test]
+fn failed_members_and_links_are_named() {
+    concurrently(&[
+        (&SERVERS, lose_members_one_by_one),
+        (&SERVERS, add_members_and_mix_up_endpoints),
+        (&SERVERS, cut_and_delay_links),
+        (&SERVERS, delay_raft_messages),
+        (&["etcd", "etcd-3.5", "etcd-3.7"], lose_the_quorum_with_auth),
+    ]);
+}
+
+#[test]
+fn faults_of_storage_certificates_and_backup_are_named() {
+    concurrently(&[
+        (&["etcd", "etcd-3.5", "etcd-3.7"], fill_the_quota),
+        (&SERVERS, let_certificates_expire),
+        (&["etcd-3.7"], change_a_value_on_disk),
+        (&["etcd"], mix_versions),
+        (&["etcd"], lose_a_wal),
+        (&["etcd"], break_backup_and_standby),
+        (&SERVERS, slow_down_the_disk),
+    ]);
+}
+
+#[test]
+fn healthy_clusters_have_no_finding() {
+    concurrently(&[
+        (&["etcd", "etcd-3.5", "etcd-3.6", "etcd-3.7"], keep_three_members_busy),
+        (&SERVERS, start_five_members),
+    ]);
+}
+
+fn keep_three_members_busy(stage: &Stage) {
+    let mut cluster = stage.cluster("busy", 3, &[]);
+    let all = cluster.endpoints();
+    stage.doctor(&cluster.endpoint(0), &[]).expect_healthy().expect_passed("hashes");
+
+    // It writes nothing to the Raft log.
+    let indexes = || stage.status(&cluster.endpoint(0))["raftIndex"].clone();
+    stage.etcdctl(&all, &["put", "k", SECRET]);
+    stage.etcdctl(&cluster.endpoint(0), &["get", "k"]);
+    let before = indexes();
+    let text = stage.programs.run("etcdctl", &[&format!("--endpoints={all}"), "doctor"]).stdout;
+    assert!(text.contains("Passed: quorum, members, alarms, space") && !text.contains(SECRET), "{text}");
+    assert_eq!(indexes(), before);
+
+    std::thread::scope(|scope| {
+        let examining = scope.spawn(|| stage.doctor(&all, &[]));
+        while !examining.is_finished() {
+            let put: Value = serde_json::from_str(&stage.etcdctl(&all, &["put", "k", "v", "-w=json"]))
+                .expect("the output is JSON");
+            stage.etcdctl(&all, &["compaction", &put["header"]["revision"].to_string()]);
+        }
+        examining.join().expect("the examination does not panic").expect_healthy();
+    });
+
+    // A restart of the leader: an election, and a member that has forgotten the hash of the last compaction.
+    let leader = cluster.leader(stage.programs);
+    cluster.kill(leader);
+    cluster.run(leader, &stage.etcd, &[]);
+    stage.doctor(&all, &[]).expect_healthy().expect_passed("hashes");
+}
+
+fn start_five_members(stage: &Stage) {
+    let cluster = stage.cluster("five", 5, &[]);
+    let balancer = Relay::start((0..5).map(|index| cluster.endpoint(index)).collect());
+    let report = stage.doctor(&balancer.address, &[]);
+    report.expect_healthy().expect_passed("hashes");
+    assert_eq!(report.presences(), ["examined"; 5]);
+}
+
+fn lose_members_one_by_one(stage: &Stage) {
+    let mut cluster = stage.cluster("loss", 3, &[]);
+    let first = cluster.endpoint(0);
+
+    cluster.server(2).signal(Signal::STOP);
+    let report = stage.doctor(&first, &[]);
+    report.expect(2, &["member-not-responding", "no-failure-tolerance"]).says("m3 accepts connections");
+
+    cluster.kill(2);
+    let report = stage.doctor(&first, &[]);
+    report
+        .expect(2, &["member-down", "no-failure-tolerance"])
+        .says("connection refused")
+        .says("member replace");
+    assert_eq!(report.finding("member-down")["members"], serde_json::json!(["m3"]));
+
+    cluster.kill(1);
+    let report = stage.doctor(&first, &[]);
+    report
+        .expect(3, &["member-down", "member-down", "no-quorum"])
+        .says("1 of 3 voters")
+        .says("--force-new-cluster");
+    assert!(!report.text.contains("member remove"), "that needs a quorum: {}", report.text);
+
+    // Without a quorum, a member that restarts does not serve at all.
+    cluster.kill(0);
+    cluster.spawn(0, &stage.etcd, &[]);
+    let report = stage.doctor(&first, &[]);
+    report.expect(1, &["endpoint-unreachable"]).says("until it has reached a quorum");
+    assert_eq!(report.json["passed"], serde_json::json!([]));
+
+    cluster.kill(0);
+    cluster.run(0, &stage.etcd, &["--force-new-cluster"]);
+    stage.doctor(&first, &[]).expect_healthy();
+}
+
+fn add_members_and_mix_up_endpoints(stage: &Stage) {
+    let mut cluster = stage.cluster("grow", 1, &[]);
+    let first = cluster.endpoint(0);
+    let other = stage.cluster("other", 1, &[]);
+    stage.doctor(&format!("{first},{}", other.endpoint(0)), &[]).expect(3, &["several-clusters"]);
+
+    let [closed] = free_ports();
+    cluster.add_place(&stage.name("grow"));
+    let add = ["member", "add", "m2", "--learner", &format!("--peer-urls={}", cluster.peer_url(1))];
+    stage.etcdctl(&first, &add);
+    let report = stage.doctor(&format!("{first},http://user:{SECRET}@127.0.0.1:{closed}"), &[]);
+    report.expect(2, &["endpoint-unreachable", "member-never-started"]).says("as a learner");
+
+    // The learner advertises a URL that cannot be reached: it is not down, and not known to be fine.
+    cluster.run(1, &stage.etcd, &[&format!("--advertise-client-urls=http://127.0.0.1:{closed}")]);
+    let report = stage.doctor(&first, &[]);
+    report.expect(1, &[]).says("not reachable from here");
+    assert_eq!(report.presences(), ["examined", "seen_by_peers"]);
+    stage.doctor(&cluster.endpoints(), &[]).expect_healthy();
+
+    let promote =
+        [&format!("--endpoints={first}"), "member", "promote", &id_of(stage.programs, &first, "m2")];
+    wait_until(|| stage.programs.run("etcdctl", &promote).code() == 0);
+    stage.doctor(&cluster.endpoints(), &[]).expect(2, &["even-voters"]);
+
+    // Both sides of a partition are forced to go on alone.
+    (0..2).for_each(|index| cluster.kill(index));
+    for (index, port) in free_ports::<2>().into_iter().enumerate() {
+        cluster.run(
+            index,
+            &stage.etcd,
+            &["--force-new-cluster", &format!("--listen-peer-urls=http://127.0.0.1:{port}")],
+        );
+    }
+    stage.doctor(&cluster.endpoints(), &[]).expect(3, &["split-brain"]);
+}
+
+/// Three members, each with a relay in front of its peer URL.
+fn relayed_cluster(stage: &Stage, name: &str, probe_delay: Duration) -> (Cluster, Vec<Relay>) {
+    let mut cluster = Cluster::with_places(&stage.name(name), 3, &[]);
+    let relays: Vec<_> =
+        (0..3).map(|index| Relay::start(vec![cluster.peer_url(index).replace("http://", "")])).collect();
+    let initial: Vec<_> =
+        (0..3).map(|index| format!("m{}=http://{}", index + 1, relays[index].address)).collect();
+    for (index, relay) in relays.iter().enumerate() {
+        relay.rules.lock().expect("no relay thread panics").probe_delay = probe_delay;
+        let flags = [
+            &*format!("--initial-cluster={}", initial.join(",")),
+            &format!("--initial-advertise-peer-urls=http://{}", relay.address),
+            "--initial-cluster-state=new",
+        ];
+        cluster.spawn_with_flags(index, &stage.etcd, &flags);
+    }
+    (0..3).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
+    (cluster, relays)
+}
+
+fn delay_raft_messages(stage: &Stage) {
+    let (cluster, relays) = relayed_cluster(stage, "delay", Duration::ZERO);
+    for relay in &relays {
+        relay.rules.lock().expect("no relay thread panics").stream_delay = Duration::from_millis(110);
+    }
+    let report = stage.doctor(&cluster.endpoint(0), &[]);
+    // On a busy machine, a slow disk or link may be named as the cause instead.
+    assert!(
+        report.code == 2 && report.codes().iter().any(|code| code.starts_with("slow-")),
+        "{}",
+        report.text
+    );
+}
+
+fn cut_and_delay_links(stage: &Stage) {
+    // Go etcd records a moving average, which begins at an eighth of the delay.
+    let (cluster, relays) = relayed_cluster(stage, "links", Duration::from_millis(850));
+    let all = cluster.endpoints();
+    wait_until(|| stage.doctor(&all, &[]).codes().contains(&"slow-link"));
+
+    let follower = (cluster.leader(stage.programs) + 1) % 3;
+    let sender = format!("x-server-from: {}", id_of(stage.programs, &all, cluster.name(follower)));
+    for (index, relay) in relays.iter().enumerate() {
+        relay.block(if index == follower { "" } else { &sender });
+    }
+    let report = stage.doctor(&all, &[]);
+    report.expect(3, &["link-down", "member-cut-off", "no-failure-tolerance"]);
+    assert_eq!(report.finding("member-cut-off")["members"][0], cluster.name(follower));
+}
+
+fn lose_the_quorum_with_auth(stage: &Stage) {
+    let mut cluster = stage.cluster("auth", 3, &["--bcrypt-cost=4"]);
+    let (first, root, user) = (cluster.endpoint(0), format!("root:{SECRET}"), format!("user:{SECRET}"));
+    for command in
+        [&["user", "add", &root][..], &["user", "add", &user], &["user", "grant-role", "root", "root"]]
+    {
+        stage.etcdctl(&first, command);
+    }
+    stage.etcdctl(&first, &["auth", "enable"]);
+    stage.doctor(&first, &["--user", &root]).expect_healthy().expect_passed("hashes");
+    stage.doctor(&first, &["--user", &user]).expect_healthy().says("a hash needs the root role");
+    stage.doctor(&cluster.endpoints(), &[]).expect(1, &[]).says("--user").expect_passed("alarms");
+
+    cluster.kill(1);
+    cluster.kill(2);
+    let report = stage.doctor(&first, &["--user", &root]);
+    assert!(report.code == 3 && report.codes().contains(&"no-quorum"), "{}", report.text);
+    report.says("a login needs a quorum");
+}
+
+fn fill_the_quota(stage: &Stage) {
+    let mut cluster = stage.cluster("quota", 1, &["--quota-backend-bytes=10000000"]);
+    let endpoint = cluster.endpoint(0);
+    let put = || {
+        let arguments = [&format!("--endpoints={endpoint}"), "put", "big"];
+        stage.programs.run_with_input("etcdctl", &arguments, &SECRET.repeat(65_000)).code() == 0
+    };
+    // Go etcd counts a write only at its next commit, up to 100 ms later.
+    let fill = |values: u64| {
+        (0..values).for_each(|_| assert!(put()));
+        wait_until(|| stage.status(&endpoint)["dbSizeInUse"].as_u64() > Some(values * 390_000));
+    };
+
+    fill(8);
+    stage.doctor(&endpoint, &[]).expect(2, &["no-compaction"]).apply_fix("no-compaction");
+    // Go etcd counts pages as free only after further commits.
+    wait_until(|| {
+        stage.etcdctl(&endpoint, &["put", "small", "v"]);
+        stage.status(&endpoint)["dbSizeInUse"].as_u64() < Some(900_000)
+    });
+    stage.doctor(&endpoint, &[]).expect(2, &["fragmented"]).apply_fix("fragmented");
+    stage.doctor(&endpoint, &[]).expect_healthy();
+
+    // Go etcd counts a write only at its next commit, and so overshoots. A restart with a smaller quota is exact.
+    fill(10);
+    let size = stage.status(&endpoint)["dbSize"].as_u64().expect("the status has a size");
+    cluster.stop(0);
+    cluster.run(0, &stage.etcd, &[&format!("--quota-backend-bytes={}", size * 10 / 9)]);
+    stage.doctor(&endpoint, &[]).expect(2, &["quota-nearly-full"]);
+    wait_until(|| !put());
+    stage.doctor(&endpoint, &[]).expect(3, &["alarm-nospace"]).apply_fix("alarm-nospace");
+    assert!(put());
+    stage.doctor(&endpoint, &[]).expect_healthy();
+}
+
+fn let_certificates_expire(stage: &Stage) {
+    let (place, [port]) = (Place::new(&stage.name("tls")), free_ports());
+    let clients = Authority::new(place.path(), "clients");
+    let (user, file) =
+        (clients.sign("user", &[], 1), |name: &str| place.path().join(name).display().to_string());
+    let issue = |name: &str, days_left: i64| {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is set");
+        let mut params =
+            rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).expect("a certificate can be made");
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        let day = Duration::from_secs(24 * 3600);
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1) + now - 400 * day;
+        params.not_after =
+            params.not_before + u32::try_from(400 + days_left).expect("it begins before it ends") * day;
+        let key = rcgen::KeyPair::generate().expect("a certificate can be made");
+        std::fs::write(
+            file(&format!("{name}.pem")),
+            params.self_signed(&key).expect("it can be signed").pem(),
+        )
+        .expect("the file can be written");
+        std::fs::write(file(&format!("{name}.key")), key.serialize_pem()).expect("the file can be written");
+    };
+    issue("client", 300);
+    issue("peer", 300);
+    let (url, peer) = (format!("https://{}", place.endpoint()), format!("https://127.0.0.1:{port}"));
+    let flags = format!(
+        "--listen-client-urls={url} --advertise-client-urls={url} --cert-file=client.pem --key-file=client.key \
+         --client-cert-auth --trusted-ca-file={ca} --listen-peer-urls={peer} --initial-advertise-peer-urls={peer} \
+         --initial-cluster=m1={peer} --peer-cert-file=peer.pem --peer-key-file=peer.key --peer-client-cert-auth \
+         --peer-trusted-ca-file=peer.pem",
+        ca = clients.file()
+    );
+    let _server = place.start(&stage.etcd, &flags.split(' ').collect::<Vec<_>>());
+    let tls = ["--cacert", &file("client.pem"), "--cert", &user.certificate, "--key", &user.key];
+    stage.doctor(&place.endpoint(), &tls).expect_healthy().expect_passed("certificates");
+    stage.doctor(&url, &tls[..2]).expect(1, &["endpoint-unreachable"]).says("--cert and --key");
+
+    issue("peer", 10);
+    stage
+        .doctor(&url, &tls)
+        .expect(2, &["certificate-expiring"])
+        .says(&format!("peer URL {peer} expires in 9 days"));
+    issue("client", -1);
+    let report = stage.doctor(&url, &tls);
+    assert_eq!(report.code, 3, "{}", report.text);
+    report.says(&format!("client URL {url} expired"));
+}
+
+/// oxetcd finds such a change by its checksums, so only Go etcd serves it.
+fn change_a_value_on_disk(stage: &Stage) {
+    let mut cluster = stage.cluster("differ", 3, &[]);
+    let (all, first) = (cluster.endpoints(), cluster.endpoint(0));
+    stage.etcdctl(&all, &["put", "k", SECRET]);
+    stage.etcdctl(&cluster.endpoint(2), &["get", "k"]);
+    cluster.stop(2);
+    let path = cluster.data(2).join("member/snap/db");
+    let mut bytes = std::fs::read(&path).expect("the file can be read");
+    while let Some(at) = bytes.windows(SECRET.len()).position(|it| it == SECRET.as_bytes()) {
+        bytes[at] = b'S';
+    }
+    std::fs::write(&path, bytes).expect("the file can be written");
+    cluster.run(2, &stage.etcd, &[]);
+    let id = id_of(stage.programs, &all, "m3");
+    let report = stage.doctor(&first, &[]);
+    report.expect(3, &["data-differs"]).says("m1, m2 against m3").says(&format!("member replace {id}"));
+
+    let body = format!(
+        r#"{{"action":"ACTIVATE","alarm":"CORRUPT","memberID":"{}"}}"#,
+        u64::from_str_radix(&id, 16).expect("the ID is hex")
+    );
+    let mut connection = TcpStream::connect(&first).expect("loopback works");
+    write!(connection, "POST /v3/maintenance/alarm HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+        .expect("the member reads the request");
+    wait_until(|| stage.status(&first)["errors"].is_array());
+    stage.doctor(&first, &[]).expect(3, &["alarm-corrupt", "data-differs"]).says("CORRUPT alarm of m3");
+}
+
+/// The member stays in the state `recovering`, because the quorum that it needs includes one that is down.
+fn lose_a_wal(stage: &Stage) {
+    let mut cluster = stage.cluster("wal", 3, &[]);
+    let (leader, [port]) = (cluster.leader(stage.programs), free_ports());
+    let (emptied, stopped) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.kill(stopped);
+    cluster.kill(emptied);
+    std::fs::remove_dir_all(cluster.data(emptied)).expect("the directory can be removed");
+    cluster.spawn_with_flags(
+        emptied,
+        &stage.etcd,
+        &[&format!("--listen-metrics-urls=http://127.0.0.1:{port}")],
+    );
+    cluster.server(emptied).wait_for("waiting to recover the lost Raft log");
+    // Its client URL does not respond yet, so the state comes from a peer, or from its metrics URL.
+    for endpoints in [cluster.endpoint(leader), format!("{},127.0.0.1:{port}", cluster.endpoint(leader))] {
+        let report = stage.doctor(&endpoints, &[]);
+        report.expect(3, &["member-down", "member-recovering", "no-quorum"]).says("1 of 3 voters");
+    }
+}
+
+fn mix_versions(stage: &Stage) {
+    let [old, new] = ["etcd-3.6", "etcd-3.7"].map(|name| stage.programs.path(name));
+    let mut cluster = Cluster::start(&stage.name("versions"), &[&stage.etcd, &old, &new], &[]);
+    let report = stage.doctor(&cluster.endpoint(0), &[]);
+    assert_eq!(
+        report.expect(2, &["mixed-versions"]).finding("mixed-versions")["members"],
+        serde_json::json!(["m2"])
+    );
+    cluster.stop(1);
+    cluster.run(1, &new, &[]);
+    stage.doctor(&cluster.endpoint(0), &[]).expect_healthy();
+}
+
+fn break_backup_and_standby(stage: &Stage) {
+    let scratch = Scratch::new(&stage.name("archive"));
+    let (archive, [primary, standby]) =
+        (scratch.path().join("a"), ["primary", "standby"].map(|it| Place::new(&stage.name(it))));
+    let url = format!("file://{}", archive.display());
+    let _standby = standby.start(&stage.etcd, &["--standby-url", &url]);
+    stage
+        .doctor(&standby.endpoint(), &[])
+        .expect(2, &["standby-bootstrapping"])
+        .apply_fix("standby-bootstrapping");
+
+    let _primary = primary.start(&stage.etcd, &["--backup-url", &url, "--backup-max-lag=1s"]);
+    wait_until(|| crate::monitoring::get(&standby.endpoint(), "/readyz").status == "200");
+    stage.doctor(&standby.endpoint(), &[]).expect_healthy().expect_passed("standby");
+    stage.doctor(&primary.endpoint(), &[]).expect_healthy().expect_passed("backup");
+
+    wait_until(|| {
+        // The member may make the directory again between the two steps.
+        let _ = std::fs::remove_dir_all(&archive);
+        std::fs::write(&archive, "").is_ok()
+    });
+    stage.etcdctl(&primary.endpoint(), &["put", "k", "v"]);
+    wait_until(|| {
+        stage.doctor(&primary.endpoint(), &[]).codes().iter().any(|code| code.starts_with("backup-"))
+    });
+    wait_until(|| stage.doctor(&standby.endpoint(), &[]).codes().contains(&"standby-stalled"));
+}
+
+fn slow_down_the_disk(stage: &Stage) {
+    if !Command::new("strace").args(["-o/dev/null", "true"]).status().is_ok_and(|status| status.success()) {
+        return interop::skip("strace is needed");
+    }
+    let place = Place::new(&stage.name("disk"));
+    let etcd = place.command(&stage.etcd, &[]);
+    // With -D the server, and not the tracer, is the child that the test kills.
+    let mut command = Command::new("strace");
+    command.args([
+        "-D",
+        "-f",
+        "--seccomp-bpf",
+        "-o/dev/null",
+        "-etrace=fdatasync",
+        "-einject=fdatasync:delay_exit=70000",
+    ]);
+    command.arg(etcd.get_program()).args(etcd.get_args());
+    let _server = Server::start(command, place.path());
+    for _ in 0..20 {
+        stage.etcdctl(&place.endpoint(), &["put", "k", "v"]);
+    }
+    let report = stage.doctor(&place.endpoint(), &[]);
+    assert_eq!((report.code, report.codes()), (2, vec!["slow-disk"]), "{}", report.text);
+}
+
+/// A scenario, with the servers that it runs on.
+type Scenario<'a> = (&'a [&'static str], fn(&Stage));
+
+fn concurrently(scenarios: &[Scenario]) {
+    let needed = ["etcd", "etcdctl", "etcd-3.5", "etcd-3.6", "etcd-3.7", "etcdctl-3.7"];
+    let Some(programs) = Programs::find(&needed) else { return };
+    std::thread::scope(|scope| {
+        for (servers, scenario) in scenarios {
+            for server in *servers {
+                let stage = Stage { programs: &programs, server, etcd: programs.path(server) };
+                let thread = std::thread::Builder::new().name(format!("doctor on {server}"));
+                thread.spawn_scoped(scope, move || scenario(&stage)).expect("a thread can be started");
+            }
+        }
+    });
+}
+
+struct Stage<'a> {
+    programs: &'a Programs,
+    server: &'static str,
+    etcd: PathBuf,
+}
+
+impl Stage<'_> {
+    fn name(&self, name: &str) -> String {
+        format!("doctor-{name}-{}", self.server)
+    }
+
+    fn cluster(&self, name: &str, members: usize, flags: &[&'static str]) -> Cluster {
+        Cluster::start(&self.name(name), &vec![&*self.etcd; members], flags)
+    }
+
+    fn etcdctl(&self, endpoints: &str, arguments: &[&str]) -> String {
+        self.programs.run("etcdctl", &[&["--endpoints", endpoints], arguments].concat()).expect_success()
+    }
+
+    fn status(&self, endpoint: &str) -> Value {
+        let json = self.etcdctl(endpoint, &["endpoint", "status", "-w=json"]);
+        serde_json::from_str::<Value>(&json).expect("the output is JSON")[0]["Status"].take()
+    }
+
+    fn doctor(&self, endpoints: &str, flags: &[&str]) -> Report {
+        let outcome =
+            self.programs.run("etcdctl", &[&["doctor", "-w=json", "--endpoints", endpoints], flags].concat());
+        assert!(!outcome.stdout.contains(SECRET) && outcome.stderr.is_empty(), "{outcome:?}");
+        let json = serde_json::from_str(&outcome.stdout).unwrap_or_else(|_| panic!("{outcome:?}"));
+        Report { json, code: outcome.code(), text: outcome.stdout }
+    }
+}
+
+struct Report {
+    json: Value,
+    text: String,
+    code: i32,
+}
+
+impl Report {
+    fn strings(&self, list: &str, field: &str) -> Vec<&str> {
+        self.json[list]
+            .as_array()
+            .expect("the report has this shape")
+            .iter()
+            .map(|item| item[field].as_str().expect("the report has this shape"))
+            .collect()
+    }
+
+    fn codes(&self) -> Vec<&str> {
+        self.strings("findings", "code")
+    }
+
+    fn presences(&self) -> Vec<&str> {
+        self.strings("members", "presence")
+    }
+
+    fn finding(&self, code: &str) -> &Value {
+        &self.json["findings"][self.codes().iter().position(|it| *it == code).expect(&self.text)]
+    }
+
+    /// It has exactly these findings, given in alphabetical order, and this exit code.
+    #[track_caller]
+    fn expect(&self, code: i32, findings: &[&str]) -> &Self {
+        let (of_machine, mut found): (Vec<_>, Vec<_>) =
+            self.codes().into_iter().partition(|it| OF_A_BUSY_MACHINE.contains(it));
+        found.sort_unstable();
+        let code = if of_machine.is_empty() { code } else { code.max(2) };
+        assert_eq!((self.code, &*found), (code, findings), "{}", self.text);
+        self
+    }
+
+    #[track_caller]
+    fn expect_healthy(&self) -> &Self {
+        self.expect(0, &[])
+    }
+
+    #[track_caller]
+    fn expect_passed(&self, check: &str) -> &Self {
+        assert!(
+            self.json["passed"].as_array().expect("the report has this shape").contains(&check.into()),
+            "{check}: {}",
+            self.text
+        );
+        self
+    }
+
+    #[track_caller]
+    fn says(&self, text: &str) -> &Self {
+        assert!(self.text.contains(text), "{text}: {}", self.text);
+        self
+    }
+
+    /// Runs the commands of a finding in a shell, as an operator would.
+    fn apply_fix(&self, code: &str) {
+        let steps = self.finding(code)["fix"].as_array().expect("the report has this shape");
+        let commands: Vec<_> = steps
+            .iter()
+            .flat_map(|step| step["commands"].as_array().expect("the report has this shape"))
+            .collect();
+        assert!(!commands.is_empty(), "{}", self.text);
+        for command in commands {
+            let output = Command::new("/bin/sh")
+                .env("PATH", ours(""))
+                .args(["-c", command.as_str().expect("the report has this shape")])
+                .output()
+                .expect("the shell starts");
+            assert!(output.status.success(), "{command}: {output:?}");
+        }
+    }
+}
+
+#[track_caller]
+fn wait_until(mut is_so: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !is_so() {
+        assert!(start.elapsed() < LIMIT, "not within {LIMIT:?}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// A TCP relay that gives each connection to the next of its servers.
+struct Relay {
+    address: String,
+    rules: Arc<Mutex<Rules>>,
+}
+
+#[derive(Default)]
+struct Rules {
+    /// Delays the requests that measure the round trip between members.
+    probe_delay: Duration,
+    /// Delays what a member streams to its peers.
+    stream_delay: Duration,
+    /// Connections are closed if their first request has this text, in lower case.
+    blocked: Option<String>,
+    /// The open connections, with their first requests.
+    open: Vec<(String, TcpStream)>,
+}
+
+impl Relay {
+    fn start(servers: Vec<String>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("loopback works");
+        let relay =
+            Self { address: listener.local_addr().expect("it is bound").to_string(), rules: Arc::default() };
+        let rules = relay.rules.clone();
+        std::thread::spawn(move || {
+            for (client, server) in listener.incoming().flatten().zip(servers.into_iter().cycle()) {
+                let rules = rules.clone();
+                std::thread::spawn(move || {
+                    let _ = forward(&client, &server, &rules);
+                    let _ = client.shutdown(Shutdown::Both);
+                });
+            }
+        });
+        relay
+    }
+
+    fn block(&self, text: &str) {
+        let mut rules = self.rules.lock().expect("no relay thread panics");
+        rules.blocked = Some(text.to_owned());
+        for (_, connection) in rules.open.iter().filter(|(request, _)| request.contains(text)) {
+            let _ = connection.shutdown(Shutdown::Both);
+        }
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        self.block("");
+        self.rules.lock().expect("no relay thread panics").open.clear();
+    }
+}
+
+fn forward(mut client: &TcpStream, server: &str, rules: &Arc<Mutex<Rules>>) -> std::io::Result<()> {
+    let (mut buffer, mut upstream) = (vec![0; 64 << 10], None);
+    while let count @ 1.. = client.read(&mut buffer)? {
+        let request = String::from_utf8_lossy(&buffer[..count]).to_lowercase();
+        let mut locked = rules.lock().expect("no relay thread panics");
+        if locked.blocked.as_ref().is_some_and(|text| request.contains(text)) {
+            break;
+        }
+        let delay = if request.contains("/raft/probing") { locked.probe_delay } else { Duration::ZERO };
+        if upstream.is_none() {
+            let (mut from, mut to) = (TcpStream::connect(server)?, client.try_clone()?);
+            upstream = Some(from.try_clone()?);
+            let (rules, is_stream) = (rules.clone(), request.contains("/raft/stream"));
+            locked.open.push((request, client.try_clone()?));
+            to.set_nodelay(true)?;
+            std::thread::spawn(move || {
+                let mut buffer = vec![0; 64 << 10];
+                while let Ok(count @ 1..) = from.read(&mut buffer) {
+                    let delay = rules.lock().expect("no relay thread panics").stream_delay;
+                    std::thread::sleep(if is_stream { delay } else { Duration::ZERO });
+                    if to.write_all(&buffer[..count]).is_err() {
+                        break;
+                    }
+                }
+                let _ = to.shutdown(Shutdown::Both);
+            });
+        }
+        drop(locked);
+        std::thread::sleep(delay);
+        upstream.as_ref().expect("it was connected above").write_all(&buffer[..count])?;
+    }
+    upstream.map_or(Ok(()), |upstream| upstream.shutdown(Shutdown::Both))
+}
