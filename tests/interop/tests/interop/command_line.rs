@@ -92,7 +92,9 @@ fn without_descriptions(text: &str) -> String {
     }
     let mut kept = String::new();
     let mut describes = false;
-    for line in text.lines().filter(|line| {
+    let is_snapshot_get =
+        |line: &&str| text.contains("etcdutl snapshot [command]") && line.starts_with("  get ");
+    for line in text.lines().filter(|line| !is_snapshot_get(line)).filter(|line| {
         ![
             "analyze ",
             "backup ",
