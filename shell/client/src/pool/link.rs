@@ -48,6 +48,7 @@ struct Current {
     connection: Connection,
     overflow: Vec<Connection>,
     health: Arc<Health>,
+    has_had_rpc: bool,
 }
 
 /// A dial in progress. Dropping it aborts it.
@@ -81,7 +82,11 @@ impl Link {
     /// The state without what has ended. A dial ends without a result if its runtime is shut down.
     fn state(&self) -> parking_lot::MutexGuard<'_, State> {
         let mut state = self.state.lock();
-        state.current.take_if(|current| !current.connection.takes_requests());
+        let ended = state.current.take_if(|current| !current.connection.takes_requests());
+        // A server that closes each connection at once must not be dialed in a tight loop.
+        if let Some(unused) = ended.filter(|ended| !ended.has_had_rpc) {
+            state.failed_at = Some(unused.connection.opened_at);
+        }
         state.dial.take_if(|dial| dial.task.is_finished());
         state
     }
@@ -134,7 +139,8 @@ impl Link {
     /// that. So they block neither each other nor short RPCs.
     pub fn take(self: &Arc<Self>, dialer: &Arc<Dialer>, is_long_lived: bool) -> Option<Pick> {
         let mut state = self.state();
-        let Current { connection, overflow, health } = state.current.as_mut()?;
+        let Current { connection, overflow, health, has_had_rpc } = state.current.as_mut()?;
+        *has_had_rpc = true;
         overflow.retain_mut(|other| {
             other.takes_requests() && (other.slots_taken() > 0 || other.opened_at.elapsed() < AGE_MIN)
         });
@@ -182,7 +188,7 @@ impl State {
             (Purpose::Overflow, Some(current)) => current.overflow.push(connection),
             _ => {
                 let health = Health::new(connection.setup);
-                self.current = Some(Current { connection, overflow: Vec::new(), health });
+                self.current = Some(Current { connection, overflow: Vec::new(), health, has_had_rpc: false });
             }
         }
     }

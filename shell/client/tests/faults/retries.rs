@@ -83,3 +83,27 @@ async fn a_silent_connection_is_closed_after_its_ping_timeout() {
     let error = tokio::join!(put, server).0.unwrap_err().to_string();
     assert!(error.ends_with("keepalive ping failed to receive ACK within timeout"), "{error}");
 }
+
+#[tokio::test]
+async fn a_server_that_sends_every_connection_away_is_not_dialed_in_a_tight_loop() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoints = vec![listener.local_addr().unwrap().to_string()];
+    let call_timeout = Some(std::time::Duration::from_secs(1));
+    let client = Client::new(Config { endpoints, call_timeout, ..config(&[]) }).unwrap();
+    let mut dials = 0;
+    let server = async {
+        loop {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            dials += 1;
+            let (settings, goaway) = ([0, 0, 0, 4, 0, 0, 0, 0, 0], [0, 0, 8, 7, 0, 0, 0, 0, 0]);
+            socket.write_all(&[&settings[..], &goaway, &[0; 8]].concat()).await.unwrap();
+            let _closed = socket.read_to_end(&mut Vec::new()).await;
+        }
+    };
+    tokio::select! {
+        written = client.put(pb::PutRequest::default()) => assert_eq!(written, Err(client::Error::DeadlineExceeded)),
+        () = server => {}
+    }
+    assert!(dials < 50, "{dials}");
+}
