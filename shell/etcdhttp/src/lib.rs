@@ -27,4 +27,5 @@ pub use pages::Pages;
 pub use paths::normalize_path;
 pub use peer::{BACKUP_PROGRESS_PATH, handle as handle_peer};
 pub use profiles::profiles;
+pub use prometheus::process_metrics;
 pub use site::{Feature, Site, SiteSettings};

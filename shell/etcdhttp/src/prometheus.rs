@@ -30,6 +30,14 @@ use shared::stats::ThreadStats;
 use std::io::Write;
 use std::sync::Arc;
 
+/// The `grpc_server_*` and `process_*` series of a process that serves `methods` and is no member. `scrapes` includes this one.
+pub fn process_metrics(methods: &[Arc<MethodStats>], scrapes: u64) -> String {
+    let mut page = Page::default();
+    calls::write(&mut page, methods);
+    process::write(&mut page, scrapes.max(1));
+    page.into_text()
+}
+
 /// Answers with all metrics, compressed if the caller reads that.
 pub(crate) fn respond(headers: &HeaderMap, member: &Member, site: &Site) -> HttpResponse {
     let text = page(member, site).into_text();
@@ -74,9 +82,9 @@ fn page(member: &Member, site: &Site) -> Page {
     standby::write(&mut page, &sources);
     scrub::write(&mut page, &sources);
     network::write(&mut page, &sources);
-    calls::write(&mut page, &sources);
+    calls::write(&mut page, &sources.methods);
     debugging::write(&mut page, &sources);
-    process::write(&mut page, &sources);
+    process::write(&mut page, sources.counts.scrapes);
     runtime::write(&mut page, &sources);
     page
 }

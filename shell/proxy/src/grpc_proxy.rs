@@ -5,7 +5,6 @@
 
 mod budget;
 mod cache;
-mod common_metrics;
 mod flags;
 mod http;
 mod identity;

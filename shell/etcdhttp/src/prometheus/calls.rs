@@ -1,6 +1,6 @@
 //! `grpc_server_*`: calls by method.
 
-use super::{SECOND, Sources};
+use super::SECOND;
 use grpc::{Code, MethodStats};
 use metrics::{Distribution, Page};
 use std::collections::BTreeMap;
@@ -46,8 +46,8 @@ impl<'a> Method<'a> {
     }
 }
 
-pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
-    for method in by_path(&sources.methods) {
+pub(super) fn write(page: &mut Page, methods: &[Arc<MethodStats>]) {
+    for method in by_path(methods) {
         let is_late = LATE_SERVICES.contains(&method.service);
         let started = method.sum(MethodStats::started);
         if is_late && started == 0 {

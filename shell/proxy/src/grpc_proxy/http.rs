@@ -1,7 +1,6 @@
 //! Plain HTTP: metrics and health, of the members and of the proxy.
 
 use super::Proxy;
-use super::common_metrics::common_metrics;
 use client::{Error, WithoutLeader};
 use grpc::{Body, HttpRequest, HttpResponse, text_error};
 use http::header::CONTENT_TYPE;
@@ -119,7 +118,7 @@ impl Proxy {
             let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}");
         }
         self.scrapes.set(self.scrapes.get() + 1);
-        text + &common_metrics(self.methods.borrow(), self.scrapes.get()).into_text()
+        text + &etcdhttp::process_metrics(&self.methods.borrow(), self.scrapes.get())
     }
 
     async fn metrics_of_member(&self) -> io::Result<String> {
