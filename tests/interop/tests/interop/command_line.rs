@@ -99,6 +99,7 @@ fn without_descriptions(text: &str) -> String {
             "analyze ",
             "backup ",
             "doctor ",
+            "get         Reads keys from a snapshot",
             "preflight ",
             "salvage ",
             "standby ",

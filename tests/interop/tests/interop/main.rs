@@ -1,11 +1,13 @@
 //! Our programs beside real etcd and real clients: `cargo xtask interop`.
 
 mod access;
+mod accidents;
 mod analyze;
 mod auto_maintenance;
 mod backend_file;
 mod backup;
 mod certificate_chains;
+mod client_matrix;
 mod clusters;
 mod command_line;
 mod config_file;
@@ -15,6 +17,7 @@ mod dialing;
 mod differ;
 mod directories;
 mod dns;
+mod doctor;
 mod encrypted;
 mod examples;
 mod extreme_values;
@@ -46,6 +49,7 @@ mod preflight;
 mod prometheus;
 mod promises;
 mod protocols;
+mod proxy_lifecycle;
 mod refusals;
 mod rejoin;
 mod release_rules;
@@ -55,6 +59,7 @@ mod restore_tools;
 mod returns;
 mod scrub;
 mod session;
+mod snapshot_get;
 mod snapshots;
 mod soak;
 mod stateful_set;

@@ -267,6 +267,25 @@ async fn watches_continue_across_a_restart_of_the_member() {
 }
 
 #[tokio::test]
+async fn a_keep_alive_stream_continues_across_a_restart_of_the_member() {
+    let Some(mut setup) = Setup::start("etcd", &[], &[]) else { return };
+    setup.direct.lease_grant(pb::LeaseGrantRequest { id: 7, ttl: 600 }).await.unwrap();
+    let (client, renewal) = (connect(&setup.door), |id| raw(&pb::LeaseKeepAliveRequest { id }));
+    let stream = in_time(client.forward_exchange(KEEP_ALIVE, renewal(7))).await.unwrap();
+    setup.member.take().unwrap().kill();
+    stream.send(renewal(8)).await;
+    stream.send(renewal(7)).await;
+    let mut responses = stream.finish();
+    setup.member = Some(setup.place.start(&setup.programs.path("etcd"), &[]));
+    let mut found = Vec::new();
+    while let Some(response) = in_time(responses.receive()).await.unwrap() {
+        let response = pb::LeaseKeepAliveResponse::decode(response.0).unwrap();
+        found.push((response.id, response.ttl));
+    }
+    assert_eq!(found, [(7, 600), (8, 0), (7, 600)]);
+}
+
+#[tokio::test]
 async fn ids_options_and_cancellation_work_as_on_a_member() {
     let Some(setup) = Setup::start("etcd-3.7", &[], &[]) else { return };
     let client = connect(&setup.door);
