@@ -67,17 +67,20 @@ fn first_word(args: &[Vec<u8>], flags: &Flags) -> Option<usize> {
 
 /// Commands that Go lacks, and that would make its prefixes ambiguous: `member re` is `member remove`.
 const NEVER_ABBREVIATED: [&str; 3] = ["replace", "top", "verify"];
+/// Further such commands. They take only the prefixes that none of Go's commands has: `member pr` is `member promote`.
+const ABBREVIATED_LAST: [&str; 4] = ["doctor", "prune", "salvage", "standby"];
 
 /// The command of that name, or the only one of which the word is a prefix; listed commands come first.
 fn select(parent: &'static Command, word: &str) -> Option<&'static Command> {
     if let Some(command) = parent.commands.iter().find(|command| command.name == word) {
         return Some(command);
     }
-    for is_listed in [true, false] {
+    for (is_listed, is_last) in [(true, false), (true, true), (false, false)] {
         let mut matches = parent
             .commands
             .iter()
             .filter(|command| command.is_listed() == is_listed && command.name.starts_with(word))
+            .filter(|command| ABBREVIATED_LAST.contains(&command.name) == is_last)
             .filter(|command| !NEVER_ABBREVIATED.contains(&command.name));
         match (matches.next(), matches.next()) {
             (Some(command), None) => return Some(command),
