@@ -218,6 +218,11 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         self.published().ok_or_else(|| error::NO_LEADER.into())
     }
 
+    /// The time since the published leader last changed, also to none. Zero if the host does not know.
+    fn since_leader_change(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// The leader, as far as this member knows.
     fn leader(&self) -> Option<MemberId> {
         self.published()?.leader

@@ -44,16 +44,15 @@ pub(crate) fn reject_learner(host: &impl Host) -> Result<()> {
     Ok(())
 }
 
-/// Waits an election timeout for a leader. Clients take the error as final, and Go etcd keeps naming a dead leader for
-/// that long, whereas fast failover forgets it at once.
+/// Waits for a leader, until an election timeout after the last one was lost. Clients take the error as final, and Go etcd keeps
+/// naming a dead leader for that long, whereas fast failover forgets it at once. After that, clients should try another member.
 ///
 /// # Errors
 /// UNAVAILABLE if there is still none.
 pub async fn require_leader(host: &impl Host) -> Result<()> {
     if host.view()?.leader.is_none() {
-        timeout(host, host.settings().election_timeout, host.leader_change(None))
-            .await
-            .ok_or(error::NO_LEADER)?;
+        let rest = host.settings().election_timeout.saturating_sub(host.since_leader_change());
+        timeout(host, rest, host.leader_change(None)).await.ok_or(error::NO_LEADER)?;
     }
     Ok(())
 }

@@ -323,5 +323,6 @@ pub async fn compact(caller: &Caller<impl Host>, request: &CompactionRequest) ->
         |view: &View| request.physical && view.state.store.compact_revision() >= request.revision;
     let answer = caller.propose_until(Command::Compaction, request, is_in_progress).await?;
     // Writes may have been applied in between.
-    Ok(Answer { revision: caller.view()?.state.store.revision(), ..answer })
+    let revision = caller.published().map_or(answer.revision, |view| view.state.store.revision());
+    Ok(Answer { revision, ..answer })
 }

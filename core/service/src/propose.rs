@@ -38,7 +38,8 @@ pub(crate) async fn propose(
     let mut reply = pin!(host.submit(id, Submission::Propose(data)));
     let result = match timeout(host, settings.request_timeout, &mut reply).await {
         Some(result) => result,
-        None if is_in_progress(&*host.view()?) => reply.await,
+        // The error of a missing view would say that the request was not proposed (contract C26).
+        None if host.published().is_some_and(|view| is_in_progress(&view)) => reply.await,
         None => return Err(error::TIMEOUT.into()),
     };
     pending.has_result = true;

@@ -158,8 +158,13 @@ impl Member {
     /// Shows a new view to readers, and returns it.
     pub fn publish(&self, view: Box<View>) -> Arc<View> {
         let view: Arc<View> = Arc::from(view);
-        if self.view.swap(Some(view.clone())).and_then(|old| old.leader) != view.leader {
+        // Only the Raft thread publishes. A reader that sees the new leader must see its time too.
+        let has_other_leader = self.view.load().as_ref().and_then(|old| old.leader) != view.leader;
+        if has_other_leader {
             self.leader_changed_at.store(self.now(), Ordering::Relaxed);
+        }
+        self.view.store(Some(view.clone()));
+        if has_other_leader {
             self.leader_changed.notify_waiters();
         }
         view

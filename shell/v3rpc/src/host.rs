@@ -54,6 +54,10 @@ impl Host for Local {
         Some(view)
     }
 
+    fn since_leader_change(&self) -> Duration {
+        self.member().leader_uptime()
+    }
+
     fn leader_change(&self, known: Option<MemberId>) -> impl Future<Output = ()> {
         self.member().leader_change(known)
     }

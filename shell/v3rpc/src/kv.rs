@@ -140,6 +140,14 @@ mod tests {
         harness.go_on(&mut read).await.unwrap();
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_write_that_times_out_during_a_repair_does_not_look_unproposed() {
+        let harness = Harness::new(0);
+        let caller = harness.caller.clone();
+        let (put, ()) = tokio::join!(biased; put(put_of("k"), caller.clone()), async { caller.host().member().quarantine() });
+        assert_eq!(put.unwrap_err().message, api::error::TIMEOUT.text);
+    }
+
     /// How often a handler gives way before it ends.
     async fn yields<T>(handler: impl Future<Output = Result<T, Status>>) -> usize {
         let mut handler = std::pin::pin!(handler);

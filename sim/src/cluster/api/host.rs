@@ -35,6 +35,7 @@ pub struct SimHost {
     pub admitted: Admitted,
     pub watching: Watching,
     view: RefCell<Option<Arc<View>>>,
+    leader_changed_at: Cell<u64>,
     memory: RefCell<(Arc<Lessor>, Arc<Tokens>)>,
     pub v2: RefCell<Arc<apply::v2::Shared>>,
     pub capabilities: service::v2::Capabilities,
@@ -83,6 +84,7 @@ impl SimHost {
             admitted: Admitted::default(),
             watching: Watching::default(),
             view: RefCell::default(),
+            leader_changed_at: Cell::new(world.now()),
             memory: RefCell::new((member.lessor().clone(), member.tokens().clone())),
             v2: RefCell::new(member.applier().v2_shared().clone()),
             capabilities: service::v2::Capabilities::default(),
@@ -106,6 +108,7 @@ impl SimHost {
         }
         let view = Arc::new(view.clone());
         if self.view.replace(Some(view.clone())).and_then(|old| old.leader) != view.leader {
+            self.leader_changed_at.set(self.now());
             self.wake();
         }
         self.queue_view(view);
@@ -190,6 +193,10 @@ impl Host for SimHost {
     fn leader(&self) -> Option<MemberId> {
         let leader = self.published()?.leader?;
         (leader != self.settings.id || !self.world.hides_election_of(leader)).then_some(leader)
+    }
+
+    fn since_leader_change(&self) -> Duration {
+        self.since(self.leader_changed_at.get())
     }
 
     async fn leader_change(&self, known: Option<MemberId>) {
