@@ -10,7 +10,7 @@ use crate::recovery::verify_database::verify_and_scan;
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use snap::SnapshotName;
 use std::path::{Path, PathBuf};
-use types::{LogIndex, Term};
+use types::{LogIndex, Term, Version};
 use vfs::{Disk, ErrorKind, OpenMode};
 
 const STEP_BYTES: u64 = 4 << 20;
@@ -122,6 +122,8 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
     }
     let received = paths.snap.join(snap::database_name(LogIndex(log.snapshot.index)));
     let mut pairing = Vec::new();
+    let version =
+        backend.as_ref().and_then(|(scan, _)| scan.version(&scan.cluster, backend::CLUSTER_VERSION)?.ok());
     match backend {
         // The next start completes the install of that snapshot.
         Some((scan, _)) if scan.consistent().0 < log.snapshot.index && disk.exists(&received) == Ok(true) => {
@@ -136,7 +138,7 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
         checks.push(match snap::verify(disk, &paths.snap, name) {
             Ok(()) => Check::new(&paths.snap.join(name.to_string()), Verdict::Verified, "CRC matches"),
             Err(snap::Error::Disk(error)) if error.kind == ErrorKind::NotFound => {
-                missing_snap_file(disk, &paths, &log, &error.path)
+                missing_snap_file(disk, &paths, &log, version, &error.path)
             }
             Err(snap::Error::Disk(error)) => Check::of_disk(error, REWRITE),
             Err(snap::Error::Corrupt { path, expected, found }) => {
@@ -148,8 +150,21 @@ pub fn data_dir(disk: &dyn Disk, dir: &Path, wal_dir: Option<&Path>, progress: P
     checks
 }
 
-/// Only the v2 store needs a `.snap` file, and Go etcd after 3.7 writes none. The verdict is that of boot.
-fn missing_snap_file(disk: &dyn Disk, paths: &Paths, log: &LogContent, path: &Path) -> Check {
+/// From cluster `version` 3.7 on only the v2 store needs a `.snap` file, and Go etcd after 3.7 writes none.
+fn missing_snap_file(
+    disk: &dyn Disk,
+    paths: &Paths,
+    log: &LogContent,
+    version: Option<Version>,
+    path: &Path,
+) -> Check {
+    if let Some(version) = version.filter(|version| version.level() < Version::new(3, 7, 0)) {
+        return Check::corrupt(
+            path,
+            format!("missing, and Go etcd {} needs it to start", version.level()),
+            REWRITE,
+        );
+    }
     let records = &membership::Cluster::default();
     let consequence = match (Recovery { disk, paths, log, records, consistent: LogIndex(0), now: 0 })
         .for_boot()

@@ -297,6 +297,18 @@ fn a_directory_without_snap_files_is_sound() {
 }
 
 #[test]
+fn a_member_of_etcd_3_5_needs_its_snap_file() {
+    let Some(programs) = Programs::find(&["etcd-3.5", "etcdutl", "etcdctl-3.7"]) else { return };
+    let place = Place::new("no-snap-files-3.5");
+    let server = place.start(&programs.path("etcd-3.5"), &[FAST, &["--snapshot-count=2"]].concat());
+    (0..8).for_each(|_| drop(ctl(&programs, &place, "put a 1")));
+    server.stop();
+    remove_snap_files(&place);
+    let verified = utl(&programs, &place, "verify data");
+    assert!(verified.code() == 1 && verified.stdout.contains("needs it to start"), "{verified:?}");
+}
+
+#[test]
 fn a_member_with_v2_keys_needs_its_snap_file() {
     let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcdctl-3.7"]) else { return };
     let place = Place::new("no-snap-files-v2");
