@@ -115,8 +115,8 @@ impl Client {
         Ok(Self { config: Arc::new(config), pool, requires_leader: None })
     }
 
-    /// Calls `reporter` with each endpoint and the cause of its failure when an RPC stops waiting for a connection, or has
-    /// waited for 5 s. An unchanged cause is reported once. By default the causes are logged as warnings.
+    /// Calls `reporter` with each endpoint and the cause of its failure when an RPC stops waiting for a connection or
+    /// retrying, or has waited for a connection for 5 s. An unchanged cause is reported once. By default the causes are logged as warnings.
     pub fn on_connect_failure(&self, reporter: fn(&str, &str)) {
         *self.pool.diagnosis().reporter.lock() = reporter;
     }

@@ -77,3 +77,19 @@ impl Drop for ReportOnDrop<'_> {
         self.0.into_iter().for_each(Diagnosis::report);
     }
 }
+
+/// Reports the last failure of an RPC that is given up while it retries, since its caller sees only a timeout.
+pub(crate) struct LastFailure<'a> {
+    pub diagnosis: &'a Diagnosis,
+    /// The endpoint and the cause.
+    pub failure: Option<(Arc<str>, String)>,
+}
+
+impl Drop for LastFailure<'_> {
+    fn drop(&mut self) {
+        if let Some((endpoint, cause)) = self.failure.take() {
+            self.diagnosis.failed(&endpoint, cause);
+            self.diagnosis.report();
+        }
+    }
+}

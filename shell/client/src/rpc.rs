@@ -1,6 +1,7 @@
 //! One RPC through all its attempts: the deadline, the token, the choice of endpoint and the retries.
 
 use crate::client::Client;
+use crate::diagnosis::LastFailure;
 use crate::error::{Error, Result};
 use crate::method::{Method, Shape};
 use crate::pool::{Health, Pick, RETRY_PAUSE};
@@ -56,6 +57,7 @@ impl Client {
     ) -> Result<T> {
         let mut request = self.request(method, frame, token)?;
         let mut tried = Vec::new();
+        let mut last = LastFailure { diagnosis: self.pool.diagnosis(), failure: None };
         for number in 1.. {
             let pick = self.pool.pick(method.shape != Shape::Short, &tried).await;
             let (endpoint, health) = (pick.endpoint.clone(), pick.health.clone());
@@ -63,13 +65,15 @@ impl Client {
             let leader = self.leader_requirement(method, is_first_there);
             request.requires_leader = leader != Leader::NotRequired;
             request.timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            let failure = match attempt(pick, method, &request, read).await {
+            let outcome = attempt(pick, method, &request, read).await;
+            last.failure = None;
+            let failure = match outcome {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
             if retry::shows_trouble(&failure) {
                 health.fail();
-                tried.extend(is_first_there.then_some(endpoint));
+                tried.extend(is_first_there.then(|| endpoint.clone()));
             }
             if is_timeout(&failure.error, deadline) {
                 return Err(Error::DeadlineExceeded);
@@ -87,7 +91,12 @@ impl Client {
             }) {
                 Next::Fail => return Err(failure.error),
                 Next::Retry => {}
-                Next::RetryAfterPause => sleep(RETRY_PAUSE).await,
+                Next::RetryAfterPause => {
+                    // A member's own errors are no failure to reach it.
+                    let cause = failure.error.to_string();
+                    last.failure = (!cause.starts_with("etcdserver: ")).then_some((endpoint, cause));
+                    sleep(RETRY_PAUSE).await;
+                }
             }
         }
         unreachable!("the attempts are bounded")

@@ -26,6 +26,10 @@ pub struct Sender<Q> {
     of: PhantomData<fn(Q)>,
 }
 
+// A message is queued whole or not at all.
+impl<Q> std::panic::UnwindSafe for Sender<Q> {}
+impl<Q> std::panic::RefUnwindSafe for Sender<Q> {}
+
 /// The responses of a streaming RPC. Dropping it ends the RPC.
 #[derive(Debug)]
 pub struct Answers<R> {

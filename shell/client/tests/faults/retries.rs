@@ -107,3 +107,14 @@ async fn a_server_that_sends_every_connection_away_is_not_dialed_in_a_tight_loop
     }
     assert!(dials < 50, "{dials}");
 }
+
+#[tokio::test]
+async fn a_read_that_times_out_while_it_retries_reports_its_last_failure() {
+    static REPORTS: parking_lot::Mutex<Vec<String>> = parking_lot::Mutex::new(Vec::new());
+    let balancer = Member::start(|rpc| if rpc.method == "Status" { SERVE } else { Act::Http(503) }).await;
+    let client = connected(&[&balancer]).await.on_behalf(None, Some(std::time::Duration::from_secs(2)));
+    client.on_connect_failure(|_, cause| REPORTS.lock().push(cause.to_owned()));
+    assert_eq!(client.range(pb::RangeRequest::default()).await, Err(client::Error::DeadlineExceeded));
+    let reports = REPORTS.lock();
+    assert!(reports.len() == 1 && reports[0].contains("503 (Service Unavailable)"), "{reports:?}");
+}
