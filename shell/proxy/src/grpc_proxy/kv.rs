@@ -4,7 +4,7 @@ use super::budget::{forwarding, reserve_read, returning_values};
 use super::cache::Found;
 use super::identity::token;
 use super::leasing::{Leasing, Range};
-use super::relay::{Delivery, Options, Relayed};
+use super::relay::{Delivery, Options, Relayed, reply_to_read};
 use super::{Proxy, status};
 use admission::Reservation;
 use bytes::Bytes;
@@ -106,10 +106,10 @@ impl Proxy {
             None => self.read(&caller, upstream, memory, &admitted).await?,
         };
         match delivery {
-            Delivery::Whole(mut response, _memory) => {
+            Delivery::Whole(mut response, memory) => {
                 self.namespace.strip_all(&mut response.kvs);
                 self.cache.borrow_mut().add(place, &request, &response);
-                response.into_reply()
+                reply_to_read(response, memory)
             }
             Delivery::InPieces(reply) => {
                 self.cache.borrow_mut().forget(&place);

@@ -5,10 +5,12 @@ use super::status;
 use admission::Reservation;
 use bytes::Bytes;
 use client::Incoming;
-use grpc::{LongMessage, Reply, Status};
+use grpc::{Frame, LongMessage, Reply, Status};
 use prost::Message;
 use std::cell::Cell;
 use std::rc::Rc;
+
+const WHOLE_BYTES_MAX: usize = 1 << 20;
 
 /// A response of a member, with the memory that it takes on its way to the client.
 pub(super) struct Relayed<R> {
@@ -92,4 +94,22 @@ fn in_pieces<R: Message + Default + 'static>(
         })
     };
     Ok(LongMessage::new(length, take)?.prepared_by(receive).reserved())
+}
+
+/// Sends the response to a read. A large one goes in pieces, so that a client that stops reading it is reset while others wait
+/// for its `memory`.
+pub(super) fn reply_to_read(response: impl Message, mut memory: Reservation) -> Result<Reply, Status> {
+    const PIECE_BYTES: usize = 64 << 10;
+    if response.encoded_len() <= WHOLE_BYTES_MAX {
+        return Frame::encode(&response).map(Reply::Whole);
+    }
+    let mut rest = Bytes::from(response.encode_to_vec());
+    drop(response);
+    memory.shrink_to(rest.len() as u64);
+    let length = rest.len();
+    let take = move || {
+        let _held = &memory;
+        Ok(rest.split_to(rest.len().min(PIECE_BYTES)))
+    };
+    Ok(Reply::Long(LongMessage::new(length, take)?.reserved()))
 }

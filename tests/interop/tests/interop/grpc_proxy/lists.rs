@@ -75,3 +75,14 @@ async fn a_list_that_has_outgrown_the_cache_is_not_served_from_it() {
     assert_eq!(client.range(list).await.unwrap().count, 2);
     assert_eq!(client.range(cached).await.unwrap().count, 2);
 }
+
+#[tokio::test]
+async fn a_stalled_reader_of_a_rewritten_list_gives_way() {
+    let Some(setup) = Setup::start("etcd", &[], &["--namespace=ns/", "--memory-budget-bytes=134217728"])
+    else {
+        return;
+    };
+    let list = fill(&setup, "ns/", 48).await;
+    let _stalled = connect(&setup.door).begin_range(&list).await.unwrap();
+    assert_eq!(connect(&setup.door).range(list).await.unwrap().count, 48);
+}
