@@ -1,12 +1,13 @@
 //! `elect`: stand for election, or look who leads.
 
 use crate::interrupt::Interrupt;
-use crate::lock::{INTERRUPTED, KEY_DELETED, LEASE_ENDED, give_back, show_key};
+use crate::lock::{INTERRUPTED, KEY_DELETED, LEASE_ENDED, release, show_key};
+use crate::output;
 use crate::print::{Format, Style, answer};
 use crate::session::{Session, block_on};
 use cli::format::quote;
-use cli::{Command, Failure, Flag, Invocation, print, warning};
-use client::{Candidate, Client, Error, Observer};
+use cli::{Command, Failure, Flag, Invocation};
+use client::{Candidate, Client, Code, Error, Observer};
 use proto::etcdserverpb as pb;
 
 pub(crate) const COMMAND: Command = Command {
@@ -35,7 +36,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         [election, proposal] => {
             let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
             let client = session.client()?;
-            block_on(stand(&client, election, proposal, session.style))?
+            block_on(stand(&client, election, proposal, &session))?
         }
         _ => {
             let message = "elect takes one election name argument and an optional proposal argument";
@@ -44,12 +45,11 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     }
 }
 
-async fn stand(client: &Client, election: &[u8], proposal: &[u8], style: Style) -> Result<(), Failure> {
+async fn stand(client: &Client, election: &[u8], proposal: &[u8], session: &Session) -> Result<(), Failure> {
     let lease = client::Session::open(client, TTL).await.map_err(Failure::error)?;
     let mut interrupt = Interrupt::new()?;
-    let outcome = lead(&lease, election, proposal, &mut interrupt, style).await;
-    give_back(lease, &mut interrupt).await;
-    outcome
+    let outcome = lead(&lease, election, proposal, &mut interrupt, session.style).await;
+    release(lease, "leave the election", outcome, &mut interrupt, &session.flags).await
 }
 
 async fn lead(
@@ -76,7 +76,7 @@ async fn lead(
             () = candidate.deleted() => KEY_DELETED,
             () = lease.expired() => LEASE_ENDED,
         };
-        warning(format!(
+        output::warning(&format!(
             "lost the leadership of {}: {cause}. Another candidate may lead now",
             quote(election)
         ));
@@ -91,16 +91,31 @@ async fn lead(
 
 async fn listen(client: &Client, election: &[u8], style: Style) -> Result<(), Failure> {
     let mut interrupt = Interrupt::new()?;
-    let mut observer = Observer::new(client, election);
-    loop {
-        let leader = tokio::select! {
-            leader = observer.next() => leader,
-            () = interrupt.wait() => return Ok(()),
-        };
-        let Ok((header, kv)) = leader else {
-            return Err(Failure::error("elect: observer lost"));
-        };
-        let response = pb::RangeResponse { header: Some(header), kvs: vec![kv], ..Default::default() };
-        print(answer(&pb::response_op::Response::ResponseRange(response), style));
+    tokio::select! {
+        failure = print_leaders(client, election, style) => Err(failure),
+        () = interrupt.wait() => Ok(()),
     }
+}
+
+async fn print_leaders(client: &Client, election: &[u8], style: Style) -> Failure {
+    let mut observer = Observer::new(client, election);
+    let mut has_started = false;
+    loop {
+        let (header, kv) = match observer.next().await {
+            Ok(leader) => leader,
+            Err(error) if !has_started && fails_lease_grant(&error) => return Failure::error(error),
+            Err(error) => {
+                output::log(format!("Note: {}", usage::text::escape(error.to_string().as_bytes())));
+                return Failure::error("elect: observer lost");
+            }
+        };
+        has_started = true;
+        let response = pb::RangeResponse { header: Some(header), kvs: vec![kv], ..Default::default() };
+        output::print(answer(&pb::response_op::Response::ResponseRange(response), style)).await;
+    }
+}
+
+/// Whether Go's etcdctl would exit with `error` itself. It grants a lease first, which needs no permission on a key.
+fn fails_lease_grant(error: &Error) -> bool {
+    matches!(error, Error::Status { code, .. } if *code != Code::PermissionDenied)
 }

@@ -1,5 +1,6 @@
 //! `lease`: grant, revoke, renew and look at leases.
 
+use crate::output;
 use crate::print::{Format, Object, Style, array, base64, fields_header, fields_line, header_object};
 use crate::session::{Session, block_on};
 use cli::format::{parse_int, quote};
@@ -139,7 +140,7 @@ fn keep_alive(invocation: &Invocation) -> Result<(), Failure> {
     block_on(async {
         let mut keep_alive = client.keep_alive(id);
         while let Some(renewed) = keep_alive.next().await {
-            print(renewal_text(renewed, session.style));
+            output::print_or_queue(renewal_text(renewed, session.style));
         }
     })?;
     if session.style.format == Format::Simple {

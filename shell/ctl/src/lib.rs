@@ -24,6 +24,7 @@ mod log;
 mod login;
 mod make_mirror;
 mod member;
+mod output;
 mod print;
 mod put;
 mod role;

@@ -1,20 +1,25 @@
-//! `lock`, and what it shares with `elect`: a session that is given back in the end.
+//! `lock`, and what it shares with `elect`: a lease that is revoked on exit.
 
 mod job;
+mod release;
+
+pub(crate) use release::release;
 
 use crate::exec;
 use crate::interrupt::Interrupt;
+use crate::output;
 use crate::print::{Format, Style, answer};
 use crate::session::{Session, block_on};
 use bytes::Bytes;
 use cli::format::quote;
-use cli::{Command, Failure, Flag, Invocation, print, warn, warning};
+use cli::{Command, Failure, Flag, Invocation};
 use client::{Client, Lock};
 use job::Job;
 use proto::etcdserverpb as pb;
 use std::pin::pin;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::signal::unix::SignalKind;
+use tokio::time::timeout;
 
 pub(crate) const COMMAND: Command = Command {
     name: "lock",
@@ -28,7 +33,13 @@ before a command that has flags:
 $ lock <lockname> -- <command> --flag
 
 The lock is lost if its lease expires or is revoked, or its key is deleted. That prints a warning, and the command
-keeps running. With --stop-on-loss, the command and its child processes get SIGTERM, and SIGKILL after 5 seconds.",
+keeps running. With --stop-on-loss, the command and its child processes get SIGTERM, and SIGKILL after 5 seconds.
+The next holder can start while they are still exiting, so fence writes with ETCD_LOCK_KEY and ETCD_LOCK_REV.
+
+With --stop-on-loss, a SIGTERM, SIGHUP or SIGQUIT to etcdctl stops the command in the same way, and then releases the lock.
+
+If the lock cannot be released within 15 seconds, or within --command-timeout if that is longer, the exit code is 1,
+unless the command has failed with its own.",
     flags: &[
         Flag::switch("stop-on-loss", "if the lock is lost, stop the command and exit with code 1"),
         Flag::int("ttl", "TTL of the session lease in seconds; a dead holder's lock is released after it").default("10"),
@@ -45,9 +56,8 @@ pub(crate) const INTERRUPTED: &str = "context canceled";
 
 /// Bounds the read that checks whether the lock has outlasted the command.
 const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Bounds the revocation after a signal, which a container runtime follows with SIGKILL after 10 s.
-const REVOKE_TIMEOUT: Duration = Duration::from_secs(5);
 
+const LOCK_LOST: &str = "lock lost";
 pub(crate) const KEY_DELETED: &str = "its key was deleted, or its lease was revoked or has expired";
 pub(crate) const LEASE_ENDED: &str = "its lease has ended, or could not be renewed in time";
 
@@ -67,9 +77,11 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     block_on(async {
         let lease = client::Session::open(&client, ttl).await.map_err(Failure::error)?;
         let mut interrupt = Interrupt::new()?;
+        if session.flags.bool("stop-on-loss") {
+            interrupt.add_hangup_and_quit()?;
+        }
         let outcome = hold(&lease, name, command, &mut interrupt, &session).await;
-        give_back(lease, &mut interrupt).await;
-        outcome
+        release(lease, "release the lock", outcome, &mut interrupt, &session.flags).await
     })?
 }
 
@@ -108,7 +120,10 @@ impl Held<'_> {
             if !show_key(self.lease.client(), self.lock.key(), style).await? {
                 return Err(Failure::error("lock lost on init"));
             }
-            self.report_loss(self.lost().await)?;
+            self.report_loss(self.lost().await);
+            if self.stops_on_loss {
+                return Err(Failure::error(LOCK_LOST));
+            }
             self.lease.expired().await;
             Err(Failure::error("session expired"))
         };
@@ -124,35 +139,27 @@ impl Held<'_> {
             ("ETCD_LOCK_KEY", self.lock.key().to_vec()),
             ("ETCD_LOCK_REV", revision.to_string().into_bytes()),
         ];
-        // A terminal or service manager signals the command too. A container runtime signals only PID 1.
-        let forwards_signals = std::process::id() == 1;
-        let mut job =
-            Job::start(words, exec::command(words, variables), self.stops_on_loss || forwards_signals);
+        let is_init = std::process::id() == 1;
+        let mut job = Job::start(words, exec::command(words, variables), self.stops_on_loss || is_init);
         let (mut lost, mut is_lost) = (pin!(self.lost()), false);
         let exited = loop {
             tokio::select! {
                 biased;
-                () = interrupt.wait() => if forwards_signals {
-                    job.stop(None, interrupt).await;
+                signal = interrupt.next() => if stops_command(signal, self.stops_on_loss, is_init) {
+                    job.terminate();
+                    job.wait_or_kill(self.stops_on_loss.then_some(job::GRACE), interrupt).await;
                     break job.outcome_of_stop().await;
                 },
                 cause = &mut lost, if !is_lost => {
                     is_lost = true;
-                    if let Err(failure) = self.report_loss(cause) {
-                        job.stop(Some(job::GRACE), interrupt).await;
-                        return Err(failure);
-                    }
+                    self.handle_loss(cause, &job, interrupt).await?;
                 }
                 exited = job.exited() => break exited,
             }
         };
         // The watch may not have delivered a deletion yet, for example if this process was paused.
-        if !is_lost
-            && timeout(LAST_CHECK_TIMEOUT, self.lock.is_deleted()).await == Ok(Ok(true))
-            && let Err(failure) = self.report_loss(KEY_DELETED)
-        {
-            job.stop(Some(job::GRACE), interrupt).await;
-            return Err(failure);
+        if !is_lost && timeout(LAST_CHECK_TIMEOUT, self.lock.is_deleted()).await == Ok(Ok(true)) {
+            self.handle_loss(KEY_DELETED, &job, interrupt).await?;
         }
         exited.map_err(|failure| Failure { code: failure.code, message: failure.text })
     }
@@ -165,11 +172,36 @@ impl Held<'_> {
         }
     }
 
-    /// Prints the warning, and fails under `--stop-on-loss`.
-    fn report_loss(&self, cause: &str) -> Result<(), Failure> {
-        warning(format!("lost the lock {}: {cause}. Another client may hold it now", quote(self.name)));
-        if self.stops_on_loss { Err(Failure::error("lock lost")) } else { Ok(()) }
+    /// Prints the warning. Under `--stop-on-loss`, it also stops the command and fails.
+    async fn handle_loss(
+        &self,
+        cause: &str,
+        job: &Job<'_>,
+        interrupt: &mut Interrupt,
+    ) -> Result<(), Failure> {
+        if !self.stops_on_loss {
+            self.report_loss(cause);
+            return Ok(());
+        }
+        // The signal comes first, because standard error may be blocked.
+        job.terminate();
+        self.report_loss(cause);
+        job.wait_or_kill(Some(job::GRACE), interrupt).await;
+        Err(Failure::error(LOCK_LOST))
     }
+
+    fn report_loss(&self, cause: &str) {
+        output::warning(&format!(
+            "lost the lock {}: {cause}. Another client may hold it now",
+            quote(self.name)
+        ));
+    }
+}
+
+/// Whether a signal to etcdctl stops its command. Otherwise etcdctl keeps waiting for the command, as Go's does.
+fn stops_command(signal: SignalKind, stops_on_loss: bool, is_init: bool) -> bool {
+    // A container runtime signals only PID 1. A terminal sends SIGINT to the command too, which may handle it and go on.
+    is_init || (stops_on_loss && signal != SignalKind::interrupt())
 }
 
 /// Prints a key as `get` does; whether there is one.
@@ -178,24 +210,7 @@ pub(crate) async fn show_key(client: &Client, key: &Bytes, style: Style) -> Resu
     let response = client.range(request).await.map_err(Failure::error)?;
     let is_there = !response.kvs.is_empty();
     if is_there {
-        print(answer(&pb::response_op::Response::ResponseRange(response), style));
+        output::print_or_queue(answer(&pb::response_op::Response::ResponseRange(response), style));
     }
     Ok(is_there)
-}
-
-/// Ends the lease and with it the key that hangs on it; whoever is interrupted once more leaves that to time.
-pub(crate) async fn give_back(lease: client::Session, interrupt: &mut Interrupt) {
-    let is_interrupted = interrupt.has_arrived();
-    tokio::select! {
-        () = sleep(REVOKE_TIMEOUT), if is_interrupted => {
-            cli::note(format!("failed to revoke the lease within {REVOKE_TIMEOUT:?}; it will expire instead"));
-        }
-        closed = lease.close() => match closed {
-            Err(error) if !error.is_message("etcdserver: requested lease not found") => {
-                warn(format!("Note: failed to revoke the lease, which will expire instead: {error}"));
-            }
-            _ => {}
-        },
-        () = interrupt.wait() => {}
-    }
 }

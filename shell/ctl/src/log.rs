@@ -29,14 +29,18 @@ pub(crate) fn log_line(level: &str, message: &str, fields: &[(&str, &str)]) -> S
 
 /// Prints why `endpoint` cannot be reached.
 pub(crate) fn connect_failure(endpoint: &str, cause: &str) {
-    cli::warn(log_line("warn", "failed to connect to endpoint", &[("endpoint", endpoint), ("error", cause)]));
+    crate::output::log(log_line(
+        "warn",
+        "failed to connect to endpoint",
+        &[("endpoint", endpoint), ("error", cause)],
+    ));
 }
 
 /// Prints what the client library does, in the form of gRPC's lines for Go's client, which `--debug` shows.
 pub(crate) fn debug_line(text: &str) {
     let now = OffsetDateTime::now_utc();
     let (date, time) = (now.date(), now.time());
-    cli::warn(format!(
+    crate::output::log(format!(
         "{:04}/{:02}/{:02} {:02}:{:02}:{:02} INFO: [core] {text}",
         date.year(),
         u8::from(date.month()),

@@ -2,12 +2,13 @@
 
 use crate::get::prefix_range;
 use crate::login;
+use crate::output;
 use crate::print::Format;
 use crate::security::Security;
 use crate::session::timeout::explain_on_failure;
 use crate::session::{Session, block_on};
 use bytes::Bytes;
-use cli::{Command, Failure, Flag, Invocation, print};
+use cli::{Command, Failure, Flag, Invocation};
 use client::{Client, Code, Config, Error, WithoutLeader};
 use prost::Message;
 use proto::etcdserverpb as pb;
@@ -107,7 +108,7 @@ impl Mirror {
         tokio::spawn(async move {
             loop {
                 sleep(REPORT_INTERVAL).await;
-                print(format!("{}\n", changes.load(Ordering::Relaxed)));
+                output::print(format!("{}\n", changes.load(Ordering::Relaxed)).into_bytes()).await;
             }
         });
         let from = if from > 1 { from } else { self.copy_keys().await? + 1 };

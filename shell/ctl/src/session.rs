@@ -146,12 +146,15 @@ fn password_file(flags: &Flags) -> Result<PasswordFile, Failure> {
 }
 
 fn client(config: Config) -> Result<Client, Failure> {
-    Client::new(config).inspect(|client| client.on_connect_failure(timeout::connect_failure)).map_err(
-        |error| match error {
-            client::Error::NoEndpoints => Failure { code: code::BAD_CONNECTION, message: error.to_string() },
-            _ => Failure::error(error),
-        },
-    )
+    reporting_client(config).map_err(|error| match error {
+        client::Error::NoEndpoints => Failure { code: code::BAD_CONNECTION, message: error.to_string() },
+        _ => Failure::error(error),
+    })
+}
+
+/// A client that prints why it cannot connect.
+pub(crate) fn reporting_client(config: Config) -> client::Result<Client> {
+    Client::new(config).inspect(|client| client.on_connect_failure(timeout::connect_failure))
 }
 
 /// Waits for calls, on this thread. A client lives no longer than the one future it is used in.
@@ -163,6 +166,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> Result<T, Failure>
     let output = runtime.block_on(future);
     // What still runs beside it, such as the command of a watch, is not waited for.
     runtime.shutdown_background();
+    crate::output::flush();
     Ok(output)
 }
 

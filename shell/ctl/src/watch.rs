@@ -4,11 +4,12 @@ mod arguments;
 mod interactive;
 
 use crate::exec;
+use crate::output;
 use crate::print::{Format, Style, watched};
 use crate::session::{Session, block_on};
 use arguments::Arguments;
 use cli::format::quote;
-use cli::{Command, Failure, Flag, Invocation, code, print, warn};
+use cli::{Command, Failure, Flag, Invocation, code};
 use client::{Client, Error, Watcher, WithoutLeader};
 use proto::etcdserverpb as pb;
 use proto::mvccpb::Event;
@@ -74,7 +75,7 @@ async fn show(
     let mut watcher = match begun {
         Ok(watcher) => watcher,
         Err(error) => {
-            show_end(error, style);
+            show_end(error, style).await;
             return Ok(());
         }
     };
@@ -89,15 +90,17 @@ async fn show(
         let response = match response {
             Ok(response) => response,
             Err(error) => {
-                show_end(error, style);
+                show_end(error, style).await;
                 return Ok(());
             }
         };
         let revision = response.header.unwrap_or_default().revision;
+        let mut text = watched(&response, style);
         if response.events.is_empty() && revision != 0 {
-            print(format!("progress notify: {revision}\n"));
+            text.splice(..0, format!("progress notify: {revision}\n").into_bytes());
         }
-        print(watched(&response, style));
+        // While this waits, HTTP/2 flow control holds back further events.
+        output::print(text).await;
         if !command.is_empty() {
             for event in &response.events {
                 run_for(command, event, revision).await?;
@@ -107,8 +110,8 @@ async fn show(
 }
 
 /// Tells why a watch has ended, and prints the server's last word or an empty one in its place.
-fn show_end(error: Error, style: Style) {
-    warn(format!("watch was canceled ({error})"));
+async fn show_end(error: Error, style: Style) {
+    output::log(format!("watch was canceled ({error})"));
     let last = match error {
         Error::WatchCanceled { header: Some(header), compact_revision, reason } => pb::WatchResponse {
             header: Some(header),
@@ -118,7 +121,7 @@ fn show_end(error: Error, style: Style) {
         },
         _ => pb::WatchResponse::default(),
     };
-    print(watched(&pb::WatchResponse { canceled: true, ..last }, style));
+    output::print(watched(&pb::WatchResponse { canceled: true, ..last }, style)).await;
 }
 
 async fn run_for(command: &[Vec<u8>], event: &Event, revision: i64) -> Result<(), Failure> {
@@ -130,7 +133,7 @@ async fn run_for(command: &[Vec<u8>], event: &Event, revision: i64) -> Result<()
         ("ETCD_WATCH_VALUE", quote(&kv.value).into_bytes()),
     ];
     exec::run(command, variables).await.map_err(|failure| {
-        warn(format!("command {} error ({})", exec::words_text(command), failure.text));
+        output::log(format!("command {} error ({})", exec::words_text(command), failure.text));
         Failure { code: code::ERROR, message: String::new() }
     })
 }

@@ -90,6 +90,16 @@ impl Signals {
     }
 }
 
+/// Whether this process ignores the signal `number`, as it does SIGHUP under `nohup`.
+pub fn is_ignored(number: i32) -> bool {
+    // SAFETY: all zeros are a valid `sigaction`. The call only fills it, or fails for an unknown number.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(number, std::ptr::null(), &raw mut action);
+        action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
 /// Ends the process as `signal` does by default, so that its parent sees what ended it.
 ///
 /// The first process of a container is not ended by default actions: it exits with code 0, as etcd does, or as described
@@ -113,14 +123,10 @@ pub fn end_by(signal: Signal) -> ! {
 pub fn exit_on_stop_signals() {
     EXITS_ON_SIGNALS.store(true, Ordering::SeqCst);
     for number in [libc::SIGINT, libc::SIGTERM] {
-        // SAFETY: all zeros are a valid `sigaction`, which the first call fills. The handler is async-signal-safe.
-        unsafe {
-            let mut action: libc::sigaction = std::mem::zeroed();
-            libc::sigaction(number, std::ptr::null(), &raw mut action);
-            // A shell starts its background jobs with SIGINT ignored.
-            if action.sa_sigaction != libc::SIG_IGN {
-                libc::signal(number, exit_unless_deferred as extern "C" fn(i32) as libc::sighandler_t);
-            }
+        // A shell starts its background jobs with SIGINT ignored.
+        if !is_ignored(number) {
+            // SAFETY: the handler is async-signal-safe.
+            unsafe { libc::signal(number, exit_unless_deferred as extern "C" fn(i32) as libc::sighandler_t) };
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-/// How long the command gets between SIGTERM and SIGKILL once the lock is lost.
+/// How long the command gets between SIGTERM and SIGKILL under `--stop-on-loss`.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 /// A process of another user cannot be killed, and one that waits for a disk exits late.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,9 +38,13 @@ impl<'a> Job<'a> {
         exec::outcome(self.words, (&mut self.waiter).await)
     }
 
-    /// Sends SIGTERM to the command and its descendants, and waits for all of them. They get SIGKILL at the next signal, or
-    /// after `grace`.
-    pub(super) async fn stop(&self, grace: Option<Duration>, interrupt: &mut Interrupt) {
+    /// Sends SIGTERM to the command and its descendants.
+    pub(super) fn terminate(&self) {
+        self.processes.iter().for_each(|processes| processes.terminate());
+    }
+
+    /// After [`Job::terminate`], waits for all of them. They get SIGKILL at the next signal, or after `grace`.
+    pub(super) async fn wait_or_kill(&self, grace: Option<Duration>, interrupt: &mut Interrupt) {
         let Some(processes) = &self.processes else { return };
         let wait = async |repeat: fn(&os::Job)| {
             while processes.is_running() {
@@ -48,18 +52,17 @@ impl<'a> Job<'a> {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        processes.terminate();
         tokio::select! {
             () = wait(|_| {}) => return,
             () = sleep(grace.unwrap_or_default()), if grace.is_some() => {}
-            () = interrupt.wait() => {}
+            () = interrupt.wait_for_another() => {}
         }
         if timeout(KILL_TIMEOUT, wait(os::Job::kill)).await.is_err() {
-            cli::warning("a process of the command could not be killed, and still runs");
+            crate::output::warning("a process of the command could not be killed, and still runs");
         }
     }
 
-    /// As [`Job::exited`], after [`Job::stop`].
+    /// As [`Job::exited`], after [`Job::wait_or_kill`].
     pub(super) async fn outcome_of_stop(&mut self) -> Result<(), CommandFailure> {
         let unkillable = || CommandFailure { text: super::INTERRUPTED.to_owned(), code: cli::code::ERROR };
         timeout(KILL_TIMEOUT, self.exited()).await.unwrap_or_else(|_| Err(unkillable()))

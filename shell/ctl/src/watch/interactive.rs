@@ -2,9 +2,10 @@
 
 use super::arguments::{self, Arguments};
 use super::{COMMAND, begin, show};
+use crate::output::{self, warn};
 use crate::print::Style;
 use crate::txn::words;
-use cli::{Command, Failure, Invocation, Program, Resolved, resolve, warn};
+use cli::{Command, Failure, Invocation, Program, Resolved, resolve};
 use client::Client;
 use std::io::BufRead;
 use tokio::sync::mpsc;
@@ -72,22 +73,22 @@ impl Watches {
     ) -> Result<(), Failure> {
         let words = words::split(line).ok_or_else(|| Failure::input("invalid syntax"))?;
         match words.first().map(Vec::as_slice) {
-            None => warn(format!("Invalid command: {line} (watch and progress supported)")),
+            None => warn(format!("Invalid command: {line} (watch and progress supported)")).await,
             Some(b"progress") => {
                 if words.len() > 1 {
-                    cli::warning("ignored the arguments of `progress`; it applies to all watches");
+                    output::warning("ignored the arguments of `progress`; it applies to all watches");
                 }
                 self.ask_for_progress();
             }
             Some(b"watch") if words.len() < 2 && variables.is_empty() => {
-                warn(format!("Invalid command {line} (command type or key is not provided)"));
+                warn(format!("Invalid command {line} (command type or key is not provided)")).await;
             }
             Some(b"watch") => {
                 let invocation = parse(words)?;
                 invocation.flags.warn_of_dropped();
                 let Arguments { keys, command } = arguments::split(&invocation, variables)?;
                 match arguments::request(keys, &invocation.flags) {
-                    Err(reason) => warn(format!("Invalid command {line} ({reason})")),
+                    Err(reason) => warn(format!("Invalid command {line} ({reason})")).await,
                     Ok(request) => {
                         let (sender, progress) = mpsc::channel(1);
                         self.progress.push(sender);
@@ -97,7 +98,7 @@ impl Watches {
                     }
                 }
             }
-            Some(_) => warn(format!("Invalid command {line} (only support watch)")),
+            Some(_) => warn(format!("Invalid command {line} (only support watch)")).await,
         }
         Ok(())
     }
