@@ -1,6 +1,7 @@
 //! `member add`, `remove`, `update` and `promote`.
 
 use super::quorum::{Change, Forecast};
+use super::target::labels;
 use super::{Target, member_json, members_json};
 use crate::print::{Format, Object, Style, json_header, json_hex_header};
 use crate::session::{Session, block_on};
@@ -66,12 +67,24 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
     }
     let response = response.map_err(Failure::error)?;
     let added = response.member.clone().unwrap_or_default();
+    warn_of_namesakes(&name, added.id, &response.members);
     let answer = Answer { header: response.header, member: Some(&added), members: &response.members };
     let place = if added.is_learner { "added as learner to" } else { "added to" };
     let simple = simple(added.id, place, response.header)
         + &environment(&name, &invocation.flags.text("peer-urls"), added.id, &response.members);
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
     Ok(())
+}
+
+/// The server never sees the name, so it cannot reject a duplicate.
+fn warn_of_namesakes(name: &str, added: u64, members: &[pb::Member]) {
+    let namesakes = labels(members.iter().filter(|member| member.name == name && member.id != added));
+    if !name.is_empty() && !namesakes.is_empty() {
+        cli::warning(format!(
+            "member {namesakes} already has this name. Give the new member another name in ETCD_NAME and \
+             ETCD_INITIAL_CLUSTER, or it cannot join"
+        ));
+    }
 }
 
 /// What the new member is to be started with.

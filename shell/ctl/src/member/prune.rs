@@ -1,12 +1,12 @@
 //! `member prune`: drives [`membership::prune`] through the Cluster API.
 
 use super::change::simple;
-use super::target::{label, labels};
+use super::target::{label, labels, proxy_problem};
 use crate::print::Format;
-use crate::session::{Session, block_on};
+use crate::session::{Session, block_on, reporting_client};
 use cli::format::quote;
 use cli::{Command, Failure, Flag, Flags, Invocation, Kind, print, warn};
-use client::{Client, Config};
+use client::Config;
 use membership::InitialCluster;
 use membership::prune::{self, Step};
 use membership::replace::Observation;
@@ -58,7 +58,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
                     session.explain(&error)
                 )));
             }
-            Err(Setback::Unmatched(message)) => return Err(Failure::error(message)),
+            Err(Setback::Usage(message)) => return Err(Failure::error(message)),
             Err(Setback::Rpc(error)) => error.to_string(),
             Err(Setback::NoQuorum(error)) => error.to_string(),
         };
@@ -80,7 +80,8 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 enum Setback {
     Rpc(client::Error),
     NoQuorum(prune::NoQuorum),
-    Unmatched(String),
+    /// A mistake in the command line, which no retry corrects.
+    Usage(String),
 }
 
 impl From<client::Error> for Setback {
@@ -100,9 +101,12 @@ struct Driver<'a> {
 impl Driver<'_> {
     /// Returns whether only the members to keep are left.
     async fn step(&mut self) -> Result<bool, Setback> {
-        let survey = Client::new(self.config.clone())?
+        let survey = reporting_client(self.config.clone())?
             .survey(self.config.dial_timeout.max(Duration::from_secs(1)))
             .await?;
+        if let Some(problem) = proxy_problem(&survey.list.members) {
+            return Err(Setback::Usage(problem.to_owned()));
+        }
         self.has_reached = true;
         let leader = survey.statuses.iter().find(|(_, id, status)| status.leader == id.0);
         let seen = Observation { members: &survey.list.members, healthy: &survey.healthy() };
@@ -117,7 +121,7 @@ impl Driver<'_> {
         // Only the leader moves its leadership, and it is the one member that is not being removed.
         let endpoints =
             leader.map_or_else(|| self.config.endpoints.clone(), |(endpoint, ..)| vec![endpoint.clone()]);
-        let client = Client::new(Config { endpoints: endpoints.clone(), ..self.config.clone() })?;
+        let client = reporting_client(Config { endpoints: endpoints.clone(), ..self.config.clone() })?;
         match step {
             Step::MoveLeader(MemberId(target_id)) => {
                 client.move_leader(pb::MoveLeaderRequest { target_id }).await?;
@@ -149,7 +153,7 @@ impl Driver<'_> {
             return Ok(());
         }
         let members = labels(members);
-        Err(Setback::Unmatched(format!(
+        Err(Setback::Usage(format!(
             "{problem}; the members are {members}. Correct the list, or pass --allow-missing"
         )))
     }

@@ -103,6 +103,9 @@ struct Driver<'a> {
 impl<'a> Driver<'a> {
     fn new(session: &'a Session, target: &str, urls: &[String], survey: &Survey) -> Result<Self, Failure> {
         let members = &survey.list.members;
+        if let Some(problem) = super::target::proxy_problem(members) {
+            return Err(Failure::error(problem));
+        }
         let mut replacement = Replacement::of_target(target, urls, members).map_err(Failure::error)?;
         replacement.is_forced = session.flags.bool("force");
         next(&replacement, survey)?;
@@ -117,7 +120,8 @@ impl<'a> Driver<'a> {
         if endpoints.is_empty() {
             endpoints.clone_from(&session.config.endpoints);
         }
-        let client = Client::new(Config { endpoints, ..session.config.clone() }).map_err(Failure::error)?;
+        let client = crate::session::reporting_client(Config { endpoints, ..session.config.clone() })
+            .map_err(Failure::error)?;
         let began = Instant::now();
         Ok(Self {
             session,

@@ -64,6 +64,12 @@ pub(super) fn labels<'a>(members: impl IntoIterator<Item = &'a pb::Member>) -> S
     members.into_iter().map(label).collect::<Vec<_>>().join(", ")
 }
 
+/// The problem, if `members` is the list of a gRPC proxy: it lists only proxies, which have no ID.
+pub(super) fn proxy_problem(members: &[pb::Member]) -> Option<&'static str> {
+    let is_proxy = !members.is_empty() && members.iter().all(|member| member.id == 0);
+    is_proxy.then_some("the endpoint is a gRPC proxy, which does not list the members; pass a member's endpoint in --endpoints")
+}
+
 fn id_of(name: &str, members: &[pb::Member]) -> Result<Option<u64>, Failure> {
     // A gRPC proxy lists itself, without an ID.
     let named: Vec<_> = members.iter().filter(|member| member.name == name && member.id != 0).collect();
@@ -75,6 +81,9 @@ fn id_of(name: &str, members: &[pb::Member]) -> Result<Option<u64>, Failure> {
 }
 
 fn unknown(name: &str, members: &[pb::Member]) -> String {
+    if let Some(problem) = proxy_problem(members) {
+        return format!("cannot look up the name \"{}\": {problem}", escape(name.as_bytes()));
+    }
     let has_unstarted = members.iter().any(|member| member.name.is_empty());
     let hint = if has_unstarted { ". A member has no name until it has started, so pass its ID" } else { "" };
     format!("no member is named \"{}\"; the members are {}{hint}", escape(name.as_bytes()), labels(members))
@@ -93,5 +102,13 @@ mod tests {
         assert!(id_of("m1", &members).unwrap_err().message.ends_with("IDs 1 (m1), 3 (m1)"));
         assert!(unknown("m4", &members).contains("4 (unstarted). A member has no name until"));
         assert!(Target::parse("", Failure::arguments).is_err());
+    }
+
+    #[test]
+    fn the_list_of_a_proxy_is_recognized() {
+        let proxy = [pb::Member { name: "host".to_owned(), ..Default::default() }];
+        assert_eq!(id_of("host", &proxy), Ok(None));
+        assert!(unknown("m1", &proxy).contains("the endpoint is a gRPC proxy"));
+        assert_eq!(proxy_problem(&Census::sketch("u", true).members), None);
     }
 }

@@ -14,6 +14,9 @@ const SYMPTOMS: [&str; 4] = [
     "code = DeadlineExceeded",
 ];
 
+/// The advice if the members show no fault.
+const SLOW: &str = "A member's disk or network may be slow; run `etcdctl doctor`";
+
 /// The endpoints whose connection failure was printed.
 static UNREACHABLE: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
@@ -81,7 +84,7 @@ fn cause(census: &Census, endpoints: &[String]) -> Option<String> {
     if census.members.is_empty() {
         return Some(match (leaderless, given.iter().find(|reply| reply.has_leader == Some(true))) {
             (Some(reply), _) => format!("no leader at {}, which did not list the members", reply.endpoint),
-            (None, Some(reply)) => format!("{} has a leader now", reply.endpoint),
+            (None, Some(reply)) => format!("{} is reachable and has a leader. {SLOW}", reply.endpoint),
             (None, None) => {
                 format!("{} is reachable, but did not tell whether it has a leader", given[0].endpoint)
             }
@@ -112,7 +115,7 @@ fn cause_among_members(census: &Census, has_leader: bool, leaderless: Option<&Re
         }
         // Members notice a lost quorum only after an election timeout, and client URLs may be unreachable from here.
         (true, None) if reached < quorum(voters) => format!("the quorum may be lost: {count}"),
-        (true, None) => format!("the cluster has a leader now: {count}"),
+        (true, None) => format!("the cluster has a leader and a quorum: {count}. {SLOW}"),
     }
 }
 
@@ -132,7 +135,7 @@ mod tests {
         check(&Census::sketch("unL", false), lost);
         check(&Census::sketch("uuu", false), "no leader: 3 of 3 voters reachable; an election");
         check(&Census::sketch("udd", true), "the quorum may be lost: 1 of 3");
-        check(&Census::sketch("uud", true), "the cluster has a leader now: 2 of 3");
+        check(&Census::sketch("uud", true), "the cluster has a leader and a quorum: 2 of 3");
         check(&Census::sketch("Lu", true), "only learners");
         check(&Census::default(), "no response from e1 within 1.2s");
         let mut cut_off = Census::sketch("uuu", true);

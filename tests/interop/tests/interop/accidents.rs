@@ -2,10 +2,13 @@
 
 use crate::clusters::id_of;
 use crate::command_line::words;
-use interop::{Cluster, Outcome, Place, Programs, Server, ours, skip};
+use interop::{Cluster, Outcome, Place, Programs, Relay, Server, Traffic, ours, skip};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use std::io::{Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// oxetcd's etcdctl at some endpoints.
@@ -65,7 +68,8 @@ fn pid(text: &str) -> Pid {
 #[test]
 fn members_are_selected_by_name_and_pruned_as_listed() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcdctl-3.7"]) else { return };
-    let cluster = Cluster::start("names", &[&*ours("etcd"); 3], &["--strict-reconfig-check=false"]);
+    let cluster =
+        Cluster::start("names", &[&*ours("etcd"); 3], &["--strict-reconfig-check=false", "--max-learners=2"]);
     let ctl = Ctl(&programs, cluster.endpoints());
     let keep = |index| format!("--keep={}={}", cluster.name(index), cluster.peer_url(index));
     let (all, two) = ([0, 1, 2].map(keep).join(" "), [0, 1].map(keep).join(" "));
@@ -90,6 +94,11 @@ fn members_are_selected_by_name_and_pruned_as_listed() {
     ctl.check(&format!("member promote {name}"), 1, "can only promote a learner");
     ctl.quiet("member add new --learner --peer-urls=http://127.0.0.1:1");
     ctl.check("member remove new", 128, "A member has no name until it has started");
+    let namesake = format!("member add {name} --learner --peer-urls=http://127.0.0.1:2");
+    ctl.check(&namesake, 0, &format!("Warning: member {id} ({name}) already has this name"));
+    let prune = format!("member prune {all} --if-available --wait-timeout=0s --command-timeout=1s");
+    let wrong_scheme = format!("https://{}", cluster.endpoint(0).trim_start_matches("http://"));
+    Ctl(&programs, wrong_scheme).until_noted(&prune, "failed to connect to endpoint");
     ctl.check("member remove ''", 128, "Error: bad member ID arg");
     ctl.quiet(&format!("move-leader {}", cluster.name(0)));
     let removed = Ctl(&programs, cluster.endpoint(0)).check(&format!("member remove {name}"), 0, "");
@@ -236,6 +245,172 @@ fn a_lost_lock_is_mentioned_and_can_stop_the_command() {
     for name in ["orphan", "stubborn"] {
         assert!(test_kill_process(pid(&read(name))).is_err(), "the {name} process still runs");
     }
+}
+
+/// etcdctl, whose standard output and standard error are a full socket.
+struct Blocked {
+    child: Child,
+    reader: UnixStream,
+}
+
+impl Blocked {
+    fn spawn(mut command: Command, place: &Place) -> Self {
+        let (reader, mut writer) = UnixStream::pair().expect("a socket pair");
+        writer.set_nonblocking(true).expect("the socket is open");
+        while writer.write(&[0; 4096]).is_ok() {}
+        writer.set_nonblocking(false).expect("the socket is open");
+        reader.set_read_timeout(Some(Duration::from_secs(60))).expect("the socket is open");
+        let stream = || OwnedFd::from(writer.try_clone().expect("a free descriptor"));
+        command.current_dir(place.path()).stdin(Stdio::null()).stdout(stream()).stderr(stream());
+        Self { child: command.spawn().expect("etcdctl starts"), reader }
+    }
+
+    /// Unblocks the output, and reads until `text` has arrived.
+    fn read_until(&mut self, text: &str) {
+        let (mut seen, mut buffer) = (String::new(), [0; 4096]);
+        while !seen.contains(text) {
+            let count = self.reader.read(&mut buffer).unwrap_or(0);
+            assert!(count > 0, "no {text:?} in {seen:?}");
+            seen += String::from_utf8_lossy(&buffer[..count]).trim_start_matches('\0');
+        }
+    }
+
+    fn exit_code(&mut self) -> Option<i32> {
+        until("the exit", || self.child.try_wait().expect("it is a child")).code()
+    }
+}
+
+impl Drop for Blocked {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+#[test]
+fn blocked_output_stops_neither_renewals_nor_pings() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl", "etcd-3.7"]) else { return };
+    let place = Place::new("blocked-output");
+    // This server closes a connection that does not respond to its pings.
+    let pings = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=4s"];
+    let _server = place.start(&programs.path("etcd-3.7"), &pings);
+    let ctl = Ctl(&programs, place.endpoint());
+    let spawn = |line: &str| Blocked::spawn(ctl.command(line), &place);
+    let grant =
+        |ttl: u32| ctl.quiet(&format!("lease grant {ttl}")).split(' ').nth(1).expect("an ID").to_owned();
+    let keys = || ctl.quiet("get held/ --prefix --keys-only").split_whitespace().count();
+
+    ctl.quiet("put watched first");
+    let mut watch = spawn("watch watched --rev=1");
+    let lease = grant(5);
+    let mut keep_alive = spawn(&format!("lease keep-alive {lease}"));
+    ctl.quiet(&format!("put held/key v --lease={lease}"));
+    let mut holders = ["lock held/a --ttl=5", "lock held/b --ttl=5", "elect held/c me"].map(spawn);
+    until("all keys", || (keys() == 4).then_some(()));
+    let clock = format!("lease timetolive {}", grant(8));
+    until("the passing of the TTLs", || ctl.quiet(&clock).contains("already expired").then_some(()));
+    assert_eq!(keys(), 4, "a lease has expired");
+
+    // A watch that had lost its connection could not resume after this compaction.
+    for line in ["put watched second", "put watched third"] {
+        ctl.quiet(line);
+    }
+    let status = ctl.quiet("get watched -w fields");
+    let revision = status.lines().find_map(|line| line.strip_prefix("\"Revision\" : ")).expect("a revision");
+    ctl.quiet(&format!("compaction {revision}"));
+    watch.read_until("PUT\nwatched\nfirst\nPUT\nwatched\nsecond\nPUT\nwatched\nthird\n");
+
+    keep_alive.read_until("keepalived with TTL(5)\n");
+    holders[0].read_until("held/a/");
+    for holder in &mut holders {
+        kill_process(Pid::from_child(&holder.child), Signal::TERM).expect("it runs");
+    }
+    assert_eq!(holders.each_mut().map(Blocked::exit_code), [Some(0); 3]);
+    assert_eq!(keys(), 1, "the holders have released their keys");
+}
+
+#[test]
+fn blocked_output_does_not_keep_a_command_running_without_its_lock() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("blocked-loss");
+    let _server = place.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, place.endpoint());
+    let line = "lock l --stop-on-loss --ttl=600 -- sh -c 'echo $$ >new; mv new pid; exec sleep 100'";
+    let mut lock = Blocked::spawn(ctl.command(line), &place);
+    let command = pid(&until("the command", || std::fs::read_to_string(place.path().join("pid")).ok()));
+    ctl.quiet("del l/ --prefix");
+    until("the command's exit", || test_kill_process(command).err());
+    until("the revocation", || ctl.quiet("lease list").starts_with("found 0").then_some(()));
+    lock.read_until("Another client may hold it now\nError: lock lost\n");
+    assert_eq!(lock.exit_code(), Some(1));
+}
+
+#[test]
+fn a_failed_release_is_an_error_and_a_slow_one_is_not() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("release");
+    let _server = place.start(&ours("etcd"), &[]);
+    let port = place.endpoint().rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
+    let (dead, slow) = (Relay::start(port), Relay::start(port));
+    let spawn = |relay: &Relay, line: &str| {
+        let mut command = Ctl(&programs, format!("127.0.0.1:{}", relay.port())).command(line);
+        command.current_dir(place.path());
+        let mut running = Server::spawn(command, place.path());
+        running.wait_for("ready");
+        running
+    };
+    let job = "-- sh -c 'echo ready; until [ -e end ]; do sleep 0.05; done; exit $0'";
+    let failing = [
+        (format!("lock a --ttl=600 {job} 0"), 1, "Error: failed to release the lock: "),
+        (format!("lock b --ttl=600 {job} 7"), 7, "Warning: failed to release the lock: "),
+        ("lock ready --ttl=600".to_owned(), 1, "Error: failed to release the lock: "),
+        ("elect c ready".to_owned(), 1, "Error: failed to leave the election: "),
+    ]
+    .map(|(line, code, text)| (spawn(&dead, &line), code, text));
+    let mut patient = spawn(&slow, "lock slow/ready --ttl=600 --command-timeout=10m");
+
+    dead.stall(Traffic::All);
+    slow.stall(Traffic::All);
+    for holder in [&patient, &failing[2].0, &failing[3].0] {
+        holder.signal(Signal::INT);
+    }
+    std::fs::write(place.path().join("end"), "").expect("a file can be made");
+    for (mut holder, code, text) in failing {
+        assert_eq!(holder.wait().code(), Some(code), "{}", holder.log());
+        assert!(holder.log().contains(text), "{}", holder.log());
+    }
+    slow.stall(Traffic::None);
+    assert_eq!(patient.wait().code(), Some(0), "{}", patient.log());
+    assert_eq!(Ctl(&programs, place.endpoint()).quiet("get slow/ --prefix"), "");
+}
+
+#[test]
+fn signals_stop_the_command_before_the_lock_is_released() {
+    let Some(programs) = Programs::find(&["etcd", "etcdctl"]) else { return };
+    let place = Place::new("stop-signals");
+    let _server = place.start(&ours("etcd"), &[]);
+    let ctl = Ctl(&programs, place.endpoint());
+    let spawn = |signal_option: &str| {
+        let get = format!("{} --endpoints={} get $ETCD_LOCK_KEY", ours("etcdctl").display(), ctl.1);
+        let script = format!("trap \"{get}; exit 7\" TERM; sleep 100 & echo started; wait");
+        let lock = ctl.command(&format!("lock held --stop-on-loss --ttl=600 -- sh -c '{script}'"));
+        let mut command = Command::new("env");
+        command.arg(signal_option).arg(lock.get_program()).args(lock.get_args());
+        let mut running = Server::spawn(command, place.path());
+        running.wait_for("started");
+        running
+    };
+    for signal in [Signal::HUP, Signal::TERM, Signal::QUIT] {
+        let (status, log) = spawn("--default-signal=HUP,QUIT").end_with(signal);
+        assert_eq!(status.code(), Some(7), "{signal:?}: {log}");
+        assert!(log.contains("held/"), "the lock outlasts the command: {log}");
+        assert_eq!(ctl.quiet("get held/ --prefix"), "");
+    }
+    let nohup = spawn("--ignore-signal=HUP");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", nohup.id())).expect("it runs");
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).expect("a mask");
+    assert_eq!(u64::from_str_radix(ignored.trim(), 16).map(|mask| mask & 1), Ok(1), "SIGHUP stays ignored");
+    assert_eq!(nohup.stop().code(), Some(7));
 }
 
 /// The first process of a new PID namespace.
