@@ -4,9 +4,11 @@ mod certificates;
 mod consistency;
 mod coverage;
 mod membership;
+mod permissions;
 mod quorum;
 mod services;
 mod speed;
+mod stalls;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -45,9 +47,11 @@ pub(super) fn diagnose(facts: &Facts, etcdctl: &Etcdctl) -> Report {
         membership::check(&mut exam);
         storage::check(&mut exam);
         speed::check(&mut exam);
+        stalls::check(&mut exam);
         consistency::check(&mut exam);
         services::check(&mut exam);
     }
+    permissions::annotate(&mut exam);
     exam.into_report()
 }
 
@@ -63,6 +67,11 @@ pub(super) fn passing_symptoms(facts: &Facts) -> Vec<(&'static str, Vec<String>)
     let unseen = report.members.into_iter().filter(|member| member.presence == Presence::SeenByPeers);
     symptoms.extend(unseen.map(|member| ("not-examined", vec![member.name])));
     symptoms
+}
+
+/// Whether a disk may hang, and more rounds can tell.
+pub(super) fn awaits_disk(facts: &Facts) -> bool {
+    stalls::is_open(&Cluster::of(facts))
 }
 
 impl Exam<'_> {
@@ -100,6 +109,11 @@ impl Exam<'_> {
         }
     }
 
+    /// Adds a cause to the advice for a member that may be unable to connect to its peers.
+    fn with_peer_certificates(&self, finding: Finding) -> Finding {
+        if self.cluster.has_peer_tls() { finding.advise(certificates::PEER_ADVICE) } else { finding }
+    }
+
     fn into_report(self) -> Report {
         let Self { cluster, mut findings, gaps, mut not_applicable, covered, .. } = self;
         findings.sort_by_key(|finding| finding.severity);
@@ -115,6 +129,8 @@ impl Exam<'_> {
         let verdict = match findings.first().map(|finding| finding.severity) {
             Some(Severity::Critical) => Verdict::Critical,
             _ if cluster.members.is_empty() => Verdict::Incomplete,
+            // The verdict `warning` says that the cluster serves.
+            _ if cluster.has_quorum().is_none() && !cluster.is_standby() => Verdict::Incomplete,
             Some(Severity::Warning) => Verdict::Warning,
             None if gaps.iter().any(|gap| gap.essential) => Verdict::Incomplete,
             None => Verdict::Healthy,

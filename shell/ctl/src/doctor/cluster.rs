@@ -111,13 +111,42 @@ impl<'a> Cluster<'a> {
         self.voters().count() / 2 + 1
     }
 
-    /// `None` if no member could be asked for a linearizable read.
+    /// `None` if no member could be asked for a linearizable read, and a voter may be up.
     pub(super) fn has_quorum(&self) -> Option<bool> {
         let any = |read| self.examined().any(|member| member.read() == read);
-        if any(Read::Served) { Some(true) } else { any(Read::Failed).then_some(false) }
+        if any(Read::Served) {
+            Some(true)
+        } else {
+            (any(Read::Failed) || self.has_lost_all_voters()).then_some(false)
+        }
+    }
+
+    /// A learner of Go etcd rejects linearizable reads, and keeps naming a leader that is gone. Its connections tell.
+    fn has_lost_all_voters(&self) -> bool {
+        self.examined().any(|member| member.metrics.is_some())
+            && self.voters().all(|member| member.presence == Presence::Down)
+    }
+
+    /// A standby has no quorum to check.
+    pub(super) fn is_standby(&self) -> bool {
+        self.examined().all(|member| member.standby_state().is_some())
+    }
+
+    /// Whether members connect to each other with TLS.
+    pub(super) fn has_peer_tls(&self) -> bool {
+        self.members.len() > 1
+            && self.members.iter().flat_map(|it| &it.peer_urls).any(|url| urls::has_tls(url))
+    }
+
+    /// The highest commit index of the first round. Entries up to it are no longer in flight.
+    pub(super) fn earlier_commit_index(&self) -> Option<u64> {
+        self.examined().filter_map(|it| Some(it.earlier_vitals.as_ref()?.commit_index)).max()
     }
 
     pub(super) fn leader(&self) -> Option<&Member<'a>> {
+        if self.has_quorum() == Some(false) {
+            return None;
+        }
         let informed = self.examined().filter(|member| member.read() != Read::Failed);
         self.member(informed.filter_map(Member::leader_id).next()?)
     }

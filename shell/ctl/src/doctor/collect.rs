@@ -1,6 +1,6 @@
 //! The order and the timing of the examination.
 
-use super::checks::passing_symptoms;
+use super::checks::{awaits_disk, passing_symptoms};
 use super::cluster::{Cluster, MEMBERS_MAX, Presence};
 use super::facts::{Chain, Facts, Fault, Origin, Relayed, Visit};
 use super::visit::{Access, Caller};
@@ -41,7 +41,7 @@ pub(super) async fn collect(access: Access, timeout: Duration, flags: &Flags) ->
 }
 
 /// Visits all members at least twice, to get rates. Symptoms that an election or a restart also has must outlast
-/// [`SETTLING_TIME`], and be the same in two rounds.
+/// [`SETTLING_TIME`], and be the same in two rounds. A disk that may hang is observed for longer.
 async fn observe(access: &Arc<Access>, end: Instant) -> (Facts, Callers) {
     let start = Instant::now();
     let mut targets: Targets = access.config.endpoints.iter().map(|url| (url.clone(), Vec::new())).collect();
@@ -58,13 +58,16 @@ async fn observe(access: &Arc<Access>, end: Instant) -> (Facts, Callers) {
             facts.earlier = previous;
         }
         facts.now = time::OffsetDateTime::now_utc().unix_timestamp();
+        facts.observed = round_start - start;
         callers = new_callers;
         let found = passing_symptoms(&facts);
         let has_lasted = round_start >= start + SETTLING_TIME || start.elapsed() >= SETTLING_TIME + PAUSE;
         let is_settled = !is_first && (found.is_empty() || (has_lasted && symptoms.as_ref() == Some(&found)));
         let next = (round_start + PAUSE).max(Instant::now());
         // What follows the rounds needs a step too.
-        if is_settled || next + round_start.elapsed().min(access.step) + access.step > end {
+        if (is_settled && !awaits_disk(&facts))
+            || next + round_start.elapsed().min(access.step) + access.step > end
+        {
             break;
         }
         symptoms = Some(found);

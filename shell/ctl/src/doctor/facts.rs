@@ -16,6 +16,8 @@ pub(super) struct Facts {
     pub visits: Vec<Visit>,
     /// The first round, if there were several. Rates are differences from it.
     pub earlier: Vec<Visit>,
+    /// The time between the starts of these two rounds.
+    pub observed: Duration,
     pub hashes: Hashes,
     /// `--hash`.
     pub is_hash_required: bool,
@@ -41,6 +43,8 @@ pub(super) struct Visit {
     pub status: Result<pb::StatusResponse, Fault>,
     pub list: Result<pb::MemberListResponse, Fault>,
     pub metrics: Result<Metrics, Fault>,
+    /// An RPC without a login was denied, so auth is enabled.
+    pub needs_login: bool,
     pub read: Read,
     /// How much longer that read took than a serializable one, which needs no other member.
     pub quorum_delay: Option<Duration>,
@@ -119,6 +123,7 @@ impl Visit {
             status: Err(fault.clone()),
             list: Err(fault.clone()),
             metrics: Err(fault.clone()),
+            needs_login: false,
             read: Read::Unknown,
             quorum_delay: None,
             liveness_failure: None,

@@ -35,6 +35,7 @@ pub(super) fn healthy(count: u64) -> Facts {
             status: Ok(status),
             list: Ok(pb::MemberListResponse { header, members: (1..=count).map(listed).collect() }),
             metrics: Ok(metrics(id, &peers, "")),
+            needs_login: false,
             read: Read::Served,
             quorum_delay: None,
             liveness_failure: None,

@@ -76,6 +76,9 @@ fn verdict(report: &Report) -> String {
         Verdict::Healthy if report.not_checked.is_empty() => "healthy".to_owned(),
         Verdict::Healthy => "healthy, as far as checked".to_owned(),
         Verdict::Incomplete if report.members.is_empty() => "could not examine the cluster".to_owned(),
+        Verdict::Incomplete if !report.findings.is_empty() => {
+            format!("incomplete; {warnings}, and the cluster may not be serving")
+        }
         Verdict::Incomplete => "incomplete; nothing found in what could be checked".to_owned(),
         Verdict::Warning => warnings,
         Verdict::Critical => format!("{critical} critical, {warnings}"),

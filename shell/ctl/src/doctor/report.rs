@@ -22,7 +22,7 @@ pub(super) struct Report {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Verdict {
     Healthy,
-    /// Nothing was found, but an essential check could not be made.
+    /// Nothing was found, but an essential check could not be made. Or there are warnings, and the quorum is unknown.
     Incomplete,
     Warning,
     Critical,

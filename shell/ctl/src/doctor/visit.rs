@@ -37,6 +37,15 @@ pub(super) struct Caller {
     authenticated: Result<Client, &'static str>,
 }
 
+/// What the attempt at a linearizable read has shown.
+struct Reading {
+    read: Read,
+    /// See [`Visit::quorum_delay`].
+    quorum_delay: Option<Duration>,
+    /// The RPC needed a login.
+    is_denied: bool,
+}
+
 impl Access {
     /// `timeout` is that of the whole examination.
     pub(super) fn new(session: &Session, timeout: Duration) -> Result<Self, Failure> {
@@ -90,6 +99,7 @@ impl Access {
             None => Ok(self.client(url, self.config.credentials.clone())?),
         };
         let mut caller = Caller { anonymous, authenticated };
+        let is_status_denied = matches!(status, Err(Fault::Denied(_)));
         let status = match status {
             Err(Fault::Denied(_)) => {
                 caller.call(self.step, |client| async move { client.status().await }).await
@@ -100,14 +110,25 @@ impl Access {
             caller.authenticated = Err("the member does not respond to authenticated requests");
         }
         let mut visit = Visit { status, metrics, ..Visit::failed(url, listed.is_empty(), &Fault::Silent) };
-        let (list, (read, quorum_delay), liveness_failure, health_reason, standby_problem) = tokio::join!(
+        let (list, reading, liveness_failure, health_reason, standby_problem) = tokio::join!(
             self.member_list(&visit, &caller),
             self.read(&visit, &caller),
             self.liveness_failure(url),
             self.health_reason(&visit),
             self.standby_problem(&visit, &caller),
         );
-        visit = Visit { list, read, quorum_delay, liveness_failure, health_reason, standby_problem, ..visit };
+        let Reading { read, quorum_delay, is_denied } = reading;
+        let needs_login = is_status_denied || is_denied;
+        visit = Visit {
+            list,
+            needs_login,
+            read,
+            quorum_delay,
+            liveness_failure,
+            health_reason,
+            standby_problem,
+            ..visit
+        };
         Ok((visit, caller))
     }
 
@@ -165,15 +186,16 @@ impl Access {
         Ok(list)
     }
 
-    /// Tries a linearizable read: by RPC, or through a health check if RPCs are denied. Also returns [`Visit::quorum_delay`].
-    async fn read(&self, visit: &Visit, caller: &Caller) -> (Read, Option<Duration>) {
+    /// Tries a linearizable read: by RPC, or through a health check if RPCs are denied.
+    async fn read(&self, visit: &Visit, caller: &Caller) -> Reading {
         let has_leader = match (&visit.status, &visit.metrics) {
             (Ok(status), _) => status.leader != 0,
             (_, Ok(metrics)) => metrics.value("etcd_server_has_leader") == Some(1.0),
             _ => true,
         };
+        let untimed = |read| Reading { read, quorum_delay: None, is_denied: false };
         if !has_leader {
-            return (Read::Failed, None);
+            return untimed(Read::Failed);
         }
         if visit.status.is_ok() {
             let request = pb::RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
@@ -184,13 +206,18 @@ impl Access {
             };
             let ((outcome, took), (_, took_locally)) = tokio::join!(timed(request), timed(local));
             match outcome {
-                Ok(Ok(_)) => return (Read::Served, Some(took.saturating_sub(took_locally))),
-                Ok(Err(error)) if error.is_access_denied() => {}
-                Ok(Err(error)) if is_rejected_by_role(&error) => return (Read::Unknown, None),
-                Ok(Err(_)) | Err(_) => return (Read::Failed, None),
+                Ok(Ok(_)) => {
+                    Reading { quorum_delay: Some(took.saturating_sub(took_locally)), ..untimed(Read::Served) }
+                }
+                Ok(Err(error)) if error.is_access_denied() => {
+                    Reading { is_denied: true, ..untimed(self.read_by_health_check(visit).await) }
+                }
+                Ok(Err(error)) if is_rejected_by_role(&error) => untimed(Read::Unknown),
+                Ok(Err(_)) | Err(_) => untimed(Read::Failed),
             }
+        } else {
+            untimed(self.read_by_health_check(visit).await)
         }
-        (self.read_by_health_check(visit).await, None)
     }
 
     async fn read_by_health_check(&self, visit: &Visit) -> Read {

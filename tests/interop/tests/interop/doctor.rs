@@ -225,7 +225,9 @@ fn lose_the_quorum_with_auth(stage: &Stage) {
     stage.etcdctl(&first, &["auth", "enable"]);
     stage.doctor(&first, &["--user", &root]).expect_healthy().expect_passed("hashes");
     stage.doctor(&first, &["--user", &user]).expect_healthy().says("a hash needs the root role");
-    stage.doctor(&cluster.endpoints(), &[]).expect(1, &[]).says("--user").expect_passed("alarms");
+    let report = stage.doctor(&cluster.endpoints(), &[]);
+    report.expect(1, &[]).says("--user").says("a hash needs a login");
+    assert_eq!(report.json["passed"], serde_json::json!(["alarms"]));
 
     cluster.kill(1);
     cluster.kill(2);

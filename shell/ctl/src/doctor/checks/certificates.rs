@@ -1,7 +1,7 @@
 //! Certificates that have expired, or will soon.
 
-use super::super::facts::{Chain, Origin};
-use super::super::report::{Check, Finding, Gap};
+use super::super::facts::{Chain, Facts, Origin};
+use super::super::report::{Check, Finding, Gap, Severity};
 use super::Exam;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -15,11 +15,7 @@ pub(super) fn check(exam: &mut Exam) {
     let mut unread = Vec::new();
     for chain in &facts.chains {
         match &chain.certificates {
-            Ok(certificates) => {
-                let in_use = certificates.iter().filter(|it| is_in_use(it, chain, &facts.chains));
-                let first_to_end = in_use.min_by_key(|it| (it.not_before <= facts.now, it.not_after));
-                exam.findings.extend(first_to_end.and_then(|it| expiry(it, &chain.origin, facts.now)));
-            }
+            Ok(_) => exam.findings.extend(first_expiry(chain, facts)),
             Err(fault) => unread.push(format!("{} ({fault})", place(&chain.origin))),
         }
     }
@@ -32,6 +28,29 @@ pub(super) fn check(exam: &mut Exam) {
     if !exam.cluster.is_listed {
         exam.gaps.push(Gap::minor(&[Check::Certificates], "the peer URLs are unknown"));
     }
+    // A member presents it only to the peers that it dials, and no metric has its expiry.
+    if exam.cluster.has_peer_tls() {
+        let reason = "a --peer-client-cert-file, if the members have one, cannot be read from here. On each host, run \
+                      openssl x509 -noout -enddate -in FILE";
+        exam.gaps.push(Gap::minor(&[Check::Certificates], reason));
+    }
+}
+
+/// Whether there is a finding that a certificate of the handshake with the client URL `url` is not valid now.
+pub(super) fn is_invalid_at(facts: &Facts, url: &str) -> bool {
+    let is_involved = |chain: &&Chain| match &chain.origin {
+        Origin::ClientUrl(own) => own == url,
+        Origin::PeerUrl(_) => false,
+        Origin::CertFile(_) | Origin::CaFile(_) => true,
+    };
+    let mut findings = facts.chains.iter().filter(is_involved).filter_map(|chain| first_expiry(chain, facts));
+    findings.any(|finding| finding.severity == Severity::Critical)
+}
+
+fn first_expiry(chain: &Chain, facts: &Facts) -> Option<Finding> {
+    let in_use = chain.certificates.iter().flatten().filter(|it| is_in_use(it, chain, &facts.chains));
+    let first_to_end = in_use.min_by_key(|it| (it.not_before <= facts.now, it.not_after))?;
+    expiry(first_to_end, &chain.origin, facts.now)
 }
 
 /// A CA counts only if it has issued one of the certificates, and the same bundle has no renewal of it.
@@ -100,5 +119,6 @@ fn date(seconds: i64) -> String {
     time.unwrap_or_else(|| "an invalid time".to_owned())
 }
 
+pub(super) const PEER_ADVICE: &str = "An expired peer certificate can cause this too. Check --peer-cert-file and --peer-client-cert-file on all members";
 const DAY: i64 = 24 * 3600;
 const NOTICE_SECONDS: i64 = 30 * DAY;

@@ -4,7 +4,7 @@ use super::super::cluster::{Member, Presence};
 use super::super::facts::{Fault, Visit};
 use super::super::report::{Check, Finding, Gap};
 use super::super::urls;
-use super::{Exam, names, why_unreached};
+use super::{Exam, certificates, names, why_unreached};
 use std::collections::BTreeMap;
 
 /// The checks that need a member's `/metrics`.
@@ -37,10 +37,12 @@ fn member_list(exam: &mut Exam, given: &[&Visit]) {
         Some(fault) => format!("{fault}. Give the client URL of a voter in --endpoints"),
         None => "no response".to_owned(),
     };
-    let checks = [Check::Quorum, Check::Members];
+    // One member of a quorum knows the alarms of all. The certificates have a gap of their own.
+    let checks: Vec<_> =
+        Check::ALL.into_iter().filter(|it| ![Check::Alarms, Check::Certificates].contains(it)).collect();
     exam.gaps.push(Gap::essential(
         &checks,
-        format!("the member list, and so the failure tolerance, is unknown: {cause}"),
+        format!("the member list is unknown, so members may be missing from this report: {cause}"),
     ));
 }
 
@@ -126,10 +128,17 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit) {
         return;
     }
     let cause = fault.to_string();
+    let has_expired = cause.contains("expired");
+    if has_expired && certificates::is_invalid_at(exam.cluster.facts, &visit.url) {
+        return;
+    }
     let advice = match fault {
         Fault::Silent => {
             "It accepts connections, so it is frozen or starting. A member does not respond until it has reached a quorum: start the \
              others, and read its server log. Its --listen-metrics-urls respond earlier, and can be given in --endpoints"
+        }
+        _ if has_expired => {
+            "Renew the certificate that has expired, or correct the clock of this machine or of the member"
         }
         _ if cause.contains("x509") => {
             "Give --cacert the server's CA, and use a host name that its certificate has"
@@ -144,5 +153,12 @@ fn failed_endpoint(exam: &mut Exam, visit: &Visit) {
         _ => "Check that this is a client URL. If it has TLS, use https:// and --cacert",
     };
     let finding = Finding::warning(Check::Members, "endpoint-unreachable", format!("{}: {cause}", visit.url));
-    exam.findings.push(finding.advise(advice).if_it_lasts());
+    let mut finding = finding.advise(advice).if_it_lasts();
+    // Without the member list, only the client URL suggests that the peers use TLS.
+    if *fault == Fault::Silent
+        && (exam.cluster.has_peer_tls() || (!exam.cluster.is_listed && urls::has_tls(&visit.url)))
+    {
+        finding = finding.advise(certificates::PEER_ADVICE);
+    }
+    exam.findings.push(finding);
 }

@@ -4,7 +4,7 @@ use super::super::cluster::{Member, Presence};
 use super::super::commands::quoted;
 use super::super::facts::Read;
 use super::super::report::{Check, Finding};
-use super::{Exam, names, why_unreached};
+use super::{Exam, consistency, names, why_unreached};
 use std::collections::BTreeMap;
 use types::Version;
 
@@ -29,6 +29,10 @@ fn down(exam: &Exam, member: &Member) -> Finding {
     let message = format!("{name} is down or cut off: no peer is connected to it, and {cause}");
     let finding = Finding::warning(Check::Members, "member-down", message)
         .advise(format!("Start {name}. If it exits, its server log says why"));
+    let finding = exam.with_peer_certificates(finding);
+    if consistency::divergence(exam.cluster).is_some_and(|it| !it.is_decided) && !member.is_learner {
+        return finding.advise("Keep its data: it can show which of the others is right");
+    }
     // Membership changes need a quorum.
     if exam.cluster.has_quorum() != Some(true) {
         return finding;
@@ -48,7 +52,9 @@ fn silent(exam: &Exam, member: &Member) -> Finding {
         }
         _ => "A member does not respond until it has reached a quorum after its start. Start the others",
     };
-    Finding::warning(Check::Members, "member-not-responding", message).advise(advice)
+    exam.with_peer_certificates(
+        Finding::warning(Check::Members, "member-not-responding", message).advise(advice),
+    )
 }
 
 fn unstarted(exam: &Exam, member: &Member) -> Finding {
@@ -84,14 +90,16 @@ fn cut_off(exam: &Exam, member: &Member) -> Option<Finding> {
         "Check its disk, and the network between its peer URL {urls} and those of the others, in both directions. Until \
          then, take it out of the clients' endpoints"
     );
-    Some(Finding::critical(Check::Members, "member-cut-off", message).advise(advice))
+    Some(
+        exam.with_peer_certificates(
+            Finding::critical(Check::Members, "member-cut-off", message).advise(advice),
+        ),
+    )
 }
 
 /// Compares with the commit index of the first round, so that entries in flight do not count.
 fn lagging(exam: &Exam, member: &Member) -> Option<Finding> {
-    let committed =
-        exam.cluster.examined().filter_map(|it| Some(it.earlier_vitals.as_ref()?.commit_index)).max()?;
-    let lag = committed.saturating_sub(member.vitals.as_ref()?.applied_index);
+    let lag = exam.cluster.earlier_commit_index()?.saturating_sub(member.vitals.as_ref()?.applied_index);
     (lag > LAG_ENTRIES_MAX).then(|| {
         Finding::warning(
             Check::Members,

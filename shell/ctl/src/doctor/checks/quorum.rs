@@ -3,11 +3,11 @@
 use super::super::cluster::{Member, Presence};
 use super::super::facts::{Read, Visit};
 use super::super::report::{Check, Finding, Gap};
-use super::{Exam, names};
+use super::{Exam, consistency, names};
 
 pub(super) fn check(exam: &mut Exam) {
     let cluster = exam.cluster;
-    if cluster.examined().all(|member| member.standby_state().is_some()) {
+    if cluster.is_standby() {
         exam.not_applicable.push(Check::Quorum);
         return;
     }
@@ -34,18 +34,20 @@ fn no_quorum(exam: &Exam) -> Finding {
         Finding::critical(Check::Quorum, "no-quorum", message).if_it_lasts()
     };
     if !cluster.is_listed {
-        let failing: Vec<_> = cluster.examined().filter(|member| member.read() == Read::Failed).collect();
+        let failing: Vec<_> =
+            cluster.examined().filter(|it| it.read() == Read::Failed || it.is_learner).collect();
         let finding = finding(format!("there is no quorum for {}", names(&failing)))
             .advise("Start the members that are down, or restore the network to them");
-        return with_last_resort(finding, &up);
+        return with_last_resort(exam, finding, &up);
     }
     if up.len() >= needed {
         let urls: Vec<_> = up.iter().flat_map(|member| &member.peer_urls).map(String::as_str).collect();
-        return finding(format!("{} of {voters} voters are up, but no leader serves them", up.len())).advise(format!(
+        let finding = finding(format!("{} of {voters} voters are up, but no leader serves them", up.len())).advise(format!(
             "Fix the other findings first. Then check the disks, and that the members reach each other at {}. Their \
              server logs say why a connection fails",
             urls.join(", ")
         ));
+        return exam.with_peer_certificates(finding);
     }
     let finding = finding(format!("{} of {voters} voters are available, and {needed} are needed", up.len()))
         .about(&missing)
@@ -53,11 +55,17 @@ fn no_quorum(exam: &Exam) -> Finding {
             "Bring back {}: start what is down, or restore the network. That loses no data",
             names(&missing)
         ));
-    with_last_resort(finding, &up)
+    with_last_resort(exam, finding, &up)
 }
 
 /// Membership changes need a quorum, so only a forced new cluster helps if the others do not return.
-fn with_last_resort(finding: Finding, up: &[&Member]) -> Finding {
+fn with_last_resort(exam: &Exam, finding: Finding, up: &[&Member]) -> Finding {
+    if consistency::divergence(exam.cluster).is_some() {
+        return finding.advise(
+            "The survivors hold different data, and doctor cannot tell which is right. If the others are lost for good, see \
+             data-differs",
+        );
+    }
     let known = up.iter().filter_map(|member| Some((member.vitals.as_ref()?.commit_index, member)));
     let Some((_, newest)) = known.max_by_key(|(index, _)| *index) else { return finding };
     let text = format!(

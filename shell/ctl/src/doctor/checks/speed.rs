@@ -154,7 +154,7 @@ fn slow_link([a, b]: [&Member; 2], seconds: f64) -> Finding {
     )
 }
 
-const FSYNC: &str = "etcd_disk_wal_fsync_duration_seconds";
+pub(super) const FSYNC: &str = "etcd_disk_wal_fsync_duration_seconds";
 const ROUND_TRIP: &str = "etcd_network_peer_round_trip_time_seconds";
 const SLOW_READ: Duration = Duration::from_millis(200);
 // Each is just below or at a bucket bound of its histogram.

@@ -1,8 +1,8 @@
 //! Alarms, the quota, fragmentation and missing compaction.
 
-use super::super::cluster::Member;
+use super::super::cluster::{Member, Presence};
 use super::super::report::{Check, Finding, Gap};
-use super::{Exam, names};
+use super::{Exam, consistency, names};
 use cli::format::size_text;
 use std::collections::BTreeSet;
 use usage::report::Vitals;
@@ -39,6 +39,11 @@ pub(super) fn check(exam: &mut Exam) {
 /// The active alarms, each with its member's ID or 0. A member that is cut off may know alarms that have been disarmed.
 fn alarms(exam: &mut Exam) -> BTreeSet<(String, u64)> {
     let cluster = exam.cluster;
+    let is_complete = cluster.is_listed && cluster.voters().all(|it| it.presence == Presence::Examined);
+    if cluster.has_quorum() != Some(true) && !is_complete {
+        let reason = "no member is known to have a quorum, so the others may have newer ones";
+        exam.gaps.push(Gap::minor(&[Check::Alarms], reason));
+    }
     let informed =
         || cluster.examined().filter(|member| member.is_working() || cluster.has_quorum() != Some(true));
     let statuses: Vec<_> = informed().filter_map(|member| member.status).collect();
@@ -63,14 +68,25 @@ fn alarms(exam: &mut Exam) -> BTreeSet<(String, u64)> {
 
 fn corrupt_alarm(exam: &Exam, members: &[&Member]) -> Finding {
     let message = format!("the CORRUPT alarm{} blocks requests", raised_for(members));
-    let mut finding = Finding::critical(Check::Alarms, "alarm-corrupt", message)
-        .about(members)
-        .run("Confirm which member differs from the others", [exam.command("endpoint hashkv --cluster")]);
-    finding = match members {
+    let finding =
+        after_quorum(exam, Finding::critical(Check::Alarms, "alarm-corrupt", message).about(members));
+    let disarm = exam.command("alarm disarm");
+    if consistency::divergence(exam.cluster).is_some() {
+        return finding.run("Follow the steps of data-differs. Then", [disarm]);
+    }
+    // A learner gives no hash.
+    if consistency::all_voters_agree(exam.cluster) && !members.iter().any(|member| member.is_learner) {
+        return finding.run("The hashes of all voters agree now, so the alarm can be disarmed", [disarm]);
+    }
+    let finding = finding.run(
+        "Check whether a member still differs from the others",
+        [exam.command("endpoint hashkv --cluster")],
+    );
+    let finding = match members {
         [member] => exam.with_replacement(finding, member),
-        _ => finding.run("Replace that member", [exam.command("member replace ID --force")]),
+        _ => finding.run("Only if one does, replace it", [exam.command("member replace ID --force")]),
     };
-    finding.run("Then", [exam.command("alarm disarm")])
+    finding.run("Then", [disarm])
 }
 
 fn nospace_alarm(exam: &Exam, members: &[&Member]) -> Finding {
@@ -78,7 +94,8 @@ fn nospace_alarm(exam: &Exam, members: &[&Member]) -> Finding {
     let fullest = sized.iter().max_by(|a, b| quota_used(a.1).total_cmp(&quota_used(b.1)));
     let detail = fullest.map(|(member, vitals)| format!("; {}", usage(member, vitals))).unwrap_or_default();
     let message = format!("the NOSPACE alarm{} blocks writes{detail}", raised_for(members));
-    let finding = Finding::critical(Check::Alarms, "alarm-nospace", message).about(members);
+    let finding =
+        after_quorum(exam, Finding::critical(Check::Alarms, "alarm-nospace", message).about(members));
     let disarm = exam.command("alarm disarm");
     let full: Vec<_> =
         sized.iter().filter(|(_, it)| quota_used(it) >= QUOTA_USED_MAX).map(|it| it.0).collect();
@@ -86,23 +103,28 @@ fn nospace_alarm(exam: &Exam, members: &[&Member]) -> Finding {
     let has_room = sized.len() == exam.cluster.members.len()
         && sized.iter().all(|(_, it)| it.quota_bytes > 0 && quota_used(it) < 0.5);
     if has_room {
-        return finding.run(once_possible(exam, "There is room again, so disarm it"), [disarm]);
+        return with_unknown_members(exam, finding.run("There is room again, so disarm it", [disarm]));
     }
     let all: Vec<_> = sized.iter().map(|(member, _)| *member).collect();
-    let commands = compact(exam).into_iter().chain(defragment(exam, &all)).chain([disarm]);
-    let finding =
-        finding.run(once_possible(exam, "Drop the key history, return the free space, and disarm"), commands);
-    with_other_defragmentations(finding, &full).advise(IF_STILL_FULL)
+    let commands = compact(exam).into_iter().chain(defragment(exam, &all)).chain([disarm.clone()]);
+    let finding = finding.run("Drop the key history, return the free space, and disarm", commands);
+    let steps = finding.fix.len();
+    let mut finding = with_unmeasured_members(exam, with_other_defragmentations(finding, &full));
+    if finding.fix.len() > steps {
+        finding = finding.run("Then, if the alarm has returned", [disarm]);
+    }
+    with_unknown_members(exam, finding).advise(IF_STILL_FULL)
 }
 
 fn near_quota(exam: &Exam) -> Option<Finding> {
     let (members, parts) = matching(exam, |vitals| quota_used(vitals) >= QUOTA_USED_MAX)?;
     let message = format!("writes stop at the quota, and {parts}");
     let commands = compact(exam).into_iter().chain(defragment(exam, &members));
-    let finding = Finding::warning(Check::Space, "quota-nearly-full", message)
-        .about(&members)
-        .run(once_possible(exam, "Drop the key history, and return the free space"), commands);
-    Some(with_other_defragmentations(finding, &members).advise(IF_STILL_FULL))
+    let finding =
+        after_quorum(exam, Finding::warning(Check::Space, "quota-nearly-full", message).about(&members))
+            .run("Drop the key history, and return the free space", commands);
+    let finding = with_unmeasured_members(exam, with_other_defragmentations(finding, &members));
+    Some(with_unknown_members(exam, finding).advise(IF_STILL_FULL))
 }
 
 fn fragmented(exam: &Exam) -> Option<Finding> {
@@ -119,7 +141,7 @@ fn fragmented(exam: &Exam) -> Option<Finding> {
         finding =
             finding.run("Return the free space; a Go etcd member serves no requests meanwhile", [command]);
     }
-    Some(with_other_defragmentations(finding, &members))
+    Some(with_unknown_members(exam, with_other_defragmentations(finding, &members)))
 }
 
 /// Old revisions are normal between two compactions, so they count only when they are many, large or old.
@@ -168,13 +190,46 @@ fn with_other_defragmentations(mut finding: Finding, members: &[&Member]) -> Fin
     for member in members {
         if member.is_learner {
             let text = format!("The learner {} rejects defrag. Stop it, and run on its host", member.name);
-            finding = finding.run(text, ["etcdutl defrag --data-dir DIR".to_owned()]);
+            finding = finding.run(text, [OFFLINE_DEFRAG.to_owned()]);
         } else if member.url().is_none() {
             finding = finding
                 .run(format!("On the host of {}", member.name), [format!("etcdctl defrag {LONG_TIMEOUT}")]);
         }
     }
     finding
+}
+
+/// Adds the steps for members of unknown size. One that is down has to apply the compaction before a defrag frees anything.
+fn with_unmeasured_members(exam: &Exam, mut finding: Finding) -> Finding {
+    let is_absent = |member: &&Member| ![Presence::Examined, Presence::Unstarted].contains(&member.presence);
+    for member in exam.cluster.members.iter().filter(is_absent).filter(|member| member.vitals.is_none()) {
+        let name = &member.name;
+        let (remedy, url) = match member.client_urls.first() {
+            _ if member.is_up() => ("On its host", None),
+            Some(url) => ("Once it runs and has caught up", Some(url)),
+            None => ("Once it runs and has caught up, on its host", None),
+        };
+        let text = format!("That does not defragment {name}, which can then raise the alarm for all members");
+        finding = if member.is_learner {
+            let text = format!("{text}. Once it has caught up, stop it, and run on its host");
+            finding.run(text, [OFFLINE_DEFRAG.to_owned()])
+        } else {
+            let defrag = format!("defrag {LONG_TIMEOUT}");
+            let command =
+                url.map_or_else(|| format!("etcdctl {defrag}"), |url| exam.etcdctl.at(&[url], &defrag));
+            finding.run(format!("{text}. {remedy}"), [command])
+        };
+    }
+    finding
+}
+
+fn with_unknown_members(exam: &Exam, finding: Finding) -> Finding {
+    if exam.cluster.is_listed {
+        return finding;
+    }
+    finding.advise(
+        "The member list is unknown, so these steps may be incomplete: every member needs its own defrag",
+    )
 }
 
 /// The members whose sizes satisfy `is_wanted`, and those sizes as text; `None` if there are none.
@@ -205,12 +260,14 @@ fn raised_for(members: &[&Member]) -> String {
     if members.is_empty() { String::new() } else { format!(" of {}", names(members)) }
 }
 
-fn once_possible(exam: &Exam, text: &str) -> String {
-    if exam.cluster.has_quorum() == Some(false) {
-        format!("{text}, once there is a quorum")
-    } else {
-        text.to_owned()
+/// Adds the first step of a fix that goes through Raft.
+fn after_quorum(exam: &Exam, finding: Finding) -> Finding {
+    if exam.cluster.has_quorum() != Some(false) {
+        return finding;
     }
+    finding.advise(
+        "These commands need a quorum. Restore it first, and run doctor again to get them for all members",
+    )
 }
 
 const QUOTA_USED_MAX: f64 = 0.8;
@@ -218,4 +275,5 @@ const FREE_BYTES_MIN: u64 = 100_000_000;
 const HOUR: f64 = 3600.0;
 /// The default of 5 s is too short for a large database.
 const LONG_TIMEOUT: &str = "--command-timeout=10m";
+const OFFLINE_DEFRAG: &str = "etcdutl defrag --data-dir DIR";
 const IF_STILL_FULL: &str = "If that frees too little, delete keys and repeat it, or restart the members with a larger --quota-backend-bytes";

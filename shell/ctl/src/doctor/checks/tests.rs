@@ -1,5 +1,7 @@
 //! The rules at their thresholds, and the situations that are hard to stage with real processes.
 
+mod limits;
+
 use super::super::facts::{Chain, Fault, Hash, Hashes, Origin, Read, Relayed, Visit};
 use super::super::fixtures::{NOW, healthy, metrics};
 use super::super::output;

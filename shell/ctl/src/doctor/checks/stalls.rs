@@ -1,0 +1,78 @@
+//! Disks that may hang. The metrics count an fsync only when it returns, so a hang shows as work without progress.
+//!
+//! The `/livez` of oxetcd reports it after 5 s, as `member-not-live`. Go etcd never does.
+
+use super::super::cluster::{Cluster, Member};
+use super::super::facts::{Fault, Read};
+use super::super::report::{Check, Gap};
+use super::speed::FSYNC;
+use super::{Exam, names};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Why a member's disk cannot be said to work.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Doubt {
+    /// It does not serve, for whatever reason.
+    Stuck,
+    /// It had work throughout, and has finished none.
+    NoProgress,
+    /// A healthy oxetcd member can look the same, and `/livez` cannot tell yet.
+    Hint,
+}
+
+pub(super) fn check(exam: &mut Exam) {
+    let mut doubts = BTreeMap::<Doubt, Vec<&Member>>::new();
+    for member in exam.cluster.examined() {
+        if let Some(doubt) = doubt(exam.cluster, member) {
+            doubts.entry(doubt).or_default().push(member);
+        }
+    }
+    for (doubt, members) in doubts {
+        let reason = match doubt {
+            Doubt::Stuck => "requests fail or hang, and the metrics do not show an fsync that hangs",
+            Doubt::NoProgress => {
+                "writes waited throughout the examination, and no fsync finished. The disk may hang; see dmesg"
+            }
+            Doubt::Hint => {
+                "no fsync finished, and the time was too short to rule out one that hangs. Raise --timeout"
+            }
+        };
+        let gap = if doubt == Doubt::NoProgress { Gap::essential } else { Gap::minor };
+        exam.gaps.push(gap(&[Check::Disks], format!("on {}: {reason}", names(&members))));
+    }
+}
+
+/// Whether more rounds can settle a doubt.
+pub(super) fn is_open(cluster: &Cluster) -> bool {
+    cluster.facts.observed < OBSERVATION_TIME
+        && cluster.examined().any(|it| matches!(doubt(cluster, it), Some(Doubt::NoProgress | Doubt::Hint)))
+}
+
+fn doubt(cluster: &Cluster, member: &Member) -> Option<Doubt> {
+    if member.visit.and_then(|it| it.liveness_failure.as_ref()).is_some_and(|it| it.contains("disk")) {
+        // That is a finding.
+        return None;
+    }
+    if member.read() == Read::Failed || member.visit.is_some_and(|it| it.status == Err(Fault::Silent)) {
+        return Some(Doubt::Stuck);
+    }
+    let (first, last) = (member.earlier_metrics?, member.metrics?);
+    if first.histogram(FSYNC, None).count() != last.histogram(FSYNC, None).count() {
+        return None;
+    }
+    let applied = member.vitals.as_ref()?.applied_index;
+    let has_applied = applied != member.earlier_vitals.as_ref()?.applied_index;
+    let has_proposals = [first, last].iter().all(|it| it.value("etcd_server_proposals_pending") > Some(0.0));
+    // A learner rejects the read that would show that it is stuck.
+    let is_behind = member.read() != Read::Served && cluster.earlier_commit_index() > Some(applied);
+    if !has_applied && (has_proposals || is_behind) {
+        return Some(Doubt::NoProgress);
+    }
+    // oxetcd applies what the others have made durable. A proposal that has timed out is no longer pending, but has failed.
+    let has_hint = has_applied || last.value("etcd_server_proposals_failed_total") > Some(0.0);
+    (member.is_oxetcd() && has_hint && cluster.facts.observed < OBSERVATION_TIME).then_some(Doubt::Hint)
+}
+
+/// The 5 s of `/livez`, for an fsync that began between the first two rounds.
+const OBSERVATION_TIME: Duration = Duration::from_secs(6);
