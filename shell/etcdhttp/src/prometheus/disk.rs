@@ -35,6 +35,9 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     page.gauge("etcd_disk_wal_write_bytes_total", "Bytes written to the WAL.").value(log.written_bytes.get());
     page.gauge("etcd_disk_defrag_inflight", "Whether the database is being defragmented.")
         .value(backend.open_defragmentations.get() > 0);
+    let waited = sources.member.stats.disk.oldest().map_or(0.0, |began| began.elapsed().as_secs_f64());
+    page.gauge("oxetcd_disk_waiting_seconds", "Age of the oldest write or fsync that has not returned.")
+        .value(waited);
 }
 
 static SYNC_NS: [u64; 14] = doubling(1_000_000);

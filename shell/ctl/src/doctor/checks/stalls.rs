@@ -32,7 +32,7 @@ pub(super) fn check(exam: &mut Exam) {
         let reason = match doubt {
             Doubt::Stuck => "requests fail or hang, and the metrics do not show an fsync that hangs",
             Doubt::NoProgress => {
-                "writes waited throughout the examination, and no fsync finished. The disk may hang; see dmesg"
+                "writes waited throughout the examination, or an fsync has not returned. The disk may hang; see dmesg"
             }
             Doubt::Hint => {
                 "no fsync finished, and the time was too short to rule out one that hangs. Raise --timeout"
@@ -58,6 +58,10 @@ fn doubt(cluster: &Cluster, member: &Member) -> Option<Doubt> {
         return Some(Doubt::Stuck);
     }
     let (first, last) = (member.earlier_metrics?, member.metrics?);
+    let waited = last.value("oxetcd_disk_waiting_seconds");
+    if waited >= Some(WAITING_SECONDS_MAX) {
+        return Some(Doubt::NoProgress);
+    }
     if first.histogram(FSYNC, None).count() != last.histogram(FSYNC, None).count() {
         return None;
     }
@@ -69,10 +73,13 @@ fn doubt(cluster: &Cluster, member: &Member) -> Option<Doubt> {
     if !has_applied && (has_proposals || is_behind) {
         return Some(Doubt::NoProgress);
     }
-    // oxetcd applies what the others have made durable. A proposal that has timed out is no longer pending, but has failed.
+    // oxetcd 0.3.0 lacks that gauge. It applies what the others have made durable. A proposal that has timed out is no longer pending, but has failed.
     let has_hint = has_applied || last.value("etcd_server_proposals_failed_total") > Some(0.0);
-    (member.is_oxetcd() && has_hint && cluster.facts.observed < OBSERVATION_TIME).then_some(Doubt::Hint)
+    (member.is_oxetcd() && waited.is_none() && has_hint && cluster.facts.observed < OBSERVATION_TIME)
+        .then_some(Doubt::Hint)
 }
 
+/// Less than the pause between two rounds, so a hang that began before the examination is seen.
+const WAITING_SECONDS_MAX: f64 = 0.9;
 /// The 5 s of `/livez`, for an fsync that began between the first two rounds.
 const OBSERVATION_TIME: Duration = Duration::from_secs(6);

@@ -153,6 +153,15 @@ fn a_hint_of_a_hanging_fsync_is_observed_until_livez_can_tell() {
 }
 
 #[test]
+fn a_member_that_tells_how_long_its_disk_has_waited_needs_no_hint() {
+    for (waited, hangs) in [("0.01", false), ("1.2", true)] {
+        let metrics = format!("failed_total 1\noxetcd_disk_waiting_seconds {waited}\n");
+        let facts = observed(1, [(&metrics, 0), (&metrics, 0)]);
+        assert_eq!((awaits_disk(&facts), passes(&facts, Check::Disks)), (hangs, !hangs), "{waited}");
+    }
+}
+
+#[test]
 fn the_disk_of_a_stuck_member_does_not_pass() {
     let (mut cut_off, mut silent, mut learner) = (healthy(3), healthy(3), healthy(3));
     cut_off.visits[2].read = Read::Failed;
