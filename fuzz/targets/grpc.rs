@@ -4,7 +4,7 @@
 //! These parsers are private to `shell/grpc` and `shell/client` and self-contained, so their files are compiled in here.
 #![no_main]
 
-#[path = "../../shell/client/src/first_ack.rs"]
+#[path = "../../shell/client/src/transport/first_ack.rs"]
 mod first_ack;
 #[path = "../../shell/grpc/src/frame.rs"]
 #[allow(dead_code, reason = "a part of it is under test")]
