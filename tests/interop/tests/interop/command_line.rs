@@ -99,7 +99,6 @@ fn without_descriptions(text: &str) -> String {
             "analyze ",
             "backup ",
             "doctor ",
-            "get         Reads keys from a snapshot",
             "preflight ",
             "salvage ",
             "standby ",
