@@ -13,6 +13,19 @@ pub struct InitialCluster {
 }
 
 impl InitialCluster {
+    /// As [`InitialCluster::parse`], for a list that only selects members. An entry may be a name without a URL.
+    ///
+    /// # Errors
+    /// A URL is malformed.
+    pub fn parse_selection(text: &str) -> Result<Self> {
+        let (pairs, names): (Vec<_>, Vec<_>) = text.split(',').partition(|part| part.contains('='));
+        let mut selection = Self::parse(&pairs.join(","))?;
+        for name in names.into_iter().filter(|name| !name.is_empty()) {
+            selection.peer_urls.entry(name.to_owned()).or_default();
+        }
+        Ok(selection)
+    }
+
     /// Reads `name=url,name=url,…`; a name that comes more than once has several URLs. Empty parts are skipped.
     ///
     /// # Errors

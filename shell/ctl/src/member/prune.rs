@@ -22,7 +22,10 @@ pub(crate) const PRUNE: Command = Command {
         Flag::switch("dry-run", "print the steps, and change nothing"),
         Flag {
             kind: Kind::List,
-            ..Flag::text("keep", "the members that stay, in the format of --initial-cluster; may be repeated")
+            ..Flag::text(
+                "keep",
+                "the members that stay, as names or in the format of --initial-cluster; may be repeated",
+            )
         },
         Flag::switch(
             "if-available",
@@ -39,10 +42,12 @@ pub(crate) const PRUNE: Command = Command {
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
-    let keep = InitialCluster::parse(&invocation.flags.list("keep").join(","))
-        .map_err(|error| Failure::arguments(format!("--keep: {error}; write name=peerURL,name=peerURL")))?;
+    let keep =
+        InitialCluster::parse_selection(&invocation.flags.list("keep").join(",")).map_err(|error| {
+            Failure::arguments(format!("--keep: {error}; write each member as name or name=peerURL"))
+        })?;
     if keep.iter().len() == 0 || !invocation.args.is_empty() {
-        return Err(Failure::arguments("list the members that stay in --keep, as name=peerURL,name=peerURL"));
+        return Err(Failure::arguments("list the members that stay in --keep, as name or name=peerURL"));
     }
     let session = Session::new(invocation, &[Format::Simple])?;
     let mut driver =

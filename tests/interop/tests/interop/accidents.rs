@@ -88,6 +88,9 @@ fn members_are_selected_by_name_and_pruned_as_listed() {
     let plan = ctl.check(&format!("member prune {two} --dry-run"), 0, "");
     assert!(plan.starts_with("Would transfer leadership to "), "{plan}");
     assert!(plan.ends_with(&format!("\nWould remove member {id} ({name})\n")), "{plan}");
+    let by_name = format!("member prune --keep {} --keep {}", cluster.name(0), cluster.name(1));
+    assert_eq!(ctl.check(&format!("{by_name} --dry-run"), 0, ""), plan);
+    ctl.check(&format!("{by_name} --keep typo"), 1, "peer URL of \"typo\" in --keep");
     assert_eq!(ctl.quiet("member list").lines().count(), 3);
 
     assert!(ctl.quiet(&format!("member update {name} --peer-urls={}", cluster.peer_url(2))).contains(&id));
