@@ -45,7 +45,7 @@ impl Message for Raw {
 }
 
 impl Client {
-    /// A client for the calls of somebody else, who has these credentials and waits so long. It shares the connections.
+    /// A client for the RPCs of another caller, with its credentials and timeout. It shares the connections.
     #[must_use]
     pub fn on_behalf(&self, credentials: Option<Credentials>, call_timeout: Option<Duration>) -> Self {
         let config = Config { credentials, call_timeout, ..(*self.config).clone() };

@@ -140,7 +140,7 @@ async fn attempt<T>(
     read(call, health).await
 }
 
-/// Caller, proxy and server watch the same deadline. Whoever sees it pass first, it is one event.
+/// Caller, proxy and server watch the same deadline. The error is the same whichever of them sees it pass first.
 fn is_timeout(error: &Error, deadline: Option<Instant>) -> bool {
     let Some(deadline) = deadline else { return false };
     match error {

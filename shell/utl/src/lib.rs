@@ -18,7 +18,10 @@ mod migrate;
 mod preflight;
 mod print;
 #[doc(hidden)]
+// Shared with etcdctl, and not part of the API.
+#[doc(hidden)]
 pub mod range_flags;
+#[doc(hidden)]
 #[doc(hidden)]
 pub mod responses;
 mod restore;
