@@ -43,8 +43,11 @@ impl Alarm {
         Some(Self { member: member.member_id, kind: member.alarm })
     }
 
-    /// Its kind as etcd writes it, as in `NOSPACE`.
+    /// Its kind as etcd writes it, as in `NOSPACE`; `SEALED` for a [seal](crate::seal).
     pub fn name(&self) -> &'static str {
+        if self.is_seal() {
+            return "SEALED";
+        }
         AlarmType::try_from(self.kind).map_or("UNKNOWN", |kind| kind.as_str_name())
     }
 
@@ -66,6 +69,8 @@ impl Applier {
                 .alarms
                 .iter()
                 .filter(|alarm| request.alarm == AlarmType::None as i32 || alarm.kind == request.alarm)
+                // Tools disarm whatever is listed.
+                .filter(|alarm| !alarm.is_seal())
                 .copied()
                 .collect(),
             Ok(AlarmAction::Activate) if request.alarm == AlarmType::None as i32 => Vec::new(),
@@ -76,7 +81,7 @@ impl Applier {
                 }
                 vec![wanted]
             }
-            Ok(AlarmAction::Deactivate) if self.alarms.remove(&wanted) => {
+            Ok(AlarmAction::Deactivate) if !self.is_final(wanted) && self.alarms.remove(&wanted) => {
                 self.buffer.delete(Bucket::Alarm, wanted.encode());
                 self.alarm_changed(wanted);
                 vec![wanted]

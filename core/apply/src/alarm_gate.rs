@@ -68,7 +68,8 @@ fn strictest(alarms: &BTreeSet<Alarm>) -> Option<AlarmKind> {
 
 impl Applier {
     pub(crate) fn alarm_gate(&self) -> AlarmGate {
-        let enforced = self.enforcement.kind;
+        // At every cluster version: a later change of another alarm must not let writes pass a seal.
+        let enforced = if self.is_sealed() { Some(AlarmKind::Corrupt) } else { self.enforcement.kind };
         AlarmGate {
             enforced,
             checks_auth: enforced.is_none() || self.follows(Rule::CHECKS_PERMISSIONS_UNDER_ALARM),

@@ -4,7 +4,7 @@ use crate::answer::{Answer, Refusal, Reply};
 use crate::applier::{Applier, Effect};
 use crate::inspect::changes_nothing;
 use crate::kv::Outcome;
-use crate::{Error, Result};
+use crate::{Error, PrivateEntry, Result};
 use backend::{Bucket, META_STORAGE_VERSION};
 use membership::{Change, Cluster, Downgrade, Rejection, V2Request, Write};
 use proto::etcdserverpb::InternalRaftRequest;
@@ -30,6 +30,10 @@ impl Applier {
             };
             let write = self.cluster.set_downgrade(Downgrade { target });
             self.write(write);
+        } else if let Some(PrivateEntry::Handover { seal, standby }) =
+            request.range.clone().and_then(PrivateEntry::of_range)
+        {
+            return Ok(self.hand_over(seal, standby));
         } else if !changes_nothing(&request) {
             return Err(unknown(index, "unknown request type; run the etcd release that wrote it"));
         }

@@ -39,6 +39,7 @@ mod release_marker;
 mod response;
 mod response_body;
 mod rules;
+pub mod seal;
 pub mod standby;
 mod steps;
 mod summary;

@@ -11,6 +11,7 @@ use types::RequestId;
 const NOOP: &[u8] = b"\0oxetcd-noop";
 const RELEASES: &[u8] = b"\0oxetcd-releases";
 const STANDBY: &[u8] = b"\0oxetcd-standby";
+const HANDOVER: &[u8] = b"\0oxetcd-handover";
 /// The first byte of each.
 const RANGE_TAG: u8 = 3 << 3 | 2;
 
@@ -29,6 +30,13 @@ pub enum PrivateEntry {
     },
     /// An entry of a standby's primary, or the promotion.
     Standby(Bytes),
+    /// It makes a [seal](crate::seal) final.
+    Handover {
+        /// The seal's ID.
+        seal: u32,
+        /// The tag of the standby that takes over.
+        standby: u32,
+    },
 }
 
 impl PrivateEntry {
@@ -37,14 +45,18 @@ impl PrivateEntry {
         let is_normal = entry.r#type() == EntryType::EntryNormal;
         let data = entry.data.as_ref().filter(|data| is_normal && data.first() == Some(&RANGE_TAG))?;
         let request = InternalRaftRequest::decode(data.clone()).ok()?;
-        let RangeRequest { key, range_end, revision, .. } = request.range?;
-        let decoded = match &*key {
-            NOOP => Self::Noop(range_end),
-            RELEASES => Self::Releases { first: revision.cast_unsigned(), names: range_end },
-            STANDBY => Self::Standby(range_end),
-            _ => return None,
-        };
-        Some((request.header.map(|header| RequestId(header.id)), decoded))
+        Some((request.header.map(|header| RequestId(header.id)), Self::of_range(request.range?)?))
+    }
+
+    pub(crate) fn of_range(RangeRequest { key, range_end, revision, .. }: RangeRequest) -> Option<Self> {
+        let number = revision.cast_unsigned();
+        match &*key {
+            NOOP => Some(Self::Noop(range_end)),
+            RELEASES => Some(Self::Releases { first: number, names: range_end }),
+            STANDBY => Some(Self::Standby(range_end)),
+            HANDOVER => Some(Self::Handover { seal: (number >> 32) as u32, standby: number as u32 }),
+            _ => None,
+        }
     }
 
     /// Its request. The proposer must add a header: Go etcd panics without one.
@@ -53,6 +65,9 @@ impl PrivateEntry {
             Self::Noop(nonce) => (NOOP, nonce, 0),
             Self::Releases { first, names } => (RELEASES, names, first.cast_signed()),
             Self::Standby(step) => (STANDBY, step, 0),
+            Self::Handover { seal, standby } => {
+                (HANDOVER, Bytes::new(), (u64::from(seal) << 32 | u64::from(standby)).cast_signed())
+            }
         };
         let range = RangeRequest { key: key.into(), range_end, revision, ..RangeRequest::default() };
         InternalRaftRequest { range: Some(range), ..InternalRaftRequest::default() }
@@ -72,6 +87,10 @@ mod tests {
                 b"\x1a\x1b\x0a\x10\0oxetcd-releases\x12\x053.5.9\x20\x07",
             ),
             (PrivateEntry::Standby("s".into()), b"\x1a\x14\x0a\x0f\0oxetcd-standby\x12\x01s"),
+            (
+                PrivateEntry::Handover { seal: 1, standby: 2 },
+                b"\x1a\x18\x0a\x10\0oxetcd-handover\x20\x82\x80\x80\x80\x10",
+            ),
         ] {
             assert_eq!(entry.clone().into_request().encode_to_vec(), bytes);
             let decoded = PrivateEntry::decode(&Entry { data: Some(bytes.into()), ..Entry::default() });

@@ -145,13 +145,17 @@ impl Applier {
         if promotion.revision != 0 && promotion.revision != self.store.revision() {
             return Err(Refusal::Compacted);
         }
+        if promotion.seal.is_some_and(|seal| !crate::seal::seals(&self.alarms).contains(&seal)) {
+            return Err(Refusal::Compacted);
+        }
         let raised = self.store.revision().checked_add_unsigned(promotion.revisions_added);
         let revision = raised.filter(|it| *it <= Revision::MAIN_MAX).ok_or(Refusal::FutureRevision)?;
-        // They are about the primary's members.
-        for alarm in self.alarms.clone() {
+        // They are about the primary. A handover sorts after its seal, and must go first.
+        for alarm in self.alarms.clone().into_iter().rev() {
             let action = AlarmAction::Deactivate.into();
             self.alarm(&AlarmRequest { action, member_id: alarm.member, alarm: alarm.kind })?;
         }
+        assert!(self.alarms.is_empty(), "a promoted standby has no alarm or seal of its primary");
         if promotion.revisions_added > 0 {
             self.store.skip_to(revision);
             let compacted = self.compaction(&CompactionRequest { revision, physical: false }, RequestId(0));

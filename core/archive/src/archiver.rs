@@ -153,6 +153,10 @@ pub struct Archiver {
     notes: notes::Outbox,
     /// It is the only voter.
     is_alone: bool,
+    /// The hash of the voters' IDs.
+    voters: u64,
+    /// A switchover has stopped the writes, and waits for the archive.
+    is_sealed: bool,
     /// The log has not grown since it found its timeline.
     has_just_joined: bool,
     /// A segment whose upload failed.
@@ -198,6 +202,8 @@ impl Archiver {
             departure: None,
             notes: notes::Outbox::default(),
             is_alone: false,
+            voters: 0,
+            is_sealed: false,
             has_just_joined: false,
             unsent: None,
             pinned: None,
@@ -218,7 +224,9 @@ impl Archiver {
         self.log.bookmark();
         let view = host.view()?;
         let (rank, cluster) = (rank(&view, self.settings.member), view.state.cluster.clone());
+        self.is_sealed = apply::seal::is_sealed(&view.state.alarms);
         drop(view);
+        self.voters = notes::hash_of(cluster.voters().map(|voter| voter.id));
         self.is_alone = rank == 0 && cluster.voters().count() == 1;
         self.watch_clock(cluster.members().count(), host);
         let has_become_leader = std::mem::replace(&mut self.rank, rank) > 0 && rank == 0;
@@ -238,9 +246,12 @@ impl Archiver {
     /// Uploads the rest of the log of a member that has stopped.
     pub fn finish(&mut self, host: &dyn Host) {
         let mut finish = || {
+            // First, so that a standby knows what is missing if the upload fails or the process is killed.
+            let noted = self.note_stop(host);
             if self.feed.unarchived_since().is_some() {
                 self.archive_log(host, true)?;
             }
+            noted.or_else(|_| self.note_stop(host))?;
             self.say_goodbye(host)
         };
         if let Err(error) = finish() {
@@ -308,6 +319,9 @@ impl Archiver {
 
     /// How long this member leaves an entry to be batched, or to the members before it.
     fn delay(&self) -> u64 {
+        if self.is_sealed && self.is_in_charge() {
+            return 0;
+        }
         self.tenths(if self.rank == 0 { 6 } else { 7 + self.rank.min(2) })
     }
 

@@ -10,7 +10,7 @@ mod successor;
 mod window;
 
 use crate::cipher::Identities;
-use crate::name::{Link, TimelineName};
+use crate::name::{Link, Point, TimelineName};
 use crate::recovery::{Cause, Error, Recovery, Report};
 use crate::store::Store;
 use node::Completion;
@@ -155,6 +155,9 @@ impl Follower {
         if self.standby.take_question() {
             (self.look_at, self.survey_at) = (0, 0);
         }
+        if self.standby.take_hurry() {
+            self.look_at = 0;
+        }
         let has_backlog = self.window.as_ref().zip(record.position.as_ref()).is_some_and(|(window, at)| {
             !self.is_in_doubt && self.stopped_at.is_none() && at.index < window.end().link.index
         });
@@ -287,6 +290,11 @@ impl Follower {
             (source.problem, source.is_fork) = (problem, is_fork);
         });
         event.into_iter().for_each(|event| host.record(event));
+    }
+
+    /// The archive holds this state of the primary, which a promotion must not leave out.
+    fn note_listed(&self, point: Point) {
+        self.standby.report(|source| source.listed = source.listed.max((point.link.index, point.revision)));
     }
 
     fn scratch(&self) -> PathBuf {

@@ -81,6 +81,11 @@ pub(crate) enum Note {
     /// The cluster has v2 keys.
     V2,
     Stopped(Stop),
+    /// This member archives, in a cluster whose voters have this hash.
+    Archives {
+        member: u64,
+        voters: u64,
+    },
     Left(Departure),
 }
 
@@ -107,6 +112,7 @@ impl Note {
                 format!("stored_{index}_{time_us}_{size}_{digest}")
             }
             Self::V2 => "v2".into(),
+            Self::Archives { member, voters } => format!("archives_{member}_{voters}"),
             Self::Stopped(Stop { member, index, time_us, voter_count, voters }) => {
                 format!("stopped_{member}_{index}_{time_us}_{voter_count}_{voters}")
             }
@@ -156,6 +162,7 @@ impl Note {
                 Self::Stored { index: next(it)?, time_us: next(it)?, size: next(it)?, digest: next(it)? }
             }
             "v2" => Self::V2,
+            "archives" => Self::Archives { member: next(it)?, voters: next(it)? },
             "stopped" => Self::Stopped(Stop {
                 member: next(it)?,
                 index: next(it)?,

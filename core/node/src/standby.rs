@@ -71,6 +71,36 @@ impl Primary {
     }
 }
 
+/// How far a switchover has come, by the entries that the standby has applied.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Seal {
+    /// The primary accepts writes.
+    #[default]
+    None,
+    /// The primary is sealed, which may still be lifted.
+    Sealed,
+    /// The seal with this ID is final, and this standby is to take over.
+    HandedToThis(u32),
+    /// Another standby takes over.
+    HandedToOther,
+}
+
+impl Seal {
+    fn of(member: &crate::Member) -> Self {
+        let alarms = member.applier().alarms();
+        match (apply::seal::seals(alarms).first(), apply::seal::handed_to(alarms)) {
+            (None, _) => Self::None,
+            (Some(_), None) => Self::Sealed,
+            (Some(seal), Some(tag)) if tag == apply::seal::tag_of(member.id()) => Self::HandedToThis(*seal),
+            _ => Self::HandedToOther,
+        }
+    }
+}
+
+const HANDED_TO_OTHER: &str = "a switchover has handed the primary over to another standby; to follow that, start a \
+                               standby on an empty data directory";
+
 /// What the follower knows. Times in microseconds are on the primary's clock, and the others on the member's monotonic one.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -79,6 +109,8 @@ pub struct Source {
     pub checked_at: Option<u64>,
     /// The newest state in the archive.
     pub end: Position,
+    /// The index and revision of the newest state that it has seen in a base, or in a timeline that continues its own.
+    pub listed: (u64, i64),
     /// The time of the entry with this index, which it has proposed.
     pub next: Option<(u64, u64)>,
     /// The newest heartbeat: its index, its time, and the time until the next.
@@ -89,6 +121,12 @@ pub struct Source {
     pub quiet_ns_max: u64,
     /// [`Primary::Stopped`] or [`Primary::PartlyStopped`], if the end of the archive shows that.
     pub stop: Option<Primary>,
+    /// Members that archive have not noted a shutdown, and enough voters are left for a quorum.
+    pub may_have_quorum: bool,
+    /// A member has shut down after it had applied an entry that the archive lacks.
+    pub has_unarchived_stop: bool,
+    /// The next entry cannot be applied until the archive has its release marker.
+    pub lacks_marker: bool,
     /// When a member of the primary last shut down; 0 if none has.
     pub stop_time_us: u64,
     /// Why it cannot go on.
@@ -131,6 +169,8 @@ pub struct Status {
     pub source: Source,
     /// What the archive shows of the primary.
     pub primary: Primary,
+    /// How far a switchover has come.
+    pub seal: Seal,
     /// The age of the oldest change that it may lack; `None` before the first base and after the promotion.
     pub lag_ns: Option<u64>,
     /// How long the archive has had nothing new.
@@ -208,7 +248,8 @@ pub struct Standby {
     is_promoted: AtomicBool,
     is_closed: AtomicBool,
     is_asked: AtomicBool,
-    known: Mutex<(Record, Source)>,
+    is_hurried: AtomicBool,
+    known: Mutex<(Record, Source, Seal)>,
 }
 
 impl Standby {
@@ -220,7 +261,9 @@ impl Standby {
     /// To be called after each view of `member` is published.
     pub fn published(&self, member: &crate::Member) {
         if let Some(record) = member.applier().standby().filter(|_| !self.is_promoted()) {
-            self.known.lock().0.clone_from(record);
+            let mut known = self.known.lock();
+            known.0.clone_from(record);
+            known.2 = Seal::of(member);
             self.is_promoted.store(record.promotion.is_some(), Ordering::SeqCst);
         }
     }
@@ -232,7 +275,7 @@ impl Standby {
 
     /// Whether it has a state of the primary to serve.
     pub fn has_data(&self) -> bool {
-        let (record, _) = &*self.known.lock();
+        let (record, ..) = &*self.known.lock();
         record.position.is_some() && !record.is_wrong
     }
 
@@ -256,6 +299,16 @@ impl Standby {
         self.is_asked.swap(false, Ordering::SeqCst)
     }
 
+    /// Asks the follower to list the log now, without its usual pause.
+    pub fn hurry(&self) {
+        self.is_hurried.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether it was hurried since the last call.
+    pub fn take_hurry(&self) -> bool {
+        self.is_hurried.swap(false, Ordering::SeqCst)
+    }
+
     /// The record of the newest view.
     pub fn record(&self) -> Record {
         self.known.lock().0.clone()
@@ -268,7 +321,10 @@ impl Standby {
 
     /// At `now` on the member's clock, which is `wall_us` in Unix microseconds.
     pub fn status(&self, now: u64, wall_us: u64) -> Status {
-        let (record, source) = self.known.lock().clone();
+        let (record, mut source, seal) = self.known.lock().clone();
+        if seal == Seal::HandedToOther {
+            (source.problem, source.is_fork) = (Some(HANDED_TO_OTHER.into()), true);
+        }
         let state = match &source.problem {
             _ if record.promotion.is_some() => State::Promoted,
             _ if record.position.is_none() => State::Bootstrapping,
@@ -279,12 +335,18 @@ impl Standby {
         let primary = match source.checked_at.filter(|_| !source.is_failing && record.position.is_some()) {
             // A request that hangs has not failed yet.
             Some(at) if now.saturating_sub(at) <= source.quiet_ns_max.max(CHECK_AGE_NS_MIN) => {
-                let is_silent = at.saturating_sub(source.active_at) > source.quiet_ns_max;
+                // An outage of the archive silences a running primary too.
+                let silent_since = source.active_at.max(source.outage_at.unwrap_or(0));
+                let is_silent = at.saturating_sub(silent_since) > source.quiet_ns_max;
                 match source.stop {
-                    Some(Primary::Stopped) => Primary::Stopped,
-                    _ if is_silent => Primary::Silent,
+                    Some(Primary::PartlyStopped) if source.may_have_quorum && !is_silent => {
+                        Primary::Archiving
+                    }
+                    // Silence says nothing about the members that do not archive.
+                    Some(stop) => stop,
+                    None if is_silent => Primary::Silent,
                     None if source.may_have_stopped && source.problem.is_some() => Primary::Unknown,
-                    stop => stop.unwrap_or(Primary::Archiving),
+                    None => Primary::Archiving,
                 }
             }
             _ => Primary::Unknown,
@@ -293,8 +355,17 @@ impl Standby {
         let outage_age_ns = source.outage_at.map(|at| now.saturating_sub(at));
         let position_us = record.position.as_ref().map_or(wall_us, |at| at.time_us);
         let position_age_ns = wall_us.saturating_sub(position_us).saturating_mul(1000).max(quiet_ns);
-        let mut status =
-            Status { state, record, source, primary, lag_ns: None, quiet_ns, outage_age_ns, position_age_ns };
+        let mut status = Status {
+            state,
+            record,
+            source,
+            primary,
+            seal,
+            lag_ns: None,
+            quiet_ns,
+            outage_age_ns,
+            position_age_ns,
+        };
         let position = status.record.position.as_ref().filter(|_| state != State::Promoted);
         status.lag_ns = position.map(|at| status.lag(at, wall_us));
         status

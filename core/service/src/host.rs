@@ -205,6 +205,16 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         None
     }
 
+    /// Asks `member`, which may be this one, whether it would honour a seal.
+    fn seal_support(&self, _member: &Member) -> impl Future<Output = crate::switchover::Support> {
+        std::future::ready(crate::switchover::Support::Unknown)
+    }
+
+    /// What is wrong with this member's continuous backup, by its name in the metrics.
+    fn backup_problem(&self) -> Option<&'static str> {
+        None
+    }
+
     /// Whether the v2 store has keys, users or roles.
     fn has_v2_data(&self) -> bool {
         false

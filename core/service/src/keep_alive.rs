@@ -50,6 +50,8 @@ impl KeepAlive {
 
     async fn renew_anywhere(&mut self, caller: &Caller<impl Host>, id: LeaseId) -> Result<i64> {
         let (host, term) = (caller.host(), caller.view()?.term);
+        // A sealed leader renews nothing, so the quick path has not passed a seal.
+        crate::seal::admit(host).await.map_err(crate::seal::for_stream)?;
         let delay = host.settings().election_timeout / 2;
         if let Some((peer, _)) = self.detour.take().filter(|(_, since)| *since == term)
             && let Some((_, ttl)) = timeout(host, delay, Box::pin(offer(caller, id, Some(peer)))).await

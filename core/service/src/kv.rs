@@ -128,6 +128,9 @@ async fn find(
             (view, revision) = early_read::view_for(host, request).await?;
             *began = host.now();
         }
+        if !request.serializable {
+            crate::seal::check(&view)?;
+        }
         caller.permit(&view, Access::Range(request)).await?;
         let stop = match RangeRead::new(view.state.store.clone(), request.clone()) {
             Err(error) => Stop::Failed(error),
@@ -166,6 +169,9 @@ pub async fn try_read(host: &impl Host, kind: ReadKind) -> Result<()> {
             ReadKind::Linearizable => confirmed_view(host).await?,
             ReadKind::Serializable => host.view()?,
         };
+        if kind == ReadKind::Linearizable {
+            crate::seal::check(&view)?;
+        }
         let began = host.now();
         let answer = run_range(host, &view, &request).await;
         host.record(Event::Read { is_ok: answer.is_ok(), took: host.since(began) });
@@ -289,11 +295,15 @@ async fn read_txn(caller: &Caller<impl Host>, request: &TxnRequest, copied_max: 
     let (host, mut restarts) = (caller.host(), Restarts::default());
     let mut memory = Reservation::new(&caller.account);
     // One that only compares has no serializable range to say that an old state will do.
-    if !is_serializable || request.success.is_empty() && request.failure.is_empty() {
+    let needs_newest = !is_serializable || request.success.is_empty() && request.failure.is_empty();
+    if needs_newest {
         crate::standby::reject(host)?;
     }
     loop {
         let view = if is_serializable { host.view()? } else { linearizable_view(host).await? };
+        if needs_newest {
+            crate::seal::check(&view)?;
+        }
         // Leases matter only to puts.
         caller.permit(&view, Access::Txn(request, &Leases::default())).await?;
         let (store, copied_max) = (&view.state.store, caller.copied_max(copied_max));

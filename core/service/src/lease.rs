@@ -72,6 +72,7 @@ async fn find_time_to_live(
         caller.permit_lease(LeaseId(request.id), Kind::Read).await?;
     }
     let host = caller.host();
+    crate::seal::admit(host).await?;
     let response = to_leader(host, async |leader| match leader {
         Leader::Local => match confirmed_time_to_live(
             host,

@@ -29,7 +29,10 @@ pub async fn status(caller: &Caller<impl Host>, _: StatusRequest) -> Result<Stat
     if view.leader.is_none() {
         errors.push(error::NO_LEADER.text.to_owned());
     }
-    errors.extend(view.state.alarms.iter().map(alarm_text));
+    errors.extend(view.state.alarms.iter().filter(|alarm| !alarm.is_seal()).map(alarm_text));
+    // A standby has its primary's seal, and serves as before.
+    let seal = crate::seal::reason(&view).filter(|_| !crate::standby::is_standby(caller.host()));
+    errors.extend(seal.map(str::to_owned));
     if caller.overload().clients.budget().is_memory_full() {
         errors.push(crate::overload::MEMORY_FULL.to_owned());
     }
@@ -165,7 +168,10 @@ pub async fn alarm(caller: &Caller<impl Host>, request: AlarmRequest) -> Result<
         caller.permit_any_user().await?;
     } else {
         caller.permit_administration().await?;
-        crate::standby::reject(caller.host())?;
+        crate::standby::reject_standby(caller.host())?;
+        if (Alarm { member: request.member_id, kind: request.alarm }).is_seal() {
+            return Err(crate::standby::refusal("this member ID is reserved for etcdctl standby switchover"));
+        }
     }
     caller.propose(Command::Alarm, &request).await
 }

@@ -1,7 +1,7 @@
 //! Writes: quota admission, proposals and membership changes, and what a client is told when their outcome is unknown.
 
 use crate::wait::{timeout, unless};
-use crate::{Error, Event, Host, Result, Submission};
+use crate::{Error, Event, Host, Result, Submission, seal};
 use api::{Command, Identity, error};
 use apply::{Alarm, Answer};
 use membership::Change;
@@ -29,8 +29,10 @@ pub(crate) async fn propose(
     request: &impl Message,
     is_in_progress: impl FnOnce(&View) -> bool,
 ) -> Result<Answer> {
-    if !matches!(command, Command::Authenticate | Command::Alarm) {
-        crate::standby::reject(host)?;
+    let is_write = !matches!(command, Command::Authenticate | Command::Alarm);
+    if is_write {
+        crate::standby::reject_standby(host)?;
+        seal::admit(host).await?;
     }
     let settings = host.settings();
     let data = api::proposal(id, identity, command, request, settings.request_bytes_max)?;
@@ -48,7 +50,17 @@ pub(crate) async fn propose(
     if matches!(result, Err(Failure::TooManyRequests)) {
         host.overload().clients.count(admission::Rejection::Memory);
     }
-    result.map_err(write_error)
+    let answer = result.map_err(|failure| seal::explain(host, write_error(failure)))?;
+    if is_write && !is_stopped_by_seal(command) {
+        seal::confirm_unsealed(host)?;
+    }
+    Ok(answer)
+}
+
+/// Whether apply rejects the command after a seal, so that a success precedes the seal.
+fn is_stopped_by_seal(command: Command) -> bool {
+    use Command::{Compaction, DeleteRange, LeaseGrant, LeaseRevoke, Put, Txn};
+    matches!(command, Put | DeleteRange | Txn | Compaction | LeaseGrant | LeaseRevoke)
 }
 
 /// Changes the membership. As in etcd there is no timeout, until a leader change makes it likely that the proposal is lost.

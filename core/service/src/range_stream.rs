@@ -70,6 +70,9 @@ async fn begin(caller: &Caller<impl Host>, request: &RangeRequest) -> Result<(Ra
         crate::standby::reject(caller.host())?;
     }
     let view = if request.serializable { caller.view()? } else { linearizable_view(caller.host()).await? };
+    if !request.serializable {
+        crate::seal::check(&view)?;
+    }
     caller.permit(&view, Access::Range(request)).await?;
     let store = &view.state.store;
     let read = RangeChunks::new(store, request.clone()).inspect_err(|_| caller.record(Event::TxnReads(1)))?;

@@ -49,8 +49,10 @@ pub async fn execute(host: &impl V2Host, request: Request) -> std::result::Resul
         if matches!(&*request.method, "PUT" | "POST") {
             crate::overload::admit_data(host).await?;
         }
+        crate::seal::admit(host).await?;
         admit(host).await?;
-        submit(host, request).await
+        let outcome = submit(host, request).await?;
+        crate::seal::confirm_unsealed(host).map(|()| outcome)
     };
     let outcome = timeout(host, host.settings().request_timeout, proposed).await;
     let outcome = outcome.unwrap_or_else(|| Err(error::TIMEOUT.into())).map_err(internal)?;

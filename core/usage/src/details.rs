@@ -106,6 +106,8 @@ pub enum MemberState {
     Suspended,
     /// It is shutting down.
     Stopping,
+    /// A switchover has sealed its cluster. In the metrics this is `oxetcd_sealed`.
+    Sealed,
     /// A state of a later release.
     #[serde(other)]
     Unknown,

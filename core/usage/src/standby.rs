@@ -16,6 +16,9 @@ pub struct PromoteRequest {
     pub final_revision: Option<i64>,
     /// `--bump-revision`.
     pub bump_revision: Option<u64>,
+    /// `--skip-unapplied`. Release 0.3.0 rejects the field.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_unapplied: bool,
 }
 
 /// The response of both.
@@ -39,7 +42,7 @@ pub struct StandbyStatus {
     pub lag_seconds: Option<f64>,
     /// The newest revision that it has seen in the archive.
     pub archive_revision: Option<i64>,
-    /// `archiving`, `stopped`, `partly stopped`, `silent` or `unknown`; none after the promotion.
+    /// `archiving`, `stopped`, `partly stopped`, `silent`, `sealed`, `handed over` or `unknown`; none after the promotion.
     pub primary: Option<String>,
     /// The bytes of the base being read.
     pub base_read_bytes: Option<u64>,
@@ -49,6 +52,12 @@ pub struct StandbyStatus {
     pub is_complete: Option<bool>,
     /// After the promotion: what was added to the revision.
     pub bump_revision: Option<u64>,
+    /// After the promotion: whether it was that of a switchover.
+    pub is_switchover: Option<bool>,
+    /// After a promotion that left out archived entries: the revision that the archive reached.
+    pub skipped_to_revision: Option<i64>,
+    /// After the promotion: whether it went ahead without a complete listing of the archive.
+    pub is_archive_unread: Option<bool>,
     /// What would surprise after a promotion.
     pub warnings: Vec<String>,
 }

@@ -69,6 +69,15 @@ impl Credentials {
         Ok(Self::new(Source::Issued, Some(Token { value: Some(value_of(token)?), number: 0 })))
     }
 
+    /// The same user for another cluster, where the tokens of earlier logins mean nothing.
+    #[must_use]
+    pub fn for_other_cluster(&self) -> Self {
+        match &self.shared.source {
+            Source::Password { name, password } => Self::password(name, password),
+            Source::Issued => self.clone(),
+        }
+    }
+
     fn new(source: Source, token: Option<Token>) -> Self {
         let newest = Mutex::new(Newest { token, count: 0 });
         Self { shared: Arc::new(Shared { source, newest, logging_in: tokio::sync::Mutex::default() }) }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 const STATUS: Method = repeatable("/oxetcd.Standby/Status");
 const PROMOTE: Method = repeatable("/oxetcd.Standby/Promote");
+const SWITCHOVER: Method = repeatable("/oxetcd.Standby/Switchover");
 
 impl Client {
     /// Asks a standby how far it is.
@@ -23,5 +24,14 @@ impl Client {
     /// As [`Client::standby_status`], and [`crate::Code::FailedPrecondition`] with the reason for a refusal.
     pub async fn standby_promote(&self, request: Bytes) -> Result<Bytes> {
         self.call(PROMOTE, request).await
+    }
+
+    /// Sends one step of a switchover to a primary or a standby. Its messages are the JSON of the crate `switchover`.
+    ///
+    /// # Errors
+    /// [`crate::Code::FailedPrecondition`] with the reason for a refusal, and [`crate::Code::Unimplemented`] from Go etcd
+    /// and from oxetcd before 0.4.0.
+    pub async fn standby_switchover(&self, request: Bytes) -> Result<Bytes> {
+        self.call(SWITCHOVER, request).await
     }
 }

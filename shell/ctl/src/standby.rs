@@ -1,4 +1,6 @@
-//! `standby status` and `standby promote`.
+//! `standby status` and `standby promote`, and the table of the `standby` commands.
+
+mod switchover;
 
 use crate::print::Format;
 use crate::session::{Session, block_on};
@@ -12,7 +14,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "promote",
         usage: "[options]",
-        about: "Makes a standby an ordinary cluster of one member",
+        about: "Makes a standby an ordinary cluster of one member, after its primary is lost or stopped",
         flags: &[
             Flag::uint(
                 "bump-revision",
@@ -24,7 +26,11 @@ pub(crate) const COMMANDS: &[Command] = &[
             ),
             Flag::switch(
                 "force",
-                "promote although the primary may be running or the standby behind, and assume that writes are missing",
+                "promote although the primary may be running or the archive is unreachable, and assume that writes are missing",
+            ),
+            Flag::switch(
+                "skip-unapplied",
+                "with --force, promote at once and lose what the archive has beyond the standby",
             ),
         ],
         run: Some(promote),
@@ -36,6 +42,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         run: Some(status),
         ..Command::EMPTY
     },
+    switchover::COMMAND,
 ];
 
 /// A request may go to any endpoint, and these concern one member.
@@ -50,14 +57,18 @@ fn session(invocation: &Invocation) -> Result<Session, Failure> {
     Ok(session)
 }
 
-/// `None` if it was printed as JSON.
-fn decode(session: &Session, response: client::Result<Bytes>) -> Result<Option<StandbyStatus>, Failure> {
-    let json = response.map_err(|error| match error {
+fn failure(session: &Session, error: &client::Error) -> Failure {
+    match error {
         client::Error::Status { code: client::Code::Unimplemented, .. } => {
             Failure::error("this member is no standby: it runs Go etcd or an older oxetcd")
         }
-        _ => Failure::error(session.explain(&error)),
-    })?;
+        _ => Failure::error(session.explain(error)),
+    }
+}
+
+/// `None` if it was printed as JSON.
+fn decode(session: &Session, response: client::Result<Bytes>) -> Result<Option<StandbyStatus>, Failure> {
+    let json = response.map_err(|error| failure(session, &error))?;
     let status: StandbyStatus = serde_json::from_slice(&json).map_err(Failure::error)?;
     status.warnings.iter().for_each(|text| warn(format!("Warning: {}", printable(text))));
     if session.style.format != Format::Json {
@@ -95,8 +106,17 @@ fn status(invocation: &Invocation) -> Result<(), Failure> {
 }
 
 fn promote(invocation: &Invocation) -> Result<(), Failure> {
-    let (session, flags, mut request) = (session(invocation)?, &invocation.flags, PromoteRequest::default());
-    request.force = flags.bool("force");
+    let (mut session, flags, mut request) =
+        (session(invocation)?, &invocation.flags, PromoteRequest::default());
+    (request.force, request.skip_unapplied) = (flags.bool("force"), flags.bool("skip-unapplied"));
+    if request.skip_unapplied && !request.force {
+        return Err(Failure::arguments("--skip-unapplied loses archived writes, and needs --force too"));
+    }
+    if !session.flags.is_given("command-timeout") {
+        // The first RPC shows within the default timeout that the standby is there. The backlog may then take any time.
+        block_on(session.client()?.standby_status())?.map_err(|error| failure(&session, &error))?;
+        session.config.call_timeout = None;
+    }
     request.final_revision = flags.is_given("final-revision").then(|| flags.int("final-revision"));
     request.bump_revision = flags.is_given("bump-revision").then(|| flags.uint("bump-revision"));
     let (client, request) = (session.client()?, serde_json::to_vec(&request).map_err(Failure::error)?);
@@ -106,17 +126,7 @@ fn promote(invocation: &Invocation) -> Result<(), Failure> {
     let Some(status) = decode(&session, response)? else { return Ok(()) };
     let (revision, bump) = (status.revision.unwrap_or(0), status.bump_revision.unwrap_or(0));
     let mut text = format!("Promoted to cluster {} at {}.\n", printable(&status.cluster_id), point(&status));
-    text += match status.archive_revision {
-        _ if status.is_complete == Some(true) => {
-            "The primary had stopped there. Unless it has run since, no write is missing.\n".to_owned()
-        }
-        Some(end) if end > revision => {
-            format!("Later writes are missing, although the archive reaches revision {end}.\n")
-        }
-        _ => "Any later write on the primary is missing. Keep the primary from serving clients again.\n"
-            .to_owned(),
-    }
-    .as_str();
+    text += &what_is_missing(&status, revision);
     text += &match revision.saturating_add_unsigned(bump) {
         _ if bump == 0 && status.is_complete != Some(true) => {
             "Revisions are unchanged, so watchers notice no loss. Check the latest changes of users and leases too.\n"
@@ -129,6 +139,30 @@ fn promote(invocation: &Invocation) -> Result<(), Failure> {
     };
     print(text.into_bytes());
     Ok(())
+}
+
+fn what_is_missing(status: &StandbyStatus, revision: i64) -> String {
+    if status.is_switchover == Some(true) {
+        return "The primary was sealed there, so no write is missing.\n".into();
+    }
+    if status.is_complete == Some(true) {
+        return "The primary had stopped there. Unless it has run since, no write is missing.\n".into();
+    }
+    let mut text = match status.skipped_to_revision.max(status.archive_revision.filter(|end| *end > revision))
+    {
+        Some(end) if end > revision => {
+            format!("Left out: revisions {} to {end}, which the archive holds.\n", revision + 1)
+        }
+        Some(_) => {
+            "Left out: the last archived entries, which may hold changes of keys, users or leases.\n".into()
+        }
+        None => String::new(),
+    };
+    if status.is_archive_unread == Some(true) {
+        text +=
+            "The archive was not read to its end, so it may hold later writes; see etcdutl backup list.\n";
+    }
+    text + "Any later write on the primary is missing. Keep the primary from serving clients again.\n"
 }
 
 fn point(status: &StandbyStatus) -> String {

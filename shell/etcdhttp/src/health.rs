@@ -56,7 +56,11 @@ async fn look(query: &Query<'_>, local: &Local) -> Result<(), String> {
     // A view holds pages of the file: it must not outlive the look at it.
     let has_leader = {
         let view = local.member().view().ok_or_else(no_leader)?;
-        for alarm in view.state.alarms.iter() {
+        // A restart does not lift a seal, so it must not fail a liveness probe.
+        if !asks_this_member && service::seal::reason(&view).is_some() {
+            return Err("SEALED".to_owned());
+        }
+        for alarm in view.state.alarms.iter().filter(|alarm| !alarm.is_seal()) {
             let name = match AlarmType::try_from(alarm.kind) {
                 Ok(AlarmType::Nospace) => "NOSPACE",
                 Ok(AlarmType::Corrupt) => "CORRUPT",
@@ -145,8 +149,11 @@ impl Check {
         match self {
             Self::DataCorruption => {
                 let view = local.view().map_err(|status| status.message.into_owned())?;
-                let is_corrupt =
-                    view.state.alarms.iter().any(|alarm| alarm.kind == AlarmType::Corrupt as i32);
+                let is_corrupt = view
+                    .state
+                    .alarms
+                    .iter()
+                    .any(|alarm| alarm.kind == AlarmType::Corrupt as i32 && !alarm.is_seal());
                 if is_corrupt { Err("alarm activated: CORRUPT".to_owned()) } else { Ok(()) }
             }
             Self::SerializableRead => read(local, ReadKind::Serializable).await,

@@ -45,6 +45,8 @@ pub async fn handle(request: HttpRequest, local: &Local) -> HttpResponse {
         v3rpc::usage::TREND_PATH => not_get(&request)
             .unwrap_or_else(|| signed(member, reply(200, JSON, v3rpc::usage::trend_json(member)))),
         BACKUP_PROGRESS_PATH => not_get(&request).unwrap_or_else(|| backup_progress(member)),
+        v3rpc::SEAL_SUPPORT_PATH => not_get(&request)
+            .unwrap_or_else(|| signed(member, reply(200, TEXT, v3rpc::seal_support_text(member)))),
         "/downgrade/enabled" => match not_get(&request) {
             Some(refusal) => refusal,
             None => downgrade_is_enabled(local).await,

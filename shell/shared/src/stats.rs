@@ -256,6 +256,9 @@ pub struct MemberStats {
 impl MemberStats {
     /// Counts an alarm as active or not.
     pub fn set_alarm(&self, alarm: apply::Alarm, is_active: bool) {
+        if alarm.is_seal() {
+            return;
+        }
         let counter = self.alarms.find(|known| *known == alarm, || (alarm, Counter::default()));
         counter.into_iter().for_each(|counter| counter.set(u64::from(is_active)));
     }

@@ -164,6 +164,17 @@ impl Host for Local {
         self.member().standby.as_deref()
     }
 
+    fn seal_support(
+        &self,
+        member: &membership::Member,
+    ) -> impl Future<Output = service::switchover::Support> {
+        crate::standby::seal_support(self, member)
+    }
+
+    fn backup_problem(&self) -> Option<&'static str> {
+        Some(self.member().active_backup()?.status(os::clock::monotonic_ns()).problem?.name())
+    }
+
     #[inline]
     fn record(&self, event: Event<'_>) {
         events::record(self, event);

@@ -18,6 +18,7 @@ const CORE: &[&str] = &[
     "mvcc",
     "watch",
     "usage",
+    "switchover",
     "v2store",
     "membership",
     "auth",

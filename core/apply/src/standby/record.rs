@@ -29,6 +29,13 @@ pub struct Position {
     pub time_us: u64,
 }
 
+impl Position {
+    /// The primary's cluster ID, which is the middle part of the timeline's name.
+    pub fn cluster(&self) -> Option<types::ClusterId> {
+        u64::from_str_radix(self.timeline.split('-').nth(1)?, 16).ok().map(types::ClusterId)
+    }
+}
+
 /// How a standby became a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 #[non_exhaustive]
@@ -45,6 +52,15 @@ pub struct Promotion {
     /// Unless 0, the revision that the standby must still be at.
     #[prost(int64, tag = 4)]
     pub revision: i64,
+    /// In a switchover, the primary's seal, which the standby must have applied.
+    #[prost(fixed32, optional, tag = 5)]
+    pub seal: Option<u32>,
+    /// If listed entries were not applied, the revision that the archive reached.
+    #[prost(int64, optional, tag = 6)]
+    pub skipped_to: Option<i64>,
+    /// The archive could not be read, so it may have more.
+    #[prost(bool, tag = 7)]
+    pub is_archive_unread: bool,
 }
 
 /// The state of a standby besides its data.

@@ -44,6 +44,11 @@ impl Outbox {
     }
 }
 
+/// Identifies a set of voters, given in ascending order.
+pub(super) fn hash_of(voters: impl Iterator<Item = types::MemberId>) -> u64 {
+    stdx::fnv::fnv1a_64(&voters.flat_map(|id| id.0.to_le_bytes()).collect::<Vec<_>>())
+}
+
 impl Archiver {
     /// Reads the clock, so that a step is noticed also while nothing is applied.
     pub(super) fn watch_clock(&mut self, members: usize, host: &dyn Host) {
@@ -76,6 +81,9 @@ impl Archiver {
             self.notes.add(note);
         }
         self.notes.corrections = plain;
+        if !self.is_alone {
+            self.notes.add(Note::Archives { member: self.settings.member.0, voters: self.voters });
+        }
         while let Some(note) = self.notes.pending.front() {
             note.write(&*self.store, timeline)?;
             self.notes.pending.pop_front();
@@ -122,25 +130,24 @@ impl Archiver {
         Ok(())
     }
 
-    /// Once all voters have written this, a standby knows that it lacks nothing.
-    fn note_stop(&self, host: &dyn Host) -> StoreResult<()> {
+    /// Once all voters have written this and the log reaches it, a standby knows that it lacks nothing.
+    pub(super) fn note_stop(&self, host: &dyn Host) -> StoreResult<()> {
         let (Some(timeline), Some(view)) = (self.notes.timeline, host.view()) else { return Ok(()) };
-        let ids: Vec<_> = view.state.cluster.voters().map(|voter| voter.id.0.to_le_bytes()).collect();
+        let ids: Vec<_> = view.state.cluster.voters().map(|voter| voter.id).collect();
         let (member, index) = (self.settings.member.0, self.feed.applied().0.0);
         let stop = Stop {
             member,
             index,
             time_us: self.time_us(host),
             voter_count: ids.len() as u64,
-            voters: stdx::fnv::fnv1a_64(ids.as_flattened()),
+            voters: hash_of(ids.iter().copied()),
         };
-        let is_voter = ids.contains(&member.to_le_bytes()) && !self.notes.is_unborn;
+        let is_voter = ids.contains(&self.settings.member) && !self.notes.is_unborn;
         if is_voter { Note::Stopped(stop).write(&*self.store, timeline) } else { Ok(()) }
     }
 
     /// The last notes of a member that has stopped.
     pub(super) fn say_goodbye(&mut self, host: &dyn Host) -> StoreResult<()> {
-        self.note_stop(host)?;
         let Some(head) = self.head else { return Ok(()) };
         let time_us = self.time_us(host);
         self.check_newer(head, false, host)?;

@@ -55,7 +55,8 @@ impl Follower {
                 return obstacle.map_or(Ok(()), |error| Err(error.into()));
             }
             let bases: Vec<_> = catalog::bases(&*self.store, name)?.into_iter().filter(is_later).collect();
-            if !bases.is_empty() {
+            if let Some(newest) = bases.last() {
+                self.note_listed(newest.at);
                 return self.take_base(Timeline { name, bases, segments: Vec::new() }, host);
             }
         }
@@ -79,6 +80,7 @@ impl Follower {
                     || !own.notes.has(Note::Saw(other.name().number))
                         && self.with_recovery(|recovery| recovery.holds(&other, link))?);
             if is_own {
+                self.note_listed(other.end());
                 line.push(other);
                 continue;
             }

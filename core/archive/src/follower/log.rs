@@ -44,6 +44,8 @@ impl Follower {
         let confirmed = window.notes.heartbeats().map(|beat| beat.at.index).max();
         let (end, is_stopped) = (window.end().link.index, record.awaits_marker || record.obstacle.is_some());
         let tried = std::mem::replace(&mut self.stopped_at, is_stopped.then_some((end, confirmed)));
+        let lacks_marker = record.awaits_marker && tried == self.stopped_at;
+        self.standby.report(|source| source.lacks_marker = lacks_marker);
         match &record.obstacle {
             Some(reason) if tried.is_some() => {
                 return Err(stalled(format!(
@@ -51,7 +53,7 @@ impl Follower {
                     at.index + 1
                 )));
             }
-            None if is_stopped && tried == self.stopped_at => return Ok(false),
+            None if lacks_marker => return Ok(false),
             _ => {}
         }
         let batch = self.with_recovery(|recovery| read(recovery, window, at))?;

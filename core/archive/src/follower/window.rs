@@ -75,7 +75,9 @@ impl Window {
         let name = self.timeline.name;
         // First, so that the log reaches as far as they say.
         if with_notes {
-            self.notes = Notes::list(store, name)?;
+            let known = std::mem::take(&mut self.notes);
+            self.notes = Notes::list(store, name).inspect_err(|_| self.notes.clone_from(&known))?;
+            self.take_new_heartbeats(&known, now);
         }
         while self.ends.get(1).is_some_and(|(at, _)| at + OVERLAP_NS <= now) {
             self.ends.pop_front();
@@ -85,12 +87,21 @@ impl Window {
         segments.retain(|old| (index.min(from)..from).contains(&old.to.link.index));
         segments.extend(listed);
         self.ends.push_back((now, self.end().link.index.max(index)));
-        let heartbeat = self.notes.heartbeats().filter(|beat| beat.interval_us > 0).max();
-        let newest = (self.end().max(self.newest.0), heartbeat.max(self.newest.1), self.stops().count());
+        let newest = (self.end().max(self.newest.0), self.newest.1, self.stops().count());
         if std::mem::replace(&mut self.newest, newest) != newest {
             self.active_at = now;
         }
         Ok(())
+    }
+
+    /// A heartbeat is new if it was not listed before. Its time may be lower, after the primary's clock was set back.
+    fn take_new_heartbeats(&mut self, known: &Notes, now: u64) {
+        let is_new = |beat: &Heartbeat| beat.interval_us > 0 && !known.has(Note::Alive(*beat));
+        let Some(beat) = self.notes.heartbeats().filter(is_new).max() else { return };
+        self.active_at = now;
+        if self.newest.1.is_none_or(|old| beat.at.index >= old.at.index) {
+            self.newest.1 = Some(beat);
+        }
     }
 
     /// Compares the segments that overlap, if there is a new one.
@@ -139,13 +150,31 @@ impl Window {
     /// Whether the log ends because members have shut down. A write that any client has seen was applied by some voter,
     /// so nothing is missing if all of them have stopped at or before the end, and none has started since.
     pub fn stop(&self, record: &Record) -> Option<Primary> {
+        let (last, stopped) = self.stopped_voters(record)?;
+        Some(if stopped.len() as u64 >= last.voter_count { Primary::Stopped } else { Primary::PartlyStopped })
+    }
+
+    /// The shutdown at the end of the log, if there is one, and all voters that are down since theirs.
+    fn stopped_voters(&self, record: &Record) -> Option<(Stop, BTreeSet<u64>)> {
         let end = self.newest.0.link.index.max(record.position.as_ref()?.index);
         let valid =
             || self.stops().filter(|stop| !record.may_have_restarted(MemberId(stop.member), stop.index));
         let last = valid().max_by_key(|stop| stop.index).filter(|last| last.index == end)?;
-        let members: BTreeSet<_> =
-            valid().filter(|stop| stop.voters == last.voters).map(|stop| stop.member).collect();
-        Some(if members.len() as u64 >= last.voter_count { Primary::Stopped } else { Primary::PartlyStopped })
+        Some((last, valid().filter(|stop| stop.voters == last.voters).map(|stop| stop.member).collect()))
+    }
+
+    /// Whether the voters that have not stopped can form a quorum, and one of them archives. Its heartbeats then show
+    /// whether they still run.
+    fn may_have_quorum(&self, record: &Record) -> bool {
+        let Some((last, stopped)) = self.stopped_voters(record) else { return false };
+        let archiving = self.notes.0.iter().filter_map(|note| match *note {
+            Note::Archives { member, voters } if voters == last.voters => Some(member),
+            // Release 0.3.0 writes only these.
+            Note::Alive(beat) if beat.at.index >= last.index => Some(beat.member),
+            _ => None,
+        });
+        let left = last.voter_count.saturating_sub(stopped.len() as u64);
+        left > last.voter_count / 2 && !archiving.collect::<BTreeSet<_>>().is_subset(&stopped)
     }
 
     pub fn describe(&self, record: &Record, source: &mut Source) {
@@ -160,6 +189,8 @@ impl Window {
         let reached = self.newest.0.link.index.max(record.position.as_ref().map_or(0, |at| at.index));
         source.lacks_end = is_missing || self.newest.1.is_some_and(|beat| beat.at.index > reached);
         source.may_have_stopped = is_missing || self.stops().any(|stop| stop.index >= reached);
+        source.may_have_quorum = self.may_have_quorum(record);
+        source.has_unarchived_stop = self.stops().any(|stop| stop.index > reached);
         source.lacks_v2_keys = self.notes.has(Note::V2);
     }
 }

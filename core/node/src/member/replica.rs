@@ -84,9 +84,11 @@ impl Replica {
         status.role == Role::Leader && self.applied() >= status.own_term_start
     }
 
-    /// The same, and it decides by itself what changes its state: a standby leaves that to the primary.
+    /// The same, and it decides by itself what changes its state: a standby leaves that to the primary, and a sealed
+    /// primary changes nothing.
     pub fn is_in_charge(&self, status: &Status) -> bool {
-        self.is_established_leader(status) && !self.apply.applier().is_standby()
+        let applier = self.apply.applier();
+        self.is_established_leader(status) && !applier.is_standby() && !applier.is_sealed()
     }
 
     pub fn connected_since(&self, peer: MemberId) -> Option<u64> {

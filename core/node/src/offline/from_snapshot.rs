@@ -325,9 +325,10 @@ async fn make(
     }
     let (mut batch, cluster) =
         membership_changes(&scan, &identity.founders).map_err(|error| unusable(error.to_string()))?;
-    if additions.point.is_some() {
-        drop_alarms(&db.root(), &mut batch).map_err(BootError::from)?;
-    }
+    // As in etcd, a snapshot keeps its alarms. A seal concerns only the cluster that was sealed.
+    let is_dropped =
+        |key: &[u8]| additions.point.is_some() || apply::Alarm::from_key(key).is_some_and(|it| it.is_seal());
+    drop_alarms(&db.root(), &mut batch, is_dropped).map_err(BootError::from)?;
     let index = identity.founders.len() as u64;
     let meta = Bucket::Meta.name().as_bytes();
     let number = |value: u64| Bytes::copy_from_slice(&value.to_be_bytes());
@@ -404,12 +405,18 @@ fn check_content(root: &bolt::Root, scan: &Scan) -> Option<String> {
     missing.or_else(|| scan.bad.clone()).or_else(|| check_versions(scan))
 }
 
-fn drop_alarms(root: &bolt::Root, batch: &mut bolt::Batch) -> bolt::Result<()> {
+fn drop_alarms(
+    root: &bolt::Root,
+    batch: &mut bolt::Batch,
+    is_dropped: impl Fn(&[u8]) -> bool,
+) -> bolt::Result<()> {
     let name = Bucket::Alarm.name().as_bytes();
     let Some(bucket) = root.bucket(name) else { return Ok(()) };
     let mut cursor = bucket.cursor(&[]);
     while let Some((key, _)) = cursor.next()? {
-        batch.delete(name, Bytes::copy_from_slice(key));
+        if is_dropped(key) {
+            batch.delete(name, Bytes::copy_from_slice(key));
+        }
     }
     Ok(())
 }

@@ -131,6 +131,7 @@ impl ClusterFacts {
             let advice = match kind.as_str() {
                 "NOSPACE" => "compact, defragment, and `etcdctl alarm disarm`",
                 "CORRUPT" => "replace that member by a new one, and `etcdctl alarm disarm`",
+                "SEALED" => "finish the switchover, or run `etcdctl standby switchover --abort`",
                 _ => "find out why, and `etcdctl alarm disarm`",
             };
             Finding::new(Grade::Obstacle, format!("alarm {kind} of {member}: {advice}"))

@@ -44,6 +44,9 @@ impl<R> Default for Sessions<R> {
 impl<R: Responses> Sessions<R> {
     /// Takes a published view; see [`WatchHost::subscribe`].
     pub fn show(&self, host: &impl WatchHost<Responses = R>, view: &View) {
+        if let Err(error) = check_handover(host, view) {
+            self.end_all(&error);
+        }
         let Some(hub) = &mut *self.hub.borrow_mut() else { return };
         if hub.is_empty() {
             hub.rest();
@@ -88,6 +91,7 @@ impl<R: Responses> Sessions<R> {
         H: WatchHost<Responses = R>,
     {
         let view = host.published().ok_or_else(repairing)?;
+        check_handover(&**host, &view)?;
         self.hub.borrow_mut().get_or_insert_with(|| {
             host.prepare();
             AuthorizedHub::new(&view)
@@ -182,6 +186,15 @@ impl<R: Responses> Sessions<R> {
             Poll::Pending
         })
         .await
+    }
+}
+
+/// After a handover, later events happen in the other site, so watchers must resume there.
+#[inline]
+fn check_handover(host: &impl WatchHost, view: &View) -> Result<(), Error> {
+    match crate::seal::check_handover(view) {
+        Err(error) if !crate::standby::is_standby(host) => Err(crate::seal::for_stream(error)),
+        _ => Ok(()),
     }
 }
 

@@ -229,6 +229,7 @@ impl Access {
             match self.page(&visit.url, path).await {
                 Ok((404, _)) => {}
                 Ok((_, body)) if body.contains(passed) => return Read::Served,
+                Ok((_, body)) if body.contains("is sealed") => break,
                 Ok((_, body)) if body.contains(failed) && !body.contains("learner") => return Read::Failed,
                 Err(error) if error.to_string() == SILENT && visit.metrics.is_ok() => return Read::Failed,
                 Ok(_) | Err(_) => break,
@@ -318,7 +319,7 @@ fn rules_out_rpcs(error: &std::io::Error) -> bool {
         || error.to_string().contains("certificate")
 }
 
-/// A learner and a standby reject linearizable reads, and so does every member during a CORRUPT alarm.
+/// A learner, a standby and a sealed primary reject linearizable reads, and so does every member during a CORRUPT alarm.
 fn is_rejected_by_role(error: &client::Error) -> bool {
     error.to_string().contains("learner")
         || matches!(error, client::Error::Status { code, .. } if *code != Code::Unavailable)

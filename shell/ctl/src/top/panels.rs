@@ -167,6 +167,7 @@ fn state(row: &MemberRow, overview: &Overview) -> Cell {
             MemberState::Recovering => ("recovering", Tone::Warning),
             MemberState::Unverified => ("unverified", Tone::Warning),
             MemberState::Suspended => ("suspended", Tone::Bad),
+            MemberState::Sealed => ("sealed", Tone::Bad),
             MemberState::Stopping => ("stopping", Tone::Warning),
             _ => ("not ready", Tone::Warning),
         },

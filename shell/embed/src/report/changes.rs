@@ -128,10 +128,17 @@ impl Changes {
 }
 
 fn log_alarms(before: &BTreeSet<Alarm>, now: &BTreeSet<Alarm>) {
-    for alarm in now.difference(before) {
+    let state = |alarms| (apply::seal::is_sealed(alarms), apply::seal::handed_to(alarms).is_some());
+    match state(now) {
+        new if new == state(before) => {}
+        (_, true) => tracing::warn!("a switchover has handed the primary over to a standby; it stays sealed"),
+        (true, _) => tracing::warn!("a switchover has sealed the primary"),
+        _ => tracing::warn!("the seal is lifted"),
+    }
+    for alarm in now.difference(before).filter(|alarm| !alarm.is_seal()) {
         tracing::warn!(alarm = alarm.name(), from = %MemberId(alarm.member), "alarm raised");
     }
-    for alarm in before.difference(now) {
+    for alarm in before.difference(now).filter(|alarm| !alarm.is_seal()) {
         tracing::warn!(alarm = alarm.name(), from = %MemberId(alarm.member), "alarm disarmed");
     }
 }

@@ -106,6 +106,9 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
         "Whether the member serves nothing because no quorum agrees with its history.",
     )
     .value(u64::from(sources.member.standing() == node::Standing::Suspended));
+    let is_sealed = sources.member.view().is_some_and(|view| service::seal::reason(&view).is_some());
+    page.gauge("oxetcd_sealed", "Whether a switchover has sealed the member's cluster.")
+        .value(u64::from(is_sealed && !sources.member.is_standby()));
     let states = page
         .gauge("oxetcd_member_state", "1 for the state of the member's supervisor, and 0 for the others.");
     let current = sources.member.condition();

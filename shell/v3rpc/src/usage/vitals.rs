@@ -68,6 +68,7 @@ pub(super) fn own(member: &Member, view: &View) -> DetailedVitals {
         node::Condition::Unverified => Some(MemberState::Unverified),
         node::Condition::Suspended => Some(MemberState::Suspended),
         node::Condition::Stopping => Some(MemberState::Stopping),
+        _ if service::seal::reason(view).is_some() && !member.is_standby() => Some(MemberState::Sealed),
         _ => None,
     };
     details.has_leader = Some(view.leader.is_some());

@@ -2,6 +2,7 @@
 //!
 //! An alarm is *orphaned* if its member was removed, or belonged to the cluster that this one was restored from. An ID that
 //! is merely unknown does not suffice: operators and etcd's tests raise alarms for ID 0 or a made-up one to block writes.
+//! The seal of a switchover is orphaned too if Go's `etcdutl` has restored it.
 
 use crate::member::event::Event;
 use crate::member::replica::Replica;
@@ -41,6 +42,12 @@ impl OrphanedAlarms {
                 inherited.remove(&Alarm { member: raised.member_id, kind: raised.alarm });
             }
         }
+        // No alarm entry raises a handover, so it is as old as its seals.
+        if apply::seal::seals(&inherited).is_empty()
+            || apply::seal::seals(&inherited) != apply::seal::seals(active)
+        {
+            inherited.retain(|alarm| !alarm.is_seal());
+        }
         Self { inherited, retry_at: None }
     }
 
@@ -62,7 +69,14 @@ impl OrphanedAlarms {
                 && cluster.member(id).is_none()
                 && (cluster.is_removed(id) || self.inherited.contains(alarm))
         };
+        // In descending order, because a seal stays while its handover is there.
+        let seals: Vec<_> = self.inherited.iter().rev().filter(|alarm| alarm.is_seal()).copied().collect();
         let orphans: Vec<_> = active.iter().filter(is_orphaned).map(|alarm| MemberId(alarm.member)).collect();
+        for seal in seals {
+            if propose(replica, AlarmAction::Deactivate, seal) {
+                self.retry_at = Some(now + RETRY_NS);
+            }
+        }
         for member in orphans {
             if disarm(replica, member) {
                 self.retry_at = Some(now + RETRY_NS);
@@ -86,7 +100,7 @@ pub(crate) fn raise_if_over_quota(replica: &mut Replica) {
     if replica.apply.take_no_space_alarm() && !replica.apply.applier().has_no_space_alarm() {
         replica.events.push(Event::QuotaExceeded);
         // If it is lost, the next write that finds no space raises it again.
-        propose(replica, AlarmAction::Activate, replica.settings.own);
+        propose(replica, AlarmAction::Activate, no_space(replica.settings.own));
     }
 }
 
@@ -94,10 +108,14 @@ pub(crate) fn raise_if_over_quota(replica: &mut Replica) {
 pub(crate) fn disarm(replica: &mut Replica, member: MemberId) -> bool {
     replica.raft.status().leader.is_some()
         && !is_active(replica, AlarmType::Corrupt)
-        && propose(replica, AlarmAction::Deactivate, member)
+        && propose(replica, AlarmAction::Deactivate, no_space(member))
 }
 
-fn propose(replica: &mut Replica, action: AlarmAction, member: MemberId) -> bool {
-    let alarm = AlarmRequest { action: action as i32, member_id: member.0, alarm: AlarmType::Nospace as i32 };
+fn no_space(member: MemberId) -> Alarm {
+    Alarm { member: member.0, kind: AlarmType::Nospace as i32 }
+}
+
+fn propose(replica: &mut Replica, action: AlarmAction, Alarm { member, kind }: Alarm) -> bool {
+    let alarm = AlarmRequest { action: action as i32, member_id: member, alarm: kind };
     replica.propose_own(InternalRaftRequest { alarm: Some(alarm), ..InternalRaftRequest::default() }).is_ok()
 }

@@ -1,6 +1,6 @@
 //! What a member says about itself: liveness, resources, and for oxetcd its supervisor's state, backup and standby.
 
-use super::super::cluster::Member;
+use super::super::cluster::{Cluster, Member};
 use super::super::report::{Check, Finding};
 use super::Exam;
 
@@ -20,6 +20,7 @@ pub(super) fn check(exam: &mut Exam) {
         ];
         exam.findings.extend(findings.into_iter().flatten().map(|finding| finding.about(&[member])));
     }
+    exam.findings.extend(sealed(cluster));
     if cluster.examined().all(|member| member.metric(BACKUP_LAG).is_none()) {
         exam.not_applicable.push(Check::Backup);
     }
@@ -43,6 +44,23 @@ pub(super) fn check_waiting(exam: &mut Exam) {
             );
         }
     }
+}
+
+fn sealed(cluster: &Cluster) -> Option<Finding> {
+    let is_sealed = |member: &&Member| {
+        member.metric("oxetcd_sealed") == Some(1.0)
+            || member
+                .status
+                .is_some_and(|status| status.errors.iter().any(|error| error.contains("is sealed")))
+    };
+    let members: Vec<_> = cluster.examined().filter(is_sealed).collect();
+    let message = "a switchover has sealed the cluster, so writes and linearizable reads fail".to_owned();
+    (!members.is_empty()).then(|| {
+        Finding::critical(Check::State, "cluster-sealed", message).about(&members).advise(
+            "If the standby has taken over, use that and stop these members. Otherwise run etcdctl standby switchover \
+             again, or with --abort",
+        )
+    })
 }
 
 fn not_live(member: &Member) -> Option<Finding> {

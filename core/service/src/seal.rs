@@ -1,0 +1,62 @@
+//! What a cluster serves once a switchover has sealed it (contract C34).
+//!
+//! Apply rejects the changes of keys and leases that follow a seal. These checks tell clients why, and cover the rest.
+
+use crate::{Error, Host, Result, read};
+use api::{Code, error};
+use apply::seal::{handed_to, is_sealed};
+use node::View;
+
+/// Why the cluster of `view` rejects requests, if it is sealed.
+pub fn reason(view: &View) -> Option<&'static str> {
+    is_sealed(&view.state.alarms).then(|| if is_handed_over(view) { HANDED_OVER } else { SEALED })
+}
+
+const SEALED: &str = "etcdserver: this cluster is sealed for a switchover; run etcdctl standby switchover to finish it, or \
+                      with --abort to lift the seal";
+const HANDED_OVER: &str =
+    "etcdserver: this cluster is sealed for good, and its standby takes over; use the other site";
+
+fn is_handed_over(view: &View) -> bool {
+    handed_to(&view.state.alarms).is_some()
+}
+
+/// Rejects a request that would be served from a sealed `view`. Clients show FAILED_PRECONDITION at once.
+#[inline]
+pub(crate) fn check(view: &View) -> Result<()> {
+    reason(view).map_or(Ok(()), |text| Err(Error::new(Code::FailedPrecondition, text)))
+}
+
+/// Rejects a request after the handover. That is final, so no quorum is needed to confirm it.
+#[inline]
+pub(crate) fn check_handover(view: &View) -> Result<()> {
+    if is_handed_over(view) { check(view) } else { Ok(()) }
+}
+
+/// For watch and keep-alive streams, which clients resume only after UNAVAILABLE.
+pub(crate) fn for_stream(error: Error) -> Error {
+    Error { code: Code::Unavailable, ..error }
+}
+
+/// Admits a write. A seal may have been lifted through another member, so a read index comes before a rejection.
+pub(crate) async fn admit(host: &impl Host) -> Result<()> {
+    let Some(view) = host.published().filter(|view| is_sealed(&view.state.alarms)) else { return Ok(()) };
+    check_handover(&view)?;
+    drop(view);
+    check(&*Box::pin(read::linearizable_view(host)).await?)
+}
+
+/// The error for a write that apply has rejected with the alarm that stores a seal.
+pub(crate) fn explain(host: &impl Host, error: Error) -> Error {
+    let sealed = || check(&*host.published()?).err();
+    if error == error::CORRUPT { sealed().unwrap_or(error) } else { error }
+}
+
+/// Checks a change that no alarm stops, as those of the auth store and the v2 store, after it was applied. If it followed a
+/// seal, the standby may be promoted without it, so its outcome is unknown (contract C26).
+pub(crate) fn confirm_unsealed(host: &impl Host) -> Result<()> {
+    match host.published() {
+        Some(view) if !is_sealed(&view.state.alarms) => Ok(()),
+        _ => Err(error::TIMEOUT.into()),
+    }
+}

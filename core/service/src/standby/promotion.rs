@@ -1,0 +1,350 @@
+//! The promotion of a standby without its primary: what it applies first, and when it is allowed (contract C34).
+
+use super::{commit, refusal, standby_of};
+use crate::{Caller, Host, Result, read};
+use node::standby::{Position, Primary, Promotion, Seal, Standby, State, Status};
+use std::time::Duration;
+
+/// The least that a promotion adds to the revision when writes may be missing: more than a cluster makes in a week.
+pub const REVISIONS_ADDED: u64 = 1_000_000_000;
+/// More than a cluster sustains. Another standby may have been promoted, and have taken writes, since the last point.
+const REVISIONS_PER_SECOND: u64 = 100_000;
+/// How often the log may grow during a promotion. A primary that runs never lets its standby reach the end.
+const GROWTHS_MAX: u32 = 3;
+/// A promotion follows a shutdown within minutes. A primary that has seemed stopped for longer has more likely been
+/// started again without the archive.
+const STOP_AGE_NS_MAX: u64 = 300_000_000_000;
+const POLL: Duration = Duration::from_millis(5);
+
+/// What the operator asks of a promotion.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Wish {
+    /// Whatever the primary does.
+    pub is_forced: bool,
+    /// The operator has stopped the primary at this revision.
+    pub final_revision: Option<i64>,
+    /// Instead of the default, and also if nothing is missing.
+    pub revisions_added: Option<u64>,
+    /// With `is_forced`: at once, without what the archive has beyond the standby's state.
+    pub skips_unapplied: bool,
+}
+
+/// Promotes a standby once it has applied all that the archive lists, however long that takes. A second call changes nothing.
+///
+/// # Errors
+/// The caller is not root, [`decide`] refuses, or an earlier promotion has made another revision bump.
+pub async fn promote(caller: &Caller<impl Host>, wish: Wish) -> Result<Status> {
+    caller.permit_administration().await?;
+    let (host, standby) = (caller.host(), standby_of(caller.host())?);
+    let is_fresh = !wish.skips_unapplied && drain(host, standby).await;
+    let status = standby.status(host.now(), host.unix_time_us());
+    if status.state != State::Promoted {
+        if standby.is_over() {
+            return Err(api::error::STOPPED.into());
+        }
+        let promotion = decide(&status, is_fresh, wish).map_err(refusal)?;
+        // The primary's auth rules may have changed meanwhile.
+        caller.permit_administration().await?;
+        commit(host, standby, promotion).await?;
+    }
+    // Go etcd skips the standby's entries, so it can take over only once the database has them all.
+    read::flush(host).await?;
+    let status = standby.status(host.now(), host.unix_time_us());
+    let added = status.record.promotion.map_or(0, |promotion| promotion.revisions_added);
+    let lacks_bump = wish.is_forced && wish.final_revision.is_none() && added == 0;
+    if wish.revisions_added.map_or(lacks_bump, |wanted| wanted != added) {
+        return Err(refusal(format!(
+            "this member was already promoted, with a revision bump of {added}; to raise the revision now, use etcdutl \
+             snapshot restore --bump-revision --mark-compacted"
+        )));
+    }
+    Ok(status)
+}
+
+/// Applies what the archive lists. The follower looks beyond its timeline only when it finds nothing more to apply, so it
+/// lists again after each round that has brought entries. Returns whether the last listing succeeded.
+async fn drain(host: &impl Host, standby: &Standby) -> bool {
+    let (mut growths, mut last_end) = (0, Position::default());
+    loop {
+        let before = standby.record().position;
+        let Some(end) = list(host, standby).await else { return false };
+        let has_applied = apply_up_to(host, standby, end.index).await;
+        growths += u32::from(end.timeline == last_end.timeline && end.index > last_end.index);
+        if !has_applied || standby.record().position == before || growths == GROWTHS_MAX {
+            return true;
+        }
+        last_end = end;
+    }
+}
+
+/// Waits for a listing that begins after the call, and returns the end of the log. `None` if the archive fails.
+async fn list(host: &impl Host, standby: &Standby) -> Option<Position> {
+    let began = host.now();
+    standby.ask();
+    loop {
+        let Status { source, record, .. } = standby.status(host.now(), host.unix_time_us());
+        if source.checked_at >= Some(began) {
+            return Some(source.end);
+        }
+        if source.outage_at >= Some(began) || record.position.is_none() || standby.is_over() {
+            return None;
+        }
+        host.sleep(POLL).await;
+    }
+}
+
+/// Waits until the entry at `index` is applied. Returns false if the follower reports that it cannot get there.
+async fn apply_up_to(host: &impl Host, standby: &Standby, index: u64) -> bool {
+    loop {
+        let Status { source, record, .. } = standby.status(host.now(), host.unix_time_us());
+        if record.position.is_some_and(|at| at.index >= index) {
+            return true;
+        }
+        if source.problem.is_some() || source.lacks_marker || standby.is_over() {
+            return false;
+        }
+        host.sleep(POLL).await;
+    }
+}
+
+/// The promotion that `status` allows, which `is_fresh` if the archive was listed after the operator asked.
+///
+/// # Errors
+/// Why there is none, and what to do.
+pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Result<Promotion, String> {
+    let revision = sound_revision(status)?;
+    check_final_revision_reached(wish, revision)?;
+    let primary = if is_fresh { status.primary } else { Primary::Unknown };
+    let mut promotion = Promotion::default();
+    match status.seal {
+        // The primary has stopped for good at this state, whatever else the archive has.
+        Seal::HandedToThis(seal) if !wish.is_forced => promotion.seal = Some(seal),
+        _ if !wish.is_forced => check_primary_has_stopped(status, primary, wish, revision)?,
+        _ => {
+            promotion.skipped_to = unapplied_revision(status, is_fresh, wish);
+            promotion.is_archive_unread = !is_fresh
+                || status.source.is_failing
+                || status.source.lacks_end && status.source.problem.is_some();
+            check_nothing_is_skipped(status, promotion, wish, revision)?;
+        }
+    }
+    // A primary that has passed its final revision was not stopped there, and may have gone further still.
+    if let Some(wanted) = wish.final_revision.filter(|wanted| *wanted != revision) {
+        return Err(format!(
+            "the primary went on from revision {wanted} to {revision}; give the revision at which it stopped, or give \
+             --force instead of --final-revision"
+        ));
+    }
+    // With --force, assume that the primary may have restarted.
+    let has_all = promotion.seal.is_some() || !wish.is_forced && primary == Primary::Stopped;
+    // Clients may have seen the revisions of another history, or those that are skipped.
+    let has_other_revisions = status.state == State::Forked && promotion.seal.is_none()
+        || promotion.skipped_to.is_some_and(|skipped| skipped > revision);
+    let keeps_revisions = (has_all || wish.final_revision.is_some()) && !has_other_revisions;
+    // Changes of users and leases make no revision, so only a seal or the archiver's own shutdown shows that it has them all.
+    promotion.is_complete = keeps_revisions && (promotion.seal.is_some() || status.source.stop.is_some());
+    promotion.revision = if keeps_revisions { revision } else { 0 };
+    let default = if keeps_revisions { 0 } else { revisions_to_skip(status, revision) };
+    promotion.revisions_added = wish.revisions_added.unwrap_or(default);
+    let raised = revision.checked_add_unsigned(promotion.revisions_added);
+    if raised.is_none_or(|it| it > types::Revision::MAIN_MAX / 2) {
+        return Err(format!(
+            "cannot add {} to revision {revision}; lower --bump-revision",
+            promotion.revisions_added
+        ));
+    }
+    Ok(promotion)
+}
+
+/// The standby's revision, if it has a state that the primary had.
+fn sound_revision(status: &Status) -> std::result::Result<i64, String> {
+    match &status.record.position {
+        None => Err("the standby's first base snapshot is not complete; see etcdctl standby status".into()),
+        Some(_) if status.record.is_wrong => {
+            Err("the standby's state differs from the primary's; wait for the next \
+                                                  base snapshot, or use etcdutl backup restore"
+                .into())
+        }
+        Some(at) => Ok(at.revision),
+    }
+}
+
+fn check_final_revision_reached(wish: Wish, revision: i64) -> std::result::Result<(), String> {
+    match wish.final_revision {
+        Some(wanted) if wanted > revision => Err(format!(
+            "the standby is at revision {revision}, not at {wanted}; let the primary archive the rest, or give --force \
+             instead of --final-revision and lose it"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The revision of the newest listed state, if the standby will not apply it. One that follows a running primary has
+/// applied what was listed when the operator asked.
+fn unapplied_revision(status: &Status, is_fresh: bool, wish: Wish) -> Option<i64> {
+    let source = &status.source;
+    let is_stuck = source.problem.is_some() || source.lacks_marker || !is_fresh || wish.skips_unapplied;
+    let (index, revision) = source.listed.max((source.end.index, source.end.revision));
+    let at = status.record.position.as_ref()?;
+    (is_stuck && index > at.index).then_some(revision.max(at.revision))
+}
+
+/// `--force` accepts the loss of what was never archived. Leaving out what was takes a flag of its own.
+fn check_nothing_is_skipped(
+    status: &Status,
+    promotion: Promotion,
+    wish: Wish,
+    revision: i64,
+) -> std::result::Result<(), String> {
+    let obstacle =
+        status.source.problem.as_deref().unwrap_or("the archive lacks a later entry that it needs");
+    let finding = match promotion.skipped_to {
+        _ if wish.skips_unapplied => return Ok(()),
+        Some(listed) => {
+            format!("the archive reaches revision {listed}, and the standby cannot apply the rest")
+        }
+        // Nothing shows that it had caught up before it was started.
+        None if status.source.checked_at.is_none() => {
+            "the standby could not list the archive since its start".into()
+        }
+        None => return Ok(()),
+    };
+    Err(format!(
+        "{finding}: {obstacle}; fix that and run the command again; --force --skip-unapplied promotes at revision \
+         {revision} and loses the rest"
+    ))
+}
+
+/// Without `--force`, the archive must show that the primary has stopped, and the standby must have all of it.
+fn check_primary_has_stopped(
+    status: &Status,
+    primary: Primary,
+    wish: Wish,
+    revision: i64,
+) -> std::result::Result<(), String> {
+    let (source, seconds) = (&status.source, |ns: u64| ns.div_ceil(1_000_000_000));
+    let lag_ns = status.lag_ns.unwrap_or(0);
+    // An outage of the archive would have hidden a restart.
+    let is_stop_doubtful = lag_ns > STOP_AGE_NS_MAX || status.outage_age_ns.is_some_and(|age| age < lag_ns);
+    let objection = match (&source.problem, primary) {
+        (Some(problem), _) if status.state == State::Forked => format!("the standby is forked: {problem}"),
+        (Some(problem), _) => format!("the standby is stalled: {problem}; fix that and run the command again"),
+        (_, Primary::Unknown) => {
+            "the archive does not respond, so the primary may still be running; run the command again once it does".into()
+        }
+        _ if source.has_unarchived_stop => "a member of the primary has shut down with entries that are not archived; let \
+                                            its upload finish, or start it again until the backup has caught up"
+            .into(),
+        (_, Primary::Archiving) if status.seal == Seal::Sealed => {
+            "the primary is sealed and still archiving; run etcdctl standby switchover again".into()
+        }
+        (_, Primary::Archiving) => format!(
+            "the primary is still archiving: it wrote {}s ago, and counts as lost after {}s; use etcdctl standby \
+             switchover, or stop all its members first",
+            status.quiet_ns / 1_000_000_000,
+            seconds(source.quiet_ns_max)
+        ),
+        _ if !status.is_caught_up() => format!(
+            "the archive reaches revision {}, and the standby has not caught up; run the command again",
+            source.end.revision
+        ),
+        (_, Primary::PartlyStopped) if wish.final_revision.is_none() => {
+            "not every member of the primary is known to have stopped; stop the others, and give --final-revision if some \
+             do not archive"
+                .into()
+        }
+        (_, Primary::Stopped) if wish.final_revision.is_none() && is_stop_doubtful => format!(
+            "the primary stopped {}s ago, and may have run since without archiving; if it has not, give \
+             --final-revision={revision}",
+            seconds(lag_ns)
+        ),
+        _ => return Ok(()),
+    };
+    Err(format!("{objection}; --force promotes at revision {revision} and loses any later write"))
+}
+
+/// A bump past every revision that clients may have seen after `revision`, on the primary or on another cluster.
+fn revisions_to_skip(status: &Status, revision: i64) -> u64 {
+    let source = &status.source;
+    let archived =
+        source.end.revision.max(source.listed.1).max(source.other_revision).max(revision).abs_diff(revision);
+    archived.saturating_add(REVISIONS_ADDED + status.position_age_ns / 1_000_000_000 * REVISIONS_PER_SECOND)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND_NS: u64 = 1_000_000_000;
+
+    /// A standby at revision 7, which is the end of the archive.
+    fn caught_up(primary: Primary) -> Status {
+        let (mut status, mut at) = (Standby::default().status(0, 0), Position::default());
+        (at.revision, status.source.checked_at) = (7, Some(0));
+        (status.state, status.primary, status.record.position) = (State::Following, primary, Some(at));
+        status.source.stop =
+            Some(primary).filter(|it| matches!(it, Primary::Stopped | Primary::PartlyStopped));
+        status
+    }
+
+    #[test]
+    fn a_later_promotion_of_the_same_state_skips_the_revisions_of_an_earlier_one() {
+        let mut status = caught_up(Primary::Silent);
+        let bump = |status: &Status| decide(status, true, Wish::default()).unwrap().revisions_added;
+        let first = bump(&status);
+        status.position_age_ns += 60 * SECOND_NS;
+        assert!(first >= REVISIONS_ADDED && bump(&status) > first + 60 * 50_000);
+        // Whatever the clocks say.
+        (status.position_age_ns, status.source.other_revision) = (0, 5_000_000_000);
+        assert!(7 + bump(&status) >= 5_000_000_000 + REVISIONS_ADDED);
+    }
+
+    #[test]
+    fn a_final_revision_proves_completeness_only_after_the_archivers_shutdown() {
+        let wish = |revision| Wish { final_revision: Some(revision), ..Wish::default() };
+        for (primary, is_complete) in [(Primary::PartlyStopped, true), (Primary::Silent, false)] {
+            let promotion = decide(&caught_up(primary), true, wish(7)).unwrap();
+            assert_eq!((promotion.is_complete, promotion.revisions_added), (is_complete, 0));
+            for wrong in [6, 8] {
+                let refusal = decide(&caught_up(primary), true, wish(wrong)).unwrap_err();
+                assert!(refusal.contains("--force instead of --final-revision"), "{refusal}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_the_flag_for_it_leaves_out_listed_entries() {
+        let forced = Wish { is_forced: true, ..Wish::default() };
+        let skipping = Wish { skips_unapplied: true, ..forced };
+        let behind: [fn(&mut Status); 3] = [
+            |status| (status.source.end.index, status.source.end.revision) = (1, 9),
+            |status| status.source.listed = (1, 9),
+            |status| status.source.checked_at = None,
+        ];
+        for (change, skipped_to) in behind.into_iter().zip([Some(9), Some(9), None]) {
+            let mut status = caught_up(Primary::Unknown);
+            status.source.problem = Some("the bucket fails".into());
+            let promotion = decide(&status, false, forced).unwrap();
+            assert_eq!((promotion.skipped_to, promotion.is_archive_unread), (None, true));
+            change(&mut status);
+            let refusal = decide(&status, false, forced).unwrap_err();
+            assert!(refusal.find("fix that").unwrap() < refusal.find("--force --skip-unapplied").unwrap());
+            let promotion = decide(&status, false, Wish { final_revision: Some(7), ..skipping }).unwrap();
+            assert_eq!(
+                (promotion.skipped_to, promotion.revisions_added > 0),
+                (skipped_to, skipped_to.is_some())
+            );
+        }
+    }
+
+    #[test]
+    fn a_seal_allows_a_promotion_only_with_a_handover_to_this_standby() {
+        let mut status = caught_up(Primary::Archiving);
+        status.seal = Seal::Sealed;
+        assert!(decide(&status, true, Wish::default()).unwrap_err().contains("switchover again"));
+        status.seal = Seal::HandedToThis(5);
+        let promotion = decide(&status, false, Wish::default()).unwrap();
+        assert_eq!((promotion.seal, promotion.is_complete, promotion.revisions_added), (Some(5), true, 0));
+    }
+}

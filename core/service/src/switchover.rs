@@ -1,0 +1,201 @@
+//! The requests of a switchover, as the primary and the standby serve them (decision 29).
+
+use crate::standby::{self, refusal};
+use crate::wait::{all, timeout};
+use crate::{Caller, Host, Result, Submission, propose, read};
+use api::{Command, Identity, error};
+use apply::seal;
+use node::View;
+use node::standby::{Promotion, State, Status};
+use proto::etcdserverpb::AlarmRequest;
+use proto::etcdserverpb::alarm_request::AlarmAction;
+use switchover::{Report, Request};
+
+/// Whether a member would honour a seal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Support {
+    /// It does not respond.
+    Unknown,
+    /// It runs Go etcd or an earlier oxetcd, which would serve stale reads and let clients lift the seal.
+    Lacking,
+    /// It would.
+    Honours {
+        /// It runs with `--backup-url`.
+        archives: bool,
+    },
+}
+
+const OTHER_PROCEDURE: &str =
+    "stop the primary and run etcdctl standby promote --final-revision, as two-sites.md describes";
+
+/// Serves one request.
+///
+/// # Errors
+/// The caller is not root, the request does not fit this site's state, or the cluster has no quorum.
+pub async fn serve(caller: &Caller<impl Host>, request: Request) -> Result<Report> {
+    caller.permit_administration().await?;
+    let host = caller.host();
+    match request {
+        Request::Inspect => inspect(host).await?,
+        Request::Probe => probe(host).await?,
+        Request::Seal => raise_seal(host).await?,
+        Request::Poll => host.standby().into_iter().for_each(node::standby::Standby::hurry),
+        Request::HandOver { seal, standby } => hand_over(host, seal, standby).await?,
+        Request::Unseal => lift_seals(host).await?,
+        Request::Promote { seals, revision } => take_over(host, &seals, revision).await?,
+        _ => return Err(error::UNKNOWN_METHOD.into()),
+    }
+    report(host)
+}
+
+async fn inspect(host: &impl Host) -> Result<()> {
+    if !standby::is_standby(host) {
+        read::linearizable_view(host).await?;
+    }
+    Ok(())
+}
+
+/// Listing the alarms is an entry that every release applies, and that changes nothing.
+async fn probe(host: &impl Host) -> Result<()> {
+    check_sealable(host).await?;
+    propose::internal(host, Command::Alarm, &AlarmRequest::default()).await.map(drop)
+}
+
+async fn raise_seal(host: &impl Host) -> Result<()> {
+    check_sealable(host).await?;
+    if seal::is_sealed(&host.view()?.state.alarms) {
+        return Ok(());
+    }
+    let id = host.next_id();
+    let request = seal::request(AlarmAction::Activate, seal::id_of(id));
+    propose::propose(host, id, Identity::default(), Command::Alarm, &request, |_| false).await.map(drop)
+}
+
+/// Checks that every member honours a seal, and that the standby will get all of the cluster's data.
+async fn check_sealable(host: &impl Host) -> Result<()> {
+    standby::reject_standby(host)?;
+    let state = read::linearizable_view(host).await?.state.clone();
+    let (cluster, alarms) = (state.cluster.clone(), state.alarms.clone());
+    // Waiting for peers must not pin pages.
+    drop(state);
+    if alarms.iter().any(|alarm| alarm.name() == "CORRUPT") {
+        return Err(refusal("the cluster has a CORRUPT alarm; repair it and disarm the alarm first"));
+    }
+    check_no_v2_data(host)?;
+    let ask = async |member| {
+        let support = timeout(host, host.settings().request_timeout, host.seal_support(member)).await;
+        (member, support.unwrap_or(Support::Unknown))
+    };
+    check_members(&all(cluster.members().map(ask)).await).map_err(refusal)
+}
+
+fn check_no_v2_data(host: &impl Host) -> Result<()> {
+    if host.has_v2_data() {
+        return Err(refusal(format!(
+            "the cluster has v2 keys, users or roles, which the standby lacks; delete them, or to go on without them, \
+             {OTHER_PROCEDURE}"
+        )));
+    }
+    Ok(())
+}
+
+fn check_members(members: &[(&membership::Member, Support)]) -> std::result::Result<(), String> {
+    let names = |wanted: Support| {
+        let found = members.iter().filter(|(_, support)| *support == wanted);
+        let names: Vec<_> = found.map(|(member, _)| format!("{} {:?}", member.id, member.name)).collect();
+        (!names.is_empty()).then(|| names.join(", "))
+    };
+    if let Some(names) = names(Support::Lacking) {
+        return Err(format!(
+            "Go etcd and oxetcd before 0.4.0 cannot honour a seal; upgrade these members: {names}; or {OTHER_PROCEDURE}"
+        ));
+    }
+    if let Some(names) = names(Support::Unknown) {
+        return Err(format!(
+            "these members do not respond, and might not honour a seal: {names}; start them, or remove them with etcdctl \
+             member remove"
+        ));
+    }
+    if names(Support::Honours { archives: true }).is_none() {
+        return Err("no member runs with --backup-url, so nothing reaches the standby".into());
+    }
+    Ok(())
+}
+
+async fn hand_over(host: &impl Host, seal: u32, standby: u32) -> Result<()> {
+    standby::reject_standby(host)?;
+    // Again: the first v2 write may have been in flight at the seal.
+    read::linearizable_view(host).await?;
+    check_no_v2_data(host)?;
+    let id = host.next_id();
+    let reply = host.submit(id, Submission::Propose(seal::handover_entry(id, seal, standby)));
+    let result = timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)?;
+    result.map(drop).map_err(propose::write_error)
+}
+
+/// Apply keeps a seal that a handover has made final.
+async fn lift_seals(host: &impl Host) -> Result<()> {
+    standby::reject_standby(host)?;
+    let seals = seal::seals(&read::linearizable_view(host).await?.state.alarms);
+    for id in seals {
+        propose::internal(host, Command::Alarm, &seal::request(AlarmAction::Deactivate, id)).await?;
+    }
+    Ok(())
+}
+
+/// Promotes a standby that has applied one of `seals`. Apply checks the seal and the revision again.
+async fn take_over(host: &impl Host, seals: &[u32], revision: i64) -> Result<()> {
+    let standby = standby::standby_of(host)?;
+    if !standby.is_promoted() {
+        let applied = seal::seals(&host.view()?.state.alarms);
+        let seal = applied.into_iter().find(|seal| seals.contains(seal));
+        let mut promotion = Promotion::default();
+        promotion.seal =
+            Some(seal.ok_or_else(|| refusal("it has not applied the seal; see etcdctl standby status"))?);
+        (promotion.revision, promotion.is_complete) = (revision, true);
+        standby::commit(host, standby, promotion).await?;
+    }
+    if standby.record().promotion.is_none_or(|promotion| promotion.seal.is_none()) {
+        return Err(refusal("etcdctl standby promote has promoted it; see etcdctl standby status"));
+    }
+    // Go etcd skips the standby's entries, so it can take over only once the database has them all.
+    read::flush(host).await
+}
+
+fn report(host: &impl Host) -> Result<Report> {
+    // The record is published after its view, so the view is at least as new.
+    let status = host.standby().map(|standby| standby.status(host.now(), host.unix_time_us()));
+    let (view, mut report) = (host.view()?, Report::default());
+    (report.cluster_id, report.tag) = (host.settings().cluster.to_string(), seal::tag_of(host.settings().id));
+    (report.index, report.revision) = (view.state.applied.0, view.state.store.revision());
+    (report.seals, report.handed_to) = (seal::seals(&view.state.alarms), seal::handed_to(&view.state.alarms));
+    if let Some(problem) = host.backup_problem() {
+        report
+            .warnings
+            .push(format!("the backup of member {} has the problem {problem}", host.settings().id));
+    }
+    let Some(status) = status else { return Ok(report) };
+    let position = status.record.position.as_ref();
+    report.follows = position.and_then(|at| at.cluster()).map(|id| id.to_string());
+    report.has_taken_over = status.record.promotion.is_some_and(|promotion| promotion.seal.is_some());
+    if status.state != State::Promoted {
+        (report.is_standby, report.index) = (true, position.map_or(0, |at| at.index));
+        (report.obstacle, report.warnings) = (obstacle(host, &status, &view), status.warnings());
+    }
+    Ok(report)
+}
+
+/// Why a standby cannot take over.
+fn obstacle(host: &impl Host, status: &Status, view: &View) -> Option<String> {
+    if let Some(problem) = &status.source.problem {
+        return Some(format!("the standby is {}: {problem}", status.state.name()));
+    }
+    if status.record.position.is_none() || status.record.is_wrong {
+        return Some("the standby waits for a base snapshot; see etcdctl standby status".into());
+    }
+    let fits = host.settings().quota.allows(view.state.store.data().file().size_bytes(), 1);
+    let remedy = "the standby's database exceeds its --quota-backend-bytes, so it would reject writes; defragment it, or \
+                  raise the quota";
+    (!fits).then(|| remedy.into())
+}

@@ -1,0 +1,13 @@
+//! A planned switchover from a primary to its standby: the requests, and the order in which they are sent (decision 29).
+//!
+//! Layer: core, below `service`, which serves the requests. `etcdctl` and the simulator both drive [`run`] and [`abort`].
+//!
+//! The primary's Raft log decides. A *seal* stops its writes, and can be lifted. The *handover* names one standby, and is
+//! final. A standby is promoted only after a handover, and a seal is lifted only before one, so the two sites never both
+//! accept writes. All state is in the two clusters, so a new run continues where an interrupted one has stopped.
+
+mod messages;
+mod steps;
+
+pub use messages::{Report, Request};
+pub use steps::{Error, Outcome, Primary, Site, Sites, Step, abort, run};

@@ -1,0 +1,328 @@
+//! The steps of a switchover and of its abort. Nothing here reads a clock.
+
+use crate::{Report, Request};
+use std::fmt;
+
+/// Of so many polls of the standby, one also asks the primary whether it is still sealed.
+const POLLS_PER_INSPECTION: u32 = 25;
+
+/// Where a request goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Site {
+    /// Any member of the primary.
+    Primary,
+    /// The standby.
+    Standby,
+}
+
+/// What a switchover is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step {
+    /// It waits until an entry has passed through the archive. The primary still serves.
+    CatchingUp,
+    /// It seals the primary.
+    Sealing,
+    /// It waits until the standby has applied the seal.
+    AwaitingSeal,
+    /// It makes the seal final.
+    HandingOver,
+    /// It promotes the standby.
+    Promoting,
+    /// It lifts the seal.
+    Unsealing,
+}
+
+/// How a switchover reaches the sites and the operator.
+pub trait Sites {
+    /// Sends one request. An error is in words, and leaves open whether the request has taken effect.
+    fn request(&self, site: Site, request: Request) -> impl Future<Output = Result<Report, String>>;
+
+    /// Waits some 20 ms while the standby lacks `entries` of the primary. An error says why the operator wants to stop.
+    fn pause(&self, entries: u64) -> impl Future<Output = Result<(), String>>;
+
+    /// Tells the operator that `step` begins.
+    fn begin(&self, step: Step);
+
+    /// Tells the operator of something that does not stop the switchover. A text may be repeated.
+    fn warn(&self, text: &str);
+}
+
+/// A complete switchover.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// The promoted standby.
+    pub standby: Report,
+    /// Whether an earlier run had promoted it.
+    pub was_complete: bool,
+}
+
+/// What is known of the primary after a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Primary {
+    /// This run has changed nothing, and has seen no seal.
+    Unchanged,
+    /// This run has lifted the seal, so it serves again.
+    Unsealed,
+    /// It is sealed, or may be. A new run or an abort goes on from there.
+    Sealed,
+    /// It was handed over, and never serves again.
+    HandedOver,
+}
+
+/// Why a switchover or an abort has stopped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Error {
+    /// In words.
+    pub cause: String,
+    /// The state that it leaves.
+    pub primary: Primary,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match self.primary {
+            Primary::Unchanged => "Nothing was changed.",
+            Primary::Unsealed => "The switchover was aborted: the primary accepts writes again.",
+            Primary::Sealed => {
+                "The primary may be sealed, and then rejects writes. Run the command again to go on, or with --abort to lift \
+                 the seal."
+            }
+            Primary::HandedOver => {
+                "The primary was handed over and stays sealed. To finish, run the command without --abort and with the same \
+                 standby. If that standby is lost, restore a snapshot of the primary."
+            }
+        };
+        write!(f, "{}\n{state}", self.cause)
+    }
+}
+
+impl std::error::Error for Error {}
+
+fn leaving(primary: Primary) -> impl Fn(String) -> Error {
+    move |cause| Error { cause, primary }
+}
+
+/// What `primary` shows, for a failure that has changed nothing.
+fn state_of(primary: &Report) -> Primary {
+    match primary {
+        Report { handed_to: Some(_), .. } => Primary::HandedOver,
+        Report { seals, .. } if seals.is_empty() => Primary::Unchanged,
+        _ => Primary::Sealed,
+    }
+}
+
+async fn ask(sites: &impl Sites, site: Site, request: Request) -> Result<Report, String> {
+    let name = if site == Site::Primary { "primary" } else { "standby" };
+    sites.request(site, request).await.map_err(|cause| format!("the {name}: {cause}"))
+}
+
+/// Moves the service from the primary to its standby, or continues an earlier attempt.
+///
+/// # Errors
+/// It cannot go on. If that happens between the seal and the handover, it first tries to lift the seal.
+pub async fn run(sites: &impl Sites) -> Result<Outcome, Error> {
+    let standby = ask(sites, Site::Standby, Request::Inspect).await;
+    let primary = ask(sites, Site::Primary, Request::Inspect).await;
+    let (mut primary, standby) = match (primary, standby) {
+        (Ok(primary), Ok(standby)) => (primary, standby),
+        // The old primary may have been stopped since.
+        (Err(cause), Ok(standby)) if standby.has_taken_over => {
+            sites.warn(&cause);
+            return promote(sites, &Report::default(), &standby).await;
+        }
+        (Ok(primary), Err(cause)) => return Err(Error { cause, primary: state_of(&primary) }),
+        (Err(cause), _) => return Err(Error { cause, primary: Primary::Unchanged }),
+    };
+    check_pair(&primary, &standby).map_err(leaving(state_of(&primary)))?;
+    if primary.handed_to.is_none() {
+        check_standby(&standby).map_err(leaving(state_of(&primary)))?;
+        standby.warnings.iter().for_each(|text| sites.warn(text));
+        if primary.seals.is_empty() {
+            catch_up(sites).await.map_err(leaving(Primary::Unchanged))?;
+        }
+        primary = seal_and_hand_over(sites, standby.tag).await?;
+        // A concurrent run may have named another standby.
+        check_pair(&primary, &standby).map_err(leaving(Primary::HandedOver))?;
+    }
+    promote(sites, &primary, &standby).await
+}
+
+/// Checks that the endpoints name a primary and its standby.
+fn check_pair(primary: &Report, standby: &Report) -> Result<(), String> {
+    if primary.is_standby {
+        return Err(
+            "--endpoints names a standby; give the primary there, and the standby in --standby".into()
+        );
+    }
+    match &standby.follows {
+        None if standby.is_standby => check_standby(standby),
+        None => Err("the member in --standby runs without --standby-url".into()),
+        Some(followed) if *followed != primary.cluster_id => Err(format!(
+            "the member in --standby has the data of cluster {followed}, and --endpoints names cluster {}",
+            primary.cluster_id
+        )),
+        Some(_) if primary.handed_to.is_some_and(|tag| tag != standby.tag) => {
+            Err("the primary was handed over to another standby".into())
+        }
+        Some(_) => Ok(()),
+    }
+}
+
+/// Checks that the standby can still take over.
+fn check_standby(standby: &Report) -> Result<(), String> {
+    match &standby.obstacle {
+        _ if !standby.is_standby => Err(PROMOTED_APART.into()),
+        Some(obstacle) => Err(obstacle.clone()),
+        None => Ok(()),
+    }
+}
+
+const PROMOTED_APART: &str = "the standby was promoted without a handover, and accepts writes; keep one of the two \
+                              sites, and stop the other";
+
+/// Shows that entries reach the standby, and lets it work off its backlog, while the primary still serves.
+async fn catch_up(sites: &impl Sites) -> Result<(), String> {
+    sites.begin(Step::CatchingUp);
+    let mut backlog = u64::MAX;
+    loop {
+        let probe = ask(sites, Site::Primary, Request::Probe).await?;
+        let mut standby = ask(sites, Site::Standby, Request::Inspect).await?;
+        let before = std::mem::replace(&mut backlog, probe.index.saturating_sub(standby.index));
+        // Once a round no longer halves the backlog, further rounds would hardly shorten the pause of writes.
+        if backlog >= before / 2 {
+            return Ok(());
+        }
+        let mut polls = 0;
+        while standby.index < probe.index {
+            check_standby(&standby)?;
+            sites.pause(probe.index - standby.index).await?;
+            inspect_at_times(sites, &mut polls).await;
+            standby = ask(sites, Site::Standby, Request::Inspect).await?;
+        }
+    }
+}
+
+/// The primary's state, on some polls. A failure decides nothing, so the wait goes on.
+async fn inspect_at_times(sites: &impl Sites, polls: &mut u32) -> Option<Report> {
+    *polls = (*polls + 1) % POLLS_PER_INSPECTION;
+    if *polls > 0 {
+        return None;
+    }
+    let primary = sites.request(Site::Primary, Request::Inspect).await.ok()?;
+    primary.warnings.iter().for_each(|text| sites.warn(text));
+    Some(primary)
+}
+
+/// Returns the primary once it is handed over.
+async fn seal_and_hand_over(sites: &impl Sites, standby: u32) -> Result<Report, Error> {
+    sites.begin(Step::Sealing);
+    let sealed = match ask(sites, Site::Primary, Request::Seal).await {
+        Ok(sealed) => sealed,
+        // A seal that has timed out may still be committed, also after an attempt to lift it.
+        Err(cause) => {
+            return give_up(sites, cause).await.map_err(|error| Error { primary: Primary::Sealed, ..error });
+        }
+    };
+    match hand_over(sites, &sealed, standby).await {
+        Ok(primary) => Ok(primary),
+        Err(cause) => give_up(sites, cause).await,
+    }
+}
+
+async fn hand_over(sites: &impl Sites, sealed: &Report, standby: u32) -> Result<Report, String> {
+    sites.begin(Step::AwaitingSeal);
+    let seal = await_seal(sites, sealed, standby).await?;
+    sites.begin(Step::HandingOver);
+    let primary = ask(sites, Site::Primary, Request::HandOver { seal, standby }).await?;
+    if primary.handed_to.is_some() { Ok(primary) } else { Err(LIFTED.into()) }
+}
+
+const LIFTED: &str = "another command has lifted the seal";
+
+/// Returns a seal that the standby has applied. It then has every write that the primary has acknowledged.
+async fn await_seal(sites: &impl Sites, sealed: &Report, tag: u32) -> Result<u32, String> {
+    let common = |other: &Report| sealed.seals.iter().copied().find(|seal| other.seals.contains(seal));
+    let mut polls = 0;
+    loop {
+        let standby = ask(sites, Site::Standby, Request::Poll).await?;
+        if standby.tag != tag {
+            return Err("another member has taken the standby's place".into());
+        }
+        check_standby(&standby)?;
+        if let Some(seal) = common(&standby) {
+            return Ok(seal);
+        }
+        sites.pause(sealed.index.saturating_sub(standby.index)).await?;
+        let primary = inspect_at_times(sites, &mut polls).await;
+        if sealed.seals.is_empty() || primary.is_some_and(|primary| common(&primary).is_none()) {
+            return Err(LIFTED.into());
+        }
+    }
+}
+
+/// Lifts the seal after a failure, since no site serves meanwhile. Returns the primary if its handover was committed after all.
+async fn give_up(sites: &impl Sites, cause: String) -> Result<Report, Error> {
+    let standby = sites.request(Site::Standby, Request::Inspect).await;
+    if standby.is_ok_and(|standby| !standby.is_standby && standby.follows.is_some()) {
+        // Both sites would accept writes. A concurrent run may have completed the switchover.
+        let primary = sites.request(Site::Primary, Request::Inspect).await.ok();
+        return primary.filter(|it| it.handed_to.is_some()).ok_or(Error { cause, primary: Primary::Sealed });
+    }
+    sites.begin(Step::Unsealing);
+    match sites.request(Site::Primary, Request::Unseal).await {
+        Ok(primary) if primary.handed_to.is_some() => Ok(primary),
+        Ok(primary) if primary.seals.is_empty() => Err(Error { cause, primary: Primary::Unsealed }),
+        _ => Err(Error { cause, primary: Primary::Sealed }),
+    }
+}
+
+/// Also if the standby is promoted: the response shows that its database has the promotion.
+async fn promote(sites: &impl Sites, primary: &Report, standby: &Report) -> Result<Outcome, Error> {
+    assert!(
+        primary.handed_to == Some(standby.tag) || standby.has_taken_over,
+        "a handover precedes the promotion"
+    );
+    sites.begin(Step::Promoting);
+    let request = Request::Promote { seals: primary.seals.clone(), revision: primary.revision };
+    let promoted = ask(sites, Site::Standby, request).await.map_err(leaving(Primary::HandedOver))?;
+    Ok(Outcome { standby: promoted, was_complete: !standby.is_standby })
+}
+
+/// Lifts the primary's seal. It needs no response from the standby. Returns whether there was a seal.
+///
+/// # Errors
+/// The primary was handed over or does not respond, or the standby is known to accept writes.
+pub async fn abort(sites: &impl Sites) -> Result<bool, Error> {
+    let primary = ask(sites, Site::Primary, Request::Inspect).await.map_err(leaving(Primary::Sealed))?;
+    let too_late = || Error { cause: "it is too late to abort".into(), primary: Primary::HandedOver };
+    if primary.is_standby {
+        return check_pair(&primary, &primary).map(|()| false).map_err(leaving(Primary::Unchanged));
+    }
+    match state_of(&primary) {
+        Primary::HandedOver => return Err(too_late()),
+        Primary::Unchanged => return Ok(false),
+        _ => {}
+    }
+    // No switchover can have promoted it, but an operator can.
+    match ask(sites, Site::Standby, Request::Inspect).await {
+        Ok(standby) if !standby.is_standby && standby.follows.as_ref() == Some(&primary.cluster_id) => {
+            return Err(Error { cause: PROMOTED_APART.into(), primary: Primary::Unchanged });
+        }
+        Ok(_) => {}
+        Err(cause) => {
+            sites.warn(&format!("{cause}; it stays a standby unless you run standby promote on it"))
+        }
+    }
+    sites.begin(Step::Unsealing);
+    let primary = ask(sites, Site::Primary, Request::Unseal).await.map_err(leaving(Primary::Sealed))?;
+    match state_of(&primary) {
+        Primary::HandedOver => Err(too_late()),
+        Primary::Unchanged => Ok(true),
+        state => Err(Error { cause: "another command has sealed the primary again".into(), primary: state }),
+    }
+}

@@ -1,0 +1,196 @@
+//! `standby switchover`: connects the steps of the crate `switchover` to both sites and to the terminal.
+
+use super::printable;
+use crate::interrupt::Interrupt;
+use crate::print::Format;
+use crate::session::{Session, block_on, reporting_client};
+use cli::{Command, Failure, Flag, Invocation, Progress, print, warn};
+use client::Client;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+use switchover::{Outcome, Report, Request, Site, Sites, Step};
+
+pub(super) const COMMAND: Command = Command {
+    name: "switchover",
+    usage: "--standby <endpoint> [options]",
+    about: "Seals the primary in --endpoints and promotes its standby, without losing a write",
+    details: "The primary rejects writes from the seal on. After an interruption, run the command again.\n\
+              It has no time limit; with --command-timeout, or on Ctrl-C, it lifts the seal unless that is already final.",
+    flags: &[
+        Flag::switch(
+            "abort",
+            "lift the seal of an unfinished switchover, unless the primary was handed over",
+        ),
+        Flag::text("standby", "the standby's endpoint; it gets the same credentials and TLS flags"),
+    ],
+    run: Some(run),
+    ..Command::EMPTY
+};
+
+const POLL: Duration = Duration::from_millis(20);
+/// These only end the wait for a member that is down. One that runs has timeouts of its own.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+
+fn run(invocation: &Invocation) -> Result<(), Failure> {
+    let standby = invocation.flags.text("standby");
+    if !invocation.args.is_empty() || standby.is_empty() || standby.contains(',') {
+        return Err(Failure::arguments(
+            "give the primary in --endpoints, and the standby's one endpoint in --standby",
+        ));
+    }
+    let session = Session::without_time_limit(invocation, &[Format::Simple, Format::Json])?;
+    let text = block_on(async {
+        let sites = Connections::new(&session, standby)?;
+        if invocation.flags.bool("abort") {
+            let was_sealed = switchover::abort(&sites).await.map_err(failure)?;
+            return Ok(describe_abort(was_sealed, session.style.format));
+        }
+        let outcome = switchover::run(&sites).await.map_err(failure)?;
+        Ok(describe(&outcome, session.style.format))
+    })??;
+    print(text.into_bytes());
+    Ok(())
+}
+
+fn failure(mut error: switchover::Error) -> Failure {
+    error.cause = printable(&error.cause);
+    Failure::error(error)
+}
+
+fn describe_abort(was_sealed: bool, format: Format) -> String {
+    match format {
+        Format::Json => format!("{}\n", serde_json::json!({ "was_sealed": was_sealed })),
+        _ if was_sealed => "The seal is lifted. The primary accepts writes again.\n".into(),
+        _ => "The primary is not sealed.\n".into(),
+    }
+}
+
+fn describe(Outcome { standby, was_complete, .. }: &Outcome, format: Format) -> String {
+    let (cluster, revision) = (printable(&standby.cluster_id), standby.revision);
+    match format {
+        Format::Json => {
+            format!(
+                "{}\n",
+                serde_json::json!({ "cluster_id": cluster, "revision": revision, "was_complete": was_complete })
+            )
+        }
+        _ if *was_complete => format!("The switchover to cluster {cluster} was already complete.\n"),
+        _ => format!(
+            "Switched over to cluster {cluster} at revision {revision}. No write is missing, and watchers can resume.\n\
+             The old primary stays sealed. Point the clients at the new one, and stop the old one.\n"
+        ),
+    }
+}
+
+struct Connections<'a> {
+    session: &'a Session,
+    primary: Client,
+    standby: Client,
+    /// Taken while it is awaited.
+    interrupt: Cell<Option<Interrupt>>,
+    /// When `--command-timeout` ends, if it is given and has not ended.
+    deadline: Cell<Option<Instant>>,
+    step: Cell<Option<Step>>,
+    /// With the most entries that the standby has lacked in this step.
+    progress: RefCell<(Progress, u64)>,
+    warned: RefCell<BTreeSet<String>>,
+}
+
+impl<'a> Connections<'a> {
+    fn new(session: &'a Session, standby: String) -> Result<Self, Failure> {
+        let config = client::Config { endpoints: vec![standby], ..session.config.clone() };
+        let credentials = config.credentials.as_ref().map(client::Credentials::for_other_cluster);
+        let limit =
+            session.flags.is_given("command-timeout").then(|| session.flags.duration("command-timeout"));
+        let mut interrupt = Interrupt::new()?;
+        // The operator's terminal may go away while the primary is sealed.
+        interrupt.add_hangup_and_quit()?;
+        Ok(Self {
+            session,
+            primary: session.new_client()?,
+            standby: reporting_client(client::Config { credentials, ..config }).map_err(Failure::error)?,
+            interrupt: Cell::new(Some(interrupt)),
+            deadline: Cell::new(limit.and_then(|limit| Instant::now().checked_add(limit))),
+            step: Cell::new(None),
+            progress: RefCell::new((Progress::new("applying the archive on the standby"), 0)),
+            warned: RefCell::default(),
+        })
+    }
+
+    /// Runs `work` until the operator interrupts it or `--command-timeout` ends. Each stops one wait, so the seal can
+    /// still be lifted.
+    async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
+        let mut interrupt = self.interrupt.take().expect("it waits for one thing at a time");
+        let deadline = self.deadline.get();
+        let outcome = tokio::select! {
+            output = work => Ok(output),
+            () = interrupt.wait() => Err("interrupted".to_owned()),
+            () = tokio::time::sleep_until(deadline.unwrap_or_else(Instant::now).into()), if deadline.is_some() => {
+                Err("--command-timeout has ended".to_owned())
+            }
+        };
+        self.interrupt.set(Some(interrupt));
+        if outcome.is_err() {
+            self.deadline.set(None);
+        }
+        outcome
+    }
+
+    fn explain(&self, error: &client::Error) -> String {
+        match error {
+            client::Error::Status { code: client::Code::Unimplemented, .. } => UNSUPPORTED.into(),
+            _ => self.session.explain(error),
+        }
+    }
+}
+
+const UNSUPPORTED: &str = "the member runs Go etcd or oxetcd before 0.4.0, which cannot honour a seal; upgrade it, or stop \
+                           the primary and run etcdctl standby promote --final-revision, as two-sites.md describes";
+
+impl Sites for Connections<'_> {
+    async fn request(&self, site: Site, request: Request) -> Result<Report, String> {
+        let client = if site == Site::Primary { &self.primary } else { &self.standby };
+        let is_read = matches!(request, Request::Inspect | Request::Poll);
+        let limit = if is_read { READ_TIMEOUT } else { WRITE_TIMEOUT };
+        let json = serde_json::to_vec(&request).map_err(|error| error.to_string())?;
+        let response = tokio::time::timeout(limit, client.standby_switchover(json.into()));
+        // The outcome of a change is awaited, so that the command can tell what state it leaves.
+        let is_stoppable =
+            request == Request::Probe || is_read && !(site == Site::Primary && self.step.get().is_some());
+        let response = if is_stoppable { self.unless_stopped(response).await? } else { response.await };
+        let json =
+            response.map_err(|_| format!("no response within {limit:?}"))?.map_err(|it| self.explain(&it))?;
+        serde_json::from_slice(&json).map_err(|error| format!("a malformed response: {error}"))
+    }
+
+    async fn pause(&self, entries: u64) -> Result<(), String> {
+        {
+            let (progress, most) = &mut *self.progress.borrow_mut();
+            *most = entries.max(*most);
+            progress.show(*most - entries, *most);
+        }
+        self.unless_stopped(tokio::time::sleep(POLL)).await
+    }
+
+    fn begin(&self, step: Step) {
+        self.step.set(Some(step));
+        *self.progress.borrow_mut() = (Progress::new("applying the archive on the standby"), 0);
+        warn(match step {
+            Step::CatchingUp => "Waiting for the standby to catch up. The primary still serves.",
+            Step::Sealing => "Sealing the primary.",
+            Step::AwaitingSeal => "Waiting for the standby to apply the seal.",
+            Step::HandingOver => "Handing the primary over.",
+            Step::Promoting => "Promoting the standby.",
+            _ => "Lifting the seal.",
+        });
+    }
+
+    fn warn(&self, text: &str) {
+        if self.warned.borrow_mut().insert(text.to_owned()) {
+            Progress::erase();
+            warn(format!("Warning: {}", printable(text)));
+        }
+    }
+}
