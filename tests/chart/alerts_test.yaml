@@ -34,6 +34,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="EtcdHistoriesDiffer", instance="bad"}', value: 1}
           - {labels: '{alertname="EtcdMemberIsSuspended", instance="bad"}', value: 1}
+  - name: seal
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_sealed{job="etcd", instance="forgotten"}', values: '1x10'}
+      - {series: 'oxetcd_sealed{job="etcd", instance="aborted"}', values: '1 1 0x8'}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdClusterIsSealed", instance="forgotten"}', value: 1}
   - name: members
     interval: 1m
     input_series:

@@ -28,6 +28,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} serves no keys, because no quorum agrees with its history'
           description: 'Start the other members, or choose the history to keep. See docs/history.md.'
+      - alert: EtcdClusterIsSealed
+        expr: oxetcd_sealed{job=~".*etcd.*"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} rejects writes, because a switchover has sealed its cluster'
+          description: 'Finish or abort the switchover, or stop the old primary. See docs/two-sites.md.'
       - alert: EtcdMemberWaitsForPeers
         expr: >-
           oxetcd_member_waiting{job=~".*etcd.*"} == 1

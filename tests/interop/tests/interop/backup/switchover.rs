@@ -1,0 +1,209 @@
+//! `etcdctl standby switchover`: what a sealed primary serves, aborts, reruns, and the members that it refuses.
+
+use super::fixture::{Archive, PROGRAMS, content, etcdctl, followed, metric, put, revision, wait_until};
+use crate::clusters::ask;
+use crate::monitoring::get;
+use client::{Client, Config};
+use interop::{Cluster, Outcome, Place, Programs, Server, ours};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::process::Command;
+
+const READY: &str = "ready to serve client requests";
+const ROOT: &str = "--user=root:pw";
+
+#[track_caller]
+fn fails_with(outcome: &Outcome, words: &str) {
+    assert!(outcome.code() != 0 && outcome.stderr.contains(words), "expected {words:?} in {outcome:?}");
+}
+
+fn switchover(programs: &Programs, primary: &str, standby: &str, flags: &[&str]) -> Outcome {
+    etcdctl(programs, primary, &[&["standby", "switchover", "--standby", standby], flags].concat())
+}
+
+/// Sends one step, as a command does that is then killed.
+fn step(endpoint: &str, request: &Value) -> Value {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime starts");
+    let response = runtime.block_on(async {
+        let client = Client::new(Config { endpoints: vec![endpoint.into()], ..Config::default() })?;
+        client.standby_switchover(request.to_string().into()).await
+    });
+    serde_json::from_slice(&response.expect("the step succeeds")).expect("the report is JSON")
+}
+
+fn start_all(cluster: &mut Cluster, archive: &Archive) {
+    (0..cluster.len()).for_each(|index| cluster.spawn(index, &ours("etcd"), &archive.variables()));
+    (0..cluster.len()).for_each(|index| cluster.server(index).wait_for(READY));
+}
+
+#[test]
+fn a_seal_stops_writes_and_leases_across_restarts_until_it_is_lifted() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, second) = (Archive::on_disk(&programs), Place::new("standby"));
+    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+    start_all(&mut cluster, &archive);
+    let (server, standby, all) =
+        (archive.start_standby(&second, &[]), second.endpoint(), cluster.endpoints());
+    let lease = ask(&programs, &all, &["lease", "grant", "10"]).split(' ').nth(1).unwrap().to_owned();
+    ask(&programs, &all, &["put", "leased", "v", "--lease", &lease]);
+    step(&cluster.endpoint(0), &json!("seal"));
+    (0..3).for_each(|index| cluster.kill(index));
+    start_all(&mut cluster, &archive);
+
+    let go = |arguments: &[&str]| programs.run("etcdctl-3.7", &[&["--endpoints", &all], arguments].concat());
+    go(&["alarm", "disarm"]).expect_success();
+    for command in [
+        &["put", "k", "v"][..],
+        &["get", "leased"],
+        &["del", "leased"],
+        &["compact", "2"],
+        &["lease", "grant", "5"],
+        &["lease", "revoke", &lease],
+        &["lease", "timetolive", &lease],
+        &["user", "add", "u:pw"],
+    ] {
+        fails_with(&go(command), "is sealed");
+    }
+    for endpoint in (0..3).map(|index| cluster.endpoint(index)) {
+        let probes = ["/readyz", "/health", "/livez", "/health?serializable=true"];
+        assert_eq!(probes.map(|path| get(&endpoint, path).status), ["503", "503", "200", "200"]);
+        assert_eq!(metric(&endpoint, "oxetcd_sealed"), 1.0);
+    }
+    let findings = etcdctl(&programs, &all, &["doctor"]).stdout;
+    assert!(findings.contains("cluster-sealed") && !findings.contains("CORRUPT"), "{findings}");
+    // Longer than the TTL and the election timeout that a new leader adds.
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    assert_eq!(ask(&programs, &all, &["get", "leased", "--consistency=s"]), "leased\nv\n");
+    fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "switchover again");
+
+    // An abort needs only the primary.
+    server.kill();
+    let report = switchover(&programs, &all, &standby, &["--abort"]).expect_success();
+    assert!(report.contains("accepts writes again"), "{report}");
+    (0..3).for_each(|index| put(&programs, &cluster.endpoint(index), "after the abort"));
+    let _standby = archive.start_standby(&second, &[]);
+    followed(&standby, revision(&cluster.endpoint(2)));
+    wait_until("the lease expires", || ask(&programs, &all, &["get", "leased"]).is_empty());
+
+    // The handover ends the watch on the primary, which would otherwise miss all later events.
+    let mut watch = Command::new(programs.path("etcdctl-3.7"));
+    watch.args([&format!("--endpoints={}", cluster.endpoint(0)), "watch", "leased", "--rev=1"]);
+    let mut watcher = Server::spawn(watch, second.path());
+    watcher.wait_for("DELETE");
+    switchover(&programs, &all, &standby, &[]).expect_success();
+    wait_until("the watch ends", || metric(&cluster.endpoint(0), "etcd_debugging_mvcc_watcher_total") == 0.0);
+    assert_eq!(watcher.status(), None, "Go's client keeps trying to resume");
+    assert_eq!(ask(&programs, &standby, &["get", "after the abort", "--print-value-only"]), "value\n");
+}
+
+#[test]
+fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let [first, second, third, restored] = ["primary", "standby", "other", "restored"].map(Place::new);
+    let [primary, standby, other] = [&first, &second, &third].map(Place::endpoint);
+    let old = archive.start(&first, &[]);
+    let (new, _other) = (archive.start_standby(&second, &[]), archive.start_standby(&third, &[]));
+    for command in [
+        &["user", "add", "root:pw"][..],
+        &["user", "add", "u:pw"],
+        &["auth", "enable"],
+        &[ROOT, "put", "k", "v"],
+    ] {
+        ask(&programs, &primary, command);
+    }
+    [&standby, &other].into_iter().for_each(|endpoint| followed(endpoint, 2));
+
+    fails_with(&switchover(&programs, &primary, &standby, &["--user=u:pw"]), "permission denied");
+    fails_with(&switchover(&programs, &standby, &primary, &[ROOT]), "--endpoints names a standby");
+    let report = switchover(&programs, &primary, &standby, &[ROOT]).expect_success();
+    assert!(report.contains("at revision 2. No write is missing"), "{report}");
+    ask(&programs, &standby, &[ROOT, "put", "k", "after the switchover"]);
+    assert!(switchover(&programs, &primary, &standby, &[ROOT]).expect_success().contains("already complete"));
+    fails_with(&switchover(&programs, &primary, &standby, &[ROOT, "--abort"]), "too late");
+    fails_with(&switchover(&programs, &primary, &other, &[ROOT]), "another standby");
+    let snapshot = first.path().join("sealed.db").display().to_string();
+    ask(&programs, &primary, &[ROOT, "snapshot", "save", &snapshot]);
+    old.stop();
+    fails_with(&etcdctl(&programs, &other, &[ROOT, "standby", "promote"]), "another standby");
+
+    let go = first.start(&programs.path("etcd-3.7"), &[]);
+    assert_eq!(ask(&programs, &primary, &[ROOT, "get", "k"]), "k\nv\n");
+    fails_with(&etcdctl(&programs, &primary, &[ROOT, "put", "k", "v"]), "corrupt cluster");
+    go.kill();
+    new.kill();
+    let _go = second.start(&programs.path("etcd-3.7"), &[]);
+    ask(&programs, &standby, &[ROOT, "put", "k", "on Go etcd"]);
+
+    // Either tool makes a new cluster, which is not sealed.
+    for (tool, server) in
+        [(ours("etcdutl"), programs.path("etcd-3.7")), (programs.path("etcdutl-3.7"), ours("etcd"))]
+    {
+        let mut restore = Command::new(tool);
+        restore.args(["snapshot", "restore", &snapshot]).args(super::fixture::member_flags(&restored));
+        programs.run_command(&mut restore).expect_success();
+        let server = restored.start(&server, &[]);
+        ask(&programs, &restored.endpoint(), &[ROOT, "put", "k", "restored"]);
+        server.kill();
+        std::fs::remove_dir_all(restored.data()).unwrap();
+    }
+}
+
+#[test]
+fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, first, second) =
+        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+    let (primary, standby) = (first.endpoint(), second.endpoint());
+    let (old, new) = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
+    put(&programs, &primary, "k");
+    followed(&standby, 2);
+
+    // Without its backup the primary's seal never arrives.
+    old.stop();
+    let old = first.start(&ours("etcd"), &[]);
+    fails_with(&switchover(&programs, &primary, &standby, &[]), "no member runs with --backup-url");
+    old.stop();
+    let old = first.start(&ours("etcd"), &[&format!("--backup-url=file://{}/other", first.path().display())]);
+    fails_with(&switchover(&programs, &primary, &standby, &["--command-timeout=1s"]), "Nothing was changed");
+    step(&primary, &json!("seal"));
+    let mut command = Command::new(ours("etcdctl"));
+    command.args(["--endpoints", &primary, "standby", "switchover", "--standby", &standby]);
+    let mut waiting = Server::spawn(command, second.path());
+    waiting.wait_for("Waiting for the standby to apply the seal");
+    let (status, output) = waiting.end_with(Signal::INT);
+    assert!(!status.success() && output.contains("accepts writes again"), "{output}");
+    put(&programs, &primary, "later");
+    old.stop();
+
+    let old = archive.start(&first, &[]);
+    let (expected, seal) = (content(&programs, &primary), step(&primary, &json!("seal"))["seals"][0].clone());
+    wait_until("the seal arrives", || step(&standby, &json!("poll"))["seals"][0] == seal);
+    let tag = step(&standby, &json!("inspect"))["tag"].clone();
+    step(&primary, &json!({ "hand_over": { "seal": seal, "standby": tag } }));
+    assert_eq!(step(&primary, &json!("unseal"))["seals"][0], seal);
+    [old, new].into_iter().for_each(Server::kill);
+    let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
+    switchover(&programs, &primary, &standby, &[]).expect_success();
+    assert_eq!(content(&programs, &standby), expected);
+}
+
+#[test]
+fn a_member_that_may_not_honour_the_seal_prevents_it() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, second) = (Archive::on_disk(&programs), Place::new("standby"));
+    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+    start_all(&mut cluster, &archive);
+    let (_standby, standby) = (archive.start_standby(&second, &[]), second.endpoint());
+    put(&programs, &cluster.endpoints(), "k");
+    followed(&standby, 2);
+    cluster.stop(2);
+    fails_with(&switchover(&programs, &cluster.endpoint(0), &standby, &[]), "do not respond");
+    cluster.run(2, &programs.path("etcd-3.7"), &[]);
+    for index in [0, 2] {
+        let outcome = switchover(&programs, &cluster.endpoint(index), &standby, &[]);
+        ["--final-revision", "Nothing was changed"].into_iter().for_each(|words| fails_with(&outcome, words));
+    }
+    put(&programs, &cluster.endpoint(0), "still open");
+}
