@@ -186,8 +186,7 @@ impl Archiver {
         feed.set_ready();
         let mut archiver = Self {
             log: LogReader::new(disk.clone(), feed.clone()),
-            origin: Origin::load(&*disk, settings.member_dir(), settings.cluster, settings.member)
-                .or_else(|| Origin::of_promotion(&feed.promoted_at()?)),
+            origin: Origin::load(&*disk, settings.member_dir(), settings.cluster, settings.member),
             settings,
             store,
             disk,

@@ -44,8 +44,6 @@ pub struct Feed(Mutex<State>);
 #[derive(Default)]
 struct State {
     wal: Option<LiveWal>,
-    /// The primary's last state, if the member was a standby.
-    promoted_at: Option<node::standby::Position>,
     applied: (LogIndex, Term),
     /// Each with its monotonic time. Some that are archived stay, as another timeline may need them.
     marks: VecDeque<(Mark, u64)>,
@@ -118,11 +116,9 @@ impl Feed {
     /// To be called before each view is published, with the monotonic and the Unix time in nanoseconds.
     pub fn record(&self, member: &Member, now: u64, wall_ns: u64) {
         let (applier, mut state) = (member.applier(), self.0.lock());
-        match applier.standby() {
-            // Its backup begins with its promotion.
-            Some(record) if record.promotion.is_none() => return,
-            Some(record) if state.promoted_at.is_none() => state.promoted_at.clone_from(&record.position),
-            _ => {}
+        // Its backup begins with its promotion.
+        if applier.is_standby() {
+            return;
         }
         state.pinned.take_if(|(_, limit)| applier.file().size_bytes() > *limit);
         let is_late = state.is_catching_up(member, now) || !state.is_ready;
@@ -162,10 +158,6 @@ impl Feed {
     /// What this member knows to be archived, for its peers.
     pub fn progress(&self) -> Option<Progress> {
         self.0.lock().progress
-    }
-
-    pub(crate) fn promoted_at(&self) -> Option<node::standby::Position> {
-        self.0.lock().promoted_at.clone()
     }
 
     pub(crate) fn set_progress(&self, progress: Option<Progress>) {

@@ -3,6 +3,7 @@
 //! Layer: core, above `node`. An [`Archiver`] copies a member's committed entries and base snapshots to a [`Store`]; a
 //! [`Recovery`] replays them, and a [`Follower`] does so for a standby. All block on the store, so they run on threads of their own.
 
+mod agreement;
 mod archiver;
 mod attach;
 mod base;
@@ -10,6 +11,7 @@ mod branches;
 mod catalog;
 mod cipher;
 mod clock;
+mod continuity;
 mod dating;
 mod deprecated;
 mod feed;
@@ -28,6 +30,7 @@ mod retrying;
 mod segment;
 mod select;
 mod store;
+mod succession;
 
 pub use archiver::{Archiver, Chore, Event, Host, Outcome, Settings};
 pub use catalog::{Range, Timeline, timelines};

@@ -1,7 +1,7 @@
 //! `member/backup-origin`: the timeline that a member last followed, or was restored from.
 //!
-//! A cluster that starts a new timeline names that one as its parent. A member that was started empty has no such file,
-//! so its timeline never takes the place of the old data's.
+//! A member that starts a new timeline names that one as its parent. A member without the file may be new in the same
+//! cluster, or of one that was started empty; `continuity` tells the two apart.
 
 use crate::name::TimelineName;
 use std::path::Path;

@@ -7,6 +7,8 @@ use types::{LogIndex, MemberId};
 
 /// How many members of the primary are remembered.
 const STARTS_MAX: usize = 64;
+/// How many ancestors are remembered. The notes of those lead to earlier ones.
+const ANCESTORS_MAX: usize = 64;
 
 /// A state of the primary.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -97,6 +99,12 @@ pub struct Record {
     /// Why this release cannot apply the next entry.
     #[prost(string, optional, tag = 10)]
     pub obstacle: Option<String>,
+    /// The timelines that the primary was promoted from, and its primary before it, and so on; newest first.
+    #[prost(string, repeated, tag = 20)]
+    ancestors: Vec<String>,
+    /// No release has left out any of those.
+    #[prost(bool, tag = 21)]
+    knows_ancestors: bool,
 }
 
 impl Record {
@@ -119,6 +127,35 @@ impl Record {
     pub fn of(file: &backend::FileState, own: MemberId, consistent: LogIndex) -> Option<Self> {
         let meta = file.root.bucket(backend::Bucket::Meta.name().as_bytes())?;
         Self::load(&meta.get(Self::KEY).ok()??, own, consistent)
+    }
+
+    /// That of the promoted standby which founded `cluster`. Snapshots carry it to later members, also through Go etcd.
+    pub fn of_founder(file: &backend::FileState, cluster: &membership::Cluster) -> Option<Self> {
+        let meta = file.root.bucket(backend::Bucket::Meta.name().as_bytes())?;
+        let record = Self::decode(&*meta.get(Self::KEY).ok()??).ok()?;
+        // A cluster that was restored from a snapshot has other members.
+        let founder = MemberId(record.member);
+        let is_own = cluster.member(founder).is_some() || cluster.is_removed(founder);
+        (is_own && record.promotion.is_some()).then_some(record)
+    }
+
+    /// Takes over the ancestors from `stored`, the record in the primary's database, if that has one.
+    pub fn inherit(&mut self, stored: Option<&[u8]>) {
+        self.knows_ancestors = stored.is_none();
+        if let Some(primary) = stored.and_then(|bytes| Self::decode(bytes).ok()) {
+            self.ancestors = primary.timelines().take(ANCESTORS_MAX).map(str::to_owned).collect();
+            self.knows_ancestors = primary.knows_ancestors;
+        }
+    }
+
+    /// The timelines that its data has come from, newest first.
+    pub fn timelines(&self) -> impl Iterator<Item = &str> {
+        self.position.iter().map(|at| &at.timeline).chain(&self.ancestors).map(String::as_str)
+    }
+
+    /// Whether [`Record::timelines`] has one of each cluster before. Release 0.3.0 recorded only the primary's.
+    pub fn knows_ancestors(&self) -> bool {
+        self.knows_ancestors
     }
 
     /// Its value.

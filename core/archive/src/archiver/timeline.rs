@@ -4,12 +4,13 @@ use super::{Archiver, Event, Host};
 use crate::attach::{Head, Relation, relate};
 use crate::base::failed;
 use crate::catalog;
-use crate::history::History;
+use crate::continuity;
 use crate::log_reader::Seek;
 use crate::name::{Point, TimelineName};
 use crate::note::{Note, Notes};
 use crate::origin::Origin;
 use crate::store::StoreResult;
+use crate::succession;
 
 /// How many of the cluster's newest timelines a member compares with its log.
 const CANDIDATES: usize = 3;
@@ -17,7 +18,7 @@ const CANDIDATES: usize = 3;
 impl Archiver {
     /// Finds the timeline that this member's log continues, or starts one.
     pub(super) fn attach(&mut self, host: &dyn Host) -> StoreResult<()> {
-        let (names, mut unknown) = (catalog::names(&*self.store)?, None);
+        let (names, mut unknown) = (catalog::names(&*self.store)?, Vec::new());
         let (cluster, store) = (self.settings.cluster, self.store.clone());
         let own = names.iter().rev().filter(|name| name.cluster == cluster);
         for head in own.filter_map(|name| Head::list(&*store, *name).transpose()).take(CANDIDATES) {
@@ -30,32 +31,65 @@ impl Archiver {
                     self.pause(host, 1);
                     return Ok(());
                 }
-                Relation::Same | Relation::Unknown => unknown = unknown.or(Some(head)),
+                Relation::Same | Relation::Unknown => unknown.push(head),
                 Relation::Other => {}
             }
         }
-        if self.rank > 0 && self.leaves_timeline_to_others(unknown, host)
+        if self.rank > 0 && self.leaves_timeline_to_others(unknown.first().copied(), host)
             || self.chores.is_uploading()
             || host.now() < self.next_start.0
         {
             self.pause(host, 1);
             return Ok(());
         }
-        let mut parent = self.origin;
-        // A member of release 0.2.0 did not record its timeline.
-        if let Some(head) = unknown.filter(|_| parent.is_none())
-            && !Notes::list(&*store, head.name)?.has(Note::Start)
-        {
-            parent = Some(Origin { timeline: head.name, revision: 0, target: 0 });
-        }
-        // A number is not used again, also if its timeline has disappeared.
-        let highest = names.last().copied().max(parent.filter(|it| self.is_own(it)).map(|it| it.timeline));
+        let parent = self.find_parent(&unknown, &names, host)?;
+        // A number is not used again, also if its timeline has disappeared or is at an earlier --backup-url.
+        let highest = names.last().copied().max(parent.filter(|it| it.revision == 0).map(|it| it.timeline));
         let number = highest.map_or(1, |last| last.number.saturating_add(1));
         let seed = [self.settings.member.0, host.wall_us()].map(u64::to_le_bytes);
         let nonce = stdx::fnv::fnv1a_64(seed.as_flattened()) as u32;
         // Repeated attempts must not leave a directory of notes each.
         let name = self.notes.timeline.filter(|it| Some(*it) == highest && self.notes.is_unborn);
         self.start(name.unwrap_or(TimelineName { number, cluster, nonce }), parent, host)
+    }
+
+    /// What this member's cluster followed last, or was restored from. Its WAL does not reach the ends of the `unknown`
+    /// timelines, newest first, which other members may have written.
+    fn find_parent(
+        &mut self,
+        unknown: &[Head],
+        names: &[TimelineName],
+        host: &dyn Host,
+    ) -> StoreResult<Option<Origin>> {
+        let recorded = self.origin.map(|it| it.timeline).filter(|it| names.contains(it));
+        for head in unknown.iter().filter(|head| Some(head.name) > recorded) {
+            if self.is_of_own_cluster(head.name, host)? {
+                // An image from before the timeline's end would look like a rollback.
+                self.pinned.take_if(|pinned| pinned.at.link.index < head.end.link.index);
+                if self.pinned.is_none() && !host.flush() {
+                    return Err(failed("the database cannot be committed for a base snapshot"));
+                }
+                return Ok(Some(Origin { timeline: head.name, revision: 0, target: self.settings.target }));
+            }
+        }
+        Ok(self.origin)
+    }
+
+    /// Whether this member's cluster wrote the timeline `name`, which has its cluster ID.
+    fn is_of_own_cluster(&self, name: TimelineName, host: &dyn Host) -> StoreResult<bool> {
+        match continuity::compare_records(&*self.store, name, host)? {
+            Relation::Same => return Ok(true),
+            Relation::Other => return Ok(false),
+            Relation::Unknown | Relation::Later => {}
+        }
+        let notes = Notes::list(&*self.store, name)?;
+        let has_removed_writer =
+            host.view().is_some_and(|view| continuity::has_removed_writer(&notes.0, &view));
+        // The cluster ID of a standby is random, so no empty start or restore repeats it.
+        let has_unique_id = succession::promotion(host).is_some();
+        // Release 0.2.0 recorded neither a timeline's writers nor a member's timeline.
+        let is_format_1 = self.origin.is_none() && !notes.has(Note::Start);
+        Ok(has_removed_writer || has_unique_id || is_format_1)
     }
 
     /// Whether this member followed `origin` at its present `--backup-url`.
@@ -91,25 +125,11 @@ impl Archiver {
             return Err(failed("the WAL lacks the entries that follow the database"));
         };
         let head = Head { name, end: Point { link, ..pinned.at }, base: None, log_bytes: 0 };
-        let descent = parent.map(|parent| self.parent_note(parent)).transpose()?.flatten();
         let has_lost_log =
             parent.map(|it| Head::list(&*self.store, it.timeline)).transpose()?.flatten().is_none();
-        let mut notes: Vec<_> = [Note::Start].into_iter().chain(descent).collect();
+        let mut notes = vec![Note::Start];
+        notes.extend(succession::first_notes(&*self.store, head, parent, host)?);
         notes.extend(self.departure.map(Note::Left));
-        // By restoring, the operator has chosen between the timelines that there were. So has a failback, whose parent may be
-        // in the other site's archive.
-        let is_promoted = parent.is_some_and(|it| it.revision > 0) && self.feed.promoted_at().is_some();
-        if is_promoted || matches!(descent, Some(Note::Parent { revision: 1.., .. })) {
-            let is_other = |it: &TimelineName| *it < name && Some(*it) != parent.map(|it| it.timeline);
-            for timeline in catalog::names(&*self.store)?.into_iter().filter(is_other) {
-                let other = Head::list(&*self.store, timeline)?;
-                notes.extend(other.map(|other| Note::Follows { timeline, end: other.end.link.index }));
-            }
-        } else if let Some(Note::Parent { timeline, .. }) = descent {
-            // That choice must outlive the parent, whose notes expire with it.
-            let inherited = Notes::list(&*self.store, timeline)?.0;
-            notes.extend(inherited.into_iter().filter(|note| matches!(note, Note::Follows { .. })));
-        }
         self.notes.switch_to(name, notes.into_iter());
         (self.unattached, self.unsent, self.check_at, self.notes.is_unborn) = (None, None, 0, true);
         // The first segment, even if empty, shows the timeline to the other members while its base is uploaded.
@@ -132,20 +152,18 @@ impl Archiver {
         Ok(())
     }
 
-    /// `None` if the archive has nothing of `parent`.
-    fn parent_note(&self, parent: Origin) -> StoreResult<Option<Note>> {
-        let Origin { timeline, revision, .. } = parent;
-        let old = Some(History::outline(&*self.store, timeline)?).filter(|old| !old.is_empty());
-        Ok(old.map(|old| Note::Parent { timeline, end: old.end().link.index, revision }))
-    }
-
     /// Follows `head`, and records which of the older timelines among `names` it continues.
     fn join(&mut self, head: Head, names: &[TimelineName], host: &dyn Host) -> StoreResult<()> {
         let (known, mut notes) = (Notes::list(&*self.store, head.name)?, Vec::new());
         if self.origin.is_none_or(|origin| origin.timeline != head.name) {
             let is_news =
                 |it: &Origin| it.timeline < head.name && !known.parents().any(|old| old == it.timeline);
-            notes.extend(self.origin.filter(is_news).map(|it| self.parent_note(it)).transpose()?.flatten());
+            if let Some(origin) = self.origin.filter(is_news) {
+                notes.extend(succession::parent_note(&*self.store, origin)?);
+            } else if self.origin.is_none() && known.parents().next().is_none() {
+                // A member of release 0.3.0 that joined a promoted cluster did not know of the promotion.
+                notes.extend(succession::first_notes(&*self.store, head, None, host)?);
+            }
             let older =
                 names.iter().rev().filter(|name| name.cluster == head.name.cluster && **name < head.name);
             for name in older.take(CANDIDATES) {

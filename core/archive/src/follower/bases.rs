@@ -2,25 +2,42 @@
 
 use super::window::{Window, position};
 use super::{Follower, FollowerEvent, FollowerHost, Halt, SECOND_NS, Sent, stalled};
+use crate::agreement;
+use crate::attach::Relation;
 use crate::base::failed;
 use crate::catalog::{self, Timeline};
 use crate::history::History;
-use crate::name::BaseName;
+use crate::name::{BaseName, TimelineName};
 use crate::recovery::{Cause, Error};
 use crate::select::{self, Target};
 use crate::store::{Store, StoreResult};
 use bytes::Bytes;
 use node::standby::{Base, Standby, prepare_base};
 use node::{Completion, ReplayError};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest pause before a base is read again.
 const PAUSE_NS_MAX: u64 = 300 * SECOND_NS;
 /// What must stay free for the WAL while a base is read.
 const SPARE_BYTES: u64 = 192 << 20;
 
-/// For each base that has failed: why, when to try again, and the pause before that.
-pub(super) type Attempts = BTreeMap<BaseName, (Error, u64, u64)>;
+/// The bases that it has read and could not use.
+#[derive(Default)]
+pub(super) struct Attempts {
+    /// For each that has failed: why, when to try again, and the pause before that.
+    failed: BTreeMap<BaseName, (Error, u64, u64)>,
+    /// The timelines whose base does not continue the standby's data.
+    pub foreign: BTreeSet<TimelineName>,
+}
+
+/// What a base of another timeline must show before it replaces the standby's data.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Proof {
+    /// The archive says that the primary wrote it, so it is enough that nothing contradicts that.
+    NoConflict,
+    /// Only its cluster ID is the primary's, so it must have some of the standby's keys.
+    SharedKeys,
+}
 
 impl Follower {
     /// Takes the newest base of the one history that holds the newest state.
@@ -64,15 +81,23 @@ impl Follower {
                 )));
             }
         };
-        self.take_base(timeline, host)
+        self.take_base(timeline, Proof::NoConflict, host)
     }
 
     /// Gives the member the newest sound one of the bases of `timeline`, which has some.
-    pub(super) fn take_base(&mut self, timeline: Timeline, host: &dyn FollowerHost) -> Result<(), Halt> {
-        self.bases.retain(|base, _| timeline.bases.contains(base));
+    pub(super) fn take_base(
+        &mut self,
+        timeline: Timeline,
+        proof: Proof,
+        host: &dyn FollowerHost,
+    ) -> Result<(), Halt> {
+        if self.bases.foreign.contains(&timeline.name) {
+            return Err(self.reject(timeline.name));
+        }
+        self.bases.failed.retain(|base, _| timeline.bases.contains(base));
         let mut first = None;
         for base in timeline.bases.iter().rev() {
-            let pause_ns = match self.bases.get(base) {
+            let pause_ns = match self.bases.failed.get(base) {
                 Some((error, at, _)) if host.now() < *at && error.cause() == Cause::Corrupt => {
                     first.get_or_insert(error.clone());
                     continue;
@@ -82,27 +107,35 @@ impl Follower {
                 None => SECOND_NS,
             };
             self.standby.report(|source| source.download = Some((0, base.size)));
-            let prepared = self.prepare(&timeline, base, host);
+            let prepared = self.prepare(&timeline, base, proof, host);
             self.standby.report(|source| source.download = None);
-            let error = match prepared {
-                Ok(prepared) => {
-                    self.send_base(&timeline, base, prepared, host);
-                    return Ok(());
-                }
-                Err(error) => error,
-            };
+            if let Ok(Some(prepared)) = prepared {
+                self.send_base(&timeline, base, prepared, host);
+                return Ok(());
+            }
             // It may not have been created, and the next boot removes it anyway.
             let _ = self.disk.remove_file(&self.scratch());
+            let Err(error) = prepared else { return Err(self.reject(timeline.name)) };
             // An outage of the target, or a missing key, must not delay the base beyond its end.
             let is_passing = matches!(error.cause(), Cause::Store | Cause::Key);
             let pause_ns = if is_passing { pause_ns.min(4 * SECOND_NS) } else { pause_ns };
-            self.bases.insert(*base, (error.clone(), host.now() + pause_ns, pause_ns));
+            self.bases.failed.insert(*base, (error.clone(), host.now() + pause_ns, pause_ns));
             if error.cause() != Cause::Corrupt {
                 return Err(error.into());
             }
             first.get_or_insert(error);
         }
         Err(first.expect("the timeline has a base").into())
+    }
+
+    /// The timeline `name` has turned out not to be the primary's, so a promotion need not wait for it.
+    fn reject(&mut self, name: TimelineName) -> Halt {
+        self.bases.foreign.insert(name);
+        self.standby.report(|source| source.listed = (0, 0));
+        Halt::Forked(format!(
+            "timeline {name} has the primary's cluster ID, but its data does not continue the standby's, as after an empty \
+             start, a restore or a rollback; to follow it, start a standby on an empty data directory"
+        ))
     }
 
     fn send_base(&mut self, timeline: &Timeline, base: &BaseName, prepared: Base, host: &dyn FollowerHost) {
@@ -114,7 +147,14 @@ impl Follower {
         host.complete(Completion::Base(Box::new(prepared)));
     }
 
-    fn prepare(&self, timeline: &Timeline, base: &BaseName, host: &dyn FollowerHost) -> Result<Base, Error> {
+    /// `None` if the base is of another history.
+    fn prepare(
+        &self,
+        timeline: &Timeline,
+        base: &BaseName,
+        proof: Proof,
+        host: &dyn FollowerHost,
+    ) -> Result<Option<Base>, Error> {
         let no_view = || Error::new(Cause::Local, "the member is not running".into());
         // A full disk would stop the member, whose old state is still worth promoting.
         if self.standby.has_data() {
@@ -131,10 +171,22 @@ impl Follower {
         let path = base.path(timeline.name);
         host.record(FollowerEvent::ReadsBase(path.clone(), base.size));
         self.with_recovery(|recovery| recovery.download(timeline, base))??;
+        let is_other_timeline =
+            self.standby.record().position.is_some_and(|at| at.timeline != timeline.name.to_string());
+        if is_other_timeline && self.standby.has_data() {
+            let unusable = |error: Error| Error::new(error.cause(), format!("{path} is unusable: {error}"));
+            match agreement::compare(&*self.disk, &self.scratch(), &*host.view().ok_or_else(no_view)?)
+                .map_err(unusable)?
+            {
+                Relation::Same => {}
+                Relation::Unknown if proof == Proof::NoConflict => {}
+                _ => return Ok(None),
+            }
+        }
         let (disk, scratch, at) = (self.disk.clone(), self.scratch(), position(timeline.name, base.at));
         let own = node::standby::Own::of(&*host.view().ok_or_else(no_view)?);
         let job = vfs::Job::new(async move |cx| prepare_base(&cx, disk, &scratch, at, own).await);
-        vfs::drive(&*self.disk, job).map_err(|error| match error {
+        vfs::drive(&*self.disk, job).map(Some).map_err(|error| match error {
             ReplayError::Disk(error) => Error::local(error),
             ReplayError::Invalid(reason) => Error::corrupt(format!("{path} is unusable: {reason}")),
         })

@@ -3,13 +3,13 @@
 //! It moves only to a timeline on which its own cluster went on. A restored cluster may be a drill, and one that was started
 //! empty or from old volumes has other revisions, so those are forks.
 
+use super::bases::Proof;
 use super::window::Window;
 use super::{Follower, FollowerEvent, FollowerHost, Halt, stalled};
 use crate::catalog::{self, Timeline};
-use crate::dating::last_seen;
 use crate::history::History;
 use crate::lineage::is_after_outage;
-use crate::name::{BaseName, Link};
+use crate::name::{BaseName, Link, TimelineName};
 use crate::note::Note;
 use crate::recovery::Error;
 use node::standby::{Position, Record};
@@ -22,20 +22,20 @@ fn restored_revision(history: &History) -> Option<i64> {
     })
 }
 
-/// Whether the cluster that wrote `old` went on with `new`, after a gap or none. `old` may have expired.
+fn begins_after(new: &History, at: &Position) -> bool {
+    new.start().link.index >= at.index && new.start().revision >= at.revision
+}
+
+/// Whether the notes say that the cluster that wrote `old` went on with `new`, after a gap or none. `old` may have expired,
+/// or be at an earlier URL.
 fn continues(new: &History, old: &History, at: &Position) -> bool {
     let name = old.name();
-    let is_linked = new.notes.0.iter().any(|note| match *note {
-        Note::Parent { timeline, .. } => timeline == name,
-        _ => false,
-    });
+    let is_linked = new.notes.parents().any(|parent| parent == name);
     let contains = new.notes.0.iter().any(|note| {
         matches!(*note, Note::Contains { timeline, index } if timeline == name && index >= old.end().link.index.max(at.index))
     });
-    let is_later = new.start().link.index >= at.index && new.start().revision >= at.revision;
-    let has_expired = old.is_empty() && new.name().number > name.number;
     let is_foreign = old.notes.has(Note::Saw(new.name().number));
-    !is_foreign && (contains || (is_linked || has_expired) && is_later && is_after_outage(new, old))
+    !is_foreign && (contains || is_linked && begins_after(new, at) && is_after_outage(new, old))
 }
 
 impl Follower {
@@ -57,7 +57,11 @@ impl Follower {
             let bases: Vec<_> = catalog::bases(&*self.store, name)?.into_iter().filter(is_later).collect();
             if let Some(newest) = bases.last() {
                 self.note_listed(newest.at);
-                return self.take_base(Timeline { name, bases, segments: Vec::new() }, host);
+                return self.take_base(
+                    Timeline { name, bases, segments: Vec::new() },
+                    Proof::NoConflict,
+                    host,
+                );
             }
         }
         let names = catalog::names(&*self.store)?;
@@ -65,21 +69,20 @@ impl Follower {
         self.standby.report(|source| source.newer_timeline = newest);
         let is_active =
             host.now() - window.active_at <= window.quiet_ns_max() && window.stop(record).is_none();
-        let is_known = |it: &crate::TimelineName| is_active && window.notes.has(Note::Saw(it.number));
-        let newer: Vec<_> = names.iter().copied().filter(|it| *it > name && !is_known(it)).collect();
-        if newer.is_empty() && names.contains(&name) {
+        let is_known = |it: &TimelineName| is_active && window.notes.has(Note::Saw(it.number));
+        // At a new URL, release 0.3.0 numbers timelines from 1 again.
+        let has_moved = !names.contains(&name);
+        let is_newer = |it: &TimelineName| *it > name || has_moved && it.cluster == name.cluster;
+        let newer: Vec<_> = names.iter().copied().filter(|it| is_newer(it) && !is_known(it)).collect();
+        if newer.is_empty() && !has_moved {
             return obstacle.map_or(Ok(()), |error| Err(error.and("waiting for a newer base").into()));
         }
         let own = History::outline(&*self.store, name)?;
-        let (mut line, mut rival) = (vec![own.clone()], None);
+        let (mut line, mut proof, mut rival) = (vec![own.clone()], Proof::NoConflict, None);
         for other in newer {
             let other = History::outline(&*self.store, other)?;
-            let link = Link { index: at.index, hash: at.hash };
-            let is_own = other.name().cluster == name.cluster
-                && (line.iter().any(|old| continues(&other, old, at))
-                    || !own.notes.has(Note::Saw(other.name().number))
-                        && self.with_recovery(|recovery| recovery.holds(&other, link))?);
-            if is_own {
+            if let Some(needed) = self.kinship(&other, &line, at)? {
+                proof = proof.max(needed);
                 self.note_listed(other.end());
                 line.push(other);
                 continue;
@@ -102,7 +105,7 @@ impl Follower {
                 (self.look_at, self.survey_at) = (0, 0);
                 return Ok(());
             }
-            return self.take_base(next, host);
+            return self.take_base(next, proof, host);
         }
         // Beside a primary that runs, it is more likely a drill.
         if let Some(rival) = rival.as_ref().filter(|_| !is_active && obstacle.is_none()) {
@@ -122,13 +125,45 @@ impl Follower {
         }
     }
 
+    /// `None` if `other` is not the primary's timeline; otherwise what its base must still show. `line` has the standby's
+    /// timeline and those that are known to follow it.
+    fn kinship(&self, other: &History, line: &[History], at: &Position) -> Result<Option<Proof>, Error> {
+        let (own, name) = (&line[0], other.name());
+        if name.cluster != own.name().cluster || self.bases.foreign.contains(&name) {
+            return Ok(None);
+        }
+        if line.iter().any(|old| continues(other, old, at)) {
+            return Ok(Some(Proof::NoConflict));
+        }
+        if own.notes.has(Note::Saw(name.number)) {
+            return Ok(None);
+        }
+        if self.passes_through(other, at)? {
+            return Ok(Some(Proof::NoConflict));
+        }
+        // The link may be missing because timelines have expired, or because the primary has changed its URL.
+        let may_follow = own.is_empty() && begins_after(other, at) && is_after_outage(other, own);
+        Ok(may_follow.then_some(Proof::SharedKeys))
+    }
+
+    /// Whether the log of the timeline that `outline` describes has the standby's last entry.
+    pub(super) fn passes_through(&self, outline: &History, at: &Position) -> Result<bool, Error> {
+        let (mut history, bases) = (outline.clone(), &outline.timeline.bases);
+        // An outline has only the log after its newest base.
+        if bases.last().is_some_and(|newest| newest.at.link.index > at.index) {
+            history.timeline.segments = catalog::segments(&*self.store, history.name(), at.index)?;
+        }
+        self.with_recovery(|recovery| recovery.holds(&history, Link { index: at.index, hash: at.hash }))
+    }
+
     /// Whether `other` rather than `own` may be the primary now. A primary that runs notes other histories, or at least
-    /// writes something.
+    /// writes something. The order of writes is that in which the standby saw them, whatever the clusters' clocks say.
     fn has_replaced(&mut self, other: &History, own: &History, window: &Window, now: u64) -> bool {
         let known_since = *self.rivals.entry(other.name()).or_insert(now);
-        let is_silent = now - window.active_at > window.quiet_ns_max();
         let has_outlived = window.active_at > known_since || own.notes.has(Note::Saw(other.name().number));
-        !has_outlived || is_silent && last_seen(other) > last_seen(own)
+        let is_silent = now - window.active_at > window.quiet_ns_max();
+        let wrote_after = self.watch(other, now).wrote_after;
+        !has_outlived || is_silent && wrote_after > Some(window.active_at)
     }
 }
 

@@ -4,20 +4,35 @@
 use super::course::describe;
 use super::{Follower, Halt, SECOND_NS};
 use crate::catalog;
-use crate::dating::last_seen;
 use crate::history::History;
-use crate::name::TimelineName;
+use crate::name::{Link, TimelineName};
+use crate::note::Heartbeat;
 use node::standby::Position;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use vfs::{Disk, OpenMode};
 
 /// How long it must write nothing to count as a drill that has ended, unless its heartbeats are rarer.
 const QUIET_NS_MIN: u64 = 300 * SECOND_NS;
 
+/// The other clusters that the standby has watched since it last got entries from its primary.
+#[derive(Default)]
 pub(super) struct Successor {
-    name: TimelineName,
-    /// When it last wrote, on its own clock, and when the standby saw that.
-    seen: Option<(u64, u64)>,
+    /// The one that began while the primary was down.
+    name: Option<TimelineName>,
+    watched: BTreeMap<TimelineName, Activity>,
+}
+
+/// When another cluster wrote, on the standby's monotonic clock. The times in its objects are only compared for equality,
+/// because its clock may be wrong or be set back.
+pub(super) struct Activity {
+    /// The end of its log, and its heartbeats.
+    shown: (Link, Vec<Heartbeat>),
+    listed_at: u64,
+    /// When the standby first saw what it shows now.
+    changed_at: u64,
+    /// It is known to have written after this time.
+    pub wrote_after: Option<u64>,
 }
 
 fn path(snap_dir: &Path) -> PathBuf {
@@ -29,16 +44,30 @@ impl Successor {
     pub fn load(disk: &dyn Disk, snap_dir: &Path) -> Option<Self> {
         let mut stored = [0; 64];
         let length = disk.open(&path(snap_dir), OpenMode::Read).ok()?.read_at(0, &mut stored).ok()?;
-        Some(Self { name: TimelineName::parse(str::from_utf8(&stored[..length]).ok()?)?, seen: None })
+        let name = TimelineName::parse(str::from_utf8(&stored[..length]).ok()?)?;
+        Some(Self { name: Some(name), ..Self::default() })
     }
 }
 
 impl Follower {
+    /// Takes note of what `other` has written since it was last listed.
+    pub(super) fn watch(&mut self, other: &History, now: u64) -> &Activity {
+        let shown = (other.end().link, other.notes.heartbeats().collect());
+        let first = || Activity { shown: shown.clone(), listed_at: now, changed_at: now, wrote_after: None };
+        let activity =
+            self.successor.get_or_insert_default().watched.entry(other.name()).or_insert_with(first);
+        if activity.shown != shown {
+            (activity.shown, activity.changed_at, activity.wrote_after) =
+                (shown, now, Some(activity.listed_at));
+        }
+        activity.listed_at = now;
+        activity
+    }
+
     pub(super) fn note_successor(&mut self, name: TimelineName) {
-        if self.successor.as_ref().is_some_and(|known| known.name == name) {
+        if self.successor.get_or_insert_default().name.replace(name) == Some(name) {
             return;
         }
-        self.successor = Some(Successor { name, seen: None });
         let (path, text) = (path(&self.settings.snap_dir), name.to_string());
         // Without the file, a restart leaves only the warning of another timeline.
         let _ = self.disk.open(&path, OpenMode::Create { mode: 0o600 }).and_then(|file| {
@@ -50,7 +79,7 @@ impl Follower {
     }
 
     pub(super) fn forget_successor(&mut self) {
-        if self.successor.take().is_some() {
+        if self.successor.take().is_some_and(|it| it.name.is_some()) {
             // If it stays, the next start waits for that cluster's silence again.
             let _ = self.disk.remove_file(&path(&self.settings.snap_dir));
         }
@@ -63,22 +92,30 @@ impl Follower {
         at: &Position,
         now: u64,
     ) -> Result<(), Halt> {
-        let Some(Successor { name, seen }) = &mut self.successor else { return Ok(()) };
+        let Some(name) = self.successor.as_ref().and_then(|it| it.name) else { return Ok(()) };
         let mut others = Vec::new();
         for other in catalog::names(&*self.store)? {
-            if other == *name || other > *name && other.cluster != own.cluster {
+            if other == name || other > name && other.cluster != own.cluster {
                 others.extend(Some(History::outline(&*self.store, other)?).filter(|it| !it.is_empty()));
             }
         }
-        let revision = others.iter().map(|other| other.end().revision).max().unwrap_or(0);
-        self.standby.report(|source| source.other_revision = source.other_revision.max(revision));
-        let Some(newest) = others.iter().max_by_key(|other| last_seen(other)) else { return Ok(()) };
-        seen.take_if(|(time_us, _)| *time_us != last_seen(newest));
-        let (_, active_at) = *seen.get_or_insert((last_seen(newest), now));
-        let interval_us = newest.notes.heartbeats().max().map_or(0, |beat| beat.interval_us);
-        if now - active_at > QUIET_NS_MIN.max(interval_us.saturating_mul(3000)) {
+        // The primary's own next timeline looks like a rollback until its log has caught up with the standby.
+        if let [only] = &others[..]
+            && only.name().cluster == own.cluster
+            && self.passes_through(only, at)?
+        {
+            self.forget_successor();
             return Ok(());
         }
-        Err(Halt::Forked(describe(newest, at)))
+        let revision = others.iter().map(|other| other.end().revision).max().unwrap_or(0);
+        self.standby.report(|source| source.other_revision = source.other_revision.max(revision));
+        let mut running = None;
+        for other in &others {
+            let interval_us = other.notes.heartbeats().map(|beat| beat.interval_us).max().unwrap_or(0);
+            if now - self.watch(other, now).changed_at <= QUIET_NS_MIN.max(interval_us.saturating_mul(3000)) {
+                running = Some(other);
+            }
+        }
+        running.map_or(Ok(()), |other| Err(Halt::Forked(describe(other, at))))
     }
 }

@@ -7,6 +7,7 @@ mod clocks;
 #[path = "../../../node/tests/common/mod.rs"]
 mod common;
 mod histories;
+mod lineage;
 mod promotion;
 mod release_markers;
 mod restoring;

@@ -1,11 +1,11 @@
 //! The backup of a standby that has just been promoted.
 
 use crate::standby::{Second, pair};
-use crate::world::{SECOND, World};
+use crate::world::{Fault, SECOND, World};
 use archive::{Archiver, Event, Feed, Host, Target};
 use node::Input;
 use node::standby::Promotion;
-use proto::etcdserverpb::{InternalRaftRequest, LeaseGrantRequest};
+use proto::etcdserverpb::{DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest};
 use std::cell::RefCell;
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ fn promote_and_archive(mut second: Second, revisions_added: u64, target: &World)
     second.submit(|id| Input::Propose { id, data: apply::standby::promotion_entry(id, promotion) });
     let (mut settings, feed) = (target.settings.clone(), Arc::<Feed>::default());
     settings.member = second.host.view.as_ref().unwrap().leader.unwrap();
-    settings.cluster = types::ClusterId(77);
+    settings.cluster = types::ClusterId(77 + second.revision().cast_unsigned());
     let disk = Arc::new(second.disk.clone());
     let host = Promoted(RefCell::new(second));
     feed.booted(host.0.borrow().member());
@@ -82,4 +82,59 @@ fn a_failback_takes_the_place_of_the_sites_earlier_timeline() {
     let second = promote_and_archive(second, 0, &earlier);
     assert_eq!(earlier.store.restore(Target::Latest), Ok(second.content()));
     assert_eq!(Second::of(&earlier).content(), second.content());
+}
+
+/// A world of which only the empty archive is used.
+fn empty_archive() -> World {
+    let world = World::new(|_| {});
+    world.store.objects.lock().clear();
+    world
+}
+
+#[test]
+fn a_failback_knows_its_ancestors_without_a_key_in_common() {
+    let (mut first, mut second) = pair();
+    let delete_range = Some(DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false });
+    first.propose(InternalRaftRequest { delete_range, ..Default::default() });
+    first.pass(6);
+    second.pass(2);
+    // Each bump compacts the history. The third site's standby has never seen the first site's archive.
+    for site in [empty_archive(), empty_archive()] {
+        promote_and_archive(second, 1000, &site);
+        second = Second::of(&site);
+    }
+    let second = promote_and_archive(second, 0, &first);
+    assert_eq!(first.store.restore(Target::Latest), Ok(second.content()));
+}
+
+#[test]
+fn a_promoted_standby_does_not_take_the_place_of_an_unrelated_cluster() {
+    for shares_url in [false, true] {
+        let (world, second) = pair();
+        let mut unrelated = World::new(|it| {
+            (it.config.now_ms, it.settings.cluster) = (7, types::ClusterId(5));
+            if shares_url {
+                it.store = world.store.clone();
+            }
+        });
+        unrelated.put("unrelated");
+        unrelated.pass(6);
+        promote_and_archive(second, 0, &unrelated);
+        assert!(unrelated.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
+    }
+}
+
+#[test]
+fn a_promoted_standby_takes_the_place_of_a_timeline_of_its_primary_that_it_did_not_reach() {
+    let mut world = World::new(|it| (it.config.snapshot_count, it.config.retention.wals) = (5, 2));
+    world.write_for(6);
+    world.pass(6);
+    let second = Second::of(&world);
+    for fault in [Fault::Unreachable, Fault::None] {
+        *world.store.fault.lock() = fault;
+        world.write_for(100);
+    }
+    let second = promote_and_archive(second, 1000, &world);
+    assert_eq!(world.store.timelines().len(), 3);
+    assert_eq!(world.store.restore(Target::Latest), Ok(second.content()));
 }

@@ -85,7 +85,8 @@ pub async fn prepare_base(
         membership::conf_state_to_json(&conf_state).into(),
     );
     let [own] = &members[..] else { return Err(invalid("the standby was promoted meanwhile".into())) };
-    let record = Record::new(own.id, LogIndex(index), Some(at));
+    let mut record = Record::new(own.id, LogIndex(index), Some(at));
+    record.inherit(scan.meta.get(Record::KEY).map(AsRef::as_ref));
     batch.put(meta, Bytes::from_static(Record::KEY), record.to_bytes());
     db.commit(cx, batch).await.map_err(failed)?;
     let metadata = SnapshotMetadata { conf_state, index, term };

@@ -1,0 +1,284 @@
+//! A cluster keeps its lineage whichever member archives, and no other cluster with its ID gets it.
+
+use crate::standby::Second;
+use crate::world::{Fault, SECOND, World};
+use archive::{Event, Target};
+use membership::{Change, Member};
+use node::standby::State;
+use proto::etcdserverpb::{CompactionRequest, InternalRaftRequest, PutRequest};
+use std::path::Path;
+use types::MemberId;
+use vfs::Disk;
+use vfs::mem::MemDisk;
+
+/// A cluster with a short WAL, and a standby that has all of its log.
+fn pair() -> (World, Second) {
+    let mut world = World::new(|it| (it.config.snapshot_count, it.config.retention.wals) = (5, 2));
+    world.write_for(10);
+    world.pass(6);
+    let second = Second::of(&world);
+    (world, second)
+}
+
+/// Runs `work`, and writes until the WAL no longer reaches the archive, which is down.
+fn outage(world: &mut World, work: impl FnOnce(&mut World)) {
+    *world.store.fault.lock() = Fault::Unreachable;
+    work(world);
+    world.write_for(100);
+}
+
+/// Leaves the cluster's data with archivers that have never seen a timeline, and lets them archive.
+fn replace_archivers(world: &mut World) {
+    let disk = world.disk();
+    for directory in ["member", "other-1", "other-2"] {
+        // A cluster that has never archived has none.
+        drop(disk.remove_file(&Path::new("/data").join(directory).join("backup-origin")));
+    }
+    world.boot(disk);
+    resume(world);
+}
+
+fn resume(world: &mut World) {
+    *world.store.fault.lock() = Fault::None;
+    world.write_for(5);
+    world.pass(10);
+}
+
+fn compact(world: &mut World) {
+    let compaction = Some(CompactionRequest { revision: world.revision(), physical: true });
+    world.propose(InternalRaftRequest { compaction, ..Default::default() });
+}
+
+/// Puts a key that no later write changes.
+fn put_lasting(world: &mut World, value: &'static str) {
+    let put = Some(PutRequest { key: "lasting".into(), value: value.into(), ..Default::default() });
+    world.propose(InternalRaftRequest { put, ..Default::default() });
+}
+
+/// Adds and removes the member that the second archiver writes as.
+fn remove_writer(world: &mut World) {
+    let machine = world.node.machine.get_mut();
+    let id = MemberId(machine.view.as_ref().unwrap().leader.unwrap().0 + 1);
+    let learner =
+        Member { id, peer_urls: vec!["http://old:2380".into()], is_learner: true, ..Default::default() };
+    machine.change(Change::Add(learner)).unwrap();
+    machine.change(Change::Remove(id)).unwrap();
+    world.applied();
+}
+
+fn change_url(world: &mut World) {
+    world.store.objects.lock().clear();
+    world.settings.target += 1;
+    world.restart();
+    resume(world);
+}
+
+#[track_caller]
+fn assert_follows(world: &World, second: &mut Second) {
+    second.pass(10);
+    assert_eq!((second.status().state, second.content()), (State::Following, world.content()));
+    assert_eq!(world.store.restore(Target::Latest), Ok(world.content()));
+    assert!(
+        !world
+            .node
+            .events
+            .borrow()
+            .iter()
+            .any(|it| matches!(it, Event::OtherHistory(_) | Event::HistoryLost(_)))
+    );
+}
+
+#[track_caller]
+fn assert_keeps_its_data(second: &mut Second) {
+    let before = second.content();
+    second.pass(100);
+    assert_ne!(second.status().state, State::Following);
+    assert_eq!((second.content(), second.status().source.listed), (before, (0, 0)));
+}
+
+#[test]
+fn new_archivers_continue_the_clusters_lineage() {
+    for is_compacted in [false, true] {
+        let (mut world, mut second) = pair();
+        put_lasting(&mut world, "old");
+        world.write_for(30);
+        world.pass(6);
+        outage(&mut world, |_| {});
+        if is_compacted {
+            compact(&mut world);
+        }
+        replace_archivers(&mut world);
+        assert_eq!(world.store.timelines().len(), 2);
+        assert_follows(&world, &mut second);
+    }
+}
+
+#[test]
+fn the_timeline_of_replaced_archivers_expires() {
+    let (mut world, _) = pair();
+    world.settings.retention_ns = 20 * SECOND;
+    outage(&mut world, |_| {});
+    replace_archivers(&mut world);
+    world.write_for(200);
+    assert_eq!(Vec::from_iter(world.store.timelines().iter().map(|it| it.name.number)), [2]);
+}
+
+#[test]
+fn without_a_record_to_compare_only_a_removed_writer_shows_the_lineage() {
+    for is_removed in [true, false] {
+        let (mut world, mut second) = pair();
+        outage(&mut world, |world| {
+            if is_removed {
+                remove_writer(world)
+            }
+        });
+        compact(&mut world);
+        replace_archivers(&mut world);
+        if is_removed {
+            assert_follows(&world, &mut second);
+        } else {
+            assert_keeps_its_data(&mut second);
+        }
+    }
+}
+
+#[test]
+fn an_empty_start_or_a_rollback_that_has_overtaken_the_archive_is_another_history() {
+    for is_empty in [true, false] {
+        let (mut world, mut second) = pair();
+        let disk = if is_empty { MemDisk::new() } else { world.disk() };
+        world.restart();
+        world.write_for(3);
+        world.pass(6);
+        second.pass(2);
+        outage(&mut world, |world| {
+            world.boot(disk);
+            remove_writer(world);
+        });
+        replace_archivers(&mut world);
+        assert_keeps_its_data(&mut second);
+        assert_eq!(second.status().state, State::Forked);
+        assert!(world.store.restore(Target::Latest).unwrap_err().contains("choose one with --timeline"));
+    }
+}
+
+#[test]
+fn a_standby_does_not_take_the_base_of_a_rollback_that_names_its_timeline() {
+    let (mut world, mut second) = pair();
+    let disk = world.disk();
+    world.restart();
+    world.write_for(3);
+    world.pass(6);
+    second.pass(2);
+    outage(&mut world, |world| world.boot(disk));
+    resume(&mut world);
+    assert_keeps_its_data(&mut second);
+    assert_eq!(second.status().state, State::Forked);
+}
+
+#[test]
+fn a_member_that_was_away_continues_the_timeline_that_others_began_meanwhile() {
+    let (mut world, mut second) = pair();
+    world.archivers[1..].iter_mut().for_each(|driver| driver.is_paused = true);
+    outage(&mut world, |_| {});
+    resume(&mut world);
+    world.archivers[0].is_paused = true;
+    world.write_for(100);
+    world.archivers[1].is_paused = false;
+    resume(&mut world);
+    assert_eq!(world.store.timelines().len(), 3);
+    assert_follows(&world, &mut second);
+}
+
+#[test]
+fn a_standby_follows_its_primary_to_a_new_url() {
+    for (has_gap, is_replaced) in [(false, false), (true, false), (true, true)] {
+        let (mut world, mut second) = pair();
+        outage(&mut world, |_| {});
+        resume(&mut world);
+        second.pass(10);
+        if has_gap {
+            outage(&mut world, |_| {});
+        }
+        if is_replaced {
+            world.store.objects.lock().clear();
+            replace_archivers(&mut world);
+        } else {
+            change_url(&mut world);
+        }
+        assert_follows(&world, &mut second);
+        assert_eq!(second.status().source.bases, 2 + u64::from(has_gap));
+    }
+}
+
+#[test]
+fn an_archive_may_be_copied_to_the_new_url_after_the_primary_has_begun_there() {
+    let (mut world, mut second) = pair();
+    outage(&mut world, |_| {});
+    let old = world.store.objects.lock().clone();
+    change_url(&mut world);
+    world.store.objects.lock().extend(old);
+    assert_follows(&world, &mut second);
+    world.assert_restores([5]);
+}
+
+#[test]
+fn a_standby_does_not_follow_an_unrelated_archive_with_its_primarys_cluster_id() {
+    for is_compacted in [false, true] {
+        let (mut world, mut second) = pair();
+        world.store.objects.lock().clear();
+        outage(&mut world, |world| {
+            world.boot(MemDisk::new());
+            put_lasting(world, "other");
+        });
+        if is_compacted {
+            compact(&mut world);
+        }
+        resume(&mut world);
+        assert_keeps_its_data(&mut second);
+    }
+}
+
+/// A cluster that was started empty on the archive of `world`, with a clock that is ahead by so many seconds.
+fn other_cluster(world: &World, ahead_s: i64) -> World {
+    let mut other = World::new(|it| {
+        (it.store, it.config.now_ms) = (world.store.clone(), 7);
+        it.node.clock_error_us = ahead_s * 1_000_000;
+    });
+    other.write_for(10);
+    other
+}
+
+#[test]
+fn a_drill_that_outlives_the_primary_is_a_fork_whatever_the_clocks_say() {
+    for (ahead_s, outlives) in [(-900, true), (86_400, false)] {
+        let (mut world, mut second) = pair();
+        let mut drill = other_cluster(&world, ahead_s);
+        for _ in 0..20 {
+            world.write_for(5);
+            second.pass(5);
+        }
+        for _ in 0..30 {
+            drill.write_for(if outlives { 5 } else { 0 });
+            second.pass(5);
+        }
+        assert_eq!(second.status().state, if outlives { State::Forked } else { State::Following });
+    }
+}
+
+#[test]
+fn an_idle_successor_whose_clock_is_set_back_does_not_count_as_ended() {
+    let (mut world, mut second) = pair();
+    second.pass(100);
+    let mut successor = other_cluster(&world, 86_400);
+    successor.pass(10);
+    second.pass(6);
+    successor.node.clock_error_us = 0;
+    successor.restart();
+    for _ in 0..80 {
+        world.write_for(1);
+        successor.pass(5);
+        second.pass(5);
+        assert_eq!(second.status().state, State::Forked);
+    }
+}
