@@ -113,8 +113,9 @@ impl archive::Host for Host {
             {
                 tracing::warn!(
                     %timeline,
-                    "another history uses this --backup-url, so a restore needs --timeline; if this member was started \
-                     empty by mistake, restore it; otherwise give the other cluster its own URL and delete its timeline"
+                    "another history uses this --backup-url, so a restore needs --timeline; if this cluster was started \
+                     empty by mistake, restore it from that timeline; if two clusters use the URL, give one of them \
+                     another; etcdutl backup list shows when each timeline was last written"
                 );
             }
             Event::TimelineTaken(timeline, at) => tracing::warn!(
