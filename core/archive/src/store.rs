@@ -30,7 +30,7 @@ impl StoreError {
 /// The result of a store operation.
 pub type StoreResult<T> = Result<T, StoreError>;
 
-/// Immutable objects with names such as `a/b/c`, relative to the archive's URL. Every method blocks.
+/// Immutable objects with names such as `a/b/c`, relative to the archive's URL. Every method that returns a result blocks.
 pub trait Store: Send + Sync {
     /// The distinct first components of all names, in any order. Empty directories may be among them.
     fn directories(&self) -> StoreResult<Vec<String>>;
@@ -84,4 +84,10 @@ pub trait Store: Send + Sync {
 
     /// Deletes objects. One that is missing is no error.
     fn delete(&self, names: &[String]) -> StoreResult<()>;
+
+    /// Whether the target has stopped making progress, for a caller that has waited `waited_ns` for another thread's calls.
+    /// It does not block, and is to be polled several times a second. The default is for a store that cannot stall.
+    fn is_stalled(&self, _waited_ns: u64) -> bool {
+        false
+    }
 }

@@ -3,7 +3,7 @@
 mod connection_string;
 mod credentials;
 
-use crate::bucket::{Api, Client, Failure, Settings, Transport, no_retries};
+use crate::bucket::{Api, Client, Failure, Settings, Timeout, Transport, no_retries};
 use crate::location;
 use http::Method;
 use object_store::azure::{AzureAuthorizer, MicrosoftAzure, MicrosoftAzureBuilder};
@@ -40,8 +40,8 @@ impl Client for Container {
     }
 }
 
-pub(crate) fn client(settings: Settings<'_>) -> Result<Arc<dyn Client>, String> {
-    let [transport, for_tokens] = settings.transports(&[])?;
+pub(crate) fn client(settings: Settings<'_>, timeout: &Timeout) -> Result<Arc<dyn Client>, String> {
+    let [transport, for_tokens] = settings.transports(timeout, &[])?;
     let (account, endpoint) = account_and_endpoint(settings)?;
     let url =
         Url::parse(&format!("{endpoint}/{}", settings.bucket.name)).map_err(|error| error.to_string())?;

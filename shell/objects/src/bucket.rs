@@ -9,6 +9,8 @@ mod listing;
 pub(crate) mod response;
 mod runtime;
 mod settings;
+mod stall;
+mod timeout;
 mod transport;
 mod upload;
 
@@ -16,6 +18,7 @@ pub(crate) use client::{Api, Client};
 pub(crate) use failure::Failure;
 pub(crate) use issuer::{Credential, Issuer};
 pub(crate) use settings::{Env, Settings, no_retries, read_credentials};
+pub(crate) use timeout::Timeout;
 pub(crate) use transport::Transport;
 
 use crate::location::{Bucket, is_relative_name};
@@ -41,16 +44,21 @@ pub(crate) struct BucketStore {
     uploads: upload::State,
     /// Whether the server was seen to list from the beginning although it was given a start.
     ignores_start: AtomicBool,
+    timeout: Timeout,
+    /// Held by a request that checks whether the server still responds.
+    probe: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl BucketStore {
-    pub fn new(bucket: &Bucket, client: Arc<dyn Client>) -> Result<Self, String> {
+    pub fn new(bucket: &Bucket, client: Arc<dyn Client>, timeout: Timeout) -> Result<Self, String> {
         Ok(Self {
             client,
             runtime: Runtime::start().map_err(|error| format!("cannot start the storage client: {error}"))?,
             bucket: bucket.clone(),
             uploads: upload::State::default(),
             ignores_start: AtomicBool::new(false),
+            timeout,
+            probe: Arc::default(),
         })
     }
 
@@ -150,6 +158,10 @@ impl Store for BucketStore {
             Err(failure) if !failure.is_missing_object() => Err(self.error("delete", name, &failure)),
             _ => Ok(()),
         })
+    }
+
+    fn is_stalled(&self, waited_ns: u64) -> bool {
+        self.has_stalled(waited_ns)
     }
 }
 

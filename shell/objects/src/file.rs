@@ -6,6 +6,7 @@ mod publish;
 mod reserve;
 mod temporary;
 
+use crate::activity::Activity;
 use crate::object::{self, Pieces, Size};
 use archive::{Store, StoreError, StoreResult};
 use parking_lot::Mutex;
@@ -21,16 +22,19 @@ use temporary::Temporary;
 const WRITEBACK_BYTES: usize = 2 << 20;
 const READ_BYTES: u64 = 256 << 10;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a mount may take for a step before it counts as stalled, plus the time for the bytes that it writes.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct FileStore {
     root: PathBuf,
     data_dirs: Vec<PathBuf>,
     next_sweep: Mutex<Instant>,
+    activity: Activity,
 }
 
 impl FileStore {
     pub fn new(root: PathBuf, data_dirs: Vec<PathBuf>) -> Self {
-        Self { root, data_dirs, next_sweep: Mutex::new(Instant::now()) }
+        Self { root, data_dirs, next_sweep: Mutex::new(Instant::now()), activity: Activity::new() }
     }
 
     fn path(&self, name: &str) -> StoreResult<PathBuf> {
@@ -46,6 +50,23 @@ impl FileStore {
         is_due
     }
 
+    /// Runs a step that may write `bytes` to the target.
+    fn step<T>(&self, bytes: usize, step: impl FnOnce() -> T) -> T {
+        let _unconfirmed = self.activity.sending(bytes as u64);
+        let result = step();
+        self.activity.note_progress();
+        result
+    }
+
+    /// Calls `each` for the entries of `directory`.
+    fn visit(
+        &self,
+        directory: &Path,
+        each: &mut dyn FnMut(&str, &DirEntry) -> io::Result<()>,
+    ) -> StoreResult<()> {
+        self.step(0, || visit(directory, &mut |name, entry| self.step(0, || each(name, entry))))
+    }
+
     fn write(&self, name: &str, size: Size, pieces: Pieces<'_>) -> StoreResult<()> {
         let path = self.path(name)?;
         let failed = |error| failure("write", &path, &error);
@@ -59,29 +80,32 @@ impl FileStore {
             reserve::check(&self.root, &self.data_dirs, size.min().saturating_sub(written).max(next))
                 .map_err(failed)
         };
-        check_space(0)?;
-        let (temporary, mut file) = Temporary::create(&self.root).map_err(failed)?;
+        self.step(0, || check_space(0))?;
+        let (temporary, mut file) = self.step(0, || Temporary::create(&self.root)).map_err(failed)?;
         let (mut written, mut dirty) = (0, 0);
         object::consume(name, size, pieces, &mut |piece| {
             for chunk in piece.chunks(WRITEBACK_BYTES) {
                 if dirty >= WRITEBACK_BYTES {
-                    publish::write_back(&file).map_err(failed)?;
+                    self.step(dirty, || publish::write_back(&file)).map_err(failed)?;
                     check_space(written)?;
                     dirty = 0;
                 }
-                io::Write::write_all(&mut file, chunk).map_err(failed)?;
+                self.step(chunk.len(), || io::Write::write_all(&mut file, chunk)).map_err(failed)?;
                 dirty += chunk.len();
                 written += chunk.len() as u64;
             }
             Ok(())
         })?;
-        file.sync_all().map_err(failed)?;
+        self.step(dirty, || file.sync_all()).map_err(failed)?;
         // CIFS may not rename an open file.
         drop(file);
-        publish::publish(temporary.path(), &path).map_err(failed)?;
+        self.step(0, || publish::publish(temporary.path(), &path)).map_err(failed)?;
         drop(temporary);
         // All of them: the member that created one may have been killed before its fsync.
-        self.parents(&path).chain([&*self.root]).try_for_each(publish::sync_directory).map_err(failed)
+        let mut directories = self.parents(&path).chain([&*self.root]);
+        directories
+            .try_for_each(|directory| self.step(0, || publish::sync_directory(directory)))
+            .map_err(failed)
     }
 
     /// The directories between `path` and the root, innermost first.
@@ -93,7 +117,7 @@ impl FileStore {
 impl Store for FileStore {
     fn directories(&self) -> StoreResult<Vec<String>> {
         let mut names = Vec::new();
-        visit(&self.root, &mut |name, entry| {
+        self.visit(&self.root, &mut |name, entry| {
             if fs::metadata(entry.path())?.is_dir() {
                 names.push(name.to_owned());
             }
@@ -108,7 +132,7 @@ impl Store for FileStore {
             if *prefix < *after && !after.starts_with(&prefix) {
                 continue;
             }
-            visit(&self.root.join(&prefix), &mut |name, entry| {
+            self.visit(&self.root.join(&prefix), &mut |name, entry| {
                 let name = [&prefix, name].concat();
                 if entry.file_type()?.is_dir() {
                     pending.push(name + "/");
@@ -141,7 +165,7 @@ impl Store for FileStore {
         let mut file = File::open(&path).map_err(failed)?;
         let mut buffer = vec![0; file.metadata().map_err(failed)?.len().clamp(4096, READ_BYTES) as usize];
         loop {
-            match file.read(&mut buffer) {
+            match self.step(0, || file.read(&mut buffer)) {
                 Ok(0) => return Ok(()),
                 Ok(count) => each(&buffer[..count])?,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -164,6 +188,10 @@ impl Store for FileStore {
             }
         }
         publish::sync_directory(&self.root).map_err(|error| failure("fsync", &self.root, &error))
+    }
+
+    fn is_stalled(&self, waited_ns: u64) -> bool {
+        self.activity.silence(waited_ns) > STALL_TIMEOUT + self.activity.drain_time()
     }
 }
 

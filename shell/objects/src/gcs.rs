@@ -3,7 +3,7 @@
 mod credentials;
 mod metadata;
 
-use crate::bucket::{Api, Client, Settings, no_retries};
+use crate::bucket::{Api, Client, Settings, Timeout, no_retries};
 use crate::location;
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder};
 use std::sync::Arc;
@@ -14,8 +14,8 @@ impl Client for GoogleCloudStorage {
     }
 }
 
-pub(crate) fn client(settings: Settings<'_>) -> Result<Arc<dyn Client>, String> {
-    let [transport, for_tokens] = settings.transports(&[])?;
+pub(crate) fn client(settings: Settings<'_>, timeout: &Timeout) -> Result<Arc<dyn Client>, String> {
+    let [transport, for_tokens] = settings.transports(timeout, &[])?;
     let endpoint = settings.get("endpoint", &[])?.and_then(location::endpoint);
     let builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&settings.bucket.name)

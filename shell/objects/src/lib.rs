@@ -2,6 +2,7 @@
 //!
 //! Layer: shell, above `dial`, `tls` and `os`. `docs/backup-targets.md` describes the URLs.
 
+mod activity;
 mod azure;
 mod bucket;
 mod file;
@@ -60,12 +61,13 @@ impl Target {
             Location::Directory(root) => Arc::new(file::FileStore::new(root.clone(), self.data_dirs.clone())),
             Location::Bucket(bucket) => {
                 let settings = Settings { bucket, env: Env(env) };
+                let timeout = settings.timeout()?;
                 let client = match bucket.cloud {
-                    Cloud::S3 => s3::client(settings),
-                    Cloud::Gcs => gcs::client(settings),
-                    Cloud::Azure => azure::client(settings),
+                    Cloud::S3 => s3::client(settings, &timeout),
+                    Cloud::Gcs => gcs::client(settings, &timeout),
+                    Cloud::Azure => azure::client(settings, &timeout),
                 };
-                Arc::new(BucketStore::new(bucket, client?)?)
+                Arc::new(BucketStore::new(bucket, client?, timeout)?)
             }
         })
     }

@@ -4,7 +4,7 @@ mod checksum;
 mod credentials;
 mod profile;
 
-use crate::bucket::{Api, Client, Settings, no_retries};
+use crate::bucket::{Api, Client, Settings, Timeout, no_retries};
 use crate::location;
 use checksum::WithChecksum;
 use credentials::Credentials;
@@ -12,6 +12,8 @@ use object_store::aws::{AmazonS3, AmazonS3Builder};
 use std::sync::Arc;
 
 const CUSTOMER_KEY: &str = "AWS_SSE_CUSTOMER_KEY_BASE64";
+/// AWS reserves these for directory buckets and their access points.
+const DIRECTORY_BUCKET_SUFFIXES: [&str; 2] = ["--x-s3", "--xa-s3"];
 
 impl Client for AmazonS3 {
     fn api(&self) -> &dyn Api {
@@ -19,8 +21,15 @@ impl Client for AmazonS3 {
     }
 }
 
-pub(crate) fn client(settings: Settings<'_>) -> Result<Arc<dyn Client>, String> {
+pub(crate) fn client(settings: Settings<'_>, timeout: &Timeout) -> Result<Arc<dyn Client>, String> {
     let Settings { bucket, env } = settings;
+    if DIRECTORY_BUCKET_SUFFIXES.iter().any(|suffix| bucket.name.ends_with(suffix)) {
+        return Err(
+            "directory buckets (S3 Express One Zone) are not supported, because they cannot list objects in \
+                    order or from a given name; use a general purpose bucket"
+                .into(),
+        );
+    }
     let region = settings.get("region", &["AWS_REGION", "AWS_DEFAULT_REGION"])?.unwrap_or("us-east-1");
     let endpoint = settings.get("endpoint", &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"])?;
     let url = bucket_url(
@@ -30,7 +39,7 @@ pub(crate) fn client(settings: Settings<'_>) -> Result<Arc<dyn Client>, String> 
         settings.get("path-style", &[])?.map(|it| it == "true"),
     )
     .ok_or("bucket, region and endpoint form no valid host name; check them, or set path-style=true")?;
-    let [transport, for_roles] = settings.transports(&["AWS_CA_BUNDLE"])?;
+    let [transport, for_roles] = settings.transports(timeout, &["AWS_CA_BUNDLE"])?;
     let builder = AmazonS3Builder::new()
         .with_bucket_name(&bucket.name)
         .with_region(region)

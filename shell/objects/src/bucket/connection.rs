@@ -1,6 +1,8 @@
 //! An HTTP/1.1 connection that times out when no bytes move. `httpclient`'s timeout would include a whole upload.
 
 use super::failure::{Failure, describe};
+use super::timeout::Timeout;
+use crate::activity::Activity;
 use bytes::Bytes;
 use dial::{Address, Proxies, RequestTarget, Route, SocketOptions};
 use http::header::{CONTENT_LENGTH, HOST, USER_AGENT};
@@ -11,18 +13,21 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use object_store::client::{HttpRequest, HttpRequestBody};
 use parking_lot::Mutex;
+use rustix::net::sockopt::set_tcp_user_timeout;
 use std::io::{self, ErrorKind};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 /// AWS closes idle connections after 20 s, and NAT gateways drop them silently.
 const IDLE_MAX: Duration = Duration::from_secs(15);
+/// After so long without an acknowledgement the kernel closes a connection. A large upload has a longer timeout, because a
+/// proxy may have buffered it, but that is no reason to wait for a network that drops packets.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(60);
 
 pub(super) struct Connection {
     requests: SendRequest<HttpRequestBody>,
@@ -36,7 +41,7 @@ impl Connection {
         uri: &Uri,
         tls: Option<&tls::Client>,
         proxies: &Proxies,
-        timeout: Duration,
+        timeout: &Timeout,
     ) -> Result<Self, Failure> {
         let is_tls = uri.scheme_str() == Some("https");
         let address =
@@ -44,11 +49,16 @@ impl Connection {
         let route = Route::http(&address, is_tls, proxies).await;
         let route = route.map_err(|error| Failure::Unreachable(describe(&error)))?;
         let tls = Handshaker { inner: tls::Handshaker(tls), has_failed: AtomicBool::new(false) };
-        let io = tokio::time::timeout(timeout, route.connect(SocketOptions::default(), &tls)).await;
-        let io = io.map_err(|_| Failure::Timeout(timeout))?.map_err(|error| tls.failure(&error))?;
+        let io = timeout.wait(route.connect(socket_options(timeout), &tls)).await?;
+        let io = io.map_err(|error| tls.failure(&error))?;
         let last_write = Arc::new(Mutex::new(Instant::now()));
-        let (requests, driver) =
-            handshake(TokioIo::new(Observed { io, last_write: last_write.clone() })).await?;
+        let io = Observed {
+            io,
+            last_write: last_write.clone(),
+            activity: timeout.activity.clone(),
+            was_full: false,
+        };
+        let (requests, driver) = handshake(TokioIo::new(io)).await?;
         // The request in flight reports a failure.
         let driver = unwind::spawn_local(async { drop(driver.await) });
         Ok(Self { requests, target: route.request_target(), last_write, driver })
@@ -58,11 +68,11 @@ impl Connection {
         !self.requests.is_closed() && self.last_write.lock().elapsed() < IDLE_MAX
     }
 
-    /// Waits for the head of the response until `timeout` after the last write.
+    /// Waits for the head of the response.
     pub async fn send(
         &mut self,
         request: &HttpRequest,
-        timeout: Duration,
+        timeout: &Timeout,
     ) -> Result<Response<Incoming>, Failure> {
         let mut outgoing = request.clone();
         *outgoing.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
@@ -76,18 +86,12 @@ impl Connection {
         if matches!(*request.method(), Method::PUT | Method::POST) {
             headers.insert(CONTENT_LENGTH, request.body().content_length().into());
         }
-        let mut response = pin!(async {
+        let response = async {
             self.requests.ready().await?;
             self.requests.send_request(outgoing).await
-        });
-        let mut deadline = Instant::now() + timeout;
-        while Instant::now() < deadline {
-            if let Ok(response) = tokio::time::timeout_at(deadline, &mut response).await {
-                return Ok(response?);
-            }
-            deadline = *self.last_write.lock() + timeout;
-        }
-        Err(Failure::Timeout(timeout))
+        };
+        let body_bytes = request.body().content_length() as u64;
+        Ok(timeout.wait_for_response(response, body_bytes, || *self.last_write.lock()).await??)
     }
 }
 
@@ -98,9 +102,21 @@ impl Drop for Connection {
     }
 }
 
-pub(super) async fn next_piece(body: &mut Incoming, timeout: Duration) -> Result<Option<Bytes>, Failure> {
-    let frame = tokio::time::timeout(timeout, body.frame()).await.map_err(|_| Failure::Timeout(timeout))?;
+pub(super) async fn next_piece(body: &mut Incoming, timeout: &Timeout) -> Result<Option<Bytes>, Failure> {
+    let frame = timeout.wait(body.frame()).await?;
     Ok(frame.transpose()?.map(|frame| frame.into_data().unwrap_or_default()))
+}
+
+fn socket_options(timeout: &Timeout) -> SocketOptions {
+    let mut options = SocketOptions::default();
+    if timeout.duration <= UNACKNOWLEDGED_MAX {
+        options.admit = |socket| {
+            let _unsupported_in_some_sandboxes =
+                set_tcp_user_timeout(socket, UNACKNOWLEDGED_MAX.as_millis() as u32);
+            Ok(())
+        };
+    }
+    options
 }
 
 /// Tells a failed TLS handshake from a failure to connect, which `dial` reports alike.
@@ -135,6 +151,9 @@ impl dial::Tls for Handshaker<'_> {
 struct Observed {
     io: dial::Stream,
     last_write: Arc<Mutex<Instant>>,
+    activity: Arc<Activity>,
+    /// The last write had to wait. Only then does the next one show that the server has accepted bytes.
+    was_full: bool,
 }
 
 impl AsyncRead for Observed {
@@ -143,7 +162,12 @@ impl AsyncRead for Observed {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(cx, buffer)
+        let before = buffer.filled().len();
+        let read = Pin::new(&mut self.io).poll_read(cx, buffer);
+        if buffer.filled().len() > before {
+            self.activity.note_progress();
+        }
+        read
     }
 }
 
@@ -157,9 +181,15 @@ impl AsyncWrite for Observed {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = std::task::ready!(Pin::new(&mut self.io).poll_write_vectored(cx, slices));
-        *self.last_write.lock() = Instant::now();
-        Poll::Ready(written)
+        let written = Pin::new(&mut self.io).poll_write_vectored(cx, slices);
+        let was_full = std::mem::replace(&mut self.was_full, written.is_pending());
+        if matches!(written, Poll::Ready(Ok(_))) {
+            *self.last_write.lock() = Instant::now();
+            if was_full {
+                self.activity.note_progress();
+            }
+        }
+        written
     }
 
     /// Otherwise hyper copies each body.

@@ -1,13 +1,12 @@
 //! Settings from URL parameters and, where those are absent, the environment.
 
+use super::timeout::{DEFAULT_TIMEOUT, Timeout};
 use super::transport::{Service, Transport};
 use crate::location::{self, Bucket};
 use object_store::RetryConfig;
 use std::io::Read;
 use std::sync::Arc;
-use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(5);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Clone, Copy)]
@@ -25,14 +24,17 @@ impl<'a> Settings<'a> {
         }
     }
 
+    pub fn timeout(self) -> Result<Timeout, String> {
+        Ok(Timeout::new(self.get("timeout", &[])?.and_then(location::timeout).unwrap_or(DEFAULT_TIMEOUT)))
+    }
+
     /// The transports to the bucket and to the service that issues credentials.
-    pub fn transports(self, ca_variables: &[&str]) -> Result<[Transport; 2], String> {
-        let timeout = self.get("timeout", &[])?.and_then(location::timeout).unwrap_or(TIMEOUT);
+    pub fn transports(self, timeout: &Timeout, ca_variables: &[&str]) -> Result<[Transport; 2], String> {
         let tls = self.get("ca-file", ca_variables)?.map(trusting).transpose().map_err(|error| {
             format!("cannot use {}: {error}", [&["ca-file"], ca_variables].concat().join(" or "))
         })?;
         let services = [Service::Storage, Service::Credentials];
-        Ok(services.map(|service| Transport::new(self.bucket.cloud, service, tls.clone(), timeout)))
+        Ok(services.map(|service| Transport::new(self.bucket.cloud, service, tls.clone(), timeout.clone())))
     }
 }
 

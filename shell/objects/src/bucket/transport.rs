@@ -3,6 +3,7 @@
 use super::connection::{Connection, next_piece};
 use super::failure::Failure;
 use super::response;
+use super::timeout::Timeout;
 use crate::location::Cloud;
 use dial::Proxies;
 use http::Method;
@@ -23,8 +24,6 @@ const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(50), Duration::from_m
 const BODY_BYTES_MAX: usize = 8 << 20;
 /// Some servers copy all parts before they respond to `CompleteMultipartUpload`. The request has about 100 bytes a part.
 const COMPLETION_BYTES_PER_TIMEOUT: usize = 2 << 10;
-/// Proxies buffer an upload, which hides its progress.
-const UPLOAD_BYTES_PER_TIMEOUT: usize = 4 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Service {
@@ -37,34 +36,35 @@ pub(crate) enum Service {
 pub(crate) struct Transport {
     cloud: Cloud,
     service: Service,
+    /// Trusts the CAs of `ca-file`.
     tls: Option<Arc<tls::Client>>,
-    timeout: Duration,
+    timeout: Timeout,
     idle: Arc<Mutex<Vec<Connection>>>,
 }
 
 impl Transport {
-    pub fn new(cloud: Cloud, service: Service, tls: Option<Arc<tls::Client>>, timeout: Duration) -> Self {
+    pub fn new(cloud: Cloud, service: Service, tls: Option<Arc<tls::Client>>, timeout: Timeout) -> Self {
         Self { cloud, service, tls, timeout, idle: Arc::default() }
     }
 
     /// Every request that the store makes is safe to repeat. A timeout is retried once, with twice the time.
     pub async fn send(&self, request: &HttpRequest) -> Result<HttpResponse, Failure> {
-        let (mut delays, mut timeout) = (RETRY_DELAYS.into_iter(), self.timeout);
+        let (mut delays, mut factor) = (RETRY_DELAYS.into_iter(), 1);
         loop {
-            let failure = match self.attempt(request, timeout).await {
+            let failure = match self.attempt(request, self.timeout.times(factor)).await {
                 Err(failure) if failure.is_transient() => failure,
                 result => return result,
             };
             // The other connections probably share the fault.
             self.idle.lock().clear();
             if matches!(failure, Failure::Timeout(_)) {
-                timeout *= 2;
+                factor *= 2;
             }
-            tokio::time::sleep(delays.next().filter(|_| timeout <= 2 * self.timeout).ok_or(failure)?).await;
+            tokio::time::sleep(delays.next().filter(|_| factor <= 2).ok_or(failure)?).await;
         }
     }
 
-    async fn connection(&self, request: &HttpRequest, timeout: Duration) -> Result<Connection, Failure> {
+    async fn connection(&self, request: &HttpRequest, timeout: &Timeout) -> Result<Connection, Failure> {
         self.idle.lock().retain(Connection::is_reusable);
         if let Some(connection) = self.idle.lock().pop() {
             return Ok(connection);
@@ -72,21 +72,28 @@ impl Transport {
         // A proxy would fetch its own host's credentials.
         let is_local = self.service == Service::Credentials && request.uri().scheme_str() == Some("http");
         let proxies = if is_local { &Proxies::default() } else { Proxies::from_env() };
-        Connection::open(request.uri(), self.tls.as_deref(), proxies, timeout).await
+        let open = |tls| Connection::open(request.uri(), tls, proxies, timeout);
+        match open(self.tls.as_deref()).await {
+            // `ca-file` is for the bucket. Its credentials may come from the same server, or from a public service.
+            Err(Failure::Tls(_)) if self.service == Service::Credentials && self.tls.is_some() => {
+                open(None).await
+            }
+            result => result,
+        }
     }
 
-    async fn attempt(&self, request: &HttpRequest, timeout: Duration) -> Result<HttpResponse, Failure> {
-        let mut connection = self.connection(request, timeout).await?;
+    async fn attempt(&self, request: &HttpRequest, timeout: Timeout) -> Result<HttpResponse, Failure> {
+        let mut connection = self.connection(request, &timeout).await?;
         let is_post = request.method() == Method::POST;
-        let unit = if is_post { COMPLETION_BYTES_PER_TIMEOUT } else { UPLOAD_BYTES_PER_TIMEOUT };
-        let timeout = timeout * (1 + request.body().content_length() / unit) as u32;
-        let (head, mut incoming) = connection.send(request, timeout).await?.into_parts();
+        let completion_bytes = if is_post { request.body().content_length() } else { 0 };
+        let timeout = timeout.times((1 + completion_bytes / COMPLETION_BYTES_PER_TIMEOUT) as u32);
+        let (head, mut incoming) = connection.send(request, &timeout).await?.into_parts();
         let is_get = self.service == Service::Storage && request.method() == Method::GET;
         if head.status.is_success() && is_get && !is_listing(request) {
             return Ok(HttpResponse::from_parts(head, self.stream(incoming, connection, timeout)));
         }
         let mut body = Vec::new();
-        while let Some(piece) = next_piece(&mut incoming, timeout).await? {
+        while let Some(piece) = next_piece(&mut incoming, &timeout).await? {
             if body.len() + piece.len() > BODY_BYTES_MAX {
                 return Err(Failure::Malformed);
             }
@@ -125,15 +132,15 @@ impl Transport {
         }
     }
 
-    fn stream(&self, incoming: Incoming, connection: Connection, timeout: Duration) -> HttpResponseBody {
-        let state = (incoming, connection, self.idle.clone());
+    fn stream(&self, incoming: Incoming, connection: Connection, timeout: Timeout) -> HttpResponseBody {
+        let state = (incoming, connection, self.idle.clone(), timeout);
         let frames =
-            futures_util::stream::try_unfold(state, move |(mut incoming, connection, idle)| async move {
-                let Some(piece) = next_piece(&mut incoming, timeout).await? else {
+            futures_util::stream::try_unfold(state, |(mut incoming, connection, idle, timeout)| async move {
+                let Some(piece) = next_piece(&mut incoming, &timeout).await? else {
                     idle.lock().push(connection);
                     return Ok::<_, HttpError>(None);
                 };
-                Ok(Some((Frame::data(piece), (incoming, connection, idle))))
+                Ok(Some((Frame::data(piece), (incoming, connection, idle, timeout))))
             });
         HttpResponseBody::new(StreamBody::new(frames))
     }
@@ -158,7 +165,7 @@ impl HttpService for Transport {
 
 impl HttpConnector for Transport {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Self::new(self.cloud, self.service, self.tls.clone(), self.timeout)))
+        Ok(HttpClient::new(Self::new(self.cloud, self.service, self.tls.clone(), self.timeout.clone())))
     }
 }
 

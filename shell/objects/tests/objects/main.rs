@@ -7,6 +7,7 @@ mod gcs;
 mod s3_faults;
 mod script;
 mod settings;
+mod slow_link;
 
 use archive::{Store, StoreError, StoreResult};
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! A scripted HTTP server on loopback.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
 
 /// In a script, closes the connection after the rest of the response.
@@ -29,11 +29,8 @@ pub fn serve(responses: Vec<String>) -> (String, Receiver<String>) {
     std::thread::spawn(move || {
         let (mut responses, mut open) = (responses.into_iter(), Vec::new());
         for socket in listener.incoming() {
-            let (mut socket, mut head) = (BufReader::new(socket.unwrap()), String::new());
-            while socket.read_line(&mut head).unwrap() > 2 {}
-            let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            socket.read_exact(&mut vec![0; length.unwrap_or(0)]).unwrap();
-            let _ = sender.send(head);
+            let mut socket = BufReader::new(socket.unwrap());
+            let _ = sender.send(read_request(&mut socket));
             let response = responses.next().unwrap_or(error(418, "Unexpected"));
             let _ = socket.get_mut().write_all(response.trim_end_matches(CLOSE).as_bytes());
             if !response.ends_with(CLOSE) {
@@ -49,4 +46,28 @@ pub fn closed_port() -> (String, tokio::net::TcpSocket) {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     (socket.local_addr().unwrap().to_string(), socket)
+}
+
+/// The URL of a server that runs `respond` on a thread of its own for the head of each request.
+pub fn serve_each(
+    respond: impl Fn(&str, &mut TcpStream) -> io::Result<()> + Copy + Send + 'static,
+) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for socket in listener.incoming() {
+            let mut socket = BufReader::new(socket.unwrap());
+            std::thread::spawn(move || respond(&read_request(&mut socket), socket.get_mut()));
+        }
+    });
+    url
+}
+
+/// Returns the head, and discards the body.
+fn read_request(socket: &mut BufReader<TcpStream>) -> String {
+    let mut head = String::new();
+    while socket.read_line(&mut head).unwrap() > 2 {}
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    socket.read_exact(&mut vec![0; length.unwrap_or(0)]).unwrap();
+    head
 }

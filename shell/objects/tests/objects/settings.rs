@@ -99,3 +99,14 @@ fn bad_credentials_of_google_and_azure_fail_on_open() {
         assert_fails(Target::parse(url).unwrap().open_with_env(&env), expected);
     }
 }
+
+#[test]
+fn a_directory_bucket_of_s3_express_fails_on_open() {
+    let open = |bucket: &str| {
+        Target::parse(&format!("s3://{bucket}/p?endpoint=http://127.0.0.1")).unwrap().open_with_env(&env(&[]))
+    };
+    for bucket in ["etcd--usw2-az1--x-s3", "access-point--usw2-az1--xa-s3"] {
+        assert_fails(open(bucket), "use a general purpose bucket");
+    }
+    assert!(open("etcd-x-s3").is_ok());
+}
