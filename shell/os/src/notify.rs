@@ -7,11 +7,11 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// systemd's default start timeout, counted from the last progress. It never shortens the unit's own.
+/// systemd's default start and stop timeout, counted from the last progress. It never shortens the unit's own.
 const EXTENSION: &str = "EXTEND_TIMEOUT_USEC=90000000";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Held while an extension is sent: after `READY=1` it would extend `RuntimeMaxSec=` or the stop timeout.
+/// Held while the start timeout is extended: after `READY=1` that would extend `RuntimeMaxSec=` or the stop timeout.
 static IS_READY: Mutex<bool> = Mutex::new(false);
 
 /// Sends `READY=1` to the socket that `NOTIFY_SOCKET` names; false if there is none.
@@ -43,6 +43,15 @@ pub fn extend_start_timeout() -> io::Result<()> {
         }
     };
     unwind::spawn_thread("notify", extend).map(drop)
+}
+
+/// Extends the service manager's stop timeout. It does nothing before [`ready`], so nothing in a program that only embeds a
+/// member.
+pub fn extend_stop_timeout() {
+    if let Some(name) = socket_name().filter(|_| *IS_READY.lock()) {
+        // `ready` has reported a socket that does not work.
+        let _ = send(&name, EXTENSION);
+    }
 }
 
 fn socket_name() -> Option<String> {

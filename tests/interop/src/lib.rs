@@ -25,7 +25,7 @@ pub use directory::{Scratch, contents, copy};
 pub use gcs_mock::GcsMock;
 pub use place::{Place, free_ports};
 pub use program::{Outcome, Programs, ours, skip};
-pub use relay::{Relay, Traffic};
+pub use relay::{Link, Relay, Traffic};
 pub use release::Release;
 pub use s3_server::S3Server;
 pub use server::Server;

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Forwards each connection to a server, until the value is dropped.
 pub struct Relay {
@@ -27,6 +27,15 @@ pub enum Traffic {
     Mentioning(String),
 }
 
+/// A slow network between all clients and the server.
+#[derive(Clone, Copy, Debug)]
+pub struct Link {
+    /// Added to each request of a protocol in which client and server take turns, such as HTTP/1.
+    pub latency: Duration,
+    /// For all connections and both directions together.
+    pub bits_per_second: u32,
+}
+
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
@@ -38,6 +47,10 @@ struct State {
     is_down: bool,
     is_dropped: bool,
     stalled: Traffic,
+    link: Option<Link>,
+    /// When the link will have carried what is queued for it.
+    link_free_at: Option<Instant>,
+    link_bytes: usize,
     connections: Vec<Weak<Connection>>,
 }
 
@@ -47,6 +60,8 @@ struct Connection {
     /// What the client has sent, until it exceeds [`HEAD_BYTES`].
     head: Mutex<String>,
     is_reset: AtomicBool,
+    /// The client has sent something since the server last did.
+    is_in_request: AtomicBool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -78,8 +93,8 @@ impl Relay {
                 if !state.is_down
                     && let Ok(server) = TcpStream::connect(("127.0.0.1", server_port))
                 {
-                    let (head, is_reset) = Default::default();
-                    let connection = Arc::new(Connection { client, server, head, is_reset });
+                    let (head, is_reset, is_in_request) = Default::default();
+                    let connection = Arc::new(Connection { client, server, head, is_reset, is_in_request });
                     state.connections.push(Arc::downgrade(&connection));
                     for direction in [Direction::ToServer, Direction::ToClient] {
                         let (shared, connection) = (shared.clone(), connection.clone());
@@ -114,6 +129,17 @@ impl Relay {
         self.shared.changed.notify_all();
     }
 
+    /// Slows all traffic down to `link`, or ends that.
+    pub fn set_link(&self, link: Option<Link>) {
+        let mut state = self.shared.lock();
+        (state.link, state.link_free_at, state.link_bytes) = (link, None, 0);
+    }
+
+    /// The bytes that have entered the link since [`Relay::set_link`].
+    pub fn link_bytes(&self) -> usize {
+        self.shared.lock().link_bytes
+    }
+
     /// Sends a TCP reset to both ends of every connection, discards what was held back, and ends the stall.
     pub fn reset(&self) {
         let mut state = self.shared.lock();
@@ -145,6 +171,21 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Sleeps for as long as the link takes to carry `bytes`.
+    fn cross_link(&self, bytes: usize, begins_request: bool) {
+        let Some(link) = self.lock().link else { return };
+        if begins_request {
+            std::thread::sleep(link.latency);
+        }
+        let (mut state, now) = (self.lock(), Instant::now());
+        let start = state.link_free_at.map_or(now, |free_at| free_at.max(now));
+        let end = start + Duration::from_secs(8 * bytes as u64) / link.bits_per_second;
+        state.link_free_at = Some(end);
+        state.link_bytes += bytes;
+        drop(state);
+        std::thread::sleep(end - now);
+    }
+
     fn forward(&self, connection: &Connection, direction: Direction) {
         let (mut from, mut to) = match direction {
             Direction::ToServer => (&connection.client, &connection.server),
@@ -158,6 +199,9 @@ impl Shared {
                 connection.head().push_str(&String::from_utf8_lossy(&buffer[..count]));
             }
             drop(self.changed.wait_while(self.lock(), |state| state.stalled.includes(connection, direction)));
+            let is_request = direction == Direction::ToServer;
+            let was_in_request = connection.is_in_request.swap(is_request, Ordering::SeqCst);
+            self.cross_link(count, is_request && !was_in_request);
             if is_reset() || to.write_all(&buffer[..count]).is_err() {
                 break;
             }

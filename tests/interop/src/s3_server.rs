@@ -116,6 +116,11 @@ impl S3Server {
         self.relay.stall(if is_stalled { Traffic::All } else { Traffic::None });
     }
 
+    /// What all requests for [`S3Server::url`] pass through.
+    pub fn relay(&self) -> &Relay {
+        &self.relay
+    }
+
     /// Sends a signed request for the bucket's URL plus `path`, also during an outage.
     pub fn curl(&self, path: &str, arguments: &[&str]) -> Outcome {
         let mut curl = Command::new("curl");

@@ -1,12 +1,13 @@
 //! `--backup-url`: the threads that drive the archiver.
 
 mod host;
+mod shutdown;
 
 use archive::{Archiver, Feed};
 use host::{Host, pulse, serve};
-use os::clock::monotonic_ns;
 use shared::Member;
 use shared::stats::nanoseconds;
+use shutdown::Stage;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,9 +16,6 @@ use std::time::Duration;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::sync::oneshot;
 use v3rpc::Local;
-
-/// How long a stopping member waits for its last upload.
-const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The checked `--backup-*` flags.
 #[derive(Clone)]
@@ -85,8 +83,9 @@ impl OpenedBackup {
         tracing::info!(url = %target, "max-lag" = ?max_lag, encrypted = settings.recipients.is_some(), "starting continuous backup");
         let (requests, received) = unbounded_channel();
         let host = Host::new(member, requests);
-        let archiver = Archiver::new(settings, store, Arc::new(os::RealDisk::new()), feed.clone(), &host);
-        let ((stop, stopped), (running, ended)) = (channel(), channel());
+        let mut archiver =
+            Archiver::new(settings, store.clone(), Arc::new(os::RealDisk::new()), feed.clone(), &host);
+        let ((stop, stopped), (stage, stages)) = (channel(), channel());
         let tick = (max_lag / 50).clamp(Duration::from_millis(2), Duration::from_millis(100));
         let (chores, queued) = channel::<archive::Chore>();
         let (done, outcomes) = channel();
@@ -94,14 +93,15 @@ impl OpenedBackup {
             os::process::give_way();
             queued.into_iter().try_for_each(|chore| done.send(chore.run()).ok());
         })?;
+        let archived = feed.clone();
         unwind::spawn_thread("archive", move || {
-            run(archiver, &host, (chores, outcomes), || {
+            run(&mut archiver, &host, (chores, &outcomes), || {
                 stopped.recv_timeout(tick) != Err(RecvTimeoutError::Timeout)
             });
-            drop(running);
+            shutdown::upload_the_rest(archiver, &host, &archived, &outcomes, &stage);
         })?;
         let (serving, member_stopped) = oneshot::channel();
-        let backup = Backup { stop, serving, ended, feed: feed.clone() };
+        let backup = Backup { stop, serving, stages, store, feed: feed.clone() };
         Ok((backup, move |local| {
             drop(unwind::spawn_local(pulse(feed.clone())));
             // A read that begins after the member has stopped never ends, so from then on requests fail at once.
@@ -114,9 +114,9 @@ impl OpenedBackup {
 }
 
 fn run(
-    mut archiver: Archiver,
+    archiver: &mut Archiver,
     host: &Host,
-    (chores, outcomes): (Sender<archive::Chore>, Receiver<archive::Outcome>),
+    (chores, outcomes): (Sender<archive::Chore>, &Receiver<archive::Outcome>),
     wait_for_stop: impl Fn() -> bool,
 ) {
     loop {
@@ -125,9 +125,6 @@ fn run(
             break;
         }
     }
-    archiver.finish(host);
-    drop(chores);
-    outcomes.iter().for_each(|outcome| archiver.chore_done(outcome, host));
 }
 
 /// The running threads.
@@ -135,7 +132,8 @@ pub(crate) struct Backup {
     stop: Sender<()>,
     /// The archiver's requests are served until this is dropped.
     serving: oneshot::Sender<()>,
-    ended: Receiver<()>,
+    stages: Receiver<Stage>,
+    store: Arc<dyn archive::Store>,
     feed: Arc<Feed>,
 }
 
@@ -143,11 +141,6 @@ impl Backup {
     /// After the member has stopped. A thread that the target blocks is left behind; it holds no file of the member.
     pub fn finish(self) {
         drop((self.stop, self.serving));
-        let _ended_or_timed_out = self.ended.recv_timeout(STOP_TIMEOUT);
-        self.feed.unpin();
-        let status = self.feed.status(monotonic_ns());
-        if status.lag_ns > 0 && status.problem != Some(archive::Problem::HistoryLost) {
-            tracing::warn!("archived-revision" = status.revision, "stopping before the backup has caught up");
-        }
+        shutdown::wait(&self.stages, &*self.store, &self.feed);
     }
 }

@@ -1,6 +1,8 @@
 //! The contract of `archive::Store`, on a directory, a real S3 server, Azure's emulator and a model of Google Cloud Storage.
 #![cfg(test)]
 
+mod credential_cas;
+
 use archive::{Store, StoreError, StoreResult};
 use interop::{AzureServer, GcsMock, Programs, S3Server, Scratch};
 use objects::Target;

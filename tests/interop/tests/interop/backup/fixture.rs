@@ -43,10 +43,15 @@ impl<'a> Archive<'a> {
 
     /// Starts a sole member that archives here. `flags` override the defaults.
     pub fn start(&self, place: &Place, flags: &[&str]) -> Server {
+        Server::start(self.command(place, flags), place.path())
+    }
+
+    /// The command for [`Archive::start`].
+    pub fn command(&self, place: &Place, flags: &[&str]) -> Command {
         let url = format!("--backup-url={}", self.url);
         let mut command = place.command(&ours("etcd"), &[&url, "--backup-max-lag=250ms"]);
         command.args(flags).envs(self.credentials.clone());
-        Server::start(command, place.path())
+        command
     }
 
     /// The command for a standby of this archive.
@@ -133,6 +138,11 @@ pub fn member_flags(place: &Place) -> [String; 4] {
         format!("--initial-advertise-peer-urls=http://{}", place.peer()),
         format!("--data-dir={}", place.data().display()),
     ]
+}
+
+/// A number that an xtask passes in the environment.
+pub fn setting(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |value| value.parse().expect("the setting is a number"))
 }
 
 pub fn to_revision(revision: u64) -> String {

@@ -37,7 +37,10 @@ fn an_s3_outage_is_reported_and_blocks_neither_writes_nor_shutdown() {
     write_during_outage();
     wait_until("the stall is logged", || server.log()[logged..].contains("backup is behind"));
     let (_, log) = server.end_with(Signal::TERM);
-    assert!(log.contains("closed etcd server"), "{log}");
+    for line in ["target makes no progress", "stopping before the backup has caught up", "closed etcd server"]
+    {
+        assert!(log.contains(line), "{log}");
+    }
 
     let server = archive.start(&place, &[]);
     put(&programs, &endpoint, "started during the stall");

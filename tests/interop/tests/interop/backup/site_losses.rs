@@ -1,6 +1,8 @@
 //! Three members archive to S3 under 1,000 puts a second, and are killed. `cargo xtask site-losses` runs it at full size.
 
-use super::fixture::{Archive, PROGRAMS, content, content_at, etcdctl, followed, metric, put, revision};
+use super::fixture::{
+    Archive, PROGRAMS, content, content_at, etcdctl, followed, metric, put, revision, setting,
+};
 use crate::clusters::ask;
 use client::{Client, Config};
 use interop::{Cluster, Place, Programs, S3Server, ours};
@@ -14,10 +16,6 @@ use tokio::time::{interval, sleep};
 const READY: &str = "ready to serve client requests";
 const WRITERS: u32 = 50;
 const PUTS_PER_SECOND: u32 = 1000;
-
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |value| value.parse().expect("the setting is a number"))
-}
 
 /// Only `cargo xtask site-losses` sets a bound, as it has the machine to itself.
 #[track_caller]
