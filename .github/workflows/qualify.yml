@@ -16,6 +16,8 @@ jobs:
         include:
           - steps: bench patroni site-losses restores releases
             build: test
+          - steps: switchovers
+            build: test
           - steps: bit-flips client-matrix robustness soak
             build: test
           - steps: suites sim

@@ -191,6 +191,17 @@ pub fn site_losses(count: u64, seconds: u64, keys: u64, bound_ms: u64) -> anyhow
     tally::run_tests(test.args(["--", "backup::site_losses::", "--nocapture", "--test-threads=1"]))
 }
 
+/// Runs `count` switchovers under load.
+///
+/// # Errors
+/// When the test cannot be built, or fails.
+pub fn switchovers(count: u64, seconds: u64, bound_ms: u64) -> anyhow::Result<()> {
+    let mut test = prepare()?;
+    test.env("OXETCD_SWITCHOVERS", count.to_string()).env("OXETCD_SWITCHOVER_SECONDS", seconds.to_string());
+    test.env("OXETCD_PAUSE_BOUND_MS", bound_ms.to_string()).env("CI", "true");
+    tally::run_tests(test.args(["--", "backup::switchover_load::", "--nocapture"]))
+}
+
 /// Runs mixed clusters, migrations and rollbacks with every pinned release of Go etcd.
 ///
 /// # Errors

@@ -130,6 +130,18 @@ enum Task {
         #[arg(long, default_value_t = 2000)]
         bound_ms: u64,
     },
+    /// Switches three members over to their standby under 1,000 puts/s, and checks that no write is lost.
+    Switchovers {
+        /// Number of switchovers; every third has a bucket at 450 ms and 20 Mbit/s.
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+        count: u64,
+        /// Seconds of load before and after each.
+        #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..))]
+        seconds: u64,
+        /// Fails if writes pause for more than so many milliseconds with the nearby bucket.
+        #[arg(long, default_value_t = 2000)]
+        bound_ms: u64,
+    },
     /// Runs mixed clusters, migrations and rollbacks with eight releases of Go etcd, from 3.4.23 on.
     Releases,
     /// Flips bits in stopped members, and kills members and alternates them with Go etcd; no wrong response or false alarm is allowed.
@@ -238,6 +250,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::SiteLosses { count, seconds, keys, bound_ms } => {
             interop::site_losses(count, seconds, keys, bound_ms)
         }
+        Task::Switchovers { count, seconds, bound_ms } => interop::switchovers(count, seconds, bound_ms),
         Task::Releases => interop::releases(),
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Mixes(options) => mixes::run(&options),

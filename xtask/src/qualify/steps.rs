@@ -19,6 +19,7 @@ pub const STEPS: &[Step] = &[
     step("bench", 45, &["cargo xtask ci --only bench"]),
     step("patroni", 45, &["cargo xtask patroni"]),
     step("site-losses", 90, &["cargo xtask site-losses"]),
+    step("switchovers", 45, &["cargo xtask switchovers"]),
     step("restores", 60, &["cargo xtask restores --seed $SEED"]),
     step("releases", 90, &["cargo xtask releases"]),
     step("bit-flips", 90, &["cargo xtask bit-flips --seed $SEED"]),
