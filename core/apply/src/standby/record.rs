@@ -9,6 +9,8 @@ use types::{LogIndex, MemberId};
 const STARTS_MAX: usize = 64;
 /// How many ancestors are remembered. The notes of those lead to earlier ones.
 const ANCESTORS_MAX: usize = 64;
+/// No timeline has a longer name.
+const NAME_BYTES_MAX: usize = 64;
 
 /// A state of the primary.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -143,7 +145,8 @@ impl Record {
     pub fn inherit(&mut self, stored: Option<&[u8]>) {
         self.knows_ancestors = stored.is_none();
         if let Some(primary) = stored.and_then(|bytes| Self::decode(bytes).ok()) {
-            self.ancestors = primary.timelines().take(ANCESTORS_MAX).map(str::to_owned).collect();
+            let names = primary.timelines().filter(|name| name.len() <= NAME_BYTES_MAX);
+            self.ancestors = names.take(ANCESTORS_MAX).map(str::to_owned).collect();
             self.knows_ancestors = primary.knows_ancestors;
         }
     }

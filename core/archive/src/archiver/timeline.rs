@@ -63,7 +63,15 @@ impl Archiver {
     ) -> StoreResult<Option<Origin>> {
         let recorded = self.origin.map(|it| it.timeline).filter(|it| names.contains(it));
         for head in unknown.iter().filter(|head| Some(head.name) > recorded) {
-            if self.is_of_own_cluster(head.name, host)? {
+            let is_own = match continuity::compare_records(&*self.store, head.name, host)? {
+                Relation::Same => true,
+                Relation::Other => false,
+                // The members of an older timeline may have had the IDs of a later cluster's founders.
+                Relation::Unknown | Relation::Later => {
+                    head.name == unknown[0].name && self.has_members_of(head.name, host)?
+                }
+            };
+            if is_own {
                 // An image from before the timeline's end would look like a rollback.
                 self.pinned.take_if(|pinned| pinned.at.link.index < head.end.link.index);
                 if self.pinned.is_none() && !host.flush() {
@@ -75,13 +83,8 @@ impl Archiver {
         Ok(self.origin)
     }
 
-    /// Whether this member's cluster wrote the timeline `name`, which has its cluster ID.
-    fn is_of_own_cluster(&self, name: TimelineName, host: &dyn Host) -> StoreResult<bool> {
-        match continuity::compare_records(&*self.store, name, host)? {
-            Relation::Same => return Ok(true),
-            Relation::Other => return Ok(false),
-            Relation::Unknown | Relation::Later => {}
-        }
+    /// Whether the membership shows that this cluster wrote the timeline `name`, which has its cluster ID.
+    fn has_members_of(&self, name: TimelineName, host: &dyn Host) -> StoreResult<bool> {
         let notes = Notes::list(&*self.store, name)?;
         let has_removed_writer =
             host.view().is_some_and(|view| continuity::has_removed_writer(&notes.0, &view));
@@ -158,11 +161,12 @@ impl Archiver {
         if self.origin.is_none_or(|origin| origin.timeline != head.name) {
             let is_news =
                 |it: &Origin| it.timeline < head.name && !known.parents().any(|old| old == it.timeline);
-            if let Some(origin) = self.origin.filter(is_news) {
+            let has_followed_none = self.origin.is_none_or(|it| it.revision > 0 && is_news(&it));
+            if has_followed_none && known.parents().next().is_none() {
+                // Its creator may have joined after a restore, or run release 0.3.0 and not know of a promotion.
+                notes.extend(succession::first_notes(&*self.store, head, self.origin, host)?);
+            } else if let Some(origin) = self.origin.filter(is_news) {
                 notes.extend(succession::parent_note(&*self.store, origin)?);
-            } else if self.origin.is_none() && known.parents().next().is_none() {
-                // A member of release 0.3.0 that joined a promoted cluster did not know of the promotion.
-                notes.extend(succession::first_notes(&*self.store, head, None, host)?);
             }
             let older =
                 names.iter().rev().filter(|name| name.cluster == head.name.cluster && **name < head.name);
