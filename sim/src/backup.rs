@@ -77,6 +77,9 @@ pub fn run(seed: u64) -> Result<Counts, String> {
         if world.rng.chance(1, 3) {
             incidents.push("a clone of the idle cluster".into());
             world.clone_idle_production()?;
+        } else if world.settings.recipients.is_none() {
+            incidents.push("replaced archivers".into());
+            world.replace_archivers()?;
         }
         Ok(())
     };
@@ -249,6 +252,26 @@ impl World {
         self.check_no_other_cluster_is_restored(began..ended)
     }
 
+    /// During an outage that outlasts the WAL, new members take over. Only the cluster's keys link them to its timeline,
+    /// and members cannot compare those with an encrypted one.
+    fn replace_archivers(&mut self) -> Result<(), String> {
+        self.count("replaced archivers");
+        for (fault, puts) in [(Fault::None, 20), (Fault::Down, 400)] {
+            self.store.set(fault);
+            for _ in 0..puts {
+                self.sites[self.production].put(self.now + 1000, &mut self.rng)?;
+                self.step()?;
+            }
+        }
+        self.halt(self.production);
+        self.site().forget_timeline();
+        self.store.set(Fault::None);
+        self.reboot(Error::NONE)?;
+        self.sites[self.production].put(self.now + 1000, &mut self.rng)?;
+        self.pass(2 * SETTLE_SECONDS, 2 * SETTLE_SECONDS)?;
+        self.check_restores()
+    }
+
     fn copy_incident(&mut self) -> Result<&'static str, String> {
         let (kind, number, old) = (self.rng.below(5), self.sites.len(), self.production);
         match kind {
@@ -343,6 +366,7 @@ mod tests {
                 "drills",
                 "empty restarts",
                 "paused writers",
+                "replaced archivers",
                 "restarts",
                 "restored clusters",
                 "volumes rolled back",

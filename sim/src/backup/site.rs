@@ -15,7 +15,7 @@ use proto::etcdserverpb::{
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stdx::prng::Prng;
 use types::MemberId;
@@ -136,6 +136,11 @@ fn drive(machine: &mut Machine) -> Option<Arc<View>> {
     }
 }
 
+/// Only the first writer has the real member's data directory.
+fn member_dir(rank: usize) -> PathBuf {
+    Path::new(DATA_DIR).join(if rank == 0 { "member".into() } else { format!("other-{rank}") })
+}
+
 impl Site {
     pub fn empty(number: usize) -> Self {
         Self::with_disk(number, MemDisk::new())
@@ -192,6 +197,14 @@ impl Site {
         self.timelines.last().copied() != copy.copied_on
     }
 
+    /// Leaves the data of a stopped cluster as new members would have it from a snapshot.
+    pub fn forget_timeline(&mut self) {
+        for rank in 0..self.writers {
+            // A writer that has never followed a timeline has no such file.
+            drop(vfs::Disk::remove_file(&self.disk, &member_dir(rank).join("backup-origin")));
+        }
+    }
+
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
@@ -225,10 +238,7 @@ impl Site {
         let writer = |rank: usize| {
             let (feed, mut settings) = (Arc::<Feed>::default(), settings.clone());
             (settings.member, settings.cluster) = (MemberId(info.member.0 + rank as u64), info.cluster);
-            // Only the first has the real member's data directory.
-            let directory =
-                Path::new(DATA_DIR).join(if rank == 0 { "member".into() } else { format!("other-{rank}") });
-            settings.snap_dir = directory.join("snap");
+            settings.snap_dir = member_dir(rank).join("snap");
             vfs::Disk::create_dir_all(&self.disk, &settings.snap_dir, 0o700).expect("the disk has no faults");
             feed.booted(machine.member());
             feed.record(machine.member(), now, clock.wall_us(now) * 1000);
