@@ -7,6 +7,7 @@ mod audit;
 mod chore;
 mod log;
 mod notes;
+mod retirement;
 mod timeline;
 
 use crate::attach::Head;
@@ -157,6 +158,10 @@ pub struct Archiver {
     voters: u64,
     /// A switchover has stopped the writes, and waits for the archive.
     is_sealed: bool,
+    /// The revision at which a switchover has handed the cluster over.
+    handed_over_at: Option<i64>,
+    /// That is archived, which ends the backup.
+    is_retired: bool,
     /// The log has not grown since it found its timeline.
     has_just_joined: bool,
     /// A segment whose upload failed.
@@ -203,6 +208,8 @@ impl Archiver {
             is_alone: false,
             voters: 0,
             is_sealed: false,
+            handed_over_at: None,
+            is_retired: false,
             has_just_joined: false,
             unsent: None,
             pinned: None,
@@ -220,8 +227,12 @@ impl Archiver {
     /// Does what is due; to be called some fifty times per maximum lag. There is one chore at a time, until
     /// [`Archiver::chore_done`].
     pub fn step(&mut self, host: &dyn Host) -> Option<Chore> {
+        if self.is_retired {
+            return None;
+        }
         self.log.bookmark();
         let view = host.view()?;
+        self.handed_over_at = apply::seal::handed_to(&view.state.alarms).map(|_| view.state.store.revision());
         let (rank, cluster) = (rank(&view, self.settings.member), view.state.cluster.clone());
         self.is_sealed = apply::seal::is_sealed(&view.state.alarms);
         drop(view);
@@ -244,7 +255,17 @@ impl Archiver {
 
     /// Uploads the rest of the log of a member that has stopped.
     pub fn finish(&mut self, host: &dyn Host) {
+        if self.is_retired {
+            return;
+        }
         let mut finish = || {
+            let view = host.view().filter(|view| apply::seal::handed_to(&view.state.alarms).is_some());
+            self.handed_over_at = view.map(|view| view.state.store.revision());
+            if let Some(revision) = self.handed_over_at {
+                // Whichever member stops first must not leave the upload to another.
+                self.is_writer = true;
+                return self.retire(revision, host);
+            }
             // First, so that a standby knows what is missing if the upload fails or the process is killed.
             let noted = self.note_stop(host);
             if self.feed.unarchived_since().is_some() {
@@ -259,6 +280,9 @@ impl Archiver {
     }
 
     fn advance(&mut self, host: &dyn Host) -> StoreResult<Option<Chore>> {
+        if let Some(revision) = self.handed_over_at {
+            return self.retire(revision, host).map(|()| None);
+        }
         let is_dormant =
             self.rank > 0 && self.feed.unarchived_since().is_none() && host.now() < self.check_at;
         if self.head.is_none() && !is_dormant {
@@ -318,7 +342,7 @@ impl Archiver {
 
     /// How long this member leaves an entry to be batched, or to the members before it.
     fn delay(&self) -> u64 {
-        if self.is_sealed && self.is_in_charge() {
+        if (self.is_sealed || self.handed_over_at.is_some()) && self.is_in_charge() {
             return 0;
         }
         self.tenths(if self.rank == 0 { 6 } else { 7 + self.rank.min(2) })

@@ -49,6 +49,8 @@ struct State {
     marks: VecDeque<(Mark, u64)>,
     /// The end of the archived log.
     archived: u64,
+    /// The backup has ended, so nothing is owed to the archive.
+    has_ended: bool,
     /// The member has replayed its WAL.
     is_ready: bool,
     /// When the oldest entry was applied that is archived but has no base.
@@ -122,7 +124,7 @@ impl Feed {
         }
         state.pinned.take_if(|(_, limit)| applier.file().size_bytes() > *limit);
         let is_late = state.is_catching_up(member, now) || !state.is_ready;
-        if applier.applied().0 > state.applied.0 {
+        if applier.applied().0 > state.applied.0 && !state.has_ended {
             let before = std::mem::replace(&mut state.applied, applier.applied()).0.0;
             let mark = Mark {
                 index: state.applied.0.0,
@@ -177,6 +179,12 @@ impl Feed {
         let mut state = self.0.lock();
         let applied = state.applied.0.0;
         state.clock.read(now, wall_us, applied)
+    }
+
+    pub(crate) fn end(&self) {
+        let mut state = self.0.lock();
+        (state.has_ended, state.baseless_since, state.health) = (true, None, Health::default());
+        state.marks.clear();
     }
 
     pub(crate) fn set_ready(&self) {

@@ -91,6 +91,12 @@ fn direct(new: &History, old: &History) -> Descent {
             {
                 return Descent::Contains;
             }
+            // The entries that the old cluster has archived since then change nothing.
+            Note::Parent { timeline, revision, .. }
+                if timeline == old.name() && old.notes.has(Note::HandedOver(revision)) =>
+            {
+                return Descent::Replaces;
+            }
             Note::Parent { timeline, end, .. } | Note::Follows { timeline, end }
                 if timeline == old.name() =>
             {

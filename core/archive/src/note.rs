@@ -81,6 +81,8 @@ pub(crate) enum Note {
     /// The cluster has v2 keys.
     V2,
     Stopped(Stop),
+    /// A switchover has handed the cluster over at this revision, so it has made no later change.
+    HandedOver(i64),
     /// This member archives, in a cluster whose voters have this hash.
     Archives {
         member: u64,
@@ -112,6 +114,7 @@ impl Note {
                 format!("stored_{index}_{time_us}_{size}_{digest}")
             }
             Self::V2 => "v2".into(),
+            Self::HandedOver(revision) => format!("handed_{revision}"),
             Self::Archives { member, voters } => format!("archives_{member}_{voters}"),
             Self::Stopped(Stop { member, index, time_us, voter_count, voters }) => {
                 format!("stopped_{member}_{index}_{time_us}_{voter_count}_{voters}")
@@ -162,6 +165,7 @@ impl Note {
                 Self::Stored { index: next(it)?, time_us: next(it)?, size: next(it)?, digest: next(it)? }
             }
             "v2" => Self::V2,
+            "handed" => Self::HandedOver(next(it)?),
             "archives" => Self::Archives { member: next(it)?, voters: next(it)? },
             "stopped" => Self::Stopped(Stop {
                 member: next(it)?,

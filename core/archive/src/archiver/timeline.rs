@@ -35,6 +35,11 @@ impl Archiver {
                 Relation::Other => {}
             }
         }
+        if self.handed_over_at.is_some() {
+            // Its timeline may have expired. A new one would rival that of its successor.
+            self.end_backup();
+            return Ok(());
+        }
         if self.rank > 0 && self.leaves_timeline_to_others(unknown.first().copied(), host)
             || self.chores.is_uploading()
             || host.now() < self.next_start.0

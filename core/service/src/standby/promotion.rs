@@ -197,8 +197,12 @@ fn check_nothing_is_skipped(
     wish: Wish,
     revision: i64,
 ) -> std::result::Result<(), String> {
-    let obstacle =
-        status.source.problem.as_deref().unwrap_or("the archive lacks a later entry that it needs");
+    let unnamed = if status.source.lacks_marker {
+        "the archive lacks a later entry that it needs"
+    } else {
+        "the archive fails"
+    };
+    let obstacle = status.source.problem.as_deref().unwrap_or(unnamed);
     let finding = match promotion.skipped_to {
         _ if wish.skips_unapplied => return Ok(()),
         Some(listed) => {

@@ -185,7 +185,8 @@ fn ambiguous_backup(member: &Member) -> Option<Finding> {
         "another cluster has written to the --backup-url of {}, so a restore is ambiguous",
         member.name
     );
-    let text = "Give the other cluster its own URL, and move its timeline away. To list the timelines";
+    let text = "If this cluster was started empty by mistake, restore it. If two clusters use the URL, give one of them \
+                another. To list the timelines";
     Some(
         Finding::warning(Check::Backup, "backup-ambiguous", message)
             .run(text, ["etcdutl backup list URL".to_owned()]),

@@ -207,3 +207,28 @@ fn a_member_that_may_not_honour_the_seal_prevents_it() {
     }
     put(&programs, &cluster.endpoint(0), "still open");
 }
+
+#[test]
+fn an_old_primary_that_keeps_running_leaves_a_shared_archive_to_its_successor() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let [first, second, third] = ["primary", "standby", "next"].map(Place::new);
+    let (primary, standby) = (first.endpoint(), second.endpoint());
+    let old = archive.start(&first, &[]);
+    let mut command = archive.standby_command(&second, &[]);
+    command.envs(archive.variables());
+    let mut new = Server::start(command, second.path());
+    put(&programs, &primary, "k");
+    followed(&standby, 2);
+    switchover(&programs, &primary, &standby, &[]).expect_success();
+    new.wait_for("archived a base snapshot");
+
+    // A restart adds entries to the old primary's log, and its shutdown would note the other timeline.
+    old.stop();
+    archive.start(&first, &[]).stop();
+    put(&programs, &standby, "later");
+    let last = super::fixture::archived(&standby);
+    assert_eq!(archive.content(&[]), content(&programs, &standby));
+    let _next = archive.start_standby(&third, &[]);
+    followed(&third.endpoint(), last);
+}
