@@ -253,6 +253,9 @@ async fn await_seal(sites: &impl Sites, sealed: &Report, tag: u32) -> Result<u32
         if standby.tag != tag {
             return Err("another member has taken the standby's place".into());
         }
+        if standby.has_taken_over {
+            return Err("another command has completed the switchover".into());
+        }
         check_standby(&standby)?;
         if let Some(seal) = common(&standby) {
             return Ok(seal);
@@ -308,10 +311,11 @@ pub async fn abort(sites: &impl Sites) -> Result<bool, Error> {
         Primary::Unchanged => return Ok(false),
         _ => {}
     }
-    // No switchover can have promoted it, but an operator can.
+    // An operator can have promoted it, or a concurrent switchover.
     match ask(sites, Site::Standby, Request::Inspect).await {
         Ok(standby) if !standby.is_standby && standby.follows.as_ref() == Some(&primary.cluster_id) => {
-            return Err(Error { cause: PROMOTED_APART.into(), primary: Primary::Unchanged });
+            let apart = Error { cause: PROMOTED_APART.into(), primary: Primary::Unchanged };
+            return Err(if standby.has_taken_over { too_late() } else { apart });
         }
         Ok(_) => {}
         Err(cause) => {
