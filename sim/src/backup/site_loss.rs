@@ -216,7 +216,9 @@ impl Sites {
         };
         self.second.doom(12);
         // A restart makes a lost primary count as archiving again.
-        let again = if name == "site losses" { forced() } else { wish };
+        let mut again = if name == "site losses" { forced() } else { wish };
+        // And a process that starts during the outage cannot know what the archive has.
+        again.skips_unapplied = kind == 2;
         self.promote(wish).and_then(|outcome| outcome.or_else(|_| self.promote(again)?))?;
         self.second.crash();
         self.check_promoted(least, name == "switchovers").map(|()| name)
