@@ -242,6 +242,8 @@ struct Cluster {
     change: Option<faults::ChangeUnderWay>,
     /// The clients and network threads of [`api`], in its runs.
     world: Option<Rc<api::World>>,
+    /// The other site and the checks of [`api::switchover`], in its runs.
+    switchover: Option<Rc<api::switchover::Shared>>,
     /// The client and the checks of [`history`], once it has rolled the cluster back.
     rolled_back: Option<history::Oracle>,
     counts: rot::Counts,
@@ -294,6 +296,7 @@ impl Cluster {
             told: watchers::Told::new(),
             change: None,
             world: None,
+            switchover: None,
             rolled_back: None,
             archive: None,
             disk_bytes: None,

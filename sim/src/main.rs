@@ -4,6 +4,7 @@
 //! the seed alone, and is printed with the one command that finds it again.
 
 use clap::Parser;
+use sim::cluster::api::switchover;
 use sim::cluster::{Bug, api};
 use sim::crash::{Crash, FaultPlan, FaultPoint, Plan, Point, Report, enumerate, enumerate_faults};
 use sim::lives::{Summary, live};
@@ -27,7 +28,7 @@ struct Arguments {
     /// Goes on with further seeds for so many minutes.
     #[arg(long, conflicts_with = "count")]
     minutes: Option<u64>,
-    /// Plants a bug, which must be found; with --cluster or --api other ones too. A name that is none gets the list.
+    /// Plants a bug, which must be found; with --cluster, --api or --switchover other ones too. A name that is none gets the list.
     #[arg(long, value_parser = parse_plant)]
     plant: Option<String>,
     /// Crashes one workload after each of its disk operations, in every way.
@@ -63,6 +64,9 @@ struct Arguments {
     /// Promotes standbys after crashes, faults of the target and the loss of their primary.
     #[arg(long, group = "mode", conflicts_with = "plant")]
     standby: bool,
+    /// Switches from a primary of three members over to its standby, under load and faults and with a distant target.
+    #[arg(long, group = "mode")]
+    switchover: bool,
     /// Requests of the workload.
     #[arg(long, default_value_t = 300)]
     requests: u64,
@@ -87,6 +91,7 @@ fn parse_plant(name: &str) -> Result<String, String> {
     let mut names = Bug::ALL.map(Bug::name).to_vec();
     names.extend(Planted::ALL.map(Planted::name).into_iter().filter(|name| bug(name).is_none()));
     names.extend(api::Bug::ALL.iter().map(|bug| bug.name()));
+    names.extend(switchover::Bug::ALL.iter().map(|bug| bug.name()));
     let is_known = names.contains(&name);
     if is_known { Ok(name.to_owned()) } else { Err(format!("expected one of {}", names.join(", "))) }
 }
@@ -132,6 +137,8 @@ fn main() -> ExitCode {
         counting_clusters(&arguments, &mut progress, "backup", sim::backup::run)
     } else if arguments.standby {
         counting_clusters(&arguments, &mut progress, "standby", sim::backup::site_loss::run)
+    } else if arguments.switchover {
+        switchovers(&arguments, &mut progress)
     } else if arguments.api {
         api_clusters(&arguments, &mut progress)
     } else if arguments.cluster {
@@ -234,8 +241,13 @@ fn api_bug(name: &str) -> Option<api::Bug> {
     api::Bug::ALL.iter().copied().find(|bug| bug.name() == name)
 }
 
+fn switchover_bug(name: &str) -> Option<switchover::Bug> {
+    switchover::Bug::ALL.iter().copied().find(|bug| bug.name() == name)
+}
+
 fn wrong_mode(name: &str) -> Found {
-    let mode = api_bug(name).map(|_| " --api").or(bug(name).map(|_| " --cluster")).unwrap_or_default();
+    let mode = api_bug(name).map(|_| " --api").or(bug(name).map(|_| " --cluster"));
+    let mode = mode.or(switchover_bug(name).map(|_| " --switchover")).unwrap_or_default();
     Found {
         what: format!("{name} is a bug of another mode"),
         replay: format!("cargo xtask sim{mode} --plant {name}"),
@@ -254,6 +266,19 @@ fn api_clusters(arguments: &Arguments, progress: &mut Progress) -> Result<String
         progress.show(|| format!("seed {seed}: {total}"));
     }
     Ok(format!("{count} clusters: {total}"))
+}
+
+fn switchovers(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {
+    let find = |name| switchover_bug(name).ok_or_else(|| wrong_mode(name));
+    let bug = arguments.plant.as_deref().map(find).transpose()?;
+    let plant = bug.map_or_else(String::new, |bug| format!(" --plant {}", bug.name()));
+    let mut total = switchover::Summary::default();
+    for seed in seeds(arguments) {
+        let replay = format!("cargo xtask sim --switchover --seed {seed}{plant}");
+        total.add(switchover::run(seed, bug).map_err(|what| Found { what, replay })?);
+        progress.show(|| format!("seed {seed}"));
+    }
+    Ok(total.to_string())
 }
 
 fn enumerations(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {

@@ -219,7 +219,7 @@ impl Cluster {
     }
 
     /// Cuts a member off, in both directions or in one; or the cluster in two.
-    fn cut_off(&mut self, place: usize) {
+    pub(super) fn cut_off(&mut self, place: usize) {
         let alone = self.nodes[place].id;
         let others: Vec<MemberId> = self.nodes.iter().map(|node| node.id).filter(|id| *id != alone).collect();
         let (hears, speaks) = (self.rng.chance(1, 4), self.rng.chance(1, 4));

@@ -4,7 +4,6 @@ use super::host::SimHost;
 use super::world::Phase;
 use crate::cluster::{Cluster, Text};
 use crate::machine::Seen;
-use apply::Answer;
 use std::rc::Rc;
 
 const APPLY_STEP_NS: u64 = 5_000_000;
@@ -38,20 +37,20 @@ impl Cluster {
             host
         };
         let host = world.hosts.borrow_mut().entry(place).or_insert_with(new_host).clone();
+        if let Some(shared) = &self.switchover {
+            shared.see_primary(&host, node, seen)?;
+            host.show(seen, machine.member());
+            return Ok(());
+        }
+        host.show(seen, machine.member());
         match seen {
-            Seen::View(view) => {
-                host.publish(view, machine.member());
+            Seen::View(_) => {
                 world.v2.borrow_mut().compare(machine.member().applier())?;
                 let has_quorum = world.phase() == Phase::SingleFaults;
                 world.invariants.borrow().check_leases(machine.member().applier(), self.now, has_quorum)?;
             }
-            Seen::Replies(replies) => {
-                replies.iter().for_each(|reply| host.complete(reply.id, reply.result.clone()))
-            }
-            Seen::ReadsReady(ids) => ids.iter().for_each(|id| host.complete(*id, Ok(Answer::default()))),
-            Seen::Ready => host.serves_clients.set(true),
             Seen::Sent(messages) => world.invariants.borrow_mut().note_entries(messages),
-            Seen::SentSnapshot(_) | Seen::OwnEntries { .. } => {}
+            _ => {}
         }
         Ok(())
     }

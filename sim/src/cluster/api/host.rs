@@ -4,6 +4,7 @@ use super::executor::{Boxed, TaskId};
 use super::overload::Admitted;
 use super::watch_host::Watching;
 use super::{Bug, World};
+use crate::machine::Seen;
 use api::Identity;
 use apply::Answer;
 use auth::Tokens;
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use lease::Lessor;
 use node::{Failure, Input, PeerHash, View};
 use service::peer::{PeerError, PeerRequest, PeerResponse};
+use service::switchover::Support;
 use service::{Authenticator, Clock, Error, Event, Host, Result, Settings, Submission};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +36,8 @@ pub struct SimHost {
     pub overload: service::overload::Overload,
     pub admitted: Admitted,
     pub watching: Watching,
+    /// What it shares with its archiver or follower.
+    pub process: Arc<super::switchover::Process>,
     view: RefCell<Option<Arc<View>>>,
     leader_changed_at: Cell<u64>,
     memory: RefCell<(Arc<Lessor>, Arc<Tokens>)>,
@@ -83,6 +87,7 @@ impl SimHost {
             overload,
             admitted: Admitted::default(),
             watching: Watching::default(),
+            process: Arc::default(),
             view: RefCell::default(),
             leader_changed_at: Cell::new(world.now()),
             memory: RefCell::new((member.lessor().clone(), member.tokens().clone())),
@@ -101,7 +106,20 @@ impl SimHost {
         }
     }
 
-    pub fn publish(self: &Rc<Self>, view: &View, member: &node::Member) {
+    /// Takes an output of its member.
+    pub fn show(self: &Rc<Self>, seen: &Seen, member: &node::Member) {
+        match seen {
+            Seen::View(view) => self.publish(view, member),
+            Seen::Replies(replies) => {
+                replies.iter().for_each(|reply| self.complete(reply.id, reply.result.clone()))
+            }
+            Seen::ReadsReady(ids) => ids.iter().for_each(|id| self.complete(*id, Ok(Answer::default()))),
+            Seen::Ready => self.serves_clients.set(true),
+            Seen::Sent(_) | Seen::SentSnapshot(_) | Seen::OwnEntries { .. } => {}
+        }
+    }
+
+    fn publish(self: &Rc<Self>, view: &View, member: &node::Member) {
         if self.is_installing.take() {
             self.v2.replace(member.applier().v2_shared().clone());
             self.memory.replace((member.lessor().clone(), member.tokens().clone()));
@@ -280,6 +298,22 @@ impl Host for SimHost {
 
     fn unix_time(&self) -> u64 {
         self.now() / crate::cluster::SECOND_NS
+    }
+
+    fn unix_time_us(&self) -> u64 {
+        self.process.wall_ns(self.now()) / 1000
+    }
+
+    fn standby(&self) -> Option<&node::standby::Standby> {
+        self.process.standby.as_deref()
+    }
+
+    async fn seal_support(&self, member: &membership::Member) -> Support {
+        let honours = Support::Honours { archives: true };
+        if member.id == self.settings.id {
+            return honours;
+        }
+        self.ask_peer(&member.peer_urls[0], async |_| honours).await.unwrap_or(Support::Unknown)
     }
 
     fn record(&self, event: Event<'_>) {

@@ -1,0 +1,336 @@
+//! The course of a run: the sites start, the operator switches over or loses the primary, and the result is checked.
+
+use super::bucket::Distance;
+use super::clients::{self, call_at};
+use super::faults::Incident;
+use super::operator::{self, Action, Operator};
+use super::{Bug, FULL_LOAD_NS, Place, Scenario, Shared, TwoSites};
+use crate::backup::target::Fault;
+use crate::cluster::sim_node::SimNode;
+use crate::cluster::{SECOND_NS, Text};
+use api::error;
+use apply::seal;
+use node::standby::{Seal, State};
+use proto::etcdserverpb::{PutRequest, RangeRequest};
+use service::standby::Wish;
+use service::{Caller, Host, kv};
+use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use switchover::{Request, Step};
+
+/// The longest pause of writes with a nearby target and without faults.
+const PAUSE_NS_MAX: u64 = 2 * SECOND_NS;
+const STEPS: [Step; 5] =
+    [Step::CatchingUp, Step::Sealing, Step::AwaitingSeal, Step::HandingOver, Step::Promoting];
+
+impl TwoSites {
+    pub fn run(&mut self) -> Result<(), Text> {
+        self.begin()?;
+        if self.shared.scenario.loses_site {
+            return self.lose_site();
+        }
+        if self.shared.scenario.has_faults {
+            self.attempt_under_faults()?;
+            self.recover()?;
+            if self.shared.world.below(2) == 0 {
+                self.abort()?;
+            }
+            if self.shared.world.below(3) > 0 {
+                self.promote_after_handover()?;
+            }
+        }
+        self.switch_over()?;
+        self.check_after_restart()
+    }
+
+    fn begin(&mut self) -> Result<(), Text> {
+        self.await_state("the primary does not start", Self::is_primary_up)?;
+        if self.shared.scenario.has_auth {
+            self.complete("auth is not enabled", clients::enable_auth(self.shared.clone()))?;
+            self.complete(
+                "a seal by another user than root gets no response",
+                seal_as_app(self.shared.clone()),
+            )?;
+        }
+        let index = self.cluster.checker.last_committed();
+        self.await_state("a standby does not follow", |sites| sites.standbys_follow(index))?;
+        clients::start(&self.shared);
+        let Scenario { has_faults, loses_site, .. } = self.shared.scenario;
+        if loses_site {
+            self.shared.raise_load();
+        } else if !has_faults {
+            self.shared.full_load_until.set(u64::MAX);
+        }
+        self.run_for(FULL_LOAD_NS + self.shared.world.below(SECOND_NS / 2))
+    }
+
+    fn is_primary_up(&self) -> bool {
+        let is_ready = |place| self.cluster.host(place).is_some_and(|host| host.serves_clients.get());
+        self.cluster.leader().is_some()
+            && self.cluster.nodes.iter().all(SimNode::serves)
+            && (0..3).all(is_ready)
+    }
+
+    /// Whether each standby follows and has applied the primary's entry `index`, or the handover, at which the archive ends.
+    fn standbys_follow(&self, index: u64) -> bool {
+        (0..self.standbys.len()).all(|number| {
+            let Some(host) = self.shared.connect(Place::Standby(number)) else { return false };
+            let standby = host.standby().expect("it is a standby");
+            let status = standby.status(self.cluster.now, host.unix_time_us());
+            standby.is_promoted()
+                || matches!(status.seal, Seal::HandedToThis(_) | Seal::HandedToOther)
+                || status.state == State::Following
+                    && status.record.position.is_some_and(|at| at.index >= index)
+        })
+    }
+
+    /// Runs commands, some of them concurrently, until a standby is promoted or the faults end.
+    fn attempt_under_faults(&mut self) -> Result<(), Text> {
+        let (shared, standbys) = (self.shared.clone(), self.standbys.len() as u64);
+        let world = &shared.world;
+        shared.has_faults.set(true);
+        for round in 0..=world.below(4) {
+            let draw = |aborts_one_in| {
+                let action = if world.below(aborts_one_in) == 0 { Action::Abort } else { Action::Switchover };
+                (action, world.below(standbys) as usize)
+            };
+            let command = draw(if round == 0 { u64::MAX } else { 4 });
+            let rival = world.pick(STEPS).filter(|_| world.below(2) == 0).map(|step| (step, draw(2)));
+            operator::launch(&shared, command, rival, Duration::ZERO);
+            // A command that still waits then runs alongside the next.
+            self.run_until(self.cluster.now + 20 * SECOND_NS, |_| shared.commands.get() == 0)?;
+            self.run_for(world.below(2 * SECOND_NS))?;
+            let checks = shared.checks.borrow();
+            if checks.promoted.is_some() || checks.handed_to.is_some() && world.below(4) > 0 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the faults, and waits until every command and request has ended and both sites are well.
+    fn recover(&mut self) -> Result<(), Text> {
+        let shared = self.shared.clone();
+        self.heal();
+        self.await_state("a command does not end", |_| shared.commands.get() + shared.requests.get() == 0)?;
+        self.await_state("the primary does not recover", Self::is_primary_up)?;
+        let index = self.cluster.checker.last_committed();
+        self.await_state("a standby does not follow again", |sites| sites.standbys_follow(index))
+    }
+
+    /// Unless it was handed over, the primary serves after an abort, and the standbys follow.
+    fn abort(&mut self) -> Result<(), Text> {
+        let shared = self.shared.clone();
+        let operator = Operator::new(&shared, 0);
+        let result =
+            self.complete("an abort does not end", async move { Ok(operator.perform(Action::Abort).await) })?;
+        if shared.checks.borrow().handed_to.is_some() {
+            return Ok(());
+        }
+        result.map_err(|error| format!("without faults an abort fails: {error}"))?;
+        self.complete("the primary does not respond after an abort", async move {
+            let served = shared.put(Place::Primary, 0).await.and(shared.read(Place::Primary).await);
+            served.map_err(|error| format!("the primary does not serve after an abort: {error}"))
+        })?;
+        let index = self.cluster.checker.last_committed();
+        self.await_state("a standby does not follow after an abort", |sites| sites.standbys_follow(index))
+    }
+
+    /// The standby that the primary was handed over to, or else the first.
+    fn successor(&self) -> usize {
+        let handed_to = self.shared.checks.borrow().handed_to;
+        let tag =
+            |number| self.shared.connect(Place::Standby(number)).map(|host| seal::tag_of(host.settings().id));
+        (0..self.standbys.len()).find(|number| handed_to.is_some() && tag(*number) == handed_to).unwrap_or(0)
+    }
+
+    /// Once the standby has applied its handover, `promote` needs neither the primary nor a flag.
+    fn promote_after_handover(&mut self) -> Result<(), Text> {
+        let (shared, operator) = (self.shared.clone(), Operator::new(&self.shared, self.successor()));
+        if shared.checks.borrow().handed_to.is_none() || shared.checks.borrow().promoted.is_some() {
+            return Ok(());
+        }
+        shared.world.reach("promotions after a handover");
+        self.complete("a promotion after a handover does not end", async move {
+            let result = operator.promote(Wish::default()).await;
+            result.map(drop).map_err(|error| format!("a promotion after a handover fails: {error}"))
+        })
+    }
+
+    /// Without faults, a command completes whatever earlier ones have left.
+    fn complete_switchover(&mut self) -> Result<(), Text> {
+        let operator = Operator::new(&self.shared, self.successor());
+        self.complete("without faults a switchover does not end", async move {
+            let result = operator.perform(Action::Switchover).await;
+            result.map_err(|error| format!("without faults a switchover fails: {error}"))
+        })
+    }
+
+    fn switch_over(&mut self) -> Result<(), Text> {
+        let shared = self.shared.clone();
+        let (world, scenario) = (&shared.world, shared.scenario);
+        self.complete_switchover()?;
+        self.run_for(SECOND_NS / 4)?;
+        let checks = shared.checks.borrow();
+        let before_seal = checks.sealed_at - FULL_LOAD_NS..=checks.sealed_at;
+        let puts = checks.put_times.iter().filter(|at| before_seal.contains(at)).count() as u64;
+        let is_loaded = puts * SECOND_NS / FULL_LOAD_NS >= 900;
+        let is_slow = scenario.distance == Distance::SLOW;
+        let kinds = [
+            ("switchovers", true),
+            ("switchovers at full load", is_loaded),
+            ("switchovers with the slow target", is_slow),
+            ("switchovers at full load with the slow target", is_loaded && is_slow),
+            ("switchovers with auth", scenario.has_auth),
+            ("switchovers after faults", scenario.has_faults),
+        ];
+        kinds.into_iter().filter(|(_, is_of_kind)| *is_of_kind).for_each(|(name, _)| world.reach(name));
+        if scenario.has_faults {
+            return Ok(());
+        }
+        let times = checks.put_times.iter().chain([&self.cluster.now]);
+        let pause_ns = times.clone().zip(times.skip(1)).map(|(last, next)| next - last).max().unwrap_or(0);
+        self.pause_ns = Some(pause_ns);
+        if scenario.distance == Distance::NEARBY && pause_ns > PAUSE_NS_MAX {
+            return Err(format!("with a nearby target, writes pause for {} ms", pause_ns / 1_000_000).into());
+        }
+        Ok(())
+    }
+
+    /// After a power loss at both sites, the old primary is still sealed, and the new one has every write and serves.
+    fn check_after_restart(&mut self) -> Result<(), Text> {
+        let (shared, number) = (self.shared.clone(), self.successor());
+        shared.world.has_stopped.set(true);
+        (0..3).for_each(|place| self.cluster.crash(place));
+        self.standbys[number].lose_power(self.cluster.now);
+        self.cluster.heal();
+        self.cluster.serve_hosts()?;
+        self.await_state("the sites do not restart", |sites| {
+            sites.is_primary_up() && sites.standbys_follow(0)
+        })?;
+        self.complete("the old primary does not respond", expect_sealed(shared.clone()))?;
+        self.expect_service(number)?;
+        self.complete_switchover()?;
+        let checks = shared.checks.borrow();
+        for node in &self.cluster.nodes {
+            let (machine, view) = node.machine.as_ref().zip(node.view.as_ref()).expect("it serves");
+            checks.check_rejected(machine.member(), view)?;
+        }
+        let view = shared.connect(Place::Standby(number)).and_then(|host| host.published());
+        let (machine, view) = self.standbys[number].machine().zip(view).expect("it serves");
+        Ok(checks.check_writes(machine.member(), &view)?)
+    }
+
+    fn expect_service(&mut self, number: usize) -> Result<(), Text> {
+        let (shared, place) = (self.shared.clone(), Place::Standby(number));
+        self.complete("the promoted standby does not respond", async move {
+            let served = shared.put(place, 0).await.and(shared.read(place).await);
+            served.map_err(|error| format!("the promoted standby does not serve: {error}"))
+        })
+    }
+
+    /// The primary is lost while the standby has a backlog. The operator promotes with `--force`.
+    fn lose_site(&mut self) -> Result<(), Text> {
+        let shared = self.shared.clone();
+        let world = &shared.world;
+        if world.below(2) == 0 {
+            self.standbys[0].lose_power(self.cluster.now);
+            self.standbys[0].starts_at = u64::MAX;
+        }
+        // A second of download from the slow target.
+        for _ in 0..20 {
+            let shared = shared.clone();
+            world.executor.spawn(async move { drop(shared.put(Place::Primary, 128 << 10).await) });
+        }
+        self.run_for(world.below(2 * shared.scenario.max_lag_ns + 3 * SECOND_NS))?;
+        shared.checks.borrow_mut().is_site_lost = true;
+        for place in 0..3 {
+            self.cluster.crash(place);
+            self.cluster.nodes[place].starts_at = None;
+        }
+        self.cluster.serve_hosts()?;
+        self.standbys[0].starts_at = self.cluster.now;
+        if shared.scenario.has_faults {
+            self.promote_under_faults()?;
+        }
+        self.await_state("the standby does not start", |_| shared.connect(Place::Standby(0)).is_some())?;
+        self.promote()?.map_err(|error| format!("without faults a forced promotion fails: {error}"))?;
+        world.reach("site losses");
+        self.standbys[0].lose_power(self.cluster.now);
+        self.await_state("the standby does not restart", |sites| sites.standbys_follow(0))?;
+        self.expect_service(0)
+    }
+
+    fn promote_under_faults(&mut self) -> Result<(), Text> {
+        let shared = self.shared.clone();
+        self.await_state("the standby does not start", |_| shared.connect(Place::Standby(0)).is_some())?;
+        match shared.world.below(3) {
+            0 => shared.schedule(shared.draw_delay(), Incident::TargetFails(Fault::Down)),
+            1 => shared.target.hangs_until.store(self.cluster.now + 10 * SECOND_NS, Relaxed),
+            _ => self.standbys[0].doom(40),
+        }
+        if self.promote()?.is_err() {
+            shared.world.reach("forced promotions that failed");
+        }
+        self.heal();
+        Ok(())
+    }
+
+    /// `promote --force`. It leaves out nothing that the standby has seen listed, and nothing at all unless it says that it
+    /// could not read the archive. Returns the refusal, if there is one.
+    fn promote(&mut self) -> Result<Result<(), String>, Text> {
+        let shared = self.shared.clone();
+        let (listed, end) = (shared.standbys[0].listed.load(Relaxed), shared.target.end());
+        let was_promoted = shared.checks.borrow().promoted.is_some();
+        let (operator, mut wish) = (Operator::new(&shared, 0), Wish::default());
+        (wish.is_forced, wish.skips_unapplied) = (true, shared.bug == Some(Bug::ForceSkipsListed));
+        let result =
+            self.complete("a promotion does not end", async move { Ok(operator.promote(wish).await) })?;
+        let record = match result {
+            Ok(status) => status.record,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let (at, promotion) = record.position.zip(record.promotion).expect("it is promoted");
+        let is_excused = promotion.is_archive_unread && shared.scenario.has_faults;
+        if at.index < listed || at.index < end && !is_excused {
+            let what =
+                format!("a promotion at entry {} leaves out listed ones, up to {listed} or {end}", at.index);
+            return Err(what.into());
+        }
+        if promotion.is_archive_unread && !was_promoted {
+            shared.world.reach("promotions without the archive");
+        }
+        Ok(Ok(()))
+    }
+}
+
+async fn seal_as_app(shared: Rc<Shared>) -> Result<(), String> {
+    let host = shared.connect(Place::Primary).ok_or("the primary is down")?;
+    let credentials =
+        operator::log_in(&host, "app").await.map_err(|error| format!("a login fails: {error}"))?;
+    match service::switchover::serve(&Caller::new(&host, credentials), Request::Seal).await {
+        Err(error) if error == error::PERMISSION_DENIED => Ok(()),
+        other => Err(format!("a seal by another user than root gives {other:?}")),
+    }
+}
+
+/// Each member of the primary rejects a write and a linearizable read.
+async fn expect_sealed(shared: Rc<Shared>) -> Result<(), String> {
+    let hosts: Vec<_> = shared.world.hosts.borrow().values().cloned().collect();
+    let put = PutRequest { key: "k".into(), ..PutRequest::default() };
+    let range = RangeRequest { key: "k".into(), ..RangeRequest::default() };
+    for host in hosts {
+        let results = [
+            call_at(&host, "Put", async |caller| kv::put(caller, &put).await.map(drop)).await,
+            call_at(&host, "Range", async |caller| kv::range(caller, &range, usize::MAX).await.map(drop))
+                .await,
+        ];
+        if !results.iter().all(|result| result.as_ref().is_err_and(clients::is_rejection)) {
+            return Err(format!(
+                "after a restart the old primary responds to a put and a read with {results:?}"
+            ));
+        }
+    }
+    Ok(())
+}
