@@ -130,10 +130,12 @@ pub async fn run(sites: &impl Sites) -> Result<Outcome, Error> {
     let primary = ask(sites, Site::Primary, Request::Inspect).await;
     let (mut primary, standby) = match (primary, standby) {
         (Ok(primary), Ok(standby)) => (primary, standby),
-        // The old primary may have been stopped since.
-        (Err(cause), Ok(standby)) if standby.has_taken_over => {
-            sites.warn(&cause);
-            return promote(sites, &Report::default(), &standby).await;
+        // Only the primary can show that the earlier switchover was this one.
+        (Err(cause), Ok(Report { has_taken_over: true, follows: Some(old), .. })) => {
+            let cause = format!(
+                "{cause}; an earlier switchover has promoted the member in --standby from cluster {old}"
+            );
+            return Err(Error { cause, primary: Primary::Unchanged });
         }
         (Ok(primary), Err(cause)) => return Err(Error { cause, primary: state_of(&primary) }),
         (Err(cause), _) => return Err(Error { cause, primary: Primary::Unchanged }),
@@ -141,6 +143,10 @@ pub async fn run(sites: &impl Sites) -> Result<Outcome, Error> {
     check_pair(&primary, &standby).map_err(leaving(state_of(&primary)))?;
     if primary.handed_to.is_none() {
         check_standby(&standby).map_err(leaving(state_of(&primary)))?;
+        // The standby responded first, so it can be ahead only on another history with the same cluster ID.
+        if standby.index > primary.index {
+            return Err(Error { cause: OTHER_HISTORY.into(), primary: state_of(&primary) });
+        }
         standby.warnings.iter().for_each(|text| sites.warn(text));
         if primary.seals.is_empty() {
             catch_up(sites).await.map_err(leaving(Primary::Unchanged))?;
@@ -181,6 +187,9 @@ fn check_standby(standby: &Report) -> Result<(), String> {
         None => Ok(()),
     }
 }
+
+const OTHER_HISTORY: &str = "the standby follows another history than this primary's, as after a restore; start a standby \
+                             of its --backup-url on an empty data directory";
 
 const PROMOTED_APART: &str = "the standby was promoted without a handover, and accepts writes; keep one of the two \
                               sites, and stop the other";
@@ -260,7 +269,12 @@ async fn await_seal(sites: &impl Sites, sealed: &Report, tag: u32) -> Result<u32
         if let Some(seal) = common(&standby) {
             return Ok(seal);
         }
-        sites.pause(sealed.index.saturating_sub(standby.index)).await?;
+        if standby.index >= sealed.index {
+            return Err(format!(
+                "the standby has passed the seal's entry without it: {LIFTED}, or {OTHER_HISTORY}"
+            ));
+        }
+        sites.pause(sealed.index - standby.index).await?;
         let primary = inspect_at_times(sites, &mut polls).await;
         if sealed.seals.is_empty() || primary.is_some_and(|primary| common(&primary).is_none()) {
             return Err(LIFTED.into());
@@ -286,10 +300,7 @@ async fn give_up(sites: &impl Sites, cause: String) -> Result<Report, Error> {
 
 /// Also if the standby is promoted: the response shows that its database has the promotion.
 async fn promote(sites: &impl Sites, primary: &Report, standby: &Report) -> Result<Outcome, Error> {
-    assert!(
-        primary.handed_to == Some(standby.tag) || standby.has_taken_over,
-        "a handover precedes the promotion"
-    );
+    assert_eq!(primary.handed_to, Some(standby.tag), "a handover precedes the promotion");
     sites.begin(Step::Promoting);
     let request = Request::Promote { seals: primary.seals.clone(), revision: primary.revision };
     let promoted = ask(sites, Site::Standby, request).await.map_err(leaving(Primary::HandedOver))?;

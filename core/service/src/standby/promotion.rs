@@ -240,9 +240,10 @@ fn check_primary_has_stopped(
         _ if source.has_unarchived_stop => "a member of the primary has shut down with entries that are not archived; let \
                                             its upload finish, or start it again until the backup has caught up"
             .into(),
-        (_, Primary::Archiving) if status.seal == Seal::Sealed => {
-            "the primary is sealed and still archiving; run etcdctl standby switchover again".into()
-        }
+        // The handover need not have reached the archive.
+        _ if status.seal == Seal::Sealed => "the primary is sealed, and may have been handed over to another standby; run \
+                                             etcdctl standby switchover again, or check the other standbys"
+            .into(),
         (_, Primary::Archiving) => format!(
             "the primary is still archiving: it wrote {}s ago, and counts as lost after {}s; use etcdctl standby \
              switchover, or stop all its members first",
@@ -346,7 +347,10 @@ mod tests {
     fn a_seal_allows_a_promotion_only_with_a_handover_to_this_standby() {
         let mut status = caught_up(Primary::Archiving);
         status.seal = Seal::Sealed;
-        assert!(decide(&status, true, Wish::default()).unwrap_err().contains("switchover again"));
+        for primary in [Primary::Archiving, Primary::Silent, Primary::Stopped] {
+            status.primary = primary;
+            assert!(decide(&status, true, Wish::default()).unwrap_err().contains("switchover again"));
+        }
         status.seal = Seal::HandedToThis(5);
         let promotion = decide(&status, false, Wish::default()).unwrap();
         assert_eq!((promotion.seal, promotion.is_complete, promotion.revisions_added), (Some(5), true, 0));

@@ -56,6 +56,13 @@ impl Restore {
         outcome.map_err(|error| failed(error.to_string()))
     }
 
+    /// Whether the operator has chosen the state, rather than left a flag in place that restores the newest.
+    fn names_a_point(&self) -> bool {
+        let is_choice =
+            |argument: &[u8]| argument.starts_with(b"--to-") || argument.starts_with(b"--timeline=");
+        self.0.iter().any(|argument| is_choice(argument.as_encoded_bytes()))
+    }
+
     fn restore_into(&self, staging: &Path, options: &Options) -> io::Result<()> {
         let (name, urls) = (&options.boot.name, &options.advertise_peer_urls);
         let program = std::env::current_exe()?.with_file_name("etcdutl");
@@ -78,16 +85,23 @@ impl Restore {
             ))
         })?;
         let _task = os::progress::Task::of_child(&child);
-        let mut failure: Option<String> = None;
+        let (mut failure, mut was_sealed) = (None::<String>, false);
         for line in BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n') {
             let line = String::from_utf8_lossy(&line?).into_owned();
             tracing::info!(line, "etcdutl backup restore");
+            was_sealed |= line.starts_with("Warning: a switchover had sealed");
             match (&mut failure, line.strip_prefix("Error: ")) {
                 (Some(failure), _) => *failure += &format!(" {}", line.trim()),
                 (None, first) => failure = first.map(str::to_owned),
             }
         }
         let status = child.wait()?;
+        if status.success() && was_sealed && !self.names_a_point() {
+            return Err(io::Error::other(
+                "a switchover has sealed this cluster, so another site has probably taken over; start this member as a \
+                 standby of that site, or give --initial-restore-timeline to restore the old cluster",
+            ));
+        }
         if status.success() {
             return Ok(());
         }

@@ -102,15 +102,19 @@ pub(super) fn describe(
             "Warning: the cluster had v2 keys, which a continuous backup does not hold; see etcdutl backup --data-dir",
         );
     }
-    if !contents.alarms.is_empty() {
+    let (seals, alarms): (Vec<&str>, Vec<&str>) = contents.alarms.iter().partition(|name| **name == "SEALED");
+    if !seals.is_empty() {
+        // A server with --initial-restore-url looks for these words.
+        warn(
+            "Warning: a switchover had sealed the cluster at this point, so another site may have later writes",
+        );
+    }
+    if !alarms.is_empty() {
         let fate = if is_member {
             "it was not restored, but its cause may remain"
         } else {
             "clear it with etcdctl alarm disarm"
         };
-        warn(format!(
-            "Warning: the cluster had the alarm {} at this point; {fate}",
-            contents.alarms.join(" and ")
-        ));
+        warn(format!("Warning: the cluster had the alarm {} at this point; {fate}", alarms.join(" and ")));
     }
 }

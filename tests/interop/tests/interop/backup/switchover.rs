@@ -126,7 +126,19 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
     let snapshot = first.path().join("sealed.db").display().to_string();
     ask(&programs, &primary, &[ROOT, "snapshot", "save", &snapshot]);
     old.stop();
+    fails_with(
+        &switchover(&programs, &primary, &standby, &[ROOT, "--command-timeout=2s"]),
+        "Nothing was changed",
+    );
     fails_with(&etcdctl(&programs, &other, &[ROOT, "standby", "promote"]), "another standby");
+
+    let url = format!("--initial-restore-url=file://{}", archive.path().display());
+    fails_with(
+        &programs.run_command(&mut restored.command(&ours("etcd"), &[&url])),
+        "has probably taken over",
+    );
+    restored.start(&ours("etcd"), &[&url, "--initial-restore-timeline=1"]).kill();
+    std::fs::remove_dir_all(restored.data()).unwrap();
 
     let go = first.start(&programs.path("etcd-3.7"), &[]);
     assert_eq!(ask(&programs, &primary, &[ROOT, "get", "k"]), "k\nv\n");
@@ -231,4 +243,20 @@ fn an_old_primary_that_keeps_running_leaves_a_shared_archive_to_its_successor() 
     assert_eq!(archive.content(&[]), content(&programs, &standby));
     let _next = archive.start_standby(&third, &[]);
     followed(&third.endpoint(), last);
+}
+
+#[test]
+fn a_primary_that_was_started_empty_is_not_sealed_for_the_standby_of_its_old_history() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, first, second) =
+        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+    let (old, _standby) = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
+    (0..5).for_each(|_| put(&programs, &first.endpoint(), "k"));
+    followed(&second.endpoint(), 6);
+    old.stop();
+    std::fs::remove_dir_all(first.data()).unwrap();
+    let elsewhere = Archive::on_disk(&programs);
+    let _empty = elsewhere.start(&first, &[]);
+    let outcome = switchover(&programs, &first.endpoint(), &second.endpoint(), &[]);
+    ["another history", "Nothing was changed"].into_iter().for_each(|words| fails_with(&outcome, words));
 }
