@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn a_promoted_standby_has_a_prefix_of_the_primarys_history() {
-        let total = sweep("--standby", 1..=170, super::run);
+        let total = sweep("--standby", 1..=190, super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);
         assert_occurred(&total, [Fault::Down, Fault::Full, Fault::Flaky].map(Fault::name));
         assert_occurred(
