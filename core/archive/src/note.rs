@@ -83,6 +83,8 @@ pub(crate) enum Note {
     Stopped(Stop),
     /// A switchover has handed the cluster over at this revision, so it has made no later change.
     HandedOver(i64),
+    /// The log has the handover, and nothing more is archived.
+    Ended,
     /// This member archives, in a cluster whose voters have this hash.
     Archives {
         member: u64,
@@ -114,6 +116,7 @@ impl Note {
                 format!("stored_{index}_{time_us}_{size}_{digest}")
             }
             Self::V2 => "v2".into(),
+            Self::Ended => "ended".into(),
             Self::HandedOver(revision) => format!("handed_{revision}"),
             Self::Archives { member, voters } => format!("archives_{member}_{voters}"),
             Self::Stopped(Stop { member, index, time_us, voter_count, voters }) => {
@@ -165,6 +168,7 @@ impl Note {
                 Self::Stored { index: next(it)?, time_us: next(it)?, size: next(it)?, digest: next(it)? }
             }
             "v2" => Self::V2,
+            "ended" => Self::Ended,
             "handed" => Self::HandedOver(next(it)?),
             "archives" => Self::Archives { member: next(it)?, voters: next(it)? },
             "stopped" => Self::Stopped(Stop {

@@ -10,21 +10,23 @@ use crate::store::StoreResult;
 impl Archiver {
     /// Notes the handover at `revision`, archives the log up to it, and then writes nothing more.
     pub(super) fn retire(&mut self, revision: i64, host: &dyn Host) -> StoreResult<()> {
-        let note = Note::HandedOver(revision);
         if self.head.is_none() {
             self.attach(host)?;
             let Some(head) = self.head else { return Ok(()) };
-            if Notes::list(&*self.store, head.name)?.has(note) {
+            if Notes::list(&*self.store, head.name)?.has(Note::Ended) {
                 self.end_backup();
                 return Ok(());
             }
         }
-        self.notes.add(note);
+        // Before the entries after the seal, which would otherwise make this timeline a rival.
+        self.notes.add(Note::HandedOver(revision));
         self.send_notes(host)?;
         if self.is_log_due(host) {
             self.archive_log(host, false)?;
         }
         if self.feed.unarchived_since().is_none() {
+            self.notes.add(Note::Ended);
+            self.send_notes(host)?;
             self.end_backup();
         }
         Ok(())

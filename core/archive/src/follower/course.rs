@@ -87,6 +87,9 @@ impl Follower {
                 line.push(other);
                 continue;
             }
+            if self.trails(&other, &own, at)? {
+                continue;
+            }
             let revision = other.end().revision;
             self.standby.report(|source| source.other_revision = source.other_revision.max(revision));
             if !other.is_empty() && self.has_replaced(&other, &own, window, host.now()) {
@@ -146,14 +149,29 @@ impl Follower {
         Ok(may_follow.then_some(Proof::SharedKeys))
     }
 
+    /// Whether `other` has only states that the standby has passed. A member can begin a timeline while its peers still
+    /// extend the old one, which is no evidence of another history.
+    fn trails(&self, other: &History, own: &History, at: &Position) -> Result<bool, Error> {
+        let end = other.end().link;
+        // An idle cluster that has left its timeline to a clone ends in that timeline's log too.
+        let has_parted =
+            other.notes.departures(own.name()).next().is_some() || restored_revision(other).is_some();
+        let may_trail = other.name().cluster == own.name().cluster && end.index < at.index && end.hash != 0;
+        Ok(may_trail && !has_parted && self.has_entry(own, end)?)
+    }
+
     /// Whether the log of the timeline that `outline` describes has the standby's last entry.
     pub(super) fn passes_through(&self, outline: &History, at: &Position) -> Result<bool, Error> {
+        self.has_entry(outline, Link { index: at.index, hash: at.hash })
+    }
+
+    fn has_entry(&self, outline: &History, link: Link) -> Result<bool, Error> {
         let (mut history, bases) = (outline.clone(), &outline.timeline.bases);
         // An outline has only the log after its newest base.
-        if bases.last().is_some_and(|newest| newest.at.link.index > at.index) {
-            history.timeline.segments = catalog::segments(&*self.store, history.name(), at.index)?;
+        if bases.last().is_some_and(|newest| newest.at.link.index > link.index) {
+            history.timeline.segments = catalog::segments(&*self.store, history.name(), link.index)?;
         }
-        self.with_recovery(|recovery| recovery.holds(&history, Link { index: at.index, hash: at.hash }))
+        self.with_recovery(|recovery| recovery.holds(&history, link))
     }
 
     /// Whether `other` rather than `own` may be the primary now. A primary that runs notes other histories, or at least

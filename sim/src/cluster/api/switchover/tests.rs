@@ -31,7 +31,10 @@ const SITUATIONS: [&str; 23] = [
 
 #[test]
 fn a_switchover_loses_no_write_and_only_one_site_serves() {
-    let total = sweep("--switchover", 1..=SEEDS, |seed| run(seed, None).map(|summary| summary.counts));
+    // A restart between the handover and its upload, and a timeline that begins behind the standby.
+    let total = sweep("--switchover", (1..=SEEDS).chain([385, 644, 488, 1117]), |seed| {
+        run(seed, None).map(|summary| summary.counts)
+    });
     assert_occurred(&total, [Fault::Down, Fault::Flaky, Fault::LosesResponses].map(Fault::name));
     assert_occurred(&total, SITUATIONS);
 }
