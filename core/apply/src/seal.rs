@@ -17,6 +17,7 @@ use types::{MemberId, RequestId};
 /// The upper halves of the reserved IDs. The lower half is a seal's ID, or the tag of a standby.
 const SEAL: u64 = 0x5ea1_ed00;
 const HANDOVER: u64 = 0x5ea1_ed01;
+const COMPLETION: u64 = 0x5ea1_ed02;
 
 fn alarm_of(prefix: u64, value: u32) -> Alarm {
     Alarm { member: prefix << 32 | u64::from(value), kind: AlarmKind::Corrupt.number() }
@@ -32,9 +33,9 @@ impl Alarm {
             .then_some(self.member as u32)
     }
 
-    /// Whether it stores a seal or a handover, and reports no fault.
+    /// Whether it stores the state of a switchover, and reports no fault.
     pub fn is_seal(&self) -> bool {
-        self.value_after(SEAL).or(self.value_after(HANDOVER)).is_some()
+        [SEAL, HANDOVER, COMPLETION].into_iter().any(|prefix| self.value_after(prefix).is_some())
     }
 }
 
@@ -52,6 +53,17 @@ pub fn seals(alarms: &BTreeSet<Alarm>) -> Vec<u32> {
 /// The tag of the standby that the cluster was handed over to.
 pub fn handed_to(alarms: &BTreeSet<Alarm>) -> Option<u32> {
     values(alarms, HANDOVER).next()
+}
+
+/// Whether that standby is known to have been promoted.
+pub fn is_complete(alarms: &BTreeSet<Alarm>) -> bool {
+    values(alarms, COMPLETION).next().is_some()
+}
+
+/// The request that records the promotion of `standby`.
+pub fn completion(standby: u32) -> AlarmRequest {
+    let Alarm { member, kind } = alarm_of(COMPLETION, standby);
+    AlarmRequest { action: AlarmAction::Activate.into(), member_id: member, alarm: kind }
 }
 
 /// The ID of the seal that the request `id` proposes. No proposal is repeated, so a lifted seal never returns.

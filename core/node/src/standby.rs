@@ -80,8 +80,8 @@ pub enum Seal {
     None,
     /// The primary is sealed, which may still be lifted.
     Sealed,
-    /// The seal with this ID is final, and this standby is to take over.
-    HandedToThis(u32),
+    /// The seal is final, and this standby is to take over.
+    HandedToThis,
     /// Another standby takes over.
     HandedToOther,
 }
@@ -92,7 +92,7 @@ impl Seal {
         match (apply::seal::seals(alarms).first(), apply::seal::handed_to(alarms)) {
             (None, _) => Self::None,
             (Some(_), None) => Self::Sealed,
-            (Some(seal), Some(tag)) if tag == apply::seal::tag_of(member.id()) => Self::HandedToThis(*seal),
+            (Some(_), Some(tag)) if tag == apply::seal::tag_of(member.id()) => Self::HandedToThis,
             _ => Self::HandedToOther,
         }
     }

@@ -6,7 +6,7 @@ use crate::{Caller, Host, Result, Submission, propose, read};
 use api::{Command, Identity, error};
 use apply::seal;
 use node::View;
-use node::standby::{Promotion, State, Status};
+use node::standby::{Primary, Promotion, State, Status};
 use proto::etcdserverpb::AlarmRequest;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use switchover::{Report, Request};
@@ -44,9 +44,22 @@ pub async fn serve(caller: &Caller<impl Host>, request: Request) -> Result<Repor
         Request::HandOver { seal, standby } => hand_over(host, seal, standby).await?,
         Request::Unseal => lift_seals(host).await?,
         Request::Promote { seals, revision } => take_over(host, &seals, revision).await?,
+        Request::Complete => complete(host).await?,
         _ => return Err(error::UNKNOWN_METHOD.into()),
     }
-    report(host)
+    let mut report = report(host)?;
+    if report.is_standby && !archives(host).await? {
+        report
+            .warnings
+            .push("the standby runs without --backup-url, so the new primary will have no backup".into());
+    }
+    Ok(report)
+}
+
+async fn archives(host: &impl Host) -> Result<bool> {
+    let cluster = host.view()?.state.cluster.clone();
+    let Some(own) = cluster.member(host.settings().id) else { return Ok(false) };
+    Ok(host.seal_support(own).await != Support::Honours { archives: false })
 }
 
 async fn inspect(host: &impl Host) -> Result<()> {
@@ -144,10 +157,27 @@ async fn lift_seals(host: &impl Host) -> Result<()> {
     Ok(())
 }
 
+async fn complete(host: &impl Host) -> Result<()> {
+    standby::reject_standby(host)?;
+    let alarms = read::linearizable_view(host).await?.state.alarms.clone();
+    let standby = seal::handed_to(&alarms).ok_or_else(|| refusal("it was not handed over"))?;
+    if !seal::is_complete(&alarms) {
+        propose::internal(host, Command::Alarm, &seal::completion(standby)).await?;
+    }
+    Ok(())
+}
+
 /// Promotes a standby that has applied one of `seals`. Apply checks the seal and the revision again.
 async fn take_over(host: &impl Host, seals: &[u32], revision: i64) -> Result<()> {
     let standby = standby::standby_of(host)?;
     if !standby.is_promoted() {
+        // The other history may be that of its own promotion, if this is an old copy of its data directory.
+        let status = standby.status(host.now(), host.unix_time_us());
+        if let Some(problem) = status.source.problem.filter(|_| status.state == State::Forked) {
+            return Err(refusal(format!(
+                "it is forked: {problem}; to promote it all the same, use standby promote --force"
+            )));
+        }
         let applied = seal::seals(&host.view()?.state.alarms);
         let seal = applied.into_iter().find(|seal| seals.contains(seal));
         let mut promotion = Promotion::default();
@@ -170,6 +200,7 @@ fn report(host: &impl Host) -> Result<Report> {
     (report.cluster_id, report.tag) = (host.settings().cluster.to_string(), seal::tag_of(host.settings().id));
     (report.index, report.revision) = (view.state.applied.0, view.state.store.revision());
     (report.seals, report.handed_to) = (seal::seals(&view.state.alarms), seal::handed_to(&view.state.alarms));
+    report.is_complete = seal::is_complete(&view.state.alarms);
     if let Some(problem) = host.backup_problem() {
         report
             .warnings
@@ -182,6 +213,12 @@ fn report(host: &impl Host) -> Result<Report> {
     if status.state != State::Promoted {
         (report.is_standby, report.index) = (true, position.map_or(0, |at| at.index));
         (report.obstacle, report.warnings) = (obstacle(host, &status, &view), status.warnings());
+        if matches!(status.primary, Primary::Stopped | Primary::PartlyStopped | Primary::Silent) {
+            report.warnings.push(format!(
+                "the standby's archive shows the primary as {}; check that --standby-url is its present --backup-url",
+                status.primary.name()
+            ));
+        }
     }
     Ok(report)
 }

@@ -31,6 +31,8 @@ pub enum Request {
         /// The primary's revision, which the standby must have.
         revision: i64,
     },
+    /// To a primary that was handed over: records that its standby is promoted.
+    Complete,
 }
 
 /// The state of a site after a request.
@@ -56,6 +58,8 @@ pub struct Report {
     pub seals: Vec<u32>,
     /// The tag of the standby that the primary was handed over to.
     pub handed_to: Option<u32>,
+    /// Whether the primary knows that this standby was promoted.
+    pub is_complete: bool,
     /// Why a standby cannot take over now, with the remedy.
     pub obstacle: Option<String>,
     /// What the operator should know.

@@ -94,7 +94,7 @@ impl fmt::Display for Error {
             }
             Primary::HandedOver => {
                 "The primary was handed over and stays sealed. To finish, run the command without --abort and with the same \
-                 standby. If that standby is lost, restore a snapshot of the primary."
+                 standby. If that standby is lost, restore the primary's backup as a new cluster."
             }
         };
         write!(f, "{}\n{state}", self.cause)
@@ -141,7 +141,14 @@ pub async fn run(sites: &impl Sites) -> Result<Outcome, Error> {
         (Err(cause), _) => return Err(Error { cause, primary: Primary::Unchanged }),
     };
     check_pair(&primary, &standby).map_err(leaving(state_of(&primary)))?;
+    check_heir(&primary, &standby)?;
+    if primary.is_complete && standby.is_standby {
+        check_no_copy(sites).await?;
+    }
     if primary.handed_to.is_none() {
+        if !standby.is_standby {
+            return Err(Error { cause: PROMOTED_APART.into(), primary: Primary::Unchanged });
+        }
         check_standby(&standby).map_err(leaving(state_of(&primary)))?;
         // The standby responded first, so it can be ahead only on another history with the same cluster ID.
         if standby.index > primary.index {
@@ -153,7 +160,7 @@ pub async fn run(sites: &impl Sites) -> Result<Outcome, Error> {
         }
         primary = seal_and_hand_over(sites, standby.tag).await?;
         // A concurrent run may have named another standby.
-        check_pair(&primary, &standby).map_err(leaving(Primary::HandedOver))?;
+        check_heir(&primary, &standby)?;
     }
     promote(sites, &primary, &standby).await
 }
@@ -172,11 +179,33 @@ fn check_pair(primary: &Report, standby: &Report) -> Result<(), String> {
             "the member in --standby has the data of cluster {followed}, and --endpoints names cluster {}",
             primary.cluster_id
         )),
-        Some(_) if primary.handed_to.is_some_and(|tag| tag != standby.tag) => {
-            Err("the primary was handed over to another standby".into())
-        }
         Some(_) => Ok(()),
     }
+}
+
+/// Checks that the primary was not handed over to another standby.
+fn check_heir(primary: &Report, standby: &Report) -> Result<(), Error> {
+    let remedy = match primary.handed_to {
+        Some(tag) if tag != standby.tag && primary.is_complete => "which was promoted; use that one",
+        Some(tag) if tag != standby.tag => "which may already serve; run the command with that one",
+        _ => return Ok(()),
+    };
+    Err(Error {
+        cause: format!("the primary was handed over to another standby, {remedy}"),
+        primary: Primary::Unchanged,
+    })
+}
+
+/// A standby never loses its promotion, so one that lacks a recorded promotion runs on a copy of the data directory.
+async fn check_no_copy(sites: &impl Sites) -> Result<(), Error> {
+    // Again, since a concurrent run may have promoted it after the first response.
+    let standby = ask(sites, Site::Standby, Request::Inspect).await.map_err(leaving(Primary::Unchanged))?;
+    if !standby.is_standby {
+        return Ok(());
+    }
+    let cause = "this standby was promoted before, and now runs on an older copy of its data directory, which lacks the \
+                 writes since then; use the promoted one, or restore its backup";
+    Err(Error { cause: cause.into(), primary: Primary::Unchanged })
 }
 
 /// Checks that the standby can still take over.
@@ -209,6 +238,7 @@ async fn catch_up(sites: &impl Sites) -> Result<(), String> {
         let mut polls = 0;
         while standby.index < probe.index {
             check_standby(&standby)?;
+            standby.warnings.iter().for_each(|text| sites.warn(text));
             sites.pause(probe.index - standby.index).await?;
             inspect_at_times(sites, &mut polls).await;
             standby = ask(sites, Site::Standby, Request::Inspect).await?;
@@ -234,13 +264,20 @@ async fn seal_and_hand_over(sites: &impl Sites, standby: u32) -> Result<Report, 
         Ok(sealed) => sealed,
         // A seal that has timed out may still be committed, also after an attempt to lift it.
         Err(cause) => {
-            return give_up(sites, cause).await.map_err(|error| Error { primary: Primary::Sealed, ..error });
+            return give_up(sites, cause).await.map_err(in_doubt);
         }
     };
     match hand_over(sites, &sealed, standby).await {
         Ok(primary) => Ok(primary),
         Err(cause) => give_up(sites, cause).await,
     }
+}
+
+fn in_doubt(Error { mut cause, primary }: Error) -> Error {
+    if primary == Primary::Unsealed {
+        cause += "; no seal is active now, but one in flight may still take effect";
+    }
+    Error { cause, primary: Primary::Sealed }
 }
 
 async fn hand_over(sites: &impl Sites, sealed: &Report, standby: u32) -> Result<Report, String> {
@@ -304,6 +341,11 @@ async fn promote(sites: &impl Sites, primary: &Report, standby: &Report) -> Resu
     sites.begin(Step::Promoting);
     let request = Request::Promote { seals: primary.seals.clone(), revision: primary.revision };
     let promoted = ask(sites, Site::Standby, request).await.map_err(leaving(Primary::HandedOver))?;
+    if let Err(cause) = ask(sites, Site::Primary, Request::Complete).await {
+        sites.warn(&format!(
+            "{cause}; run the command again later, so that it rejects old copies of the standby"
+        ));
+    }
     Ok(Outcome { standby: promoted, was_complete: !standby.is_standby })
 }
 
@@ -329,9 +371,9 @@ pub async fn abort(sites: &impl Sites) -> Result<bool, Error> {
             return Err(if standby.has_taken_over { too_late() } else { apart });
         }
         Ok(_) => {}
-        Err(cause) => {
-            sites.warn(&format!("{cause}; it stays a standby unless you run standby promote on it"))
-        }
+        Err(cause) => sites.warn(&format!(
+            "{cause}; if it was promoted with standby promote --force, stop one of the two sites"
+        )),
     }
     sites.begin(Step::Unsealing);
     let primary = ask(sites, Site::Primary, Request::Unseal).await.map_err(leaving(Primary::Sealed))?;

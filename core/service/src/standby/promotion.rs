@@ -117,17 +117,14 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
     check_final_revision_reached(wish, revision)?;
     let primary = if is_fresh { status.primary } else { Primary::Unknown };
     let mut promotion = Promotion::default();
-    match status.seal {
-        // The primary has stopped for good at this state, whatever else the archive has.
-        Seal::HandedToThis(seal) if !wish.is_forced => promotion.seal = Some(seal),
-        _ if !wish.is_forced => check_primary_has_stopped(status, primary, wish, revision)?,
-        _ => {
-            promotion.skipped_to = unapplied_revision(status, is_fresh, wish);
-            promotion.is_archive_unread = !is_fresh
-                || status.source.is_failing
-                || status.source.lacks_end && status.source.problem.is_some();
-            check_nothing_is_skipped(status, promotion, wish, revision)?;
-        }
+    if wish.is_forced {
+        let source = &status.source;
+        promotion.skipped_to = unapplied_revision(status, is_fresh, wish);
+        promotion.is_archive_unread =
+            !is_fresh || source.is_failing || source.lacks_end && source.problem.is_some();
+        check_nothing_is_skipped(status, promotion, wish, revision)?;
+    } else {
+        check_primary_has_stopped(status, primary, wish, revision)?;
     }
     // A primary that has passed its final revision was not stopped there, and may have gone further still.
     if let Some(wanted) = wish.final_revision.filter(|wanted| *wanted != revision) {
@@ -137,13 +134,13 @@ pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Resul
         ));
     }
     // With --force, assume that the primary may have restarted.
-    let has_all = promotion.seal.is_some() || !wish.is_forced && primary == Primary::Stopped;
+    let has_all = !wish.is_forced && primary == Primary::Stopped;
     // Clients may have seen the revisions of another history, or those that are skipped.
-    let has_other_revisions = status.state == State::Forked && promotion.seal.is_none()
-        || promotion.skipped_to.is_some_and(|skipped| skipped > revision);
+    let has_other_revisions =
+        status.state == State::Forked || promotion.skipped_to.is_some_and(|skipped| skipped > revision);
     let keeps_revisions = (has_all || wish.final_revision.is_some()) && !has_other_revisions;
-    // Changes of users and leases make no revision, so only a seal or the archiver's own shutdown shows that it has them all.
-    promotion.is_complete = keeps_revisions && (promotion.seal.is_some() || status.source.stop.is_some());
+    // Changes of users and leases make no revision, so only the archiver's own shutdown shows that it has them all.
+    promotion.is_complete = keeps_revisions && status.source.stop.is_some();
     promotion.revision = if keeps_revisions { revision } else { 0 };
     let default = if keeps_revisions { 0 } else { revisions_to_skip(status, revision) };
     promotion.revisions_added = wish.revisions_added.unwrap_or(default);
@@ -240,9 +237,9 @@ fn check_primary_has_stopped(
         _ if source.has_unarchived_stop => "a member of the primary has shut down with entries that are not archived; let \
                                             its upload finish, or start it again until the backup has caught up"
             .into(),
-        // The handover need not have reached the archive.
-        _ if status.seal == Seal::Sealed => "the primary is sealed, and may have been handed over to another standby; run \
-                                             etcdctl standby switchover again, or check the other standbys"
+        // The archive cannot show that no standby has taken over: not even this one, whose directory may be an old copy.
+        _ if status.seal != Seal::None => "the primary is sealed; run etcdctl standby switchover again, or if the primary \
+                                           is lost, check that no other standby has taken over"
             .into(),
         (_, Primary::Archiving) => format!(
             "the primary is still archiving: it wrote {}s ago, and counts as lost after {}s; use etcdctl standby \
@@ -344,15 +341,15 @@ mod tests {
     }
 
     #[test]
-    fn a_seal_allows_a_promotion_only_with_a_handover_to_this_standby() {
-        let mut status = caught_up(Primary::Archiving);
-        status.seal = Seal::Sealed;
-        for primary in [Primary::Archiving, Primary::Silent, Primary::Stopped] {
-            status.primary = primary;
-            assert!(decide(&status, true, Wish::default()).unwrap_err().contains("switchover again"));
+    fn only_a_switchover_or_force_promotes_the_standby_of_a_sealed_primary() {
+        for seal in [Seal::Sealed, Seal::HandedToThis] {
+            for primary in [Primary::Archiving, Primary::Silent, Primary::Stopped] {
+                let mut status = caught_up(primary);
+                status.seal = seal;
+                assert!(decide(&status, true, Wish::default()).unwrap_err().contains("switchover again"));
+                let forced = decide(&status, true, Wish { is_forced: true, ..Wish::default() }).unwrap();
+                assert!(!forced.is_complete && forced.revisions_added > 0);
+            }
         }
-        status.seal = Seal::HandedToThis(5);
-        let promotion = decide(&status, false, Wish::default()).unwrap();
-        assert_eq!((promotion.seal, promotion.is_complete, promotion.revisions_added), (Some(5), true, 0));
     }
 }

@@ -4,10 +4,11 @@ use super::printable;
 use crate::interrupt::Interrupt;
 use crate::print::Format;
 use crate::session::{Session, block_on, reporting_client};
-use cli::{Command, Failure, Flag, Invocation, Progress, print, warn};
+use cli::{Command, Failure, Flag, Invocation, Progress, print, warning};
 use client::Client;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::time::{Duration, Instant};
 use switchover::{Outcome, Report, Request, Site, Sites, Step};
 
@@ -31,7 +32,7 @@ pub(super) const COMMAND: Command = Command {
 const POLL: Duration = Duration::from_millis(20);
 /// These only end the wait for a member that is down. One that runs has timeouts of its own.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let standby = invocation.flags.text("standby");
@@ -52,6 +53,11 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     })??;
     print(text.into_bytes());
     Ok(())
+}
+
+/// A closed stderr must not end the command while the primary is sealed. Ctrl-C closes it in a pipeline.
+fn say(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{line}");
 }
 
 fn failure(mut error: switchover::Error) -> Failure {
@@ -92,6 +98,11 @@ struct Connections<'a> {
     interrupt: Cell<Option<Interrupt>>,
     /// When `--command-timeout` ends, if it is given and has not ended.
     deadline: Cell<Option<Instant>>,
+    /// Why the operator wants to stop, until that has ended a wait.
+    stop: Cell<Option<&'static str>>,
+    /// Whether the operator has asked to stop, and whether again after that.
+    is_stopping: Cell<bool>,
+    is_abandoned: Cell<bool>,
     step: Cell<Option<Step>>,
     /// With the most entries that the standby has lacked in this step.
     progress: RefCell<(Progress, u64)>,
@@ -113,28 +124,58 @@ impl<'a> Connections<'a> {
             standby: reporting_client(client::Config { credentials, ..config }).map_err(Failure::error)?,
             interrupt: Cell::new(Some(interrupt)),
             deadline: Cell::new(limit.and_then(|limit| Instant::now().checked_add(limit))),
+            stop: Cell::new(None),
+            is_stopping: Cell::new(false),
+            is_abandoned: Cell::new(false),
             step: Cell::new(None),
             progress: RefCell::new((Progress::new("applying the archive on the standby"), 0)),
             warned: RefCell::default(),
         })
     }
 
-    /// Runs `work` until the operator interrupts it or `--command-timeout` ends. Each stops one wait, so the seal can
-    /// still be lifted.
-    async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
+    /// Runs `work`. A signal or the end of `--command-timeout` ends one wait that `is_stoppable`, so that the seal can still
+    /// be lifted. A further signal ends every wait.
+    async fn await_unless_stopped<T>(
+        &self,
+        is_stoppable: bool,
+        work: impl Future<Output = T>,
+    ) -> Result<T, String> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            if self.is_abandoned.get() {
+                return Err("interrupted".into());
+            }
+            if let Some(reason) = is_stoppable.then(|| self.stop.take()).flatten() {
+                return Err(reason.into());
+            }
+            match self.await_or_stop(&mut work).await {
+                Ok(output) => return Ok(output),
+                Err(_) if self.is_stopping.replace(true) => self.is_abandoned.set(true),
+                Err(reason) => {
+                    self.stop.set(Some(reason));
+                    self.deadline.set(None);
+                    if !is_stoppable {
+                        say("Waiting for the outcome of this step. Interrupt to exit without it.");
+                    }
+                }
+            }
+        }
+    }
+
+    async fn await_or_stop<T>(&self, work: impl Future<Output = T>) -> Result<T, &'static str> {
         let mut interrupt = self.interrupt.take().expect("it waits for one thing at a time");
+        let signal = async {
+            if self.is_stopping.get() { interrupt.wait_for_another().await } else { interrupt.wait().await }
+        };
         let deadline = self.deadline.get();
         let outcome = tokio::select! {
             output = work => Ok(output),
-            () = interrupt.wait() => Err("interrupted".to_owned()),
+            () = signal => Err("interrupted"),
             () = tokio::time::sleep_until(deadline.unwrap_or_else(Instant::now).into()), if deadline.is_some() => {
-                Err("--command-timeout has ended".to_owned())
+                Err("--command-timeout has ended")
             }
         };
         self.interrupt.set(Some(interrupt));
-        if outcome.is_err() {
-            self.deadline.set(None);
-        }
         outcome
     }
 
@@ -159,7 +200,7 @@ impl Sites for Connections<'_> {
         // The outcome of a change is awaited, so that the command can tell what state it leaves.
         let is_stoppable =
             request == Request::Probe || is_read && !(site == Site::Primary && self.step.get().is_some());
-        let response = if is_stoppable { self.unless_stopped(response).await? } else { response.await };
+        let response = self.await_unless_stopped(is_stoppable, response).await?;
         let json =
             response.map_err(|_| format!("no response within {limit:?}"))?.map_err(|it| self.explain(&it))?;
         serde_json::from_slice(&json).map_err(|error| format!("a malformed response: {error}"))
@@ -171,13 +212,13 @@ impl Sites for Connections<'_> {
             *most = entries.max(*most);
             progress.show(*most - entries, *most);
         }
-        self.unless_stopped(tokio::time::sleep(POLL)).await
+        self.await_unless_stopped(true, tokio::time::sleep(POLL)).await
     }
 
     fn begin(&self, step: Step) {
         self.step.set(Some(step));
         *self.progress.borrow_mut() = (Progress::new("applying the archive on the standby"), 0);
-        warn(match step {
+        say(match step {
             Step::CatchingUp => "Waiting for the standby to catch up. The primary still serves.",
             Step::Sealing => "Sealing the primary.",
             Step::AwaitingSeal => "Waiting for the standby to apply the seal.",
@@ -190,7 +231,7 @@ impl Sites for Connections<'_> {
     fn warn(&self, text: &str) {
         if self.warned.borrow_mut().insert(text.to_owned()) {
             Progress::erase();
-            warn(format!("Warning: {}", printable(text)));
+            warning(printable(text));
         }
     }
 }

@@ -79,7 +79,7 @@ impl TwoSites {
             let standby = host.standby().expect("it is a standby");
             let status = standby.status(self.cluster.now, host.unix_time_us());
             standby.is_promoted()
-                || matches!(status.seal, Seal::HandedToThis(_) | Seal::HandedToOther)
+                || matches!(status.seal, Seal::HandedToThis | Seal::HandedToOther)
                 || status.state == State::Following
                     && status.record.position.is_some_and(|at| at.index >= index)
         })

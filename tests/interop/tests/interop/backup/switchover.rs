@@ -182,6 +182,12 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
     step(&primary, &json!("seal"));
     let mut command = Command::new(ours("etcdctl"));
     command.args(["--endpoints", &primary, "standby", "switchover", "--standby", &standby]);
+    // As in a pipeline whose reader has gone.
+    let mut piped = Command::new(command.get_program());
+    piped.args(command.get_args()).arg("--command-timeout=2s").stderr(std::io::pipe().unwrap().1);
+    assert!(!piped.status().unwrap().success());
+    put(&programs, &primary, "after the timeout");
+    step(&primary, &json!("seal"));
     let mut waiting = Server::spawn(command, second.path());
     waiting.wait_for("Waiting for the standby to apply the seal");
     let (status, output) = waiting.end_with(Signal::INT);
@@ -196,9 +202,19 @@ fn a_rerun_finishes_after_the_handover_and_an_interrupt_lifts_the_seal() {
     step(&primary, &json!({ "hand_over": { "seal": seal, "standby": tag } }));
     assert_eq!(step(&primary, &json!("unseal"))["seals"][0], seal);
     [old, new].into_iter().for_each(Server::kill);
-    let _servers = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
+    let copy = Place::new("copy");
+    programs.run_command(Command::new("cp").arg("-a").args([second.data(), copy.data()])).expect_success();
+    let (_old, new) = (archive.start(&first, &[]), archive.start_standby(&second, &[]));
     switchover(&programs, &primary, &standby, &[]).expect_success();
     assert_eq!(content(&programs, &standby), expected);
+
+    // Its volume is rolled back to before the promotion.
+    new.kill();
+    std::fs::remove_dir_all(second.data()).unwrap();
+    std::fs::rename(copy.data(), second.data()).unwrap();
+    let _copy = archive.start_standby(&second, &[]);
+    fails_with(&switchover(&programs, &primary, &standby, &[]), "older copy");
+    fails_with(&etcdctl(&programs, &standby, &["standby", "promote"]), "the primary is sealed");
 }
 
 #[test]
