@@ -145,7 +145,7 @@ impl TwoSites {
         (0..self.standbys.len()).find(|number| handed_to.is_some() && tag(*number) == handed_to).unwrap_or(0)
     }
 
-    /// Once the standby has applied its handover, `promote` needs neither the primary nor a flag.
+    /// Only the primary can tell that the standby is no old copy, so a plain `promote` does not finish a switchover.
     fn promote_after_handover(&mut self) -> Result<(), Text> {
         let (shared, operator) = (self.shared.clone(), Operator::new(&self.shared, self.successor()));
         if shared.checks.borrow().handed_to.is_none() || shared.checks.borrow().promoted.is_some() {
@@ -153,8 +153,10 @@ impl TwoSites {
         }
         shared.world.reach("promotions after a handover");
         self.complete("a promotion after a handover does not end", async move {
-            let result = operator.promote(Wish::default()).await;
-            result.map(drop).map_err(|error| format!("a promotion after a handover fails: {error}"))
+            match operator.promote(Wish::default()).await.map_err(|error| error.to_string()) {
+                Err(error) if error.contains("switchover again") => Ok(()),
+                other => Err(format!("a plain promotion after a handover gives {:?}", other.map(drop))),
+            }
         })
     }
 
