@@ -45,7 +45,7 @@ impl History {
             // carries no term and no log position, so it cannot bring another history in.
             MessageType::MsgProp | MessageType::MsgReadIndex => true,
             _ if !self.admits(replica, id) => false,
-            MessageType::MsgSnap => difference.is_none(),
+            MessageType::MsgSnap => difference.is_none() && !self.awaits_lineage(replica, id),
             // As leader it would send its state to members that do not know of the difference yet.
             MessageType::MsgVote | MessageType::MsgPreVote => {
                 difference.is_none() || self.leaves_state_to_alarm
@@ -59,6 +59,14 @@ impl History {
             }
             _ => true,
         }
+    }
+
+    /// Whether this member is suspended, and cannot compare its digest with that of the oxetcd member `id`. That one may have
+    /// just been repaired by a peer of the other history, and its snapshot would discard this member's state unnoticed.
+    fn awaits_lineage(&self, replica: &Replica, id: MemberId) -> bool {
+        let peer = &self.peers[&id];
+        let is_incomparable = peer.head().is_some() && !peer.shares_lineage(&replica.apply.digest);
+        replica.supervisor.state().is_suspended() && is_incomparable && !peer.agrees_at(0)
     }
 
     /// Whether `id` is another member. It then has an entry in `peers`.
