@@ -229,11 +229,13 @@ fn link_test_build(bin: &Path) -> anyhow::Result<()> {
     let artifacts = Artifacts::build(&mut process::build_command(&process::PROGRAMS))?;
     let dependencies = process::target().join(process::PROFILE).join("deps");
     std::fs::create_dir_all(bin)?;
-    for (program, library) in PROGRAMS.into_iter().zip(["etcd", "ctl", "utl"]) {
+    for program in PROGRAMS {
         let mut rustc = Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
         rustc.args(["--edition=2024", "-Copt-level=1", RUSTFLAGS]);
         rustc.arg(format!("-Ldependency={}", dependencies.display()));
-        rustc.arg(format!("--extern={library}={}", artifacts.library(library)?.display()));
+        for library in ["etcd", "ctl", "utl"] {
+            rustc.arg(format!("--extern={library}={}", artifacts.library(library)?.display()));
+        }
         rustc.arg(process::root().join("shell").join(program).join("src/main.rs"));
         process::run(rustc.arg("-o").arg(bin.join(program)))?;
     }
