@@ -1,6 +1,6 @@
 # docs/kubernetes.md explains these; values.schema.json checks them.
 
-# Members. Change it with `helm upgrade`, which also adds and removes them. An odd number tolerates the most failures.
+# Pods. The members follow their number, however it is changed. An odd number tolerates the most failures.
 replicas: 3
 
 image:
@@ -52,7 +52,7 @@ tls:
     existingSecret: ""
     files: {cert: tls.crt, key: tls.key, ca: ca.crt}
     requireClientCertificate: false
-  # It cannot be turned on or off after the installation.
+  # After the installation, it can be turned on or off only while there is one replica.
   peer:
     enabled: false
     existingSecret: ""
@@ -104,9 +104,11 @@ recovery:
   # The pod that continues alone after a quorum has lost its volumes.
   survivor: ""
 
-# The Job that removes members before a scale-down.
-scaleDownHook:
-  enabled: true
+rbac:
+  # A Role to read this one StatefulSet. Without that right, a scale-down removes no member.
+  create: true
+# A surplus member waits for its removal before it exits, and the last upload of a backup may be slow.
+terminationGracePeriodSeconds: 180
 
 service:
   type: ClusterIP

@@ -42,7 +42,11 @@
   {{- fail "extraArgs would override auth.existingSecret; to turn auth off, set auth.turningOff=true" -}}
 {{- end -}}
 {{- with .Values.recovery.survivor -}}
-  {{- if not (contains (print "," . "=") (print "," (include "oxetcd.members" $))) -}}
+  {{- $pods := list -}}
+  {{- range until (int (max $.Values.replicas (dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" $.Release.Namespace $name)))) -}}
+    {{- $pods = append $pods (printf "%s-%d" $name .) -}}
+  {{- end -}}
+  {{- if not (has . $pods) -}}
     {{- fail (printf "recovery.survivor must be the name of a pod, such as %s-0" $name) -}}
   {{- end -}}
 {{- end -}}
@@ -62,8 +66,10 @@
   {{- if and $standby (not (contains "--standby-url" $running)) -}}
     {{- fail "a running cluster cannot become a standby; install a new release with empty volumes, or if standby.url was cleared before the promotion, run `helm rollback`" -}}
   {{- end -}}
-  {{- if ne (contains "https://0.0.0.0:2380" $running) $.Values.tls.peer.enabled -}}
-    {{- fail "tls.peer.enabled cannot change, because the member list holds the peer URLs; restore a backup into a new release" -}}
+  {{- /* A sole member updates its own peer URL. */ -}}
+  {{- $isSole := and (eq (int .spec.replicas) 1) (eq (int $.Values.replicas) 1) -}}
+  {{- if and (ne (contains "https://0.0.0.0:2380" $running) $.Values.tls.peer.enabled) (not $isSole) -}}
+    {{- fail "tls.peer.enabled cannot change, because the member list holds the peer URLs; in three upgrades, set replicas=1, change it, and scale up again, or restore a backup into a new release" -}}
   {{- end -}}
   {{- if not (contains (print "." (include "oxetcd.domain" $) ":2380") $running) -}}
     {{- fail (printf "the members' peer URLs do not end in %s:2380; set clusterDomain as it was" (include "oxetcd.domain" $)) -}}
@@ -80,6 +86,7 @@
     {{- fail "auth would stay enabled, and members could not rejoin; keep auth.existingSecret, or see \"Auth\" in docs/kubernetes.md" -}}
   {{- end -}}
   {{- if contains "BITNAMI_DEBUG" $running }}{{ include "oxetcd.adoptionChecks" (list $ . $running) }}{{ end -}}
+  {{- if lt (int $.Values.replicas) (int .spec.replicas) }}{{ include "oxetcd.shrinkChecks" (list $ .) }}{{ end -}}
 {{- end -}}
 {{- end -}}
 

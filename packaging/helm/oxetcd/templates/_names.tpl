@@ -52,3 +52,6 @@ labels:
 
 {{/* Empty unless the release is a standby. With --reuse-values, a release of an older chart has no `standby` at all. */}}
 {{- define "oxetcd.standbyUrl" }}{{ (.Values.standby).url | default "" }}{{ end -}}
+
+{{/* Not empty unless rbac.create is false. A release of an older chart has no `rbac` either. */}}
+{{- define "oxetcd.createsRole" }}{{ if ne (toString (.Values.rbac).create) "false" }}true{{ end }}{{ end -}}

@@ -1,6 +1,12 @@
 {{- include "oxetcd.checks" . -}}
 {{- $name := include "oxetcd.name" . -}}
 {{- $secrets := include "oxetcd.secrets" . | fromJson -}}
+{{- /* The token goes elsewhere if extraVolumeMounts has something at, above or below the standard path. */ -}}
+{{- $isTokenPathTaken := false -}}
+{{- range .Values.extraVolumeMounts -}}
+  {{- if regexMatch "^(/var)?/run(/secrets(/kubernetes.io(/serviceaccount(/.*)?)?)?)?$" (clean (toString .mountPath)) }}{{ $isTokenPathTaken = true }}{{ end -}}
+{{- end -}}
+{{- $tokenPath := $isTokenPathTaken | ternary "/etc/etcd/stateful-set" "/var/run/secrets/kubernetes.io/serviceaccount" -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -25,6 +31,7 @@ spec:
     spec:
       {{- include "oxetcd.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 180 | int }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{ toJson . }}
       {{- end }}
@@ -60,6 +67,11 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- /* Variables instead of flags, because an older image ignores a variable that it does not know. */}}
+            - {name: ETCD_STATEFUL_SET, value: {{ quote $name }}}
+            {{- if $isTokenPathTaken }}
+            - {name: ETCD_STATEFUL_SET_TOKEN_DIR, value: {{ $tokenPath }}}
+            {{- end }}
             {{- if include "oxetcd.standbyUrl" . }}
             {{- /* A standby must name only itself, also if it restarts after an upgrade has put more members into the ConfigMap. */}}
             - {name: ETCD_INITIAL_CLUSTER, value: {{ include "oxetcd.members" . | quote }}}
@@ -93,6 +105,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
             - {name: tmp, mountPath: /tmp}
+            - {name: stateful-set-token, mountPath: {{ $tokenPath }}, readOnly: true}
             {{- if .Values.backup.existingClaim }}
             - {name: backup, mountPath: /backup}
             {{- end }}
@@ -100,6 +113,13 @@ spec:
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: tmp, emptyDir: {}}
+        {{- /* Not mounted automatically, so that injected sidecars do not get the token. */}}
+        - name: stateful-set-token
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 3600}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+              - downwardAPI: {items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]}
         {{- with .Values.backup.existingClaim }}
         - {name: backup, persistentVolumeClaim: {claimName: {{ quote . }}}}
         {{- end }}

@@ -1,0 +1,52 @@
+{{/* The members perform a scale-down themselves. These templates cover the cases in which they cannot. */}}
+
+{{/* Not empty if this image is one of releases 0.1 to 0.3, whose members do not read their StatefulSet. */}}
+{{- define "oxetcd.isOldImage" }}{{ regexFind "(:v?|oxetcd\\.)0\\.[123]([^0-9]|$)" . }}{{ end -}}
+
+{{/* Rejects a scale-down that would leave the members of the deleted pods. Takes the root context and the running StatefulSet. */}}
+{{- define "oxetcd.shrinkChecks" -}}
+{{- $root := first . -}}
+{{- $set := index . 1 -}}
+{{- $name := $set.metadata.name -}}
+{{- $wanted := int $root.Values.replicas -}}
+{{- $byHand := printf "or run `etcdctl member prune --keep=%s` and `kubectl scale statefulset %s --replicas=%d` first" (include "oxetcd.members" $root) $name $wanted -}}
+{{- if include "oxetcd.isOldImage" (print ":" $root.Values.image.tag) -}}
+  {{- fail (printf "image.tag=%s cannot remove members in a scale-down; upgrade to a newer image with replicas=%d and scale afterwards, %s" $root.Values.image.tag (int $set.spec.replicas) $byHand) -}}
+{{- end -}}
+{{- /* During a rollout, pods are older than the template. */ -}}
+{{- $specs := list $set.spec.template.spec -}}
+{{- range until (int $set.spec.replicas) -}}
+  {{- with lookup "v1" "Pod" $root.Release.Namespace (printf "%s-%d" $name .) }}{{ $specs = append $specs .spec }}{{ end -}}
+{{- end -}}
+{{- range $specs -}}
+  {{- $container := include "oxetcd.etcdContainer" . | fromJson -}}
+  {{- if or (not (regexMatch "\"ETCD_STATEFUL_SET\"|--stateful-set=" (toJson $container))) (include "oxetcd.isOldImage" $container.image) -}}
+    {{- fail (printf "the running pods cannot remove members in a scale-down; upgrade with replicas=%d and scale once the rollout is complete, %s" (int $set.spec.replicas) $byHand) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+If no pod runs, and the claims are so many that the new pods may be no quorum of their members: the number of replicas that
+is one. Otherwise empty. It is only a hint, because a scale-down leaves the claims of removed members too.
+*/}}
+{{- define "oxetcd.quorumOfClaims" -}}
+{{- $name := include "oxetcd.name" . -}}
+{{- if not (dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) -}}
+  {{- $members := 0 -}}
+  {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}
+    {{- if regexMatch (printf "^data-%s-[0-9]+$" (regexQuoteMeta $name)) .metadata.name -}}
+      {{- $members = max $members (add1 (splitList "-" .metadata.name | last | atoi)) -}}
+    {{- end -}}
+  {{- end -}}
+  {{- $quorum := add1 (div $members 2) -}}
+  {{- if lt (int .Values.replicas) (int $quorum) }}{{ $quorum }}{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The container named etcd of a pod's spec, or else the first one, as JSON. An injected sidecar may come first. */}}
+{{- define "oxetcd.etcdContainer" -}}
+{{- $container := first .containers -}}
+{{- range .containers }}{{ if eq .name "etcd" }}{{ $container = . }}{{ end }}{{ end -}}
+{{- toJson $container -}}
+{{- end -}}
