@@ -2,6 +2,8 @@
 //!
 //! As in [`crate::replace`], the member list is the only state.
 
+pub mod check;
+
 use crate::InitialCluster;
 use crate::replace::{Observation, shares_url};
 use proto::etcdserverpb::Member;

@@ -1,5 +1,7 @@
 //! `member prune`: drives [`membership::prune`] through the Cluster API.
 
+mod check;
+
 use super::change::simple;
 use super::target::{label, labels, proxy_problem};
 use crate::print::Format;
@@ -19,6 +21,10 @@ pub(crate) const PRUNE: Command = Command {
     usage: "--keep <name=peerURL,...> [options]",
     about: "Removes all members but those listed, after moving the leadership to one that stays",
     flags: &[
+        Flag::switch(
+            "check",
+            "change nothing, and fail unless the members are exactly those of --keep, all healthy voters",
+        ),
         Flag::switch("dry-run", "print the steps, and change nothing"),
         Flag {
             kind: Kind::List,
@@ -50,6 +56,13 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         return Err(Failure::arguments("list the members that stay in --keep, as name or name=peerURL"));
     }
     let session = Session::new(invocation, &[Format::Simple])?;
+    if invocation.flags.bool("check") {
+        let others = ["dry-run", "if-available", "allow-missing"];
+        if let Some(other) = others.into_iter().find(|name| invocation.flags.bool(name)) {
+            return Err(Failure::arguments(format!("give either --check or --{other}")));
+        }
+        return check::run(&session, &keep);
+    }
     let mut driver =
         Driver { keep, config: session.config.clone(), flags: &session.flags, has_reached: false };
     let (began, mut reported) = (Instant::now(), String::new());
