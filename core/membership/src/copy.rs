@@ -31,6 +31,8 @@ pub struct Observation<'a> {
     pub responder: Responder,
     /// `--initial-cluster` [describes a cluster](describes_a_cluster), and names no member at the URLs that the directory or the peers have.
     pub lists_only_strangers: bool,
+    /// With `--stateful-set`: whether the recorded peer URLs have this pod's host name.
+    pub is_recorded_at_pod: Option<bool>,
 }
 
 /// What the member does.
@@ -43,6 +45,9 @@ pub enum Verdict {
     Copy,
     /// It asks again: its flags describe another cluster, and the original may only be down.
     Wait,
+    /// It exits: it is the pod that the others dial, but with another scheme or port. It could still dial them and become ready,
+    /// and the rollout would go on until no member reaches another.
+    Unreachable,
 }
 
 /// Whether a directory with these `members` has to be checked at all. It costs nothing while the flags match the record.
@@ -62,8 +67,12 @@ pub fn judge(seen: Observation<'_>) -> Verdict {
         // `member update` has moved it here. Its old address may have been given to another member since.
         _ if shares_url(seen.known_to_peers, seen.advertised) => Verdict::Start,
         Responder::Itself => Verdict::Start,
+        _ if seen.is_recorded_at_pod == Some(true) => Verdict::Unreachable,
         Responder::Original => Verdict::Copy,
-        Responder::Nobody if seen.lists_only_strangers => Verdict::Wait,
+        // A pod keeps its host name for life, so this one was another.
+        Responder::Nobody if seen.lists_only_strangers || seen.is_recorded_at_pod == Some(false) => {
+            Verdict::Wait
+        }
         // One member was moved without an update, which etcd allows.
         Responder::Nobody => Verdict::Start,
     }
@@ -83,7 +92,28 @@ mod tests {
             (&there, Responder::Itself, true, Verdict::Start),
             (&here, Responder::Original, true, Verdict::Start),
         ] {
-            let seen = Observation { advertised: &here, known_to_peers, responder, lists_only_strangers };
+            let seen = Observation {
+                advertised: &here,
+                known_to_peers,
+                responder,
+                lists_only_strangers,
+                is_recorded_at_pod: None,
+            };
+            assert_eq!(judge(seen), verdict, "{seen:?}");
+        }
+        for (known_to_peers, is_recorded_at_pod, verdict) in [
+            (&there, Some(true), Verdict::Unreachable),
+            (&there, Some(false), Verdict::Wait),
+            (&here, Some(true), Verdict::Start),
+        ] {
+            let (responder, lists_only_strangers) = (Responder::Nobody, false);
+            let seen = Observation {
+                advertised: &here,
+                known_to_peers,
+                responder,
+                lists_only_strangers,
+                is_recorded_at_pod,
+            };
             assert_eq!(judge(seen), verdict, "{seen:?}");
         }
         let members = [&here, &there].map(|urls| Member { peer_urls: urls.to_vec(), ..Member::default() });

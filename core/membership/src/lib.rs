@@ -18,6 +18,8 @@ mod member;
 mod peer_release;
 pub mod prune;
 pub mod replace;
+mod shrink;
+pub mod stateful_set;
 mod strict;
 mod url;
 mod v2_request;

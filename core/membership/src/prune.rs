@@ -6,6 +6,7 @@ pub mod check;
 
 use crate::InitialCluster;
 use crate::replace::{Observation, shares_url};
+use crate::shrink::{self, Candidate};
 use proto::etcdserverpb::Member;
 use types::MemberId;
 
@@ -28,8 +29,8 @@ pub enum Step {
 )]
 #[non_exhaustive]
 pub struct NoQuorum {
-    healthy: usize,
-    needed: usize,
+    pub(crate) healthy: usize,
+    pub(crate) needed: usize,
 }
 
 /// The names in `keep` that match no member, neither by name nor by peer URL. A typing error there would remove a member.
@@ -74,21 +75,13 @@ pub fn next(
     seen: Observation<'_>,
     leader: Option<MemberId>,
 ) -> Result<Step, NoQuorum> {
-    let is_kept = |member: &&Member| keep.iter().any(|(name, urls)| matches(name, urls, member));
-    let is_healthy = |member: &Member| seen.healthy.contains(&MemberId(member.id));
-    let (kept, surplus): (Vec<_>, Vec<_>) = seen.members.iter().partition(is_kept);
-    // Learners first, which could be promoted meanwhile; then those that add to the quorum without helping to reach it.
-    let Some(next) = surplus.iter().min_by_key(|member| (!member.is_learner, is_healthy(member))) else {
-        return Ok(Step::Done);
+    let candidate = |member: &Member| Candidate {
+        id: MemberId(member.id),
+        is_learner: member.is_learner,
+        is_surplus: !keep.iter().any(|(name, urls)| matches(name, urls, member)),
+        is_healthy: seen.healthy.contains(&MemberId(member.id)),
     };
-    let voters: Vec<_> = kept.into_iter().filter(|member| !member.is_learner).collect();
-    let healthy: Vec<_> = voters.iter().filter(|member| is_healthy(member)).collect();
-    let needed = voters.len() / 2 + 1;
-    if healthy.len() < needed {
-        return Err(NoQuorum { healthy: healthy.len(), needed });
-    }
-    let must_move = surplus.iter().any(|member| Some(MemberId(member.id)) == leader);
-    Ok(if must_move { Step::MoveLeader(MemberId(healthy[0].id)) } else { Step::Remove(MemberId(next.id)) })
+    shrink::next(&Vec::from_iter(seen.members.iter().map(candidate)), leader)
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ pub mod root_user;
 mod scan;
 pub mod seal;
 pub mod standby;
+pub mod stateful_set;
 pub mod streamed;
 pub mod switchover;
 pub mod usage;

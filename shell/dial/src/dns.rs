@@ -86,6 +86,14 @@ impl Resolver {
         }
     }
 
+    /// Whether the name `host` has an address; `None` if no server has told.
+    pub async fn has_host(&self, host: &str) -> Option<bool> {
+        match self.lookup_host(host).await {
+            Ok(_) => Some(true),
+            Err(error) => error.to_string().ends_with(lookup::NOT_FOUND).then_some(false),
+        }
+    }
+
     /// All names of `ip`, without a trailing dot.
     pub async fn lookup_names(&self, ip: IpAddr) -> io::Result<Vec<String>> {
         Ok(self.ask(Question::Names(ip.to_canonical())).await?.names)

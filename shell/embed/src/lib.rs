@@ -16,6 +16,7 @@ mod fail_points;
 mod program;
 mod report;
 mod running;
+mod stateful_set;
 mod tasks;
 mod v2_proxy;
 

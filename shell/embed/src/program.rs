@@ -144,7 +144,9 @@ fn serve(
         removal::record(&config.data_path());
         // One that never served was removed before this start, and may rejoin at once.
         if running.has_served() {
-            idle_until_signalled(config, &running);
+            if STOP_SIGNAL.get().is_none() {
+                idle_until_signalled(config, &running);
+            }
             return finish(config, log, &Ended::Stopped);
         }
     }
@@ -273,12 +275,12 @@ fn idle_until_signalled(config: &Config, running: &Running) {
         "this member was removed from the cluster; it idles until it is stopped, and rejoins at its next start"
     );
     running.disconnect();
-    let wait = || _ = STOP_SIGNAL.wait();
-    let served =
-        options(config).and_then(|options| removal::idle(options, wait).map_err(|error| error.to_string()));
+    let is_stopped = || STOP_SIGNAL.get().is_some();
+    let served = options(config)
+        .and_then(|options| removal::idle(&options, is_stopped).map_err(|error| error.to_string()));
     if let Err(error) = served {
         tracing::warn!(error, "cannot respond to probes");
-        wait();
+        STOP_SIGNAL.wait();
     }
 }
 

@@ -9,6 +9,7 @@ use crate::drive::measured_disk::MeasuredDisk;
 use crate::drive::peers::Peers;
 use crate::drive::raft_loop::{Driver, Notice};
 use crate::embedded::Extensions;
+use crate::stateful_set;
 use crate::tasks::backup::{Backup, OpenedBackup};
 use crate::tasks::corruption::{self, CorruptionChecks};
 use crate::tasks::defragment;
@@ -103,6 +104,8 @@ pub struct Running {
     backup: Arc<Mutex<Option<Backup>>>,
     /// Whether clients are sent away as soon as the member is removed. In etcd their writes hang until it exits, a second later.
     sheds_clients: bool,
+    /// With `--stateful-set`.
+    pod: Mutex<Option<stateful_set::Task>>,
     /// Sends what is left when it is dropped.
     spans: Mutex<Option<spans::Exporter>>,
 }
@@ -215,7 +218,9 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
     }
     let (data_dir, enables_v2) = (options.boot.data_dir, options.extensions.settings.v2 == V2Api::V2Store);
     peers.pool.run_on(0, move || crate::tasks::v2_tasks::spawn(local(), &data_dir, enables_v2));
+    let set = options.extensions.settings.stateful_set.clone();
     Ok(Running {
+        pod: Mutex::new(set.map(|set| stateful_set::Task::start(set, &member, &net))),
         member,
         info,
         notices: Mutex::new(received),
@@ -440,8 +445,10 @@ impl Running {
     }
 
     /// Shuts down gracefully: clients first, whose RPCs in flight get up to `grace`, then WAL and backend. Returns once the
-    /// clients are gone; [`Running::wait_ended`] sees the end.
+    /// clients are gone; [`Running::wait_ended`] sees the end. With `--stateful-set`, a scale-down is completed before all that.
     pub fn shut_down(&self, grace: Duration) {
+        let pod = self.pod.lock().take();
+        pod.into_iter().for_each(stateful_set::Task::prepare_to_stop);
         // As in etcd; after a crash the next start replaces them.
         self.remove_socket_files();
         self.close_clients(grace);

@@ -16,6 +16,9 @@ use v3rpc::{Local, ReadKind};
 /// A write or fsync that takes this long fails the read checks. It is the disk's share of etcd's request timeout.
 const DISK_STALL: Duration = Duration::from_secs(5);
 
+/// The line of `/readyz` for `--stateful-set`.
+const POD_CHECK: &str = "stateful_set";
+
 /// `/health`: alarms, then leader, then a read. `exclude=NOSPACE` or `CORRUPT` passes over that alarm;
 /// `serializable=true` asks this member alone.
 pub(crate) async fn health(query: &Query<'_>, local: &Local, site: &Site) -> HttpResponse {
@@ -279,6 +282,18 @@ impl Checkup {
         let condition = local.member().condition();
         if self.probe == Probe::Readyz && self.only.is_none() && condition == Condition::Unverified {
             lines.push_str(&format!("[+]history {}: {}\n", condition.name(), condition.reason()));
+        }
+        let is_excluded = query.values("exclude").any(|excluded| excluded == POD_CHECK);
+        let is_asked = self.probe == Probe::Readyz && self.only.is_none() && !is_excluded;
+        if let Some(pod) = local.member().pod.lock().clone().filter(|_| is_asked) {
+            // A shortage explains a failure, but is none: the surplus pods may still run.
+            match pod.shortage.filter(|_| has_failed).or(pod.unreachable) {
+                Some(reason) => {
+                    has_failed = true;
+                    lines.push_str(&format!("[-]{POD_CHECK} failed: {reason}\n"));
+                }
+                None => lines.push_str(&format!("[+]{POD_CHECK} ok\n")),
+            }
         }
         if has_failed {
             let check = self.only.map(|check| format!("/{}", check.name())).unwrap_or_default();

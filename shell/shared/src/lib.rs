@@ -4,9 +4,11 @@
 
 mod logins;
 mod member;
+mod pod;
 mod proposer;
 pub mod stats;
 
 pub use logins::{LoginSettings, Logins, TokenKind};
 pub use member::{Clock, Limits, Member, Memory};
+pub use pod::PodStatus;
 pub use proposer::{Proposer, ToNode};

@@ -95,6 +95,8 @@ pub struct Member {
     pub overload: service::overload::Overload,
     /// Which peers can apply v2 entries.
     pub v2_capabilities: service::v2::Capabilities,
+    /// With `--stateful-set`.
+    pub pod: Mutex<Option<crate::PodStatus>>,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
     /// When the member started, and when its leader last changed, on `clock`.
     started_at: u64,
@@ -135,6 +137,7 @@ impl Member {
             standby: None,
             overload: service::overload::Overload::default(),
             v2_capabilities: service::v2::Capabilities::default(),
+            pod: Mutex::default(),
             attachment: OnceLock::new(),
             started_at: memory.1(),
             leader_changed_at: AtomicU64::new(memory.1()),

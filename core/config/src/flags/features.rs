@@ -143,6 +143,20 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     Flag::new(
         Section::Own,
+        "stateful-set",
+        Kind::Text,
+        "",
+        "Name of the Kubernetes StatefulSet of this pod. The members then keep the membership equal to its pods.",
+    ),
+    Flag::new(
+        Section::Own,
+        "stateful-set-token-dir",
+        Kind::Text,
+        "/var/run/secrets/kubernetes.io/serviceaccount",
+        "Directory with the files token, ca.crt and namespace, with which --stateful-set is read.",
+    ),
+    Flag::new(
+        Section::Own,
         "auto-rejoin-survivor",
         Kind::Text,
         "",

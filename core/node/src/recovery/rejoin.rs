@@ -23,6 +23,8 @@ pub enum RejoinStep {
     WaitFor(Vec<String>),
     /// Restore the backup as a cluster of one, which the others then join.
     Restore,
+    /// Bootstrap a cluster of one, which the others then join.
+    FoundAlone,
 }
 
 /// What a member with an empty directory may do if it finds no cluster.
@@ -37,6 +39,8 @@ pub enum Founding {
     Unconfirmed,
     /// Restore a backup on the same terms as [`Founding::Confirmed`], if its name is the first in `--initial-cluster`.
     Restore,
+    /// Bootstrap alone on the same terms. Pods may count their siblings differently, and must not found a cluster each.
+    Alone,
 }
 
 /// The attempts of one member to return to its cluster.
@@ -64,7 +68,7 @@ impl Rejoining {
     pub fn waiting(&self) -> Waiting {
         match self.founding {
             Founding::Never => Waiting::ToRejoin,
-            Founding::Confirmed | Founding::Unconfirmed => Waiting::ToBootstrap,
+            Founding::Confirmed | Founding::Unconfirmed | Founding::Alone => Waiting::ToBootstrap,
             Founding::Restore => Waiting::ToRestore,
         }
     }
@@ -106,18 +110,24 @@ impl Rejoining {
             match (awaits_first_start(peer_urls, &bootstrap::member_lists(peers)), self.founding) {
                 (Some(false), _) | (None, Founding::Never) => return None,
                 (_, Founding::Never | Founding::Unconfirmed) => return Some(RejoinStep::Open),
-                (_, Founding::Confirmed) => {
+                (_, Founding::Confirmed) | (Some(true), Founding::Alone) => {
                     (bootstrap::bootstrap_blockers(peer_urls, peers), RejoinStep::Open)
                 }
                 (_, Founding::Restore) => {
-                    let first = peers.iter().filter(|peer| *peer.name < *name).min_by_key(|peer| &peer.name);
-                    (
-                        first.map_or_else(|| bootstrap::restore_blockers(peers), |first| vec![first]),
-                        RejoinStep::Restore,
-                    )
+                    (unless_first(name, peers, bootstrap::restore_blockers(peers)), RejoinStep::Restore)
+                }
+                (None, Founding::Alone) => {
+                    let blockers = bootstrap::bootstrap_blockers(peer_urls, peers);
+                    (unless_first(name, peers, blockers), RejoinStep::FoundAlone)
                 }
             };
         let names: Vec<_> = blockers.into_iter().map(|peer| peer.name.clone()).collect();
         Some(if names.is_empty() { step } else { RejoinStep::WaitFor(names) })
     }
+}
+
+/// The member with the first name waits for `blockers`, and all others wait for that member.
+fn unless_first<'a>(name: &str, peers: &'a [Peer], blockers: Vec<&'a Peer>) -> Vec<&'a Peer> {
+    let first = peers.iter().filter(|peer| *peer.name < *name).min_by_key(|peer| &peer.name);
+    first.map_or(blockers, |first| vec![first])
 }

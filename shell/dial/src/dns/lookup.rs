@@ -22,7 +22,7 @@ const SILENT_PERIOD: Duration = Duration::from_secs(60);
 const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long A records wait for the AAAA response, which some firewalls drop.
 const AAAA_GRACE: Duration = Duration::from_secs(2);
-const NOT_FOUND: &str = "no such host";
+pub(super) const NOT_FOUND: &str = "no such host";
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Question {

@@ -1,6 +1,7 @@
 //! Keeps a copy of a data directory away from the cluster that it was copied from; see [`membership::copy`].
 
 use crate::bootstrap::joining;
+use crate::bootstrap::waiting::WaitingServer;
 use crate::configure::descriptors;
 use crate::running::{bind, http_only};
 use crate::{Options, StartError};
@@ -17,8 +18,8 @@ use tokio::runtime::{Builder, LocalOptions};
 use types::{ClusterId, MemberId};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Attempts between two warnings.
-const ATTEMPTS_PER_WARNING: usize = 10;
+const LOOKS_LIKE_COPY: &str = "the data directory looks like a copy, because its peer URLs do not lead here, and \
+    --initial-cluster names none of its members";
 const REMEDY: &str = "to make a cluster of its own from a copy, use etcdutl snapshot restore --skip-hash-check on its \
     member/snap/db; if this is the member itself, correct --initial-advertise-peer-urls or run etcdctl member update";
 
@@ -40,7 +41,8 @@ pub(super) fn check(options: &Options) -> Result<(), StartError> {
     let Some((cluster, id)) = identity else { return Ok(()) };
     let Some(own) = members.iter().find(|member| member.id == id) else { return Ok(()) };
     let (probe, recorded) = (Probe::start(options)?, own.peer_urls.join(","));
-    for attempt in 0.. {
+    let mut probes = WaitingServer::for_probes(options)?;
+    loop {
         match observe(options, &probe, (cluster, id), &members)? {
             Verdict::Start => break,
             Verdict::Copy => {
@@ -51,12 +53,18 @@ pub(super) fn check(options: &Options) -> Result<(), StartError> {
                     advertised.join(",")
                 )));
             }
-            _ if attempt % ATTEMPTS_PER_WARNING == 0 => tracing::warn!(
+            Verdict::Unreachable => {
+                return Err(StartError::Flags(format!(
+                    "the other members dial this one at the peer URL {recorded}, but it now advertises {}. Scheme and port \
+                     cannot change in a rollout; undo the change, or make it while the StatefulSet has one replica",
+                    advertised.join(",")
+                )));
+            }
+            _ if probes.set_reason(LOOKS_LIKE_COPY) => tracing::warn!(
                 "local-member-id" = %id,
                 "recorded-peer-urls" = recorded,
                 remedy = REMEDY,
-                "waiting: the data directory looks like a copy, because its peer URLs do not lead here, and \
-                 --initial-cluster names none of its members"
+                "waiting: {LOOKS_LIKE_COPY}"
             ),
             _ => {}
         }
@@ -98,7 +106,16 @@ fn observe(
         && copy::describes_a_cluster(options.extensions.settings.listed.len(), is_renamed)
         && !joining::lists_any(options, &lists)?;
     let advertised = &options.advertise_peer_urls;
-    Ok(copy::judge(Observation { advertised, known_to_peers, responder, lists_only_strangers }))
+    let recorded: Vec<_> = urls_of(true).cloned().collect();
+    let pods = options.extensions.settings.stateful_set.as_ref().map(|set| &set.pods);
+    let is_recorded_at_pod = pods.map(|pods| pods.ordinal_at(&recorded) == Some(pods.own()));
+    Ok(copy::judge(Observation {
+        advertised,
+        known_to_peers,
+        responder,
+        lists_only_strangers,
+        is_recorded_at_pod,
+    }))
 }
 
 /// Holds the peer ports until it is dropped, and notices a request with a query that only this process knows.

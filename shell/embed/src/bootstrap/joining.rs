@@ -80,7 +80,7 @@ pub(crate) fn introduce(options: &Options) -> Result<Introduction, JoinError> {
 pub(crate) fn member_lists(options: &Options, urls: &[String]) -> Result<Vec<Vec<Member>>, JoinError> {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     Ok(runtime.block_on(async {
-        let peers = HttpPeers { client: Client::new(options.limits.dialing.clone()), logs_failures: false };
+        let peers = HttpPeers::new(options.limits.dialing.clone());
         join::member_lists(&peers, urls.iter().map(String::as_str).collect()).await
     }))
 }
@@ -108,10 +108,16 @@ fn rejected(rejection: Rejection) -> JoinError {
 }
 
 /// The peers, over their peer ports.
-struct HttpPeers {
+pub(crate) struct HttpPeers {
     client: Rc<Client>,
     /// The peers of a new cluster are not expected to be up yet.
     logs_failures: bool,
+}
+
+impl HttpPeers {
+    pub fn new(dialing: rafthttp::Dialing) -> Self {
+        Self { client: Client::new(dialing), logs_failures: false }
+    }
 }
 
 impl Clock for HttpPeers {

@@ -1,13 +1,15 @@
 //! The start of a member with `--auto-rejoin` or `--initial-restore-url`, up to a data directory that it may open.
 
 use crate::bootstrap::joining::{self, Introduction};
+use crate::bootstrap::others::Others;
 use crate::bootstrap::rejoin_client::Setback;
-use crate::bootstrap::waiting::{self, WaitingServer};
+use crate::bootstrap::waiting::WaitingServer;
 use crate::bootstrap::{copy, fence, removal, survivor};
+use crate::stateful_set::StatefulSet;
 use crate::{Options, Running, StartError};
-use config::Config;
-use membership::InitialCluster;
+use config::{ClusterState, Config};
 use membership::bootstrap::member_lists;
+use membership::{InitialCluster, Member};
 use node::{BootError, Founding, RejoinStep, Rejoining, lost_wal};
 use os::RealDisk;
 use std::sync::Arc;
@@ -49,23 +51,22 @@ pub(crate) fn start(
     };
     // A wrong path must show now, not on the day of a disk failure.
     rejoin.client_config().map_err(StartError::Flags)?;
-    let (others, name) = (rejoin.listed(false), &rejoin.0.name);
-    if others.is_empty() {
+    if options.extensions.settings.stateful_set.is_none() && Others::listed(&options).is_empty() {
         tracing::warn!("--auto-rejoin cannot replace this member: --initial-cluster names no other");
         return start_alone(options, assemble);
     }
     let returns = rejoin.0.settings.bool("auto-rejoin-removed");
     if joining::is_new(&options.boot) {
-        options.extensions.introduction =
-            rejoin.prepare(&options, Rejoining::of_empty(founding(&options)))?;
-    } else if rejoin.0.settings.text("auto-rejoin-survivor") == name
-        && survivor::must_continue_alone(&options, &others)?
+        let founding = rejoin.founding(&options);
+        rejoin.prepare(&options, Rejoining::of_empty(founding))?.configure(&mut options)?;
+    } else if rejoin.0.settings.text("auto-rejoin-survivor") == rejoin.0.name
+        && survivor::must_continue_alone(&options)?
     {
         options.boot.forces_new_cluster = true;
         return start(options, assemble);
     } else if returns && removal::is_recorded(&options.boot.data_dir) {
         tracing::warn!("this member was removed from the cluster; rejoining under a new ID");
-        options.extensions.introduction = rejoin.prepare(&options, Rejoining::of_lost_wal())?;
+        rejoin.prepare(&options, Rejoining::of_lost_wal())?.configure(&mut options)?;
     }
     let mut is_replaced = false;
     loop {
@@ -73,8 +74,11 @@ pub(crate) fn start(
             Err(StartError::Boot(error))
                 if !is_replaced && (error.is_lost_wal() || returns && is_of_removed_member(&error)) =>
             {
+                if Others::of(&options).is_empty()? {
+                    return Err(error.into());
+                }
                 tracing::warn!(%error, "the WAL is unusable; rejoining under a new ID");
-                options.extensions.introduction = rejoin.prepare(&options, Rejoining::of_lost_wal())?;
+                rejoin.prepare(&options, Rejoining::of_lost_wal())?.configure(&mut options)?;
                 is_replaced = options.extensions.introduction.is_some();
             }
             result => return result,
@@ -111,21 +115,38 @@ fn start_alone(
 
 const RESTORING: &str = "restoring a backup";
 
-fn founding(options: &Options) -> Founding {
-    let settings = &options.extensions.settings;
-    if options.joins_existing {
-        Founding::Never
-    } else if settings.restore.is_some() {
-        Founding::Restore
-    } else if settings.waits_for_peers {
-        Founding::Confirmed
-    } else {
-        Founding::Unconfirmed
+/// How a member that has asked its peers boots.
+enum Role {
+    /// As its flags and its directory say.
+    Configured,
+    /// As the only member of a new cluster.
+    Founder,
+    /// As a new learner.
+    Learner(Introduction),
+}
+
+impl Role {
+    fn configure(self, options: &mut Options) -> Result<(), StartError> {
+        options.extensions.introduction = match self {
+            Self::Configured => None,
+            Self::Learner(introduction) => Some(introduction),
+            Self::Founder => {
+                tracing::info!("no pod has data; founding a cluster, which the others will join");
+                // The volumes of an earlier cluster may return, and must not take this one for theirs.
+                let mut nonce = [0; 8];
+                os::entropy::fill(&mut nonce)?;
+                options.boot.token += &format!("-{:016x}", u64::from_be_bytes(nonce));
+                options.boot.initial_cluster =
+                    vec![(options.boot.name.clone(), options.advertise_peer_urls.clone())];
+                Some(Introduction::default())
+            }
+        };
+        Ok(())
     }
 }
 
 impl Rejoin {
-    pub fn of(config: &Config) -> Result<Option<Self>, String> {
+    pub fn of(config: &Config, set: Option<&StatefulSet>) -> Result<Option<Self>, String> {
         let (flags, rejoin) = (&config.settings, Self(Arc::new(config.clone())));
         let survivor = flags.text("auto-rejoin-survivor");
         if !flags.bool("auto-rejoin") {
@@ -136,35 +157,44 @@ impl Rejoin {
                 Ok(None)
             };
         }
-        if !["", &config.name].contains(&survivor)
-            && !rejoin.listed(false).iter().any(|(name, _)| name == survivor)
-        {
+        let is_pod = set.is_some_and(|set| set.pods.has_name(survivor));
+        if !["", &config.name].contains(&survivor) && !is_pod && rejoin.listed(survivor).is_none() {
             return Err(format!("--auto-rejoin-survivor={survivor} is not a name in --initial-cluster"));
         }
         Ok(Some(rejoin))
     }
 
-    /// The names and peer URLs in `--initial-cluster`, of this member or of the others.
-    fn listed(&self, is_own: bool) -> Vec<(String, Vec<String>)> {
-        let cluster = InitialCluster::parse(&self.0.initial_cluster());
-        let members = cluster.iter().flat_map(InitialCluster::iter);
-        let wanted = members.filter(|(name, _)| (*name == self.0.name) == is_own);
-        wanted.map(|(name, urls)| (name.to_owned(), urls.to_vec())).collect()
+    /// The peer URLs that `--initial-cluster` has for `name`.
+    fn listed(&self, name: &str) -> Option<Vec<String>> {
+        let cluster = InitialCluster::parse(&self.0.initial_cluster()).ok()?;
+        cluster.iter().find(|(listed, _)| *listed == name).map(|(_, urls)| urls.to_vec())
     }
 
-    /// Waits until the member may open its directory. Returns its identity if it has become a new learner.
-    fn prepare(
-        &self,
-        options: &Options,
-        mut rejoining: Rejoining,
-    ) -> Result<Option<Introduction>, StartError> {
+    fn founding(&self, options: &Options) -> Founding {
+        let settings = &options.extensions.settings;
+        // A pod need not be listed to wait for a new cluster.
+        let is_new_pod = settings.stateful_set.is_some() && self.0.initial_cluster_state == ClusterState::New;
+        if options.joins_existing && !is_new_pod {
+            Founding::Never
+        } else if settings.restore.is_some() {
+            Founding::Restore
+        } else if is_new_pod {
+            Founding::Alone
+        } else if settings.waits_for_peers {
+            Founding::Confirmed
+        } else {
+            Founding::Unconfirmed
+        }
+    }
+
+    /// Waits until the member may open its directory.
+    fn prepare(&self, options: &Options, mut rejoining: Rejoining) -> Result<Role, StartError> {
         let mut server = WaitingServer::start(options, rejoining.waiting())?;
-        let (others, listed) = (self.listed(false), self.listed(true).pop().unwrap_or_default().1);
+        let (mut others, listed) = (Others::of(options), self.listed(&self.0.name).unwrap_or_default());
         let mut timeout = POLL_TIMEOUTS[0];
         loop {
             let fenced = fence::review(options)?;
-            let (peers, failures) =
-                waiting::poll(options, &others, std::mem::replace(&mut timeout, POLL_TIMEOUTS[1]))?;
+            let (peers, failures) = others.poll(std::mem::replace(&mut timeout, POLL_TIMEOUTS[1]))?;
             let known = member_lists(&peers).concat();
             // `--initial-cluster` may have other host names for the advertised addresses.
             let is_listed = known.iter().any(|member| member.peer_urls == listed);
@@ -188,16 +218,14 @@ impl Rejoin {
                 }
                 (RejoinStep::Restore, Some(restore)) => {
                     server.set_reason(RESTORING);
-                    return restore.run(options).map(|()| None);
+                    return restore.run(options).map(|()| Role::Configured);
                 }
-                _ => return Ok(None),
+                (RejoinStep::FoundAlone, _) => return Ok(Role::Founder),
+                _ => return Ok(Role::Configured),
             }
             let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
             let fenced = fenced.as_ref().and_then(|fence| fence.own);
-            let is_own_cluster = known.is_empty()
-                || known.iter().any(|member| member.peer_urls == *urls)
-                || joining::lists_any(options, &known)?;
-            let attempt = if is_own_cluster {
+            let attempt = if is_own_cluster(options, urls, &known)? {
                 runtime.block_on(self.become_learner(urls, fenced, &known))
             } else {
                 Err(Setback::OtherCluster)
@@ -205,7 +233,7 @@ impl Rejoin {
             let setback = match attempt {
                 Ok(introduction) => {
                     set_aside(options)?;
-                    return Ok(Some(introduction));
+                    return Ok(Role::Learner(introduction));
                 }
                 Err(setback) => setback,
             };
@@ -219,6 +247,15 @@ impl Rejoin {
             std::thread::sleep(RETRY_INTERVAL);
         }
     }
+}
+
+/// Whether the `known` members are where this one, at `urls`, expects its cluster.
+fn is_own_cluster(options: &Options, urls: &[String], known: &[Member]) -> Result<bool, StartError> {
+    let set = options.extensions.settings.stateful_set.as_ref();
+    let is_pod = |member: &Member| set.is_some_and(|set| set.pods.ordinal_at(&member.peer_urls).is_some());
+    Ok(known.is_empty()
+        || known.iter().any(|member| member.peer_urls == urls || is_pod(member))
+        || joining::lists_any(options, known)?)
 }
 
 fn set_aside(options: &Options) -> Result<(), BootError> {

@@ -4,11 +4,16 @@
 //! evidence: the peer may lag, or belong to another cluster.
 
 use crate::bootstrap::waiting::WaitingServer;
+use crate::stateful_set::StatefulSet;
 use crate::{Options, StartError};
-use membership::bootstrap::Waiting;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// Time for whoever has removed the member of a pod to scale the StatefulSet too.
+const RETURN_AFTER: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("member").join("removed")
@@ -34,11 +39,22 @@ pub(super) fn forget(data_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Responds to probes while `wait` runs. The peer port stays closed, because the member still has its data.
-pub(crate) fn idle(mut options: Options, wait: impl FnOnce()) -> Result<(), StartError> {
-    options.peer_addresses.clear();
-    let mut server = WaitingServer::start(&options, Waiting::ToRejoin)?;
+/// Responds to probes until the member `is_stopped`, or until its StatefulSet has been seen to keep this pod.
+pub(crate) fn idle(options: &Options, is_stopped: impl Fn() -> bool) -> Result<(), StartError> {
+    let mut server = WaitingServer::for_probes(options)?;
     server.set_reason("this member was removed from the cluster; restart it to join again");
-    wait();
+    let (set, mut looked) = (&options.extensions.settings.stateful_set, Instant::now());
+    while !is_stopped() {
+        if looked.elapsed() >= RETURN_AFTER {
+            if set.as_ref().is_some_and(StatefulSet::has_this_pod) {
+                tracing::warn!(
+                    "the StatefulSet still has this pod; exiting, so that its restart joins the cluster again"
+                );
+                break;
+            }
+            looked = Instant::now();
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! `--auto-rejoin-survivor`: the member that the operator has chosen continues alone, once the quorum's data is known to be gone.
 
-use crate::bootstrap::waiting;
+use crate::bootstrap::others::Others;
 use crate::{Options, StartError};
 use membership::bootstrap::{Status, is_quorum_lost};
 use os::RealDisk;
@@ -11,14 +11,11 @@ const POLL_FOR: Duration = Duration::from_secs(30);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Whether to force a new cluster. `others` are the other members of `--initial-cluster`.
-pub(super) fn must_continue_alone(
-    options: &Options,
-    others: &[(String, Vec<String>)],
-) -> Result<bool, StartError> {
-    let start = Instant::now();
+/// Whether to force a new cluster.
+pub(super) fn must_continue_alone(options: &Options) -> Result<bool, StartError> {
+    let (start, mut others) = (Instant::now(), Others::of(options));
     loop {
-        let (peers, failures) = waiting::poll(options, others, POLL_TIMEOUT)?;
+        let (peers, failures) = others.poll(POLL_TIMEOUT)?;
         // First without the member's own list, which takes a walk of the database.
         if is_quorum_lost(&[], &peers) && is_quorum_lost(&voters(options)?, &peers) {
             let lost = peers.iter().filter(|peer| matches!(peer.status, Status::Waiting(_)));

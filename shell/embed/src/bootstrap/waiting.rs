@@ -71,6 +71,13 @@ impl WaitingServer {
         Ok(server)
     }
 
+    /// For a member that has its data. The peer port stays closed, or the peers would take it for empty.
+    pub fn for_probes(options: &Options) -> Result<Self, StartError> {
+        let mut options = options.clone();
+        options.peer_addresses.clear();
+        Self::start(&options, Waiting::ToRejoin)
+    }
+
     fn serve(
         &self,
         listeners: Vec<Listener>,

@@ -3,6 +3,7 @@
 use crate::bootstrap::rejoin::Rejoin;
 use crate::bootstrap::restore::Restore;
 use crate::configure::overload::ClientLimits;
+use crate::stateful_set::StatefulSet;
 use crate::tasks::backup::BackupFlags;
 use crate::tasks::standby::StandbyFlags;
 use config::Config;
@@ -16,6 +17,8 @@ pub(crate) struct Settings {
     pub listed: Vec<(String, Vec<String>)>,
     /// `--auto-rejoin`.
     pub rejoin: Option<Rejoin>,
+    /// `--stateful-set`.
+    pub stateful_set: Option<StatefulSet>,
     /// Whether the member may wait for its peers before it starts. A program that embeds several starts them one by one.
     pub waits_for_peers: bool,
     /// `--initial-restore-url` and its companions.
@@ -51,7 +54,8 @@ pub(crate) enum V2Api {
 impl Settings {
     pub fn of(config: &Config) -> Result<Self, String> {
         let (flags, client_limits) = (&config.settings, ClientLimits::of(config)?);
-        let rejoin = Rejoin::of(config)?;
+        let stateful_set = StatefulSet::of(config)?;
+        let rejoin = Rejoin::of(config, stateful_set.as_ref())?;
         let interval_ns = shared::stats::nanoseconds(flags.duration("scrub-interval").as_duration());
         let mut features = Features::default();
         features.fast_failover = flags.bool("fast-failover");
@@ -74,6 +78,7 @@ impl Settings {
             features,
             listed: listed.map(|(name, urls)| (name.to_owned(), urls.to_vec())).collect(),
             rejoin,
+            stateful_set,
             waits_for_peers: false,
             restore: Restore::of(config)?,
             root_password: crate::tasks::root_user::password(config)?,

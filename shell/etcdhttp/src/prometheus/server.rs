@@ -115,6 +115,24 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
     for condition in node::Condition::ALL {
         states.labelled(&[("state", condition.name())], *condition == current);
     }
+    membership(page, sources.member);
+}
+
+/// What alerts compare with the number of pods, and between them.
+fn membership(page: &mut Page, member: &shared::Member) {
+    page.gauge("oxetcd_cluster_info", "1, with the ID of the member's cluster.")
+        .labelled(&[("cluster_id", &member.cluster.to_string())], 1u64);
+    if let Some(view) = member.view() {
+        page.gauge("oxetcd_cluster_voters", "Voters in the member list.")
+            .value(view.state.cluster.voters().count() as u64);
+    }
+    let Some(replicas) = member.pod.lock().as_ref().map(|pod| pod.replicas) else { return };
+    page.gauge("oxetcd_stateful_set_readable", "Whether the last read of --stateful-set has succeeded.")
+        .value(u64::from(replicas.is_some()));
+    if let Some(replicas) = replicas {
+        page.gauge("oxetcd_stateful_set_replicas", "Pods that --stateful-set is to have.")
+            .value(u64::from(replicas));
+    }
 }
 
 fn requests(page: &mut Page, sources: &Sources<'_>) {

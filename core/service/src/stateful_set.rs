@@ -1,0 +1,248 @@
+//! `--stateful-set`: the members keep the membership equal to the pods of their StatefulSet (decision 30).
+//!
+//! The leader removes members whose pods are gone. That alone would come too late for a scale-down that takes the quorum with
+//! it, so a member that is told to stop first takes part in the shrinking. Any number of members may act at once: each step is
+//! decided anew from the member list, by [`Pods::next`].
+
+use crate::join::Peers;
+use crate::wait::{all, timeout, unless};
+use crate::{Host, propose, read};
+use membership::prune::Step;
+use membership::stateful_set::{Pods, Spec};
+use membership::{Change, Member};
+use std::cell::Cell;
+use std::time::Duration;
+use types::MemberId;
+
+/// Between two reads of the StatefulSet while nothing is to do.
+pub const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a member that is not known to be surplus delays its stop without progress. It serves meanwhile, and the
+/// shrinking goes on after its restart.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Why the StatefulSet is unknown.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Unreadable {
+    /// It is deleted, or this pod may not read it.
+    #[error("{0}")]
+    Denied(String),
+    /// The API server has not told.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// What a member has seen or done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Report {
+    /// It has read the StatefulSet.
+    Read {
+        /// What that says.
+        spec: Spec,
+        /// See [`Pods::replicas_for_quorum`].
+        replicas_for_quorum: Option<u32>,
+    },
+    /// It could not.
+    Unreadable(Unreadable),
+    /// This surplus member is no longer in the member list.
+    Removed(MemberId),
+    /// Why surplus members stay for now.
+    Delayed(String),
+    /// The sole member has recorded its pod's peer URLs in place of these.
+    Moved(Vec<String>),
+}
+
+/// Access to the StatefulSet.
+pub trait Kubernetes {
+    /// Reads it from the API server, never from a cache.
+    fn read(&self) -> impl Future<Output = Result<Spec, Unreadable>>;
+
+    /// Logs and shows `report`.
+    fn report(&self, report: Report);
+}
+
+/// One member's part.
+pub struct Pod<'a, H, P, K> {
+    host: &'a H,
+    peers: &'a P,
+    kubernetes: &'a K,
+    pods: &'a Pods,
+    /// The last that was read.
+    spec: Cell<Option<Spec>>,
+}
+
+/// What came of one look at the StatefulSet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    /// No member is surplus.
+    Settled,
+    /// One was removed.
+    Shrunk,
+    /// The leadership is moving, or the attempt should be repeated.
+    Underway,
+    /// The cluster has no quorum, or would have none.
+    Blocked,
+    Denied,
+    Unknown,
+}
+
+impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
+    /// The member of `host`, which is one of `pods`.
+    pub fn new(host: &'a H, peers: &'a P, kubernetes: &'a K, pods: &'a Pods) -> Self {
+        Self { host, peers, kubernetes, pods, spec: Cell::new(None) }
+    }
+
+    /// Follows the StatefulSet for as long as the member runs.
+    pub async fn follow(&self) {
+        loop {
+            self.correct_own_urls().await;
+            let outcome = match self.look().await {
+                Ok(true) if self.host.leader() == Some(self.host.settings().id) => self.shrink().await,
+                _ => Outcome::Settled,
+            };
+            if outcome != Outcome::Shrunk {
+                self.host.sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Completes once the member may stop. A surplus one waits for its removal until the kubelet kills it: without its vote
+    /// the rest may never have a quorum again.
+    pub async fn prepare_to_stop(&self) {
+        let mut progress_at = self.host.now();
+        while self.own().is_some() {
+            let outcome = match self.look().await {
+                Ok(true) => self.shrink().await,
+                Ok(false) => Outcome::Settled,
+                Err(outcome) => outcome,
+            };
+            let is_surplus =
+                self.spec.get().is_some_and(|spec| !spec.has(self.pods.own()) && spec.replicas() > 0);
+            match outcome {
+                Outcome::Settled | Outcome::Denied => return,
+                Outcome::Shrunk => progress_at = self.host.now(),
+                _ if is_surplus => {}
+                // Its restart may be what the cluster needs.
+                Outcome::Blocked => return,
+                // This pod has never reached the API server, as under a NetworkPolicy.
+                Outcome::Unknown if self.spec.get().is_none() => return,
+                Outcome::Underway | Outcome::Unknown if self.host.since(progress_at) >= PATIENCE => return,
+                Outcome::Underway | Outcome::Unknown => {}
+            }
+            self.host.sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    fn members(&self) -> Vec<Member> {
+        self.host.published().iter().flat_map(|view| view.state.cluster.members().cloned()).collect()
+    }
+
+    fn own(&self) -> Option<Member> {
+        self.members().into_iter().find(|member| member.id == self.host.settings().id)
+    }
+
+    async fn read(&self) -> Result<Spec, Outcome> {
+        match self.kubernetes.read().await {
+            Ok(spec) => {
+                self.spec.set(Some(spec));
+                let replicas_for_quorum = self.pods.replicas_for_quorum(spec, &self.members());
+                self.kubernetes.report(Report::Read { spec, replicas_for_quorum });
+                Ok(spec)
+            }
+            Err(error) => {
+                let is_denied = matches!(error, Unreadable::Denied(_));
+                self.kubernetes.report(Report::Unreadable(error));
+                Err(if is_denied { Outcome::Denied } else { Outcome::Unknown })
+            }
+        }
+    }
+
+    /// Whether a member seems to be surplus. This costs the cluster nothing.
+    async fn look(&self) -> Result<bool, Outcome> {
+        let spec = self.read().await?;
+        Ok(self.members().iter().any(|member| self.pods.is_surplus(spec, member)))
+    }
+
+    /// Takes one step.
+    async fn shrink(&self) -> Outcome {
+        if let Err(error) = read::linearizable_view(self.host).await {
+            return self.delay(Outcome::Blocked, &format!("the cluster has no quorum: {}", error.message));
+        }
+        let members = self.members();
+        let healthy = self.healthy(&members).await;
+        // Last, so that it is newer than the member list: a pod that has joined since an earlier read is wanted.
+        let spec = match self.read().await {
+            Ok(spec) => spec,
+            Err(outcome) => return outcome,
+        };
+        if members != self.members() {
+            return Outcome::Underway;
+        }
+        let leader = self.host.leader();
+        match self.pods.next(spec, &members, &healthy, leader) {
+            Ok(Step::MoveLeader(to)) => {
+                self.host.transfer_leader(to);
+                timeout(self.host, self.host.settings().election_timeout, self.host.leader_change(leader))
+                    .await;
+                Outcome::Underway
+            }
+            Ok(Step::Remove(id)) => self.remove(id).await,
+            Ok(_) => Outcome::Settled,
+            Err(_) => self.delay(Outcome::Blocked, "too few of the members that stay are healthy"),
+        }
+    }
+
+    /// The members that belong to this cluster and serve a linearizable read. Go etcd responds to both requests too.
+    async fn healthy(&self, members: &[Member]) -> Vec<MemberId> {
+        let settings = self.host.settings();
+        let check = async |(id, url): (MemberId, &String)| {
+            self.peers.members(url).await.filter(|(cluster, _)| *cluster == settings.cluster)?;
+            self.peers.downgrade_is_enabled(url).await.map(|_| id)
+        };
+        let others = members.iter().filter(|member| member.id != settings.id);
+        let urls = others.flat_map(|member| member.peer_urls.iter().map(|url| (member.id, url)));
+        let checks = all(urls.map(|url| timeout(self.host, settings.request_timeout, check(url)))).await;
+        checks.into_iter().flatten().flatten().chain([settings.id]).collect()
+    }
+
+    async fn remove(&self, id: MemberId) -> Outcome {
+        let is_gone = || self.members().iter().all(|member| member.id != id);
+        // Raft drops the proposal without a reply if another member's is in progress.
+        let others_succeed = async {
+            while !is_gone() {
+                self.host.sleep(RETRY_INTERVAL).await;
+            }
+        };
+        let removal = unless(propose::change(self.host, Change::Remove(id)), others_succeed);
+        match timeout(self.host, self.host.settings().request_timeout, removal).await.flatten() {
+            _ if is_gone() => {
+                self.kubernetes.report(Report::Removed(id));
+                Outcome::Shrunk
+            }
+            Some(Err(error)) => self.delay(Outcome::Underway, &error.message),
+            _ => Outcome::Underway,
+        }
+    }
+
+    fn delay(&self, outcome: Outcome, reason: &str) -> Outcome {
+        self.kubernetes.report(Report::Delayed(reason.to_owned()));
+        outcome
+    }
+
+    /// Nobody dials a sole member, so its peer URL may be wrong unnoticed until the StatefulSet grows: after a change of peer
+    /// TLS, or in a copy in another namespace.
+    async fn correct_own_urls(&self) {
+        let urls = self.pods.own_urls();
+        let is_wrong = |own: &Member| !own.peer_urls.iter().any(|url| urls.contains(url));
+        let [own] = &self.members()[..] else { return };
+        if own.id != self.host.settings().id || !is_wrong(own) || crate::standby::reject(self.host).is_err() {
+            return;
+        }
+        let update = propose::change(self.host, Change::Update { id: own.id, peer_urls: urls.to_vec() });
+        if timeout(self.host, self.host.settings().request_timeout, update).await == Some(Ok(())) {
+            self.kubernetes.report(Report::Moved(own.peer_urls.clone()));
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! `--stateful-set`: the flags, and the I/O of [`service::stateful_set`].
+
+mod api;
+mod siblings;
+mod task;
+
+pub(crate) use task::Task;
+
+use config::Config;
+use membership::stateful_set::{Pods, Spec};
+use service::stateful_set::Unreadable;
+use std::path::PathBuf;
+use tokio::runtime::{Builder, LocalOptions};
+
+/// The StatefulSet of which this member is a pod.
+#[derive(Clone)]
+pub(crate) struct StatefulSet {
+    pub pods: Pods,
+    token_dir: PathBuf,
+}
+
+impl StatefulSet {
+    pub fn of(config: &Config) -> Result<Option<Self>, String> {
+        let (flags, name) = (&config.settings, config.settings.text("stateful-set"));
+        if name.is_empty() {
+            return Ok(None);
+        }
+        if !api::is_name(name) {
+            return Err(format!("--stateful-set={name:?} is not the name of a Kubernetes object"));
+        }
+        if !flags.bool("auto-rejoin") || !flags.bool("auto-rejoin-removed") {
+            return Err("--stateful-set needs --auto-rejoin and --auto-rejoin-removed".into());
+        }
+        let urls: Vec<_> =
+            config.initial_advertise_peer_urls.iter().map(|url| url.as_str().to_owned()).collect();
+        let pods = Pods::new(name, &config.name, &urls).map_err(|error| error.to_string())?;
+        Ok(Some(Self { pods, token_dir: gostd::arg::to_path(flags.text("stateful-set-token-dir")) }))
+    }
+
+    async fn read(&self) -> Result<Spec, Unreadable> {
+        api::read(&self.token_dir, self.pods.set()).await
+    }
+
+    /// Whether the StatefulSet is known to have this pod. It blocks.
+    pub fn has_this_pod(&self) -> bool {
+        let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
+        runtime.is_ok_and(|runtime| runtime.block_on(self.read()).is_ok_and(|spec| spec.has(self.pods.own())))
+    }
+}

@@ -1,0 +1,147 @@
+//! Runs [`service::stateful_set`] on a network thread, and tells the operator what it finds.
+
+use super::StatefulSet;
+use crate::bootstrap::joining::HttpPeers;
+use crate::running::local;
+use grpc::{Mailbox, MailboxReceiver, NetPool, mailbox};
+use membership::stateful_set::Spec;
+use service::stateful_set::{Kubernetes, Pod, Report, Unreadable};
+use shared::{Member, PodStatus};
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
+use std::time::Duration;
+
+const SELF_DIAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The handle of the task. A message asks it to prepare for a stop, and is dropped when it has.
+pub(crate) struct Task(Mailbox<Sender<()>>);
+
+impl Task {
+    pub fn start(set: StatefulSet, member: &Arc<Member>, net: &NetPool) -> Self {
+        let (stops, received) = mailbox::<Sender<()>>();
+        let has_tls = set.pods.url(set.pods.own()).starts_with("https:");
+        let mut status = PodStatus::default();
+        status.unreachable = has_tls.then(|| "it has not yet connected to its own peer URL".to_owned());
+        *member.pod.lock() = Some(status);
+        let shell = Shell {
+            set,
+            member: member.clone(),
+            last_read: RefCell::default(),
+            last_delay: RefCell::default(),
+        };
+        net.run_on(0, move || drop(unwind::spawn_local(run(shell, received))));
+        Self(stops)
+    }
+
+    /// Returns once the member may stop; see [`Pod::prepare_to_stop`].
+    pub fn prepare_to_stop(self) {
+        let (pending, done) = channel();
+        // If the task has ended, this drops the message.
+        drop(self.0.push(pending));
+        drop(self);
+        let _disconnected = done.recv();
+    }
+}
+
+async fn run(shell: Shell, mut stops: MailboxReceiver<Sender<()>>) {
+    let (host, peers) = (local(), HttpPeers::new(shell.member.limits.dialing.clone()));
+    let pod = Pod::new(&*host, &peers, &shell, &shell.set.pods);
+    let work = async {
+        tokio::join!(pod.follow(), shell.dial_itself());
+    };
+    if let Some(Some(_waiting)) = service::wait::unless(stops.next_batch(), work).await {
+        pod.prepare_to_stop().await;
+    }
+}
+
+struct Shell {
+    set: StatefulSet,
+    member: Arc<Member>,
+    /// What was last logged about the StatefulSet.
+    last_read: RefCell<String>,
+    last_delay: RefCell<String>,
+}
+
+/// Remembers `text`, and returns whether it differs from the `last`.
+fn is_news(last: &RefCell<String>, text: &str) -> bool {
+    last.replace(text.to_owned()) != text
+}
+
+impl Shell {
+    fn show(&self, change: impl FnOnce(&mut PodStatus)) {
+        change(self.member.pod.lock().get_or_insert_default());
+    }
+
+    /// All pods have the same TLS flags. If these do not work with each other, the first pod of a rollout still gets along with
+    /// the old ones, and the second would cost the quorum. So a pod is not ready until it has connected to itself.
+    async fn dial_itself(&self) {
+        let (client, url) = (
+            rafthttp::Client::new(self.member.limits.dialing.clone()),
+            self.set.pods.url(self.set.pods.own()),
+        );
+        let is_alone = || self.member.view().is_some_and(|view| view.state.cluster.members().len() == 1);
+        while url.starts_with("https:") && !is_alone() {
+            let Err(error) = client.members(&url).await else { break };
+            let reason = format!(
+                "it cannot connect to its own peer URL: {error}; check the peer certificate and flags"
+            );
+            self.show(|status| status.unreachable = Some(reason));
+            tokio::time::sleep(SELF_DIAL_INTERVAL).await;
+        }
+        self.show(|status| status.unreachable = None);
+    }
+
+    fn show_spec(&self, spec: Spec, replicas_for_quorum: Option<u32>) {
+        let (name, replicas) = (self.set.pods.set(), spec.replicas());
+        let has_leader = self.member.view().is_some_and(|view| view.leader.is_some());
+        let shortage = replicas_for_quorum.filter(|_| !has_leader).map(|needed| {
+            format!(
+                "the pods are too few for a quorum, and may lack acknowledged writes; scale the StatefulSet to at least \
+                 {needed}, and down again once its pods are ready"
+            )
+        });
+        if is_news(&self.last_read, &format!("{replicas} {shortage:?}")) {
+            match &shortage {
+                Some(shortage) => tracing::warn!("stateful-set" = name, replicas, "{shortage}"),
+                None => tracing::info!("stateful-set" = name, replicas, "read the StatefulSet"),
+            }
+        }
+        self.show(|status| (status.replicas, status.shortage) = (Some(replicas), shortage));
+    }
+}
+
+impl Kubernetes for Shell {
+    async fn read(&self) -> Result<Spec, Unreadable> {
+        self.set.read().await
+    }
+
+    fn report(&self, report: Report) {
+        match report {
+            Report::Read { spec, replicas_for_quorum } => self.show_spec(spec, replicas_for_quorum),
+            Report::Unreadable(error) => {
+                if is_news(&self.last_read, &error.to_string()) {
+                    tracing::warn!(%error, "cannot read the StatefulSet; until then a scale-down removes no member");
+                }
+                self.show(|status| (status.replicas, status.shortage) = (None, None));
+            }
+            Report::Removed(id) => {
+                self.last_delay.borrow_mut().clear();
+                tracing::info!("removed-member-id" = %id, "removed a member whose pod the StatefulSet no longer has");
+            }
+            Report::Delayed(reason) if is_news(&self.last_delay, &reason) => {
+                tracing::warn!(
+                    reason,
+                    "cannot yet remove the members whose pods the StatefulSet no longer has"
+                );
+            }
+            Report::Moved(old) => {
+                tracing::info!(
+                    "old-peer-urls" = old.join(","),
+                    "changed the sole member's peer URLs to those of its pod"
+                );
+            }
+            _ => {}
+        }
+    }
+}
