@@ -41,6 +41,29 @@ impl Target {
         self
     }
 
+    /// Whether this is a `file:` URL of an existing regular file.
+    pub fn is_local_file(&self) -> bool {
+        matches!(&self.location, Location::Directory(path) if path.is_file())
+    }
+
+    /// Reads the URL as that of one object, and returns the target that holds it and its name there.
+    ///
+    /// `None` for the root of a bucket, and for a local path that is not a regular file.
+    pub fn split_object(&self) -> Option<(Self, String)> {
+        let (location, name) = match &self.location {
+            Location::Directory(path) if self.is_local_file() => {
+                (Location::Directory(path.parent()?.to_owned()), path.file_name()?.to_str()?)
+            }
+            Location::Directory(_) => return None,
+            Location::Bucket(bucket) => {
+                let key = bucket.prefix.strip_suffix('/')?;
+                let (prefix, name) = key.split_at(key.rfind('/').map_or(0, |slash| slash + 1));
+                (Location::Bucket(location::Bucket { prefix: prefix.to_owned(), ..bucket.clone() }), name)
+            }
+        };
+        Some((Self { location, data_dirs: self.data_dirs.clone() }, name.to_owned()))
+    }
+
     /// The store, configured by the URL and its cloud's environment variables. Sends no request and creates no file.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ mod point;
 mod recover;
 mod restore;
 mod scratch;
+mod snapshot;
 mod source;
 mod time;
 mod verify;

@@ -1,4 +1,4 @@
-//! `--initial-restore-url`: a new cluster begins as one member with the state of a continuous backup.
+//! `--initial-restore-url`: a new cluster begins as one member with the state of a continuous backup or a snapshot.
 //!
 //! `etcdutl` restores into a directory of its own, whose result is then renamed into place. A crash leaves all of it or nothing.
 
@@ -64,18 +64,9 @@ impl Restore {
     }
 
     fn restore_into(&self, staging: &Path, options: &Options) -> io::Result<()> {
-        let (name, urls) = (&options.boot.name, &options.advertise_peer_urls);
         let program = std::env::current_exe()?.with_file_name("etcdutl");
         let mut command = Command::new(&program);
-        command.args(["backup", "restore", "--data-dir"]).arg(staging).args([
-            format!("--name={name}"),
-            format!("--initial-advertise-peer-urls={}", urls.join(",")),
-            format!(
-                "--initial-cluster={}",
-                Vec::from_iter(urls.iter().map(|url| format!("{name}={url}"))).join(",")
-            ),
-            format!("--initial-cluster-token={}", options.boot.token),
-        ]);
+        command.args(["backup", "restore", "--data-dir"]).arg(staging).args(member_flags(options));
         command.args(&self.0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|error| {
             io::Error::other(format!(
@@ -105,8 +96,39 @@ impl Restore {
         if status.success() {
             return Ok(());
         }
-        Err(io::Error::other(failure.unwrap_or_else(|| format!("etcdutl ended with {status}"))))
+        let failure = failure.unwrap_or_else(|| format!("etcdutl ended with {status}"));
+        Err(io::Error::other(self.in_server_terms(failure, options)))
     }
+
+    /// The remedies of `etcdutl` name its own flags, which the operator of a server has not typed.
+    fn in_server_terms(&self, failure: String, options: &Options) -> String {
+        if !failure.contains("has no SHA-256") {
+            return OPTIONS.iter().fold(failure, |text, name| {
+                text.replace(&format!("remove --{name},"), &format!("remove --initial-restore-{name},"))
+            });
+        }
+        let flags = self.0.iter().map(|it| it.to_string_lossy().into_owned()).take_while(|it| it != "--");
+        format!(
+            "{failure}: stop this member, run `etcdutl backup restore URL --skip-hash-check --data-dir={} {}` on its \
+             volume, for instance as the command of a Job, and start it again",
+            options.boot.data_dir.display(),
+            Vec::from_iter(member_flags(options).into_iter().chain(flags)).join(" ")
+        )
+    }
+}
+
+/// The flags of `etcdutl` for a cluster of only this member.
+fn member_flags(options: &Options) -> [String; 4] {
+    let (name, urls) = (&options.boot.name, &options.advertise_peer_urls);
+    [
+        format!("--name={name}"),
+        format!("--initial-advertise-peer-urls={}", urls.join(",")),
+        format!(
+            "--initial-cluster={}",
+            Vec::from_iter(urls.iter().map(|url| format!("{name}={url}"))).join(",")
+        ),
+        format!("--initial-cluster-token={}", options.boot.token),
+    ]
 }
 
 fn remove_staging(data_dir: &Path) {

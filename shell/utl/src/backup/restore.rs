@@ -1,8 +1,8 @@
 //! `backup restore`: a new member's data directory at a revision or time.
 
-use super::point;
 use super::scratch::Scratch;
-use super::source::{Source, time_text};
+use super::source::{self, Listing, Source, time_text};
+use super::{point, snapshot};
 use crate::cli::{Command, Failure, Invocation, Progress, warn};
 use crate::{log, restore};
 use os::RealDisk;
@@ -12,7 +12,7 @@ use vfs::{Job, drive};
 pub(super) const COMMAND: Command = Command {
     name: "restore",
     usage: "<URL> --data-dir {output dir} [--to-revision N | --to-time T] [options]",
-    about: "Restores a member's data directory from a continuous backup",
+    about: "Restores a member's data directory from a continuous backup, or from the URL of a snapshot file",
     flags: restore::FLAGS,
     shared_flags: point::FLAGS,
     run: Some(run),
@@ -23,7 +23,15 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let (target, scratch) = (point::target(&invocation.flags)?, Scratch::new()?);
     let (mut config, disk) = (restore::read(invocation)?, RealDisk::new());
     config.check(&disk).map_err(Failure::error)?;
-    let mut source = Source::open(invocation, 1)?;
+    let url = source::target(invocation, 1)?;
+    // A bucket can have both an object and a prefix of one name. The continuous backup comes first.
+    let mut source = match Source::list(&url, &invocation.flags)? {
+        Listing::Archive(source) => source,
+        Listing::Empty => return snapshot::restore(invocation, &url, None, config, &scratch),
+        Listing::Rejected(error) => {
+            return snapshot::restore(invocation, &url, Some(error), config, &scratch);
+        }
+    };
     config.snapshot = scratch.place_in(&config.data_dir)?;
     let restoration = point::build(&mut source, target, &config.snapshot, config.checks_digest)?;
     let (data_dir, contents) = (config.data_dir.clone(), restoration.contents.clone());

@@ -1,8 +1,9 @@
 //! What the commands on an archive share: its URL, keys and timelines, retries, and output on the terminal.
 
-use crate::cli::{Failure, Flag, Invocation, Kind, Progress, warn};
+use crate::cli::{Failure, Flag, Flags, Invocation, Kind, Progress, warn};
 use archive::{Recovery, Retrying, Store, StoreError, Timeline};
 use encryption::PrivateKeys;
+use objects::Target;
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::Arc;
@@ -30,18 +31,47 @@ pub(super) struct Source {
     keys: Option<PrivateKeys>,
 }
 
+/// What listing a URL has shown.
+pub(super) enum Listing {
+    Archive(Source),
+    Empty,
+    /// The target rejects the listing, as it does credentials that may only read one object.
+    Rejected(StoreError),
+}
+
+/// The URL that is the first of so many `arguments`.
+pub(super) fn target(invocation: &Invocation, arguments: usize) -> Result<Target, Failure> {
+    let Some(url) = invocation.text(0).filter(|_| invocation.args.len() == arguments) else {
+        let more = if arguments > 1 { ", and a file name" } else { "" };
+        return Err(Failure::arguments(format!(
+            "backup {} requires one URL, such as file:///DIR or s3://BUCKET/PREFIX{more}",
+            invocation.command().name
+        )));
+    };
+    Target::parse(&url).map_err(Failure::arguments)
+}
+
+/// The store at `target`, which waits out an outage for `--retry-for`.
+pub(super) fn open_store(target: &Target, flags: &Flags) -> Result<Retrying, Failure> {
+    let limit_ns = flags.duration("retry-for").as_nanos().try_into().unwrap_or(u64::MAX);
+    Ok(Retrying::new(target.open().map_err(Failure::error)?, Arc::new(Sleeper::default()), limit_ns))
+}
+
 impl Source {
     /// Opens and lists the archive that the first of so many `arguments` names.
     pub fn open(invocation: &Invocation, arguments: usize) -> Result<Self, Failure> {
-        let (flags, command) = (&invocation.flags, invocation.command());
-        let Some(url) = invocation.text(0).filter(|_| invocation.args.len() == arguments) else {
-            let more = if arguments > 1 { ", and a file name" } else { "" };
-            return Err(Failure::arguments(format!(
-                "backup {} requires one URL, such as file:///DIR or s3://BUCKET/PREFIX{more}",
-                command.name
-            )));
-        };
-        let target = objects::Target::parse(&url).map_err(Failure::arguments)?;
+        let target = target(invocation, arguments)?;
+        match Self::list(&target, &invocation.flags)? {
+            Listing::Archive(source) => Ok(source),
+            Listing::Empty => Err(Failure::error(format!(
+                "{target} holds no backup; use the URL of the members' --backup-url"
+            ))),
+            Listing::Rejected(error) => Err(Failure::error(error)),
+        }
+    }
+
+    /// Looks for an archive at `target`.
+    pub fn list(target: &Target, flags: &Flags) -> Result<Listing, Failure> {
         let mut keys = None::<PrivateKeys>;
         for path in flags.list("identity") {
             if path.to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
@@ -50,16 +80,16 @@ impl Source {
             let added = keys.get_or_insert_default().add_file(Path::new(&path));
             added.map_err(|error| Failure::error(format!("--identity {error}")))?;
         }
-        let limit_ns = flags.duration("retry-for").as_nanos().try_into().unwrap_or(u64::MAX);
-        let store =
-            Retrying::new(target.open().map_err(Failure::error)?, Arc::new(Sleeper::default()), limit_ns);
-        let listed = Progress::during("listing the archive", || archive::timelines(&store));
-        let mut timelines = listed.map_err(Failure::error)?;
-        if timelines.is_empty() {
-            return Err(Failure::error(format!(
-                "{target} holds no backup; use the URL of the members' --backup-url"
-            )));
+        if target.is_local_file() {
+            return Ok(Listing::Empty);
         }
+        let store = open_store(target, flags)?;
+        let mut timelines = match Progress::during("listing the archive", || archive::timelines(&store)) {
+            Ok(timelines) if timelines.is_empty() => return Ok(Listing::Empty),
+            Ok(timelines) => timelines,
+            Err(error) if error.is_transient() => return Err(Failure::error(error)),
+            Err(error) => return Ok(Listing::Rejected(error)),
+        };
         let given = flags.text("timeline");
         let (wanted, branch) = match given.split_once('+').map(|(name, branch)| (name, branch.parse())) {
             Some((name, Ok(branch))) => (name, Some(branch)),
@@ -73,7 +103,7 @@ impl Source {
                 "{target} has no timeline {given:?}; see etcdutl backup list"
             )));
         }
-        Ok(Self { store: Arc::new(store), timelines, branch, keys })
+        Ok(Listing::Archive(Self { store: Arc::new(store), timelines, branch, keys }))
     }
 
     /// A reader that builds databases in the file `scratch`, without fsyncs.

@@ -2,6 +2,7 @@
 
 mod access;
 mod accidents;
+mod adoption;
 mod analyze;
 mod auto_maintenance;
 mod backend_file;

@@ -1,0 +1,142 @@
+//! `backup restore` of a URL that names a snapshot file rather than a continuous backup.
+
+use super::scratch::Scratch;
+use super::source::open_store;
+use crate::cli::{Failure, Invocation, Progress};
+use crate::{log, restore};
+use archive::{Store, StoreError};
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use node::{RestoreConfig, RestoreError};
+use objects::Target;
+use os::RealDisk;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::Path;
+use std::sync::Arc;
+use vfs::{Job, drive};
+
+/// A snapshot holds one state, so these have nothing to choose from.
+const POINT_FLAGS: [&str; 4] = ["timeline", "to-index", "to-revision", "to-time"];
+/// The length of a database is a multiple of this, so the remainder tells whether a SHA-256 follows it.
+const ALIGNMENT_BYTES: u64 = 512;
+const READ_BYTES: u64 = 1 << 20;
+
+/// Restores the file or object at `target`, with the same result as `snapshot restore`.
+///
+/// `listing_error` is why it is unknown whether `target` holds a continuous backup.
+pub(super) fn restore(
+    invocation: &Invocation,
+    target: &Target,
+    listing_error: Option<StoreError>,
+    mut config: RestoreConfig,
+    scratch: &Scratch,
+) -> Result<(), Failure> {
+    let absent = |read_error: Option<StoreError>| match (&listing_error, read_error) {
+        (Some(error), _) => Failure::error(error),
+        (None, Some(error)) => {
+            Failure::error(format!("{target} holds no backup, and as a snapshot file: {error}"))
+        }
+        (None, None) => Failure::error(format!(
+            "{target} holds no backup, and is not a snapshot file; use the URL of the members' --backup-url, or of one snapshot"
+        )),
+    };
+    let (parent, name) = target.split_object().ok_or_else(|| absent(None))?;
+    let store = open_store(&parent, &invocation.flags)?;
+    config.snapshot = scratch.place_in(&config.data_dir)?;
+    let path = config.snapshot.clone();
+    let file = scratch
+        .uninterrupted(|| OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path))
+        .map_err(|error| Failure::error(disk_error(&path, &error)))?;
+
+    let rejection = POINT_FLAGS.into_iter().find(|name| invocation.flags.is_given(name)).map(|name| {
+        format!("{target} is a snapshot file, which holds a single state; remove --{name}, or use a continuous backup")
+    });
+    let mut has_content = false;
+    let mut write = |piece: &[u8]| {
+        has_content |= !piece.is_empty();
+        match &rejection {
+            Some(text) if has_content => Err(StoreError::Failed(text.clone())),
+            _ => (&file).write_all(piece).map_err(|error| StoreError::Failed(disk_error(&path, &error))),
+        }
+    };
+    match (Progress::during("reading the snapshot", || store.read(&name, &mut write)), has_content) {
+        (Ok(()), true) => {}
+        (Err(error), true) => return Err(Failure::error(error)),
+        // Some servers represent a prefix as an empty object.
+        (Ok(()) | Err(StoreError::NotFound(_)), false) => return Err(absent(None)),
+        (Err(error), false) => return Err(absent(Some(error))),
+    }
+    match Progress::during("verifying the snapshot", || strip_digest(&file, config.checks_digest)) {
+        Ok(None) => drop(file),
+        Ok(Some(problem)) => return Err(Failure::error(format!("{target} {problem}"))),
+        Err(error) => return Err(Failure::error(disk_error(&path, &error))),
+    }
+    create_member(target, config, scratch)
+}
+
+/// Verifies the SHA-256 at the end of `file` if `checks_digest`, and cuts it off. Returns the problem with the content, if any.
+fn strip_digest(file: &File, checks_digest: bool) -> io::Result<Option<&'static str>> {
+    let size = file.metadata()?.len();
+    let trailer = size % ALIGNMENT_BYTES;
+    let database_bytes = size - trailer;
+    let problem = match trailer {
+        _ if !checks_digest => None,
+        // A server with --initial-restore-url looks for the first words.
+        0 => Some(
+            "has no SHA-256, so it is truncated, or a copy of member/snap/db; use a file from etcdctl snapshot save, or \
+             restore such a copy unverified with --skip-hash-check",
+        ),
+        _ if trailer != SHA256_OUTPUT_LEN as u64 => Some(
+            "is truncated, compressed, encrypted or not a snapshot; use a file as etcdctl snapshot save wrote it",
+        ),
+        _ if !has_right_digest(file, database_bytes)? => {
+            Some("is corrupt: its SHA-256 does not match; use another snapshot")
+        }
+        _ => None,
+    };
+    if problem.is_none() {
+        if trailer == SHA256_OUTPUT_LEN as u64 {
+            file.set_len(database_bytes)?;
+        }
+        file.sync_all()?;
+    }
+    Ok(problem)
+}
+
+fn has_right_digest(file: &File, database_bytes: u64) -> io::Result<bool> {
+    let (mut hasher, mut buffer) = (Context::new(&SHA256), vec![0; READ_BYTES as usize]);
+    for offset in (0..database_bytes).step_by(buffer.len()) {
+        let piece = &mut buffer[..(database_bytes - offset).min(READ_BYTES) as usize];
+        file.read_exact_at(piece, offset)?;
+        hasher.update(piece);
+    }
+    let mut stored = [0; SHA256_OUTPUT_LEN];
+    file.read_exact_at(&mut stored, database_bytes)?;
+    Ok(hasher.finish().as_ref() == stored)
+}
+
+/// Moves the database at `config.snapshot` into a new data directory.
+fn create_member(target: &Target, config: RestoreConfig, scratch: &Scratch) -> Result<(), Failure> {
+    let data_dir = log::path(&config.data_dir);
+    let job = Job::new(async move |cx| node::restore_database(&cx, Arc::new(RealDisk::new()), config).await);
+    let restored = scratch
+        .uninterrupted(|| Progress::during("writing the data directory", || drive(&RealDisk::new(), job)))
+        .map_err(|error| match error {
+            RestoreError::Unusable { reason, .. } => {
+                Failure::error(format!("{target} is not a valid snapshot: {reason}"))
+            }
+            other => Failure::error(other),
+        })?;
+    restore::log_members(&restored);
+    log::info("restored snapshot", &[("data-dir", data_dir), ("revision", restored.revision.to_string())]);
+    Ok(())
+}
+
+fn disk_error(path: &Path, error: &io::Error) -> String {
+    format!(
+        "cannot copy the snapshot to {}: {}; check that disk and its free space",
+        path.display(),
+        os::words(error)
+    )
+}
