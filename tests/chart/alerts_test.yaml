@@ -160,3 +160,112 @@ tests:
           - {labels: '{alertname="EtcdStandbyHasNoBase", instance="bad"}', value: 1}
           - {labels: '{alertname="EtcdStandbyHasNoBase", instance="retrying"}', value: 1}
           - {labels: '{alertname="EtcdMemberIsDown", instance="leaderless"}', value: 1}
+  - name: a Pending pod, of a voter or of a new replica; a short absence is a restart
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", namespace="voter", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", namespace="voter", pod="etcd-0"}', values: '3x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", namespace="voter", pod="etcd-0", cluster_id="a"}', values: '1x30'}
+      - {series: 'up{job="etcd", namespace="voter", pod="etcd-1"}', values: '1x30'}
+      - {series: 'up{job="etcd", namespace="replica", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", namespace="replica", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", namespace="replica", pod="etcd-0", cluster_id="a"}', values: '1x30'}
+      - {series: 'oxetcd_stateful_set_replicas{job="etcd", namespace="replica", pod="etcd-0"}', values: '2x30'}
+      - {series: 'up{job="etcd", namespace="good", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", namespace="good", pod="etcd-0"}', values: '2x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", namespace="good", pod="etcd-0", cluster_id="a"}', values: '1x30'}
+      - {series: 'oxetcd_stateful_set_replicas{job="etcd", namespace="good", pod="etcd-0"}', values: '2x30'}
+      - {series: 'up{job="etcd", namespace="good", pod="etcd-1"}', values: '1 1 stale _ _ 1x25'}
+    promql_expr_test:
+      - eval_time: 8m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 14m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdMemberIsMissing", namespace="voter"}', value: 1}
+          - {labels: '{alertname="EtcdMemberIsMissing", namespace="replica"}', value: 1}
+  - name: one job scrapes two clusters outside Kubernetes, and loses a target of one
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", instance="0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", instance="0"}', values: '2x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", instance="0", cluster_id="a"}', values: '1x30'}
+      - {series: 'up{job="etcd", instance="1"}', values: '1x14 stale'}
+      - {series: 'up{job="etcd", instance="2"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", instance="2"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", instance="2", cluster_id="b"}', values: '1x30'}
+    promql_expr_test:
+      - eval_time: 14m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 28m
+        expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdMemberIsMissing", job="etcd"}', value: 1}
+  - name: no pod at all, while another cluster has its own
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", namespace="bad", pod="etcd-0"}', values: '1 1 stale'}
+      - {series: 'up{job="etcd", namespace="good", pod="etcd-0"}', values: '1 1 stale _ 1x26'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 20m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdClusterHasNoPods", namespace="bad"}', value: 1}
+  - name: more voters than pods, for longer than a scale-down takes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", namespace="bad", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", namespace="bad", pod="etcd-0"}', values: '2x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", namespace="bad", pod="etcd-0", cluster_id="a"}', values: '1x30'}
+      - {series: 'oxetcd_stateful_set_replicas{job="etcd", namespace="bad", pod="etcd-0"}', values: '1x30'}
+      - {series: 'up{job="etcd", namespace="bad", pod="etcd-1"}', values: '1x30'}
+      - {series: 'up{job="etcd", namespace="good", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", namespace="good", pod="etcd-0"}', values: '2x3 1x26'}
+      - {series: 'oxetcd_cluster_info{job="etcd", namespace="good", pod="etcd-0", cluster_id="a"}', values: '1x30'}
+      - {series: 'oxetcd_stateful_set_replicas{job="etcd", namespace="good", pod="etcd-0"}', values: '1x30'}
+    promql_expr_test:
+      - eval_time: 8m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 12m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdHasMoreVotersThanPods", namespace="bad"}', value: 1}
+  - name: two cluster IDs in one StatefulSet, and in two that share a job
+    interval: 1m
+    input_series:
+      - {series: 'up{job="etcd", namespace="bad", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", namespace="bad", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", namespace="bad", pod="etcd-0", cluster_id="a"}', values: '1x30'}
+      - {series: 'up{job="etcd", namespace="bad", pod="etcd-1"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", namespace="bad", pod="etcd-1"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", namespace="bad", pod="etcd-1", cluster_id="b"}', values: '1x30'}
+      - {series: 'up{job="etcd", namespace="good", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", namespace="good", pod="etcd-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", namespace="good", pod="etcd-0", cluster_id="a"}', values: '1x30'}
+      - {series: 'up{job="etcd", namespace="good", pod="other-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_voters{job="etcd", namespace="good", pod="other-0"}', values: '1x30'}
+      - {series: 'oxetcd_cluster_info{job="etcd", namespace="good", pod="other-0", cluster_id="b"}', values: '1x30'}
+    promql_expr_test:
+      - eval_time: 15m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdReleaseHasSeveralClusters", namespace="bad"}', value: 1}
+  - name: a StatefulSet that cannot be read
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_stateful_set_readable{job="etcd", instance="bad"}', values: '0x30'}
+      - {series: 'oxetcd_stateful_set_readable{job="etcd", instance="good"}', values: '0x10 1x20'}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples: []
+      - eval_time: 20m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdStatefulSetIsUnreadable", instance="bad"}', value: 1}

@@ -15,7 +15,11 @@ tls:
 backup: {url: "s3://bucket/etcd?region=eu-west-1", credentialsSecret: s3, existingClaim: backup, recipients: [age1a, age1b]}
 restore: {url: "file:///backup/old", toRevision: 12000000, timeline: 2, identitySecret: age}
 recovery: {survivor: etcd-4}
-service: {annotations: {a: b}}
+service: {annotations: {a: b}, extraSpec: {sessionAffinity: ClientIP}}
+rbac: {create: true}
+terminationGracePeriodSeconds: 600
+legacySelector: true
+global: {imageRegistry: registry.example, imagePullSecrets: [{name: global}], storageClass: slow}
 networkPolicy: {enabled: true}
 metrics:
   serviceMonitor: {enabled: true, labels: {release: prometheus}}

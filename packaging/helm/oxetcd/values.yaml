@@ -1,5 +1,7 @@
 # docs/kubernetes.md explains these; values.schema.json checks them.
 
+# global.imageRegistry, global.imagePullSecrets, global.storageClass and global.defaultStorageClass are used too.
+
 # Pods. The members follow their number, however it is changed. An odd number tolerates the most failures.
 replicas: 3
 
@@ -16,10 +18,13 @@ fullnameOverride: ""
 # Replaces "etcd" in that name and in the labels.
 nameOverride: ""
 clusterDomain: cluster.local
+# The selector of Bitnami's chart 8, without app.kubernetes.io/component. Only rendered manifests need it: Helm looks it up.
+legacySelector: false
 
 # Kubernetes rejects changes of these after the installation.
 persistence:
   size: 8Gi
+  # By default the global one, or else the cluster's. "-" turns dynamic provisioning off.
   storageClass: ""
 
 # How much history is kept. "0" leaves compaction to a client, such as kube-apiserver.
@@ -81,6 +86,7 @@ backup:
 
 # Used only if no member has data.
 restore:
+  # A backup.url, or a snapshot file such as s3://bucket/snap.db or file:///backup/snap.db.
   url: ""
   # By default the newest state.
   toTime: ""
@@ -113,6 +119,8 @@ terminationGracePeriodSeconds: 180
 service:
   type: ClusterIP
   annotations: {}
+  # Further fields of the clients' Service, such as loadBalancerSourceRanges. They override the chart's.
+  extraSpec: {}
 
 networkPolicy:
   enabled: false
@@ -165,6 +173,7 @@ serviceAccount:
   annotations: {}
 podLabels: {}
 podAnnotations: {}
+# An ETCD_* variable replaces the chart's flag of that name.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

@@ -53,6 +53,55 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} is down or has no leader'
           description: 'A member that is fenced or cannot repair itself exits; its server log says why.'
+      # A Pending pod has no address, and so no target that could be down. One job may scrape several clusters, hence the sum.
+      - alert: EtcdMemberIsMissing
+        expr: >-
+          count by (cluster, namespace, job) (up{job=~".*etcd.*"})
+          < sum by (cluster, namespace, job) (max by (cluster, namespace, job, cluster_id)
+          (oxetcd_cluster_info{job=~".*etcd.*"} * ignoring (cluster_id) group_left () oxetcd_cluster_voters{job=~".*etcd.*"}))
+          or count by (cluster, namespace, job) (up{job=~".*etcd.*"})
+          < max by (cluster, namespace, job) (oxetcd_stateful_set_replicas{job=~".*etcd.*"})
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.job }} has {{ $value }} targets, fewer than voters or replicas'
+          description: 'Look for a Pending pod, or for a member that Prometheus does not scrape. See docs/kubernetes.md.'
+      # absent() would stay silent while any other cluster has a target. The Helm chart uses it, for its one release.
+      - alert: EtcdClusterHasNoPods
+        expr: >-
+          group by (cluster, namespace, job) (last_over_time(up{job=~".*etcd.*"}[1d]))
+          unless group by (cluster, namespace, job) (up{job=~".*etcd.*"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.job }} has no targets'
+          description: 'All its pods are Pending or gone, or Prometheus no longer finds them. See docs/kubernetes.md.'
+      - alert: EtcdHasMoreVotersThanPods
+        expr: >-
+          max by (cluster, namespace, job)
+          (oxetcd_cluster_voters{job=~".*etcd.*"} > oxetcd_stateful_set_replicas{job=~".*etcd.*"})
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.job }} has {{ $value }} voters, more than its StatefulSet has replicas'
+          description: 'Members without a pod count toward the quorum. The server log says why they stay. See docs/kubernetes.md.'
+      # Only in Kubernetes, where the names of the pods tell which belong together.
+      - alert: EtcdReleaseHasSeveralClusters
+        expr: >-
+          count by (cluster, namespace, job, statefulset) (group by (cluster, namespace, job, statefulset, cluster_id)
+          (label_replace(oxetcd_cluster_info{job=~".*etcd.*", namespace!=""}, "statefulset", "$1", "pod", "(.*)-[0-9]+"))) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The pods of {{ $labels.job }} belong to {{ $value }} different clusters'
+          description: 'Clients see different data through one Service. Stop them, and compare oxetcd_cluster_info of the pods.'
+      - alert: EtcdStatefulSetIsUnreadable
+        expr: oxetcd_stateful_set_readable{job=~".*etcd.*"} == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot read its StatefulSet'
+          description: 'A scale-down would remove no member. The server log has the cause. See docs/kubernetes.md.'
       - alert: EtcdBackupIsBehind
         expr: oxetcd_backup_lag_seconds{job=~".*etcd.*"} > 60
         for: 5m

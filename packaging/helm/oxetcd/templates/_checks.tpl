@@ -2,6 +2,8 @@
 {{- define "oxetcd.checks" -}}
 {{- $name := include "oxetcd.name" . -}}
 {{- $standby := include "oxetcd.standbyUrl" . -}}
+{{- include (.Chart.IsRoot | ternary "oxetcd.unknownValueChecks" "oxetcd.bitnamiValueChecks") . -}}
+{{- include "oxetcd.settingChecks" . -}}
 {{- range $side := list "client" "peer" -}}
   {{- $tls := get $.Values.tls $side -}}
   {{- if and $tls.enabled (not (or $tls.existingSecret $tls.auto $.Values.tls.certManager.issuerRef)) -}}
@@ -53,16 +55,25 @@
 
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
   {{- $labels := .metadata.labels | default dict -}}
-  {{- $isOwn := and (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (eq (get $labels "app.kubernetes.io/component") "etcd") -}}
-  {{- if and $isOwn (ne .metadata.name $name) (regexMatch "^(ox)?etcd-" (get $labels "helm.sh/chart")) (not (lookup "apps/v1" "StatefulSet" $.Release.Namespace $name)) -}}
-    {{- if or $.Chart.IsRoot (hasPrefix "etcd-" (get $labels "helm.sh/chart")) -}}
-      {{- fail (printf "another name would start an empty cluster on new volumes; set fullnameOverride=%s" .metadata.name) -}}
+  {{- $annotations := .metadata.annotations | default dict -}}
+  {{- $isOfRelease := has $.Release.Name (list (get $labels "app.kubernetes.io/instance") (get $annotations "meta.helm.sh/release-name")) -}}
+  {{- /* A parent may have this chart several times, under other aliases. */ -}}
+  {{- $charts := $.Chart.IsRoot | ternary "^(ox)?etcd-" "^etcd-" -}}
+  {{- $isOfChart := and (eq (get $labels "app.kubernetes.io/component") "etcd") (regexMatch $charts (get $labels "helm.sh/chart")) -}}
+  {{- if and $isOfRelease (or $isOfChart (include "oxetcd.isBitnami" .)) (not (hasKey $annotations "oxetcd/separate-cluster")) -}}
+    {{- if not (lookup "apps/v1" "StatefulSet" $.Release.Namespace $name) -}}
+      {{- $beside := $.Chart.IsRoot | ternary "" (printf ", or if the parent keeps that cluster too, run `kubectl annotate statefulset %s oxetcd/separate-cluster=true`" .metadata.name) -}}
+      {{- fail (printf "another name would start an empty cluster on new volumes; set fullnameOverride=%s%s" .metadata.name $beside) -}}
     {{- end -}}
   {{- end -}}
 {{- end -}}
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
-  {{- $running := toJson (first .spec.template.spec.containers) -}}
+  {{- $running := include "oxetcd.etcdContainer" .spec.template.spec -}}
+  {{- if include "oxetcd.isBitnami" . }}{{ include "oxetcd.adoptionChecks" (list $ .) }}{{ end -}}
+  {{- with include "oxetcd.selectorValues" (list $ .) -}}
+    {{- fail (print "Kubernetes cannot change a StatefulSet's selector; set " .) -}}
+  {{- end -}}
   {{- if and $standby (not (contains "--standby-url" $running)) -}}
     {{- fail "a running cluster cannot become a standby; install a new release with empty volumes, or if standby.url was cleared before the promotion, run `helm rollback`" -}}
   {{- end -}}
@@ -74,52 +85,29 @@
   {{- if not (contains (print "." (include "oxetcd.domain" $) ":2380") $running) -}}
     {{- fail (printf "the members' peer URLs do not end in %s:2380; set clusterDomain as it was" (include "oxetcd.domain" $)) -}}
   {{- end -}}
-  {{- if and (contains "--hold-cluster-version" $running) (not $.Values.holdClusterVersion) -}}
+  {{- if and (contains "--hold-cluster-version" $running) (not (or $.Values.holdClusterVersion (include "oxetcd.settings" $ | fromJson).ETCD_HOLD_CLUSTER_VERSION)) -}}
     {{- fail "without holdClusterVersion there is no rollback to Go etcd; set it as it was, or to none" -}}
   {{- end -}}
-  {{- $claim := (first .spec.volumeClaimTemplates).spec -}}
-  {{- $class := $claim.storageClassName | default "" -}}
-  {{- if or (ne $claim.resources.requests.storage $.Values.persistence.size) (ne $class $.Values.persistence.storageClass) -}}
-    {{- fail (printf "Kubernetes cannot change a StatefulSet's claim template; set persistence.size=%s and persistence.storageClass=%q, and resize the claims themselves" $claim.resources.requests.storage $class) -}}
+  {{- with include "oxetcd.claimValues" (list $ .) -}}
+    {{- fail (printf "Kubernetes cannot change a StatefulSet's claim template; set %s, and resize the claims themselves" .) -}}
   {{- end -}}
   {{- if and (contains "--root-password-file" $running) (not $.Values.auth.existingSecret) -}}
     {{- fail "auth would stay enabled, and members could not rejoin; keep auth.existingSecret, or see \"Auth\" in docs/kubernetes.md" -}}
   {{- end -}}
-  {{- if contains "BITNAMI_DEBUG" $running }}{{ include "oxetcd.adoptionChecks" (list $ . $running) }}{{ end -}}
   {{- if lt (int $.Values.replicas) (int .spec.replicas) }}{{ include "oxetcd.shrinkChecks" (list $ .) }}{{ end -}}
 {{- end -}}
 {{- end -}}
 
-{{/* Takes the root context, the StatefulSet of Bitnami's chart, and its container as JSON. */}}
-{{- define "oxetcd.adoptionChecks" -}}
-{{- $values := (first .).Values -}}
-{{- $set := index . 1 -}}
-{{- $running := index . 2 -}}
-{{- $missing := list -}}
-{{- $container := first $set.spec.template.spec.containers -}}
-{{- $minor := regexFind ":v?3\\.[4-7]\\." $container.image | trimAll ":v." -}}
-{{- if or (not $values.holdClusterVersion) (and $minor (not (has $values.holdClusterVersion (list $minor "none")))) -}}
-  {{- $missing = append $missing (printf "holdClusterVersion to %s, with --set-string, to keep a rollback possible" ($minor | default "the minor version that runs")) -}}
-{{- end -}}
-{{- with get $set.spec.selector.matchLabels "app.kubernetes.io/name" -}}
-  {{- if ne . ($values.nameOverride | default "etcd") }}{{ $missing = append $missing (print "nameOverride=" .) }}{{ end -}}
-{{- end -}}
-{{- if ne (int $set.spec.replicas) (int $values.replicas) -}}
-  {{- $missing = append $missing (printf "replicas=%d, and scale afterwards" (int $set.spec.replicas)) -}}
-{{- end -}}
-{{- if contains "ETCD_ROOT_PASSWORD" $running -}}
-  {{- if not $values.auth.existingSecret }}{{ $missing = append $missing "auth.existingSecret to the Secret with root's password" }}{{ end -}}
-  {{- if and (contains "jwt,priv-key" $running) (not $values.auth.jwt.existingSecret) -}}
-    {{- $missing = append $missing (printf "auth.jwt.existingSecret, usually to %s-jwt-token" $set.metadata.name) -}}
+{{/* The values that the immutable selector requires, unless they are set. Takes the root context and the StatefulSet. */}}
+{{- define "oxetcd.selectorValues" -}}
+{{- $root := first . -}}
+{{- $own := include "oxetcd.selector" $root | fromYaml -}}
+{{- $values := list -}}
+{{- range $key, $value := (last .).spec.selector.matchLabels -}}
+  {{- if ne (get $own $key) $value -}}
+    {{- $isName := and (eq $key "app.kubernetes.io/name") (not (hasKey ($root.Values.podLabels | default dict) $key)) -}}
+    {{- $values = append $values ($isName | ternary (print "nameOverride=" $value) (printf "the label %s=%s in podLabels" $key $value)) -}}
   {{- end -}}
 {{- end -}}
-{{- if ne (contains "https://0.0.0.0:2379" $running) $values.tls.client.enabled -}}
-  {{- $missing = append $missing "tls.client as it is now" -}}
-{{- else if and (contains "ETCD_TRUSTED_CA_FILE" $running) (not $values.tls.client.requireClientCertificate) -}}
-  {{- $missing = append $missing "tls.client.requireClientCertificate=true" -}}
-{{- end -}}
-{{- if and (not (contains "ETCD_AUTO_COMPACTION_RETENTION" $running)) (ne (toString $values.autoCompaction.retention) "0") -}}
-  {{- $missing = append $missing "autoCompaction.retention=0, because this cluster keeps all its history" -}}
-{{- end -}}
-{{- if $missing }}{{ fail (print "to adopt this release of Bitnami's chart, set:\n- " (join "\n- " $missing)) }}{{ end -}}
+{{- join " and " $values -}}
 {{- end -}}

@@ -2,23 +2,51 @@
 
 {{- define "oxetcd.name" -}}
 {{- $app := .Values.nameOverride | default "etcd" -}}
-{{- $name := .Values.fullnameOverride | default (contains $app .Release.Name | ternary .Release.Name (print .Release.Name "-" $app)) -}}
-{{- if gt (len $name) 50 }}{{ fail (printf "the name %s is longer than 50 characters; set fullnameOverride" $name) }}{{ end -}}
+{{- $release := replace "." "-" .Release.Name -}}
+{{- $name := .Values.fullnameOverride | default (contains $app $release | ternary $release (print $release "-" $app)) -}}
+{{- /* Kubernetes appends 11 characters for a label of the pods, which may have 63. */ -}}
+{{- if gt (len $name) 52 }}{{ fail (printf "the name %s is longer than 52 characters; set fullnameOverride" $name) }}{{ end -}}
 {{- $name -}}
 {{- end -}}
 
+{{/* The two labels that the pods of every version of both charts have. podLabels may replace their values. */}}
 {{- define "oxetcd.release" -}}
-app.kubernetes.io/name: {{ .Values.nameOverride | default "etcd" | quote }}
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- $labels := dict "app.kubernetes.io/name" (.Values.nameOverride | default "etcd") "app.kubernetes.io/instance" .Release.Name -}}
+{{- merge (pick (.Values.podLabels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance") $labels | toYaml -}}
+{{- end -}}
+
+{{/* Not empty if the selector lacks the component, as in Bitnami's chart 8. It is immutable, so a running StatefulSet decides. */}}
+{{- define "oxetcd.hasLegacySelector" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "oxetcd.name" .) -}}
+  {{- if not (dig "matchLabels" "app.kubernetes.io/component" "" .spec.selector) }}true{{ end -}}
+{{- else -}}
+  {{- if .Values.legacySelector }}true{{ end -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "oxetcd.selector" -}}
+{{ include "oxetcd.release" . }}
+{{- if not (include "oxetcd.hasLegacySelector" .) }}
+app.kubernetes.io/component: etcd
+{{- end }}
+{{- end -}}
+
+{{/*
+Under `helm template`, where even a lookup of a list is empty, legacySelector may be wrong. Kubernetes then rejects the
+StatefulSet but accepts the Services, so these select by the labels that the pods have either way.
+*/}}
+{{- define "oxetcd.serviceSelector" -}}
+{{- include (lookup "apps/v1" "StatefulSet" .Release.Namespace "" | empty | ternary "oxetcd.release" "oxetcd.selector") . -}}
+{{- end -}}
+
+{{/* The labels of the members' pods and of the Services, whatever the selector. */}}
+{{- define "oxetcd.component" -}}
 {{ include "oxetcd.release" . }}
 app.kubernetes.io/component: etcd
 {{- end -}}
 
 {{- define "oxetcd.labels" -}}
-{{ include "oxetcd.selector" . }}
+{{ include "oxetcd.component" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}

@@ -4,8 +4,13 @@
 automountServiceAccountToken: false
 {{- /* The variables of a Service named etcd would begin with ETCD_. */}}
 enableServiceLinks: false
-securityContext: {{ toJson .Values.podSecurityContext }}
-{{- with .Values.image.pullSecrets }}
+{{- /* A parent's values for Bitnami's chart may have `enabled` here. */}}
+securityContext: {{ omit (.Values.podSecurityContext | default dict) "enabled" | toJson }}
+{{- $pullSecrets := list }}
+{{- range concat ((.Values.global).imagePullSecrets | default list) (.Values.image.pullSecrets | default list) }}
+{{- $pullSecrets = append $pullSecrets (kindIs "map" . | ternary . (dict "name" .)).name }}
+{{- end }}
+{{- with $pullSecrets | compact | uniq }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
@@ -18,8 +23,15 @@ imagePullSecrets:
 {{- end }}
 {{- end -}}
 
+{{/* global.imageRegistry replaces the repository's registry. A parent's image.registry only supplies a missing one. */}}
+{{- define "oxetcd.image" -}}
+{{- $own := regexFind "^(localhost|[^/]*[.:][^/]*)/" .Values.image.repository -}}
+{{- $registry := coalesce (.Values.global).imageRegistry $own .Values.image.registry "" | default "" | trimSuffix "/" -}}
+{{- list $registry (trimPrefix $own .Values.image.repository) | compact | join "/" }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end -}}
+
 {{- define "oxetcd.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+image: {{ include "oxetcd.image" . | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext: {{ toJson .Values.securityContext }}
 terminationMessagePolicy: FallbackToLogsOnError

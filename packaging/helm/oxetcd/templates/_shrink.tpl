@@ -13,14 +13,8 @@
 {{- if include "oxetcd.isOldImage" (print ":" $root.Values.image.tag) -}}
   {{- fail (printf "image.tag=%s cannot remove members in a scale-down; upgrade to a newer image with replicas=%d and scale afterwards, %s" $root.Values.image.tag (int $set.spec.replicas) $byHand) -}}
 {{- end -}}
-{{- /* During a rollout, pods are older than the template. */ -}}
-{{- $specs := list $set.spec.template.spec -}}
-{{- range until (int $set.spec.replicas) -}}
-  {{- with lookup "v1" "Pod" $root.Release.Namespace (printf "%s-%d" $name .) }}{{ $specs = append $specs .spec }}{{ end -}}
-{{- end -}}
-{{- range $specs -}}
-  {{- $container := include "oxetcd.etcdContainer" . | fromJson -}}
-  {{- if or (not (regexMatch "\"ETCD_STATEFUL_SET\"|--stateful-set=" (toJson $container))) (include "oxetcd.isOldImage" $container.image) -}}
+{{- range include "oxetcd.runningContainers" $set | fromJsonArray -}}
+  {{- if or (not (include "oxetcd.settingsOf" . | fromJson).ETCD_STATEFUL_SET) (include "oxetcd.isOldImage" .image) -}}
     {{- fail (printf "the running pods cannot remove members in a scale-down; upgrade with replicas=%d and scale once the rollout is complete, %s" (int $set.spec.replicas) $byHand) -}}
   {{- end -}}
 {{- end -}}
@@ -42,11 +36,4 @@ is one. Otherwise empty. It is only a hint, because a scale-down leaves the clai
   {{- $quorum := add1 (div $members 2) -}}
   {{- if lt (int .Values.replicas) (int $quorum) }}{{ $quorum }}{{ end -}}
 {{- end -}}
-{{- end -}}
-
-{{/* The container named etcd of a pod's spec, or else the first one, as JSON. An injected sidecar may come first. */}}
-{{- define "oxetcd.etcdContainer" -}}
-{{- $container := first .containers -}}
-{{- range .containers }}{{ if eq .name "etcd" }}{{ $container = . }}{{ end }}{{ end -}}
-{{- toJson $container -}}
 {{- end -}}

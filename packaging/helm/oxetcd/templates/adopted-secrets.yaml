@@ -2,7 +2,8 @@
 {{- range $name := include "oxetcd.secrets" . | fromJson | values | uniq | sortAlpha }}
 {{- $secret := lookup "v1" "Secret" $.Release.Namespace $name }}
 {{- $owner := dig "metadata" "annotations" "meta.helm.sh/release-name" "" $secret }}
-{{- $isOfEtcd := eq (dig "metadata" "labels" "app.kubernetes.io/name" "" $secret) ($.Values.nameOverride | default "etcd") }}
+{{- $apps := list ($.Values.nameOverride | default "etcd") (get (include "oxetcd.release" $ | fromYaml) "app.kubernetes.io/name") }}
+{{- $isOfEtcd := has (dig "metadata" "labels" "app.kubernetes.io/name" "" $secret) $apps }}
 {{- if and (eq $owner $.Release.Name) $isOfEtcd }}
 ---
 apiVersion: v1

@@ -4,27 +4,36 @@ kind: ConfigMap
 metadata:
   {{- include "oxetcd.metadata" (list . "-members") | nindent 2 }}
 data:
-  ETCD_INITIAL_CLUSTER: {{ include "oxetcd.members" . | quote }}
-  {{- with .Values.recovery.survivor }}
-  ETCD_AUTO_REJOIN_SURVIVOR: {{ quote . }}
-  {{- end }}
-  {{- with .Values.restore }}
-  {{- if .url }}
-  ETCD_INITIAL_RESTORE_URL: {{ quote .url }}
-  {{- with .toTime }}
-  ETCD_INITIAL_RESTORE_TO_TIME: {{ quote . }}
-  {{- end }}
-  {{- with .toRevision }}
-  ETCD_INITIAL_RESTORE_TO_REVISION: {{ int64 . | quote }}
-  {{- end }}
-  {{- with .timeline }}
-  ETCD_INITIAL_RESTORE_TIMELINE: {{ quote . }}
-  {{- end }}
-  {{- if .identitySecret }}
-  ETCD_INITIAL_RESTORE_IDENTITY: /etc/etcd/restore/identity
-  {{- end }}
-  {{- with .bumpRevision }}
-  ETCD_INITIAL_RESTORE_BUMP_REVISION: {{ int64 . | quote }}
+  {{- $flags := include "oxetcd.settingsOf" (dict "args" .Values.extraArgs) | fromJson }}
+  {{- range $name, $value := include "oxetcd.startVariables" . | fromYaml }}
+  {{- if not (hasKey $flags $name) }}
+  {{ $name }}: {{ quote $value }}
   {{- end }}
   {{- end }}
-  {{- end }}
+
+{{- define "oxetcd.startVariables" }}
+ETCD_INITIAL_CLUSTER: {{ include "oxetcd.members" . | quote }}
+{{- with .Values.recovery.survivor }}
+ETCD_AUTO_REJOIN_SURVIVOR: {{ quote . }}
+{{- end }}
+{{- with .Values.restore }}
+{{- if .url }}
+ETCD_INITIAL_RESTORE_URL: {{ quote .url }}
+{{- with .toTime }}
+ETCD_INITIAL_RESTORE_TO_TIME: {{ quote . }}
+{{- end }}
+{{- with .toRevision }}
+ETCD_INITIAL_RESTORE_TO_REVISION: {{ int64 . | quote }}
+{{- end }}
+{{- with .timeline }}
+ETCD_INITIAL_RESTORE_TIMELINE: {{ quote . }}
+{{- end }}
+{{- if .identitySecret }}
+ETCD_INITIAL_RESTORE_IDENTITY: /etc/etcd/restore/identity
+{{- end }}
+{{- with .bumpRevision }}
+ETCD_INITIAL_RESTORE_BUMP_REVISION: {{ int64 . | quote }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -9,7 +9,7 @@ metadata:
 spec:
   selector:
     matchLabels:
-      {{- include "oxetcd.selector" . | nindent 6 }}
+      {{- include "oxetcd.component" . | nindent 6 }}
   {{- /* Only the headless Service has this port. It includes members that are not ready. */}}
   endpoints:
     - {port: metrics, interval: {{ $metrics.serviceMonitor.interval }}}
@@ -22,7 +22,12 @@ metadata:
   {{- include "oxetcd.metadata" (list . "" $metrics.prometheusRule.labels) | nindent 2 }}
 spec:
   {{- $members := printf "job=\"%s-headless\", namespace=\"%s\"" $name .Release.Namespace }}
-  {{- .Files.Get "files/alerts.yaml" | replace "job=~\".*etcd.*\"" $members | fromYaml | toYaml | nindent 2 }}
+  {{- $alerts := .Files.Get "files/alerts.yaml" | replace "job=~\".*etcd.*\"" $members | fromYaml }}
+  {{- /* This release is known to exist, so its alert does not depend on pods that Prometheus has seen before. */}}
+  {{- range (first $alerts.groups).rules }}
+    {{- if eq .alert "EtcdClusterHasNoPods" }}{{ $_ := set . "expr" (printf "absent(up{%s})" $members) }}{{ end }}
+  {{- end }}
+  {{- toYaml $alerts | nindent 2 }}
 {{- end }}
 {{- if $metrics.dashboard.enabled }}
 ---

@@ -14,6 +14,11 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "oxetcd.release" . | nindent 14 }}
+        {{- if include "oxetcd.hasLegacySelector" . }}
+        - podSelector:
+            matchLabels:
+              {{- include "oxetcd.jobRelease" . | nindent 14 }}
+        {{- end }}
       ports: [{port: 2379}, {port: 2380}]
     {{- /* A rule with an empty list would admit everybody. */}}
     {{- with .Values.networkPolicy.clientsFrom }}

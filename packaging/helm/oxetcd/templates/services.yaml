@@ -6,11 +6,7 @@ metadata:
   annotations: {{ toJson . }}
   {{- end }}
 spec:
-  type: {{ .Values.service.type }}
-  selector:
-    {{- include "oxetcd.selector" . | nindent 4 }}
-  ports:
-    - {name: client, port: 2379, targetPort: client}
+  {{- include "oxetcd.serviceSpec" . | nindent 2 }}
 ---
 apiVersion: v1
 kind: Service
@@ -21,7 +17,7 @@ spec:
   {{- /* Peers must reach a member before it is ready. */}}
   publishNotReadyAddresses: true
   selector:
-    {{- include "oxetcd.selector" . | nindent 4 }}
+    {{- include "oxetcd.serviceSelector" . | nindent 4 }}
   ports:
     - {name: client, port: 2379, targetPort: client}
     - {name: peer, port: 2380, targetPort: peer}

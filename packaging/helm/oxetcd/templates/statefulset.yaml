@@ -1,12 +1,7 @@
 {{- include "oxetcd.checks" . -}}
 {{- $name := include "oxetcd.name" . -}}
 {{- $secrets := include "oxetcd.secrets" . | fromJson -}}
-{{- /* The token goes elsewhere if extraVolumeMounts has something at, above or below the standard path. */ -}}
-{{- $isTokenPathTaken := false -}}
-{{- range .Values.extraVolumeMounts -}}
-  {{- if regexMatch "^(/var)?/run(/secrets(/kubernetes.io(/serviceaccount(/.*)?)?)?)?$" (clean (toString .mountPath)) }}{{ $isTokenPathTaken = true }}{{ end -}}
-{{- end -}}
-{{- $tokenPath := $isTokenPathTaken | ternary "/etc/etcd/stateful-set" "/var/run/secrets/kubernetes.io/serviceaccount" -}}
+{{- $tokenPath := include "oxetcd.otherTokenPath" . | default "/var/run/secrets/kubernetes.io/serviceaccount" -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -23,8 +18,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "oxetcd.selector" . | nindent 8 }}
-        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- merge (include "oxetcd.component" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
       {{- end }}
@@ -56,7 +50,7 @@ spec:
           {{- include "oxetcd.container" . | nindent 10 }}
           command: [etcd]
           args:
-            {{- range concat (include "oxetcd.flags" . | splitList "\n") .Values.extraArgs }}
+            {{- range include "oxetcd.args" . | fromJsonArray }}
             - {{ quote . }}
             {{- end }}
           envFrom:
@@ -65,22 +59,7 @@ spec:
             - secretRef: {name: {{ quote . }}}
             {{- end }}
           env:
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            {{- /* Variables instead of flags, because an older image ignores a variable that it does not know. */}}
-            - {name: ETCD_STATEFUL_SET, value: {{ quote $name }}}
-            {{- if $isTokenPathTaken }}
-            - {name: ETCD_STATEFUL_SET_TOKEN_DIR, value: {{ $tokenPath }}}
-            {{- end }}
-            {{- if include "oxetcd.standbyUrl" . }}
-            {{- /* A standby must name only itself, also if it restarts after an upgrade has put more members into the ConfigMap. */}}
-            - {name: ETCD_INITIAL_CLUSTER, value: {{ include "oxetcd.members" . | quote }}}
-            {{- end }}
-            {{- if .Values.tls.client.enabled }}
-            - {name: ETCDCTL_ENDPOINTS, value: "https://$(POD_NAME).{{ include "oxetcd.domain" . }}:2379"}
-            {{- end }}
-            {{- with include "oxetcd.etcdctlEnv" . | trim }}{{ nindent 12 . }}{{ end }}
-            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- include "oxetcd.env" . | nindent 12 }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -137,7 +116,7 @@ spec:
         resources:
           requests:
             storage: {{ quote .Values.persistence.size }}
-        {{- with .Values.persistence.storageClass }}
-        storageClassName: {{ quote . }}
+        {{- with include "oxetcd.storageClass" . }}
+        storageClassName: {{ eq . "-" | ternary "" . | quote }}
         {{- end }}
     {{- end }}

@@ -1,0 +1,30 @@
+{{/* A quantity in bytes. The API server rewrites 1.5Gi as 1536Mi, and 1.1Gi as 1181116006400m. */}}
+{{- define "oxetcd.bytes" -}}
+{{- $units := dict "" 1 "m" 0.001 "k" 1e3 "K" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 -}}
+{{- $_ := merge $units (dict "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50) -}}
+{{- $unit := regexFind "[a-zA-Z]*$" . -}}
+{{- mulf (trimSuffix $unit .) (get $units $unit) | ceil | int64 -}}
+{{- end -}}
+
+{{/* The class for new claims. "-" stands for the empty name, which turns dynamic provisioning off. */}}
+{{- define "oxetcd.storageClass" -}}
+{{- coalesce .Values.persistence.storageClass (.Values.global).storageClass (.Values.global).defaultStorageClass | default "" -}}
+{{- end -}}
+
+{{/* The values that the immutable claim template requires, unless they are set. Takes the root context and the StatefulSet. */}}
+{{- define "oxetcd.claimValues" -}}
+{{- $root := first . -}}
+{{- $persistence := $root.Values.persistence -}}
+{{- range (last .).spec.volumeClaimTemplates -}}
+  {{- if eq .metadata.name "data" -}}
+    {{- $size := .spec.resources.requests.storage -}}
+    {{- $class := hasKey .spec "storageClassName" | ternary (.spec.storageClassName | default "-") "" -}}
+    {{- /* A global class is for new claim templates only. */ -}}
+    {{- $isGlobal := and (not $persistence.storageClass) (include "oxetcd.storageClass" $root) -}}
+    {{- $isSameClass := or $isGlobal (eq $class ($persistence.storageClass | default "")) (and (eq $class "-") (not $persistence.storageClass)) -}}
+    {{- if not (and $isSameClass (eq (include "oxetcd.bytes" $size) (include "oxetcd.bytes" $persistence.size))) -}}
+      persistence.size={{ $size }} and persistence.storageClass={{ quote $class }}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
