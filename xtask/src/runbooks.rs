@@ -56,7 +56,10 @@ pub fn ci() -> anyhow::Result<()> {
 }
 
 /// Builds the programs of the last release once, without optimization, and returns their directory.
-fn last_release() -> anyhow::Result<PathBuf> {
+///
+/// # Errors
+/// When the build fails.
+pub fn last_release() -> anyhow::Result<PathBuf> {
     let output = process::target().join("runbooks").join(semver::LAST_RELEASE);
     let (bin, partial, target) = (output.join("bin"), output.join("bin.partial"), output.join("target"));
     if bin.exists() {

@@ -118,6 +118,12 @@ impl Pods {
         peer_urls.iter().find_map(ordinal)
     }
 
+    /// Whether `member` is recorded at the very peer URL of one of the pods.
+    pub fn has_url_of(&self, member: &Member) -> bool {
+        self.ordinal_at(&member.peer_urls)
+            .is_some_and(|ordinal| member.peer_urls.contains(&self.url(ordinal)))
+    }
+
     /// Whether `member` is a pod that the StatefulSet no longer has. A set without pods is only stopped.
     pub fn is_surplus(&self, spec: Spec, member: &Member) -> bool {
         !spec.is_stopped() && self.ordinal_at(&member.peer_urls).is_some_and(|ordinal| !spec.has(ordinal))

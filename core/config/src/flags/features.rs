@@ -174,7 +174,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "initial-restore-url",
         Kind::Text,
         "",
-        "Restore this continuous backup instead of bootstrapping an empty cluster. Several members need --auto-rejoin.",
+        "Restore this continuous backup or snapshot file instead of bootstrapping an empty cluster. Several members need --auto-rejoin.",
     ),
     Flag::new(
         Section::Own,

@@ -252,7 +252,8 @@ impl Rejoin {
 /// Whether the `known` members are where this one, at `urls`, expects its cluster.
 fn is_own_cluster(options: &Options, urls: &[String], known: &[Member]) -> Result<bool, StartError> {
     let set = options.extensions.settings.stateful_set.as_ref();
-    let is_pod = |member: &Member| set.is_some_and(|set| set.pods.ordinal_at(&member.peer_urls).is_some());
+    // With the scheme: a sole member has to correct its peer URL before it gets a second one.
+    let is_pod = |member: &Member| set.is_some_and(|set| set.pods.has_url_of(member));
     Ok(known.is_empty()
         || known.iter().any(|member| member.peer_urls == urls || is_pod(member))
         || joining::lists_any(options, known)?)

@@ -46,6 +46,7 @@ mod other_clients;
 mod outage;
 mod outage_logs;
 mod peer_bytes;
+mod pods;
 mod preflight;
 mod prometheus;
 mod promises;
