@@ -2,13 +2,16 @@
 # node.sh DIRECTORY COMMAND...: runs COMMAND on a one-node Kubernetes, in namespaces and cgroups that end with it.
 #
 # DIRECTORY has bin/ with the programs, cni/ with the network plugins, and oxetcd.tar; logs and data are added to it.
-# The control plane stores its state in kubeadm's static pod, with Go etcd. There is no kube-proxy and no route to the outside.
+# The control plane stores its state in kubeadm's static pod, with Go etcd. There is no route to the outside, and no
+# kube-proxy: of the Services' addresses, only that of the API server works.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")")
 work=$(realpath "$1")
 shift
 export PATH="$work/bin:$PATH"
 address=10.88.0.1
+# The Service `kubernetes`. It is in the pods' subnet, so they need no route to it.
+api_service=10.88.255.1
 
 # The cgroup of this process in each v1 hierarchy, as "CONTROLLERS DIRECTORY".
 hierarchies() {
@@ -78,13 +81,15 @@ isolate() {
     ip link add pods type bridge
     ip link set pods address 02:00:00:00:00:01 up
     ip address add "$address/16" dev pods
+    ip address add "$api_service/32" dev pods
     rm -f /etc/resolv.conf /etc/hosts
     echo "nameserver $address" >/etc/resolv.conf
     printf '127.0.0.1 localhost\n%s node\n' "$address" >/etc/hosts
     unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
 }
 
-daemon() { "$@" >"log/$1.log" 2>&1 </dev/null & }
+# Each thread of these competes with all pods together, and a busy control plane must not look like a write stall.
+daemon() { nice -n 5 "$@" >"log/$1.log" 2>&1 </dev/null & }
 
 await() {
     for _ in $(seq 360); do
@@ -95,17 +100,16 @@ await() {
     false
 }
 
-# import_program NAME:TAG FILE PROGRAM: makes an image of one static program.
-import_program() {
-    local image=state/image digest
+# import_image NAME:TAG PATH=FILE...: makes an image of these files, which runs the first.
+import_image() {
+    local image=state/image digest entry
     rm -rf $image
-    mkdir -p $image/files/usr/local/bin
-    cp -L "$2" "$image/files/usr/local/bin/$3"
-    tar -cf $image/layer.tar -C $image/files usr
+    for entry in "${@:2}"; do install -D "${entry#*=}" "$image/files${entry%%=*}"; done
+    tar -cf $image/layer.tar -C $image/files .
     digest=$(sha256sum $image/layer.tar | cut -c-64)
     cat >$image/config.json <<END
 {"architecture": "$(dpkg --print-architecture)", "os": "linux", "rootfs": {"type": "layers", "diff_ids": ["sha256:$digest"]},
- "config": {"Env": ["PATH=/usr/local/bin"], "Cmd": ["$3"]}}
+ "config": {"Env": ["PATH=/usr/local/bin"], "Cmd": ["${2%%=*}"]}}
 END
     echo "[{\"Config\": \"config.json\", \"RepoTags\": [\"$1\"], \"Layers\": [\"layer.tar\"]}]" >$image/manifest.json
     tar -c -C $image config.json layer.tar manifest.json | ctr -n k8s.io images import - >/dev/null
@@ -118,8 +122,13 @@ start_containerd() {
     daemon containerd
     await ctr version
     cc -static -Os -o state/pause "$here/pause.c"
-    import_program localhost/pause:1 state/pause pause
-    import_program localhost/etcd:3.6.5-0 bin/go-etcd etcd
+    import_image localhost/pause:1 /pause=state/pause
+    import_image localhost/etcd:3.6.5-0 /usr/local/bin/etcd=bin/go-etcd
+    import_image localhost/etcd:3.5.0-previous /start.sh="$here/previous/start.sh" /bin/sh=bin/busybox \
+        /opt/bitnami/scripts/etcd/prestop.sh="$here/previous/prestop.sh" \
+        /usr/local/bin/etcd=bin/go-etcd-3.5 /usr/local/bin/etcdctl=bin/go-etcdctl-3.5
+    mapfile -t libraries < <(ldd bin/previous-etcd | grep -o '/[^ ]*' | sed 's/.*/&=&/')
+    import_image localhost/oxetcd:previous /usr/local/bin/etcd=bin/previous-etcd "${libraries[@]}"
     ctr -n k8s.io images import oxetcd.tar >/dev/null
 }
 
@@ -149,12 +158,15 @@ start_control_plane() {
 }
 END
     daemon coredns -conf /etc/Corefile
+    daemon socat "TCP-LISTEN:443,bind=$api_service,fork,reuseaddr,backlog=128" "TCP:$address:6443"
+    # On the node's loopback, for the scenarios, which poll too often to start kubectl each time.
+    daemon kubectl proxy --port=8001
 }
 
 add_volumes() {
     echo '{apiVersion: storage.k8s.io/v1, kind: StorageClass, provisioner: kubernetes.io/no-provisioner,
       metadata: {name: local, annotations: {storageclass.kubernetes.io/is-default-class: "true"}}}'
-    for number in $(seq 60); do
+    for number in $(seq 200); do
         mkdir "state/volumes/$number"
         echo "---
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: v$number}, spec: {storageClassName: local, capacity: {storage: 8Gi},
@@ -171,6 +183,7 @@ start_control_plane
 { echo ---; add_volumes; } | kubectl create -f - >/dev/null
 await kubectl wait --for=condition=Ready node/node --timeout=1s
 await kubectl get serviceaccount default
+await kubectl --server=http://127.0.0.1:8001 get --raw /readyz
 trap - ERR
 # Not `exec`: this shell is PID 1, and reaps the orphans of the containers.
 "$@"

@@ -13,11 +13,14 @@ use std::process::Command;
 /// What `cargo xtask chart` runs.
 #[derive(clap::Args)]
 pub struct Options {
-    /// lifecycle, secure, standby, adoption or kubeadm; by default all.
+    /// Scenarios of docs/kubernetes.md, such as `scaling` or only `scaling/rendered`; by default all.
     scenarios: Vec<String>,
     /// Tests this image archive of `cargo xtask dist` instead of one with the test build.
     #[arg(long)]
     image: Option<PathBuf>,
+    /// How many scenarios run at a time; half as many of those that limit write stalls.
+    #[arg(long, default_value_t = 5)]
+    jobs: u8,
     /// Opens a shell on the node instead, with kubectl and helm.
     #[arg(long, conflicts_with = "scenarios")]
     shell: bool,
@@ -42,7 +45,11 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         ("coredns", conda::pinned("coredns", "coredns=1.8.4")?),
         ("helm", helm()?),
         ("runc", debian::unpack("runc")?.join("usr/sbin/runc")),
+        ("busybox", debian::unpack("busybox-static")?.join("bin/busybox")),
+        ("previous-etcd", crate::runbooks::last_release()?.join("etcd")),
         ("go-etcd", tools::go_reference("etcd-3.6.5")?),
+        ("go-etcd-3.5", tools::go_reference("etcd-3.5")?),
+        ("go-etcdctl-3.5", tools::go_reference("etcdctl-3.5")?),
     ]);
     let _missing = std::fs::remove_dir_all(&directory);
     std::fs::create_dir_all(directory.join("bin"))?;
@@ -56,6 +63,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         node.args(["env", "--chdir"]).arg(process::root()).arg("bash");
     } else {
         node.arg(tools::go_program("chart")?).arg("--root").arg(process::root());
+        node.arg(format!("--jobs={}", options.jobs)).args(["--last-release", crate::semver::LAST_RELEASE]);
         node.arg(format!("--image=localhost/oxetcd:{}", dist::etcd_tag()?)).args(&options.scenarios);
     }
     process::run(&mut node).with_context(|| format!("the logs are in {}", directory.join("log").display()))

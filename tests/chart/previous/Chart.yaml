@@ -1,4 +1,4 @@
 apiVersion: v2
 name: etcd
-description: For the adoption test; Go etcd under the names, selector, paths and Secrets that Bitnami's chart 12 uses
+description: For the adoption tests; Go etcd under the names, selector, paths and Secrets that Bitnami's charts use
 version: 0.0.0

@@ -11,17 +11,29 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const (
-	writers       = 3
-	writeInterval = 30 * time.Millisecond
-)
+const writers = 3
+
+// writeInterval is the pause of each writer. It is long enough for two CPUs to run several releases.
+var writeInterval = 100 * time.Millisecond
+
+// busy gives a scenario about 100 writes per second instead of 30.
+func busy(run func(*release)) func(*release) {
+	return func(r *release) {
+		writeInterval = 30 * time.Millisecond
+		run(r)
+	}
+}
 
 // A load puts each key once, and remembers the revisions that were acknowledged.
 type load struct {
 	client  *clientv3.Client
-	next    atomic.Int64
 	stopped atomic.Bool
 	running sync.WaitGroup
+	*ledger
+}
+
+type ledger struct {
+	next atomic.Int64
 
 	mutex        sync.Mutex
 	acknowledged map[string]int64
@@ -31,18 +43,29 @@ type load struct {
 }
 
 func startLoad(client *clientv3.Client) *load {
-	l := &load{acknowledged: map[string]int64{}}
+	l := &load{ledger: &ledger{acknowledged: map[string]int64{}}}
 	l.start(client)
 	return l
 }
 
+// alongside starts further writers with the same ledger. Their client need not work yet.
+func (l *load) alongside(client *clientv3.Client) *load {
+	other := &load{ledger: l.ledger}
+	other.spawn(client)
+	return other
+}
+
 func (l *load) start(client *clientv3.Client) {
+	l.spawn(client)
+	l.awaitWrites()
+}
+
+func (l *load) spawn(client *clientv3.Client) {
 	l.client = client
 	l.stopped.Store(false)
 	for range writers {
 		l.running.Go(l.write)
 	}
-	l.awaitWrites()
 }
 
 func (l *load) stop() {
@@ -83,6 +106,13 @@ func (l *load) awaitWrites() {
 		}
 		return nil
 	})
+}
+
+// expectNoneSince takes an earlier result of count.
+func (l *load) expectNoneSince(before int) {
+	if after := l.count(); after != before {
+		fail("%d writes were acknowledged without a quorum", after-before)
+	}
 }
 
 // resetStall returns the longest stall and the number of failed writes since its last call.

@@ -2,98 +2,136 @@
 package main
 
 import (
-	"bytes"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
 var (
-	root  = flag.String("root", ".", "the repository")
-	image = flag.String("image", "", "oxetcd's image, with the tag that begins with the etcd version")
-	began = time.Now()
+	root        = flag.String("root", ".", "the repository")
+	image       = flag.String("image", "", "oxetcd's image, with the tag that begins with the etcd version")
+	lastRelease = flag.String("last-release", "", "the commit of the last release")
+	jobs        = flag.Int("jobs", 5, "how many scenarios run at a time")
+	awaitMax    = flag.Duration("timeout", 4*time.Minute, "how long a scenario waits for a condition")
+	childName   = flag.String("child", "", "internal: the one scenario that this process runs")
+	began       = time.Now()
 )
 
+// A scenario runs in a process and a namespace of its own, so that its failure ends no other.
 type scenario struct {
+	// NAME/helm or NAME/rendered.
 	name string
 	run  func(*release)
 }
 
-var scenarios = []scenario{
-	{"lifecycle", lifecycle},
-	{"secure", secure},
-	{"standby", standby},
-	{"adoption", adoption},
-	{"kubeadm", kubeadm},
+func both(name string, run func(*release)) []scenario {
+	return []scenario{{name + "/helm", run}, {name + "/rendered", run}}
 }
+
+// These limit write stalls, so only half as many run at a time. In each list, the long ones come first.
+var timed = slices.Concat(
+	[]scenario{{"lifecycle/helm", busy(lifecycle)}, {"secure/helm", busy(secure)}},
+	both("scaling", scaling),
+	both("kubectl-scale", kubectlScale),
+	both("old-chart", oldChart),
+)
+
+// These may keep two CPUs busy.
+var untimed = slices.Concat(
+	both("adoption-8", adoption8),
+	[]scenario{{"adoption/helm", busy(adoption)}, {"adoption/rendered", adoption}},
+	both("surplus", surplus),
+	both("founding", founding),
+	both("reinstall", reinstall),
+	both("copy", volumeCopy),
+	both("allowed-cn", allowedCN),
+	both("rollback", rollbackAcrossTLS),
+	both("subchart", subchart),
+	both("peer-tls", peerTLS),
+	both("snapshot", snapshot),
+	[]scenario{{"standby/helm", busy(standby)}, {"first-sync/rendered", firstSync}},
+)
+
+// These stop the API server.
+var exclusive = []scenario{{"kubeadm/helm", busy(kubeadm)}}
+
+func (s scenario) matches(name string) bool {
+	return s.name == name || strings.HasPrefix(s.name, name+"/")
+}
+
+func (s scenario) namespace() string { return strings.ReplaceAll(s.name, "/", "-") }
 
 func main() {
 	flag.Parse()
+	all := slices.Concat(timed, untimed, exclusive)
+	var names []string
+	for _, s := range all {
+		if s.name == *childName {
+			s.run(newRelease(s.namespace(), strings.HasSuffix(s.name, "/rendered")))
+			return
+		}
+		names = append(names, s.name)
+	}
 	for _, name := range flag.Args() {
-		if !slices.ContainsFunc(scenarios, func(s scenario) bool { return s.name == name }) {
-			fail("no scenario %q; choose from lifecycle, secure, standby, adoption and kubeadm", name)
+		if !slices.ContainsFunc(all, func(s scenario) bool { return s.matches(name) }) {
+			fail("no scenario %q; choose from %s", name, strings.Join(names, ", "))
 		}
 	}
-	passed := 0
+	go keepLogs()
+	var outcome results
+	outcome.runAll(timed, max((*jobs+1)/2, 1))
+	outcome.runAll(untimed, max(*jobs, 1))
+	outcome.runAll(exclusive, 1)
+	for _, name := range outcome.failed {
+		fmt.Println("FAILED:", name)
+	}
+	fmt.Printf("%d passed, %d failed\n", outcome.passed, len(outcome.failed))
+	if len(outcome.failed) > 0 {
+		os.Exit(1)
+	}
+}
+
+type results struct {
+	mutex  sync.Mutex
+	passed int
+	failed []string
+}
+
+// runAll runs those of the scenarios that the command line selects.
+func (r *results) runAll(scenarios []scenario, jobs int) {
+	slots := make(chan struct{}, jobs)
+	var running sync.WaitGroup
 	for _, s := range scenarios {
-		if flag.NArg() > 0 && !slices.Contains(flag.Args(), s.name) {
+		if flag.NArg() > 0 && !slices.ContainsFunc(flag.Args(), s.matches) {
 			continue
 		}
-		say("%s", s.name)
-		r := newRelease(s.name)
-		s.run(r)
-		r.remove()
-		passed++
+		slots <- struct{}{}
+		running.Go(func() {
+			r.run(s)
+			<-slots
+		})
 	}
-	fmt.Printf("%d passed, 0 failed\n", passed)
+	running.Wait()
 }
 
-func say(format string, arguments ...any) {
-	fmt.Printf("[%3.0fs] %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, arguments...))
-}
-
-func fail(format string, arguments ...any) {
-	say("FAILED: "+format, arguments...)
-	pods, _ := try("", "kubectl", "get", "pods,pvc", "--all-namespaces")
-	fmt.Println(pods)
-	os.Exit(1)
-}
-
-func check(err error) {
-	if err != nil {
-		fail("%v", err)
-	}
-}
-
-// try runs a command with the given standard input, and returns its standard output.
-func try(input string, words ...string) (string, error) {
-	var stderr bytes.Buffer
-	command := exec.Command(words[0], words[1:]...)
-	command.Stdin, command.Stderr = strings.NewReader(input), &stderr
-	output, err := command.Output()
-	if err != nil {
-		return string(output), fmt.Errorf("%s: %w: %s", strings.Join(words, " "), err, &stderr)
-	}
-	return strings.TrimSpace(string(output)), nil
-}
-
-func run(words ...string) string {
-	output, err := try("", words...)
-	check(err)
-	return output
-}
-
-// await repeats condition until it returns no error.
-func await(what string, condition func() error) {
-	deadline := time.Now().Add(4 * time.Minute)
-	for err := condition(); err != nil; err = condition() {
-		if time.Now().After(deadline) {
-			fail("waiting for %s: %v", what, err)
-		}
-		time.Sleep(time.Second)
+func (r *results) run(s scenario) {
+	say("%s starts", s.name)
+	child := exec.Command("/proc/self/exe", append([]string{"--child=" + s.name}, os.Args[1:]...)...)
+	child.Stdout, child.Stderr = os.Stdout, os.Stderr
+	err := child.Run()
+	_, removal := try("", "kubectl", "delete", "namespace", "--selector=scenario="+s.namespace(), "--wait=false")
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	if err != nil || removal != nil {
+		say("%s FAILED: %v; deleting its namespace: %v", s.name, err, removal)
+		r.failed = append(r.failed, s.name)
+	} else {
+		say("%s passed", s.name)
+		r.passed++
 	}
 }

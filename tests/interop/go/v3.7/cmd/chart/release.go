@@ -1,10 +1,9 @@
 package main
 
 import (
-	"context"
 	"crypto/tls"
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -13,44 +12,91 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
+// smallRequest lets the pods of several releases fit on a node with two CPUs.
+const smallRequest = "resources.requests.cpu=20m"
+
 // A release is one called etcd, in a namespace that enforces the restricted policy.
 type release struct {
 	namespace string
-	tls       *tls.Config
-	password  string
-	load      *load
+	deployer  deployer
+	// The directory of the chart, and what precedes oxetcd's values in it.
+	chart, valuePrefix string
+	tls                *tls.Config
+	password           string
+	load               *load
+	// The cluster ID that the first check saw.
+	clusterID uint64
 }
 
-func newRelease(namespace string) *release {
-	run("kubectl", "create", "namespace", namespace)
-	run("kubectl", "label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
-	return &release{namespace: namespace}
-}
-
-func (r *release) remove() {
-	if r.load != nil {
-		r.load.stop()
+func newRelease(namespace string, isRendered bool) *release {
+	r := &release{namespace: namespace, deployer: helm{namespace}, chart: currentChart()}
+	if isRendered {
+		r.deployer = &rendered{namespace: namespace}
 	}
-	run("kubectl", "delete", "namespace", r.namespace, "--wait=false")
+	r.create(fmt.Sprintf(`{apiVersion: v1, kind: Namespace, metadata: {name: %s,
+  labels: {scenario: %s, pod-security.kubernetes.io/enforce: restricted}}}`, namespace, scenario{name: *childName}.namespace()))
+	return r
+}
+
+func currentChart() string { return *root + "/packaging/helm/oxetcd" }
+
+func (r *release) isRendered() bool {
+	_, is := r.deployer.(*rendered)
+	return is
 }
 
 func (r *release) kubectl(words ...string) string {
 	return run(append([]string{"kubectl", "--namespace", r.namespace}, words...)...)
 }
 
+func (r *release) create(object string) {
+	_, err := try("---\n"+object, "kubectl", "--namespace", r.namespace, "create", "-f", "-")
+	check(err)
+}
+
+// tryHelm runs Helm itself, whatever the deployer.
 func (r *release) tryHelm(verb string, flags ...string) error {
-	words := []string{"helm", "--namespace", r.namespace, verb, "etcd", *root + "/packaging/helm/oxetcd"}
-	_, err := try("", append(words, flags...)...)
-	return err
+	return helm{r.namespace}.try(append([]string{verb, "etcd", r.chart}, flags...)...)
+}
+
+func (r *release) prefixed(values []string) []string {
+	var all []string
+	for _, value := range values {
+		all = append(all, r.valuePrefix+value)
+	}
+	return all
 }
 
 func (r *release) install(values ...string) {
-	check(r.tryHelm("install", "--set="+strings.Join(values, ",")))
+	check(r.deployer.install(r.chart, r.prefixed(slices.Concat([]string{smallRequest}, values))))
 }
 
-func (r *release) upgrade(values ...string) {
-	check(r.tryHelm("upgrade", "--reuse-values", "--set="+strings.Join(values, ",")))
+func (r *release) tryUpgrade(values ...string) error {
+	return r.deployer.upgrade(r.chart, r.prefixed(values), false)
 }
+
+func (r *release) upgrade(values ...string) { check(r.tryUpgrade(values...)) }
+
+// uninstall waits until the pods are gone, and keeps their volumes.
+func (r *release) uninstall() {
+	r.deployer.uninstall()
+	r.awaitReady(0)
+}
+
+// start installs count members, and starts writers that use up to five.
+func (r *release) start(count int, values ...string) {
+	r.install(append(values, fmt.Sprint("replicas=", count))...)
+	r.awaitReady(count)
+	r.load = startLoad(r.client(5))
+	r.verify("install", count)
+}
+
+// scaleByHand changes nothing but the StatefulSet's replicas.
+func (r *release) scaleByHand(count int) {
+	r.kubectl("scale", "statefulset", "etcd", fmt.Sprint("--replicas=", count))
+}
+
+func (r *release) scaleByUpgrade(count int) { r.upgrade(fmt.Sprint("replicas=", count)) }
 
 func (r *release) host(ordinal int) string {
 	return fmt.Sprintf("etcd-%d.etcd-headless.%s.svc.cluster.local", ordinal, r.namespace)
@@ -58,23 +104,20 @@ func (r *release) host(ordinal int) string {
 
 func (r *release) endpoint(ordinal int) string { return r.host(ordinal) + ":2379" }
 
-// client connects to the first count pods, which need not exist.
-func (r *release) client(count int) *clientv3.Client {
+func (r *release) endpoints(count int) []string {
 	var endpoints []string
 	for ordinal := range count {
 		endpoints = append(endpoints, r.endpoint(ordinal))
 	}
-	return r.connect(endpoints...)
+	return endpoints
 }
 
+// client connects to the first count pods, which need not all exist.
+func (r *release) client(count int) *clientv3.Client { return r.connect(r.endpoints(count)...) }
+
 func (r *release) connect(endpoints ...string) *clientv3.Client {
-	config := clientv3.Config{Endpoints: endpoints, TLS: r.tls, Logger: zap.NewNop(), DialTimeout: 5 * time.Second}
-	// A new pod has a new address.
-	redial := backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}
-	config.DialOptions = []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: 2 * time.Second})}
-	if r.password != "" {
-		config.Username, config.Password = "root", r.password
-	}
+	config := r.clientConfig(endpoints)
+	config.DialTimeout = 5 * time.Second
 	var client *clientv3.Client
 	await("a connection", func() (err error) {
 		client, err = clientv3.New(config)
@@ -83,104 +126,13 @@ func (r *release) connect(endpoints ...string) *clientv3.Client {
 	return client
 }
 
-func timeout(seconds int) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(context.Background(), time.Duration(seconds)*time.Second)
-}
-
-// awaitReady waits until exactly count pods exist, all ready and of the newest template.
-func (r *release) awaitReady(count int) {
-	await(fmt.Sprintf("%d ready pods", count), func() error {
-		fields := strings.Split(r.kubectl("get", "statefulset", "etcd", "-o",
-			"jsonpath={.metadata.generation},{.status.observedGeneration},{.status.replicas},{.status.updatedReplicas},{.status.availableReplicas}"), ",")
-		want := fmt.Sprint(count)
-		if fields[0] != fields[1] || fields[2] != want || fields[3] != want || fields[4] != want {
-			return fmt.Errorf("generation, observed, existing, updated and available: %v", fields)
-		}
-		return nil
-	})
-}
-
-// pods returns one field of each member's pod.
-func (r *release) pods(field string) []string {
-	return strings.Fields(r.kubectl("get", "pods", "-l", "app.kubernetes.io/component=etcd", "-o", "jsonpath={.items[*]"+field+"}"))
-}
-
-// wipe deletes pods together with their volumes.
-func (r *release) wipe(ordinals ...int) {
-	pods := []string{"delete", "pod"}
-	for _, ordinal := range ordinals {
-		r.kubectl("delete", "pvc", fmt.Sprintf("data-etcd-%d", ordinal), "--wait=false")
-		pods = append(pods, fmt.Sprintf("etcd-%d", ordinal))
+func (r *release) clientConfig(endpoints []string) clientv3.Config {
+	config := clientv3.Config{Endpoints: endpoints, TLS: r.tls, Logger: zap.NewNop()}
+	// A new pod has a new address.
+	redial := backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}
+	config.DialOptions = []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: 2 * time.Second})}
+	if r.password != "" {
+		config.Username, config.Password = "root", r.password
 	}
-	r.kubectl(pods...)
-}
-
-func (r *release) status(ordinal int) *clientv3.StatusResponse {
-	var status *clientv3.StatusResponse
-	await("a status", func() (err error) {
-		ctx, cancel := timeout(5)
-		defer cancel()
-		status, err = r.load.client.Status(ctx, r.endpoint(ordinal))
-		return err
-	})
-	return status
-}
-
-func (r *release) leader() int {
-	for ordinal := range 3 {
-		if status := r.status(ordinal); status.Leader == status.Header.MemberId {
-			return ordinal
-		}
-	}
-	fail("no leader")
-	return 0
-}
-
-// step runs change under writes, and checks the cluster of count members that it leaves. It returns the longest write stall.
-func (r *release) step(name string, count int, change func()) time.Duration {
-	r.load.resetStall()
-	change()
-	r.awaitReady(count)
-	return r.verify(name, count)
-}
-
-func (r *release) verify(name string, count int) time.Duration {
-	r.load.awaitWrites()
-	stall, failed := r.load.resetStall()
-	var revision int64
-	var acknowledged int
-	await("the check of the writes", func() (err error) {
-		revision, acknowledged, err = r.load.verify()
-		return err
-	})
-	await("the member list and the hashes", func() error { return r.compareMembers(count, revision) })
-	say("  %s: %d members with equal hashes have all %d acknowledged writes; %d failed, longest stall %.2f s",
-		name, count, acknowledged, failed, stall.Seconds())
-	return stall
-}
-
-func (r *release) compareMembers(count int, revision int64) error {
-	ctx, cancel := timeout(20)
-	defer cancel()
-	list, err := r.load.client.MemberList(ctx)
-	if err != nil {
-		return err
-	}
-	for _, member := range list.Members {
-		if len(list.Members) != count || member.IsLearner {
-			return fmt.Errorf("not %d voters: %v", count, list.Members)
-		}
-	}
-	hashes := map[uint32]bool{}
-	for ordinal := range count {
-		hash, err := r.load.client.HashKV(ctx, r.endpoint(ordinal), revision)
-		if err != nil {
-			return err
-		}
-		hashes[hash.Hash] = true
-	}
-	if len(hashes) != 1 {
-		fail("the hashes at revision %d differ: %v", revision, hashes)
-	}
-	return nil
+	return config
 }

@@ -1,34 +1,10 @@
 package main
 
-import (
-	"crypto/tls"
-	"crypto/x509"
-	"fmt"
-	"os"
-	"strings"
-)
-
 // secure runs a release with mTLS on both ports, and with auth from a password file as a Windows editor saves it.
 func secure(r *release) {
-	directory, err := os.MkdirTemp("/run", "tls")
-	check(err)
-	key := []string{"openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-noenc", "-days", "1"}
-	for _, side := range []string{"client", "peer"} {
-		path := directory + "/" + side
-		run(append(key, "-subj", "/CN=ca-"+side, "-keyout", path+"-ca.key", "-out", path+"-ca.crt")...)
-		run(append(key, "-subj", "/CN=etcd-"+side, "-keyout", path+".key", "-out", path+".crt", "-CA", path+"-ca.crt", "-CAkey", path+"-ca.key",
-			"-addext", "basicConstraints=CA:FALSE", "-addext", "extendedKeyUsage=serverAuth,clientAuth",
-			"-addext", "subjectAltName=DNS:*"+strings.TrimPrefix(r.host(0), "etcd-0"))...)
-		r.kubectl("create", "secret", "generic", side,
-			"--from-file=tls.crt="+path+".crt", "--from-file=tls.key="+path+".key", "--from-file=ca.crt="+path+"-ca.crt")
-	}
+	r.createCertificate("peer")
+	r.tls, r.password = r.createCertificate("client"), "s3cret"
 	r.kubectl("create", "secret", "generic", "root", "--from-literal=etcd-root-password=\ufeffs3cret\r\n")
-	identity, err := tls.LoadX509KeyPair(directory+"/client.crt", directory+"/client.key")
-	check(err)
-	ca, err := os.ReadFile(directory + "/client-ca.crt")
-	check(err)
-	r.tls, r.password = &tls.Config{Certificates: []tls.Certificate{identity}, RootCAs: x509.NewCertPool()}, "s3cret"
-	r.tls.RootCAs.AppendCertsFromPEM(ca)
 
 	r.install("auth.existingSecret=root", "networkPolicy.enabled=true", "tls.peer.enabled=true", "tls.peer.existingSecret=peer",
 		"tls.client.enabled=true", "tls.client.existingSecret=client", "tls.client.requireClientCertificate=true")
@@ -36,7 +12,7 @@ func secure(r *release) {
 	r.load = startLoad(r.client(3))
 	r.verify("install", 3)
 	r.kubectl("exec", "etcd-0", "--", "etcdctl", "--user", "root", "put", "k", "v")
-	_, err = try("", "kubectl", "--namespace", r.namespace, "exec", "etcd-0", "--", "etcdctl", "put", "k", "v")
+	_, err := try("", "kubectl", "--namespace", r.namespace, "exec", "etcd-0", "--", "etcdctl", "put", "k", "v")
 	expectRejection(err, "permission denied")
 	expectRejection(r.tryHelm("upgrade", "--reuse-values", "--set=tls.peer.enabled=false,tls.peer.existingSecret="), "cannot change")
 	expectRejection(r.tryHelm("upgrade", "--reuse-values", "--set=auth.existingSecret="), "auth would stay enabled")
@@ -62,13 +38,5 @@ func secure(r *release) {
 	r.awaitReady(3)
 	if !isAuthOn() {
 		fail("auth is still off")
-	}
-}
-
-func expectRejection(err error, texts ...string) {
-	for _, text := range texts {
-		if !strings.Contains(fmt.Sprint(err), text) {
-			fail("expected an error with %q, got %v", text, err)
-		}
 	}
 }

@@ -8,12 +8,11 @@ import (
 // standby follows a primary of one member, loses it, and is promoted and grown as docs/kubernetes.md says. The primary is a second
 // release in the same namespace, so that both can mount the backup's claim.
 func standby(r *release) {
-	_, err := try("---\n"+backupClaim, "kubectl", "--namespace", r.namespace, "create", "-f", "-")
-	check(err)
+	r.create(backupClaim)
 	r.kubectl("create", "secret", "generic", "root", "--from-literal=etcd-root-password=s3cret")
 	r.password = "s3cret"
-	values := "--set=replicas=1,auth.existingSecret=root," + strings.Join(backupValues, ",")
-	run("helm", "--namespace", r.namespace, "install", "primary", *root+"/packaging/helm/oxetcd", values)
+	values := "--set=replicas=1,auth.existingSecret=root," + smallRequest + "," + strings.Join(backupValues, ",")
+	run("helm", "--namespace", r.namespace, "install", "primary", r.chart, values)
 	check(r.tryHelm("install", values, "--set=standby.url=file:///backup/etcd,standby.maxLag=15s", "--wait"))
 	etcdctl := func(words ...string) (string, error) {
 		return try("", append([]string{"kubectl", "--namespace", r.namespace, "exec", "etcd-0", "--", "etcdctl", "--user=root"}, words...)...)

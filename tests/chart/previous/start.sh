@@ -1,0 +1,11 @@
+#!/bin/sh
+# Starts Go etcd in the stand-in for Bitnami's chart 8. A pod whose member was removed joins as a new one.
+set -eu
+ctl() { etcdctl --endpoints="$SERVERS" --user="root:$ETCD_ROOT_PASSWORD" "$@"; }
+
+if members=$(ctl member list) && ! echo "$members" | grep -qF "$ETCD_INITIAL_ADVERTISE_PEER_URLS"; then
+    rm -rf "$ETCD_DATA_DIR"
+    until ctl member add "$ETCD_NAME" --peer-urls="$ETCD_INITIAL_ADVERTISE_PEER_URLS"; do sleep 1; done
+    export ETCD_INITIAL_CLUSTER_STATE=existing
+fi
+exec etcd
