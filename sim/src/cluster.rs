@@ -244,6 +244,8 @@ struct Cluster {
     world: Option<Rc<api::World>>,
     /// The other site and the checks of [`api::switchover`], in its runs.
     switchover: Option<Rc<api::switchover::Shared>>,
+    /// The API server and the checks of [`api::stateful_set`], in its runs.
+    stateful_set: Option<Rc<api::stateful_set::Shared>>,
     /// The client and the checks of [`history`], once it has rolled the cluster back.
     rolled_back: Option<history::Oracle>,
     counts: rot::Counts,
@@ -297,6 +299,7 @@ impl Cluster {
             change: None,
             world: None,
             switchover: None,
+            stateful_set: None,
             rolled_back: None,
             archive: None,
             disk_bytes: None,
@@ -649,6 +652,7 @@ impl Cluster {
     fn is_removed(&self, id: MemberId) -> bool {
         let mut machines = self.nodes.iter().filter_map(|node| node.machine.as_ref());
         machines.any(|machine| machine.member().applier().cluster().is_removed(id))
+            || self.stateful_set.as_ref().is_some_and(|set| set.is_removed(id))
     }
 
     /// A member has stopped as it was asked to: everything that it has applied is durable.

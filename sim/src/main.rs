@@ -4,7 +4,7 @@
 //! the seed alone, and is printed with the one command that finds it again.
 
 use clap::Parser;
-use sim::cluster::api::switchover;
+use sim::cluster::api::{stateful_set, switchover};
 use sim::cluster::{Bug, api};
 use sim::crash::{Crash, FaultPlan, FaultPoint, Plan, Point, Report, enumerate, enumerate_faults};
 use sim::lives::{Summary, live};
@@ -28,7 +28,7 @@ struct Arguments {
     /// Goes on with further seeds for so many minutes.
     #[arg(long, conflicts_with = "count")]
     minutes: Option<u64>,
-    /// Plants a bug, which must be found; with --cluster, --api or --switchover other ones too. A name that is none gets the list.
+    /// Plants a bug, which must be found; with --cluster, --api, --switchover or --stateful-set other ones too. A name that is none gets the list.
     #[arg(long, value_parser = parse_plant)]
     plant: Option<String>,
     /// Crashes one workload after each of its disk operations, in every way.
@@ -67,6 +67,9 @@ struct Arguments {
     /// Switches from a primary of three members over to its standby, under load and faults and with a distant target.
     #[arg(long, group = "mode")]
     switchover: bool,
+    /// Scales a StatefulSet whose members follow it, under load and faults of the pods and the API server.
+    #[arg(long, group = "mode")]
+    stateful_set: bool,
     /// Requests of the workload.
     #[arg(long, default_value_t = 300)]
     requests: u64,
@@ -92,6 +95,7 @@ fn parse_plant(name: &str) -> Result<String, String> {
     names.extend(Planted::ALL.map(Planted::name).into_iter().filter(|name| bug(name).is_none()));
     names.extend(api::Bug::ALL.iter().map(|bug| bug.name()));
     names.extend(switchover::Bug::ALL.iter().map(|bug| bug.name()));
+    names.extend(stateful_set::Bug::ALL.iter().map(|bug| bug.name()));
     let is_known = names.contains(&name);
     if is_known { Ok(name.to_owned()) } else { Err(format!("expected one of {}", names.join(", "))) }
 }
@@ -139,6 +143,8 @@ fn main() -> ExitCode {
         counting_clusters(&arguments, &mut progress, "standby", sim::backup::site_loss::run)
     } else if arguments.switchover {
         switchovers(&arguments, &mut progress)
+    } else if arguments.stateful_set {
+        stateful_sets(&arguments, &mut progress)
     } else if arguments.api {
         api_clusters(&arguments, &mut progress)
     } else if arguments.cluster {
@@ -222,7 +228,7 @@ fn counting_clusters(
     arguments: &Arguments,
     progress: &mut Progress,
     mode: &str,
-    run: fn(u64) -> Result<sim::cluster::rot::Counts, String>,
+    run: impl Fn(u64) -> Result<sim::cluster::rot::Counts, String>,
 ) -> Result<String, Found> {
     let mut total = sim::cluster::rot::Counts::new();
     for seed in seeds(arguments) {
@@ -245,9 +251,14 @@ fn switchover_bug(name: &str) -> Option<switchover::Bug> {
     switchover::Bug::ALL.iter().copied().find(|bug| bug.name() == name)
 }
 
+fn stateful_set_bug(name: &str) -> Option<stateful_set::Bug> {
+    stateful_set::Bug::ALL.iter().copied().find(|bug| bug.name() == name)
+}
+
 fn wrong_mode(name: &str) -> Found {
     let mode = api_bug(name).map(|_| " --api").or(bug(name).map(|_| " --cluster"));
-    let mode = mode.or(switchover_bug(name).map(|_| " --switchover")).unwrap_or_default();
+    let mode = mode.or(switchover_bug(name).map(|_| " --switchover"));
+    let mode = mode.or(stateful_set_bug(name).map(|_| " --stateful-set")).unwrap_or_default();
     Found {
         what: format!("{name} is a bug of another mode"),
         replay: format!("cargo xtask sim{mode} --plant {name}"),
@@ -279,6 +290,15 @@ fn switchovers(arguments: &Arguments, progress: &mut Progress) -> Result<String,
         progress.show(|| format!("seed {seed}"));
     }
     Ok(total.to_string())
+}
+
+fn stateful_sets(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {
+    let find = |name| stateful_set_bug(name).ok_or_else(|| wrong_mode(name));
+    let bug = arguments.plant.as_deref().map(find).transpose()?;
+    let plant = bug.map_or_else(String::new, |bug| format!(" --plant {}", bug.name()));
+    counting_clusters(arguments, progress, &format!("stateful-set{plant}"), |seed| {
+        stateful_set::run(seed, bug)
+    })
 }
 
 fn enumerations(arguments: &Arguments, progress: &mut Progress) -> Result<String, Found> {

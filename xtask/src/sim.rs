@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// The flags of each mode, and its number of seeds in `cargo xtask check`. The first is a single member. A seed of the last two
 /// is a workload that fails at each of its disk operations.
-const MODES: [(&str, u64); 13] = [
+const MODES: [(&str, u64); 14] = [
     ("", 50),
     ("--cluster", 15),
     ("--api", 8),
@@ -19,6 +19,7 @@ const MODES: [(&str, u64); 13] = [
     ("--backup", 40),
     ("--standby", 50),
     ("--switchover", 8),
+    ("--stateful-set", 8),
     ("--crash-points --requests=30", 1),
     ("--faults --requests=30", 1),
 ];

@@ -16,6 +16,8 @@ pub enum Waiting {
     ToRestore,
     /// It knows that the cluster exists.
     ToRejoin,
+    /// It knows of no cluster, and would found one alone. So no peer may bootstrap one that includes it.
+    ToFound,
 }
 
 impl Waiting {
@@ -25,12 +27,13 @@ impl Waiting {
             Self::ToBootstrap => "bootstrap",
             Self::ToRestore => "restore",
             Self::ToRejoin => "rejoin",
+            Self::ToFound => "found",
         }
     }
 
     /// The reverse of [`Waiting::name`].
     pub fn parse(name: &[u8]) -> Option<Self> {
-        [Self::ToBootstrap, Self::ToRestore, Self::ToRejoin]
+        [Self::ToBootstrap, Self::ToRestore, Self::ToRejoin, Self::ToFound]
             .into_iter()
             .find(|it| it.name().as_bytes() == name)
     }

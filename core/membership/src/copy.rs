@@ -33,6 +33,8 @@ pub struct Observation<'a> {
     pub lists_only_strangers: bool,
     /// With `--stateful-set`: whether the recorded peer URLs have this pod's host name.
     pub is_recorded_at_pod: Option<bool>,
+    /// Members of its cluster have responded at the other pods, and none of them lists it.
+    pub is_unknown_to_pods: bool,
 }
 
 /// What the member does.
@@ -48,6 +50,8 @@ pub enum Verdict {
     /// It exits: it is the pod that the others dial, but with another scheme or port. It could still dial them and become ready,
     /// and the rollout would go on until no member reaches another.
     Unreachable,
+    /// It joins as a new member: the cluster has removed it, and changed its scheme or port afterwards.
+    Rejoin,
 }
 
 /// Whether a directory with these `members` has to be checked at all. It costs nothing while the flags match the record.
@@ -67,6 +71,7 @@ pub fn judge(seen: Observation<'_>) -> Verdict {
         // `member update` has moved it here. Its old address may have been given to another member since.
         _ if shares_url(seen.known_to_peers, seen.advertised) => Verdict::Start,
         Responder::Itself => Verdict::Start,
+        _ if seen.is_recorded_at_pod == Some(true) && seen.is_unknown_to_pods => Verdict::Rejoin,
         _ if seen.is_recorded_at_pod == Some(true) => Verdict::Unreachable,
         Responder::Original => Verdict::Copy,
         // A pod keeps its host name for life, so this one was another.
@@ -98,12 +103,14 @@ mod tests {
                 responder,
                 lists_only_strangers,
                 is_recorded_at_pod: None,
+                is_unknown_to_pods: false,
             };
             assert_eq!(judge(seen), verdict, "{seen:?}");
         }
         for (known_to_peers, is_recorded_at_pod, verdict) in [
-            (&there, Some(true), Verdict::Unreachable),
-            (&there, Some(false), Verdict::Wait),
+            (&there[..], Some(true), Verdict::Unreachable),
+            (&[], Some(true), Verdict::Rejoin),
+            (&[], Some(false), Verdict::Wait),
             (&here, Some(true), Verdict::Start),
         ] {
             let (responder, lists_only_strangers) = (Responder::Nobody, false);
@@ -113,6 +120,7 @@ mod tests {
                 responder,
                 lists_only_strangers,
                 is_recorded_at_pod,
+                is_unknown_to_pods: known_to_peers.is_empty(),
             };
             assert_eq!(judge(seen), verdict, "{seen:?}");
         }

@@ -10,6 +10,7 @@ mod tests;
 pub use spec::Spec;
 
 use crate::Member;
+use crate::bootstrap::{Status, Waiting};
 use crate::prune::{NoQuorum, Step};
 use crate::shrink::{self, Candidate};
 use std::ops::Range;
@@ -55,8 +56,15 @@ pub struct Sibling {
     pub name: String,
     /// Its peer URLs.
     pub urls: Vec<String>,
-    /// Its silence keeps a cluster from being founded. Otherwise it is being deleted, and only counts if it runs.
+    /// Its silence keeps a cluster from being founded. Otherwise it is being deleted.
     pub is_required: bool,
+}
+
+impl Sibling {
+    /// Whether its `status` has a say. A pod that is being deleted has one only if it knows of a cluster.
+    pub fn counts(&self, status: &Status) -> bool {
+        self.is_required || matches!(status, Status::Running(_) | Status::Waiting(Waiting::ToRejoin))
+    }
 }
 
 impl Pods {
@@ -105,6 +113,14 @@ impl Pods {
     /// The peer URL of a pod.
     pub fn url(&self, ordinal: u32) -> String {
         format!("{}{}{}", self.around_host.0, self.host(ordinal), self.around_host.1)
+    }
+
+    /// The peer URLs of the other pods that the StatefulSet has.
+    pub fn other_urls(&self, spec: Spec) -> impl Iterator<Item = String> {
+        spec.ordinals()
+            .take(SIBLINGS_MAX)
+            .filter(|ordinal| *ordinal != self.own)
+            .map(|ordinal| self.url(ordinal))
     }
 
     /// Whether a pod can have this name.
@@ -156,6 +172,17 @@ impl Pods {
         Ok(step)
     }
 
+    /// The pods of the StatefulSet that are no members, neither at their host name nor elsewhere under their name.
+    pub fn missing(&self, spec: Spec, members: &[Member]) -> Vec<u32> {
+        let is_member = |ordinal| {
+            let is_it = |it: &Member| {
+                [self.ordinal_at(&it.peer_urls), ordinal_in(&self.set, &it.name)].contains(&Some(ordinal))
+            };
+            members.iter().any(is_it)
+        };
+        spec.ordinals().take(SIBLINGS_MAX).filter(|ordinal| !is_member(*ordinal)).collect()
+    }
+
     /// The replicas that a quorum of `members` needs, if the StatefulSet has fewer. The pods that it has may lack
     /// acknowledged writes, so they must not go on by themselves.
     pub fn replicas_for_quorum(&self, spec: Spec, members: &[Member]) -> Option<u32> {
@@ -178,27 +205,29 @@ impl Pods {
     /// Whom to ask for the cluster. `listed` are the other members of `--initial-cluster`, and `absent` the
     /// [searched](Pods::searched) ordinals that DNS has denied.
     ///
-    /// Only the StatefulSet knows of a pod that has no address yet. If that cannot be read, every pod counts that is listed or
-    /// not known to be absent, and so does the first, which is the one that founds a cluster.
+    /// A listed pod may have data on its volume, whatever the replicas are now. Only the StatefulSet knows of an unlisted pod
+    /// that has no address yet. If that cannot be read, every pod counts that is not known to be absent, and so does the first,
+    /// which is the one that founds a cluster.
     pub fn siblings(
         &self,
         spec: Option<Spec>,
         listed: &[(String, Vec<String>)],
         absent: &[u32],
     ) -> Vec<Sibling> {
-        let listed_pods = listed.iter().filter_map(|(_, urls)| self.ordinal_at(urls));
+        let listed_pods: Vec<_> = listed.iter().filter_map(|(_, urls)| self.ordinal_at(urls)).collect();
         let mut ordinals: Vec<_> = self.searched().filter(|ordinal| !absent.contains(ordinal)).collect();
         let spec = spec.filter(|spec| !spec.is_stopped());
         match spec {
             Some(spec) => ordinals.extend(spec.ordinals().take(SIBLINGS_MAX)),
-            None => ordinals.extend(listed_pods.chain([0])),
+            None => ordinals.push(0),
         }
+        ordinals.extend(&listed_pods);
         ordinals.sort_unstable();
         ordinals.dedup();
         let pods = ordinals.into_iter().filter(|ordinal| *ordinal != self.own).map(|ordinal| Sibling {
             name: format!("{}-{ordinal}", self.set),
             urls: vec![self.url(ordinal)],
-            is_required: spec.is_none_or(|spec| spec.has(ordinal)),
+            is_required: listed_pods.contains(&ordinal) || spec.is_none_or(|spec| spec.has(ordinal)),
         });
         let outsiders = listed.iter().filter(|(_, urls)| self.ordinal_at(urls).is_none());
         let outsiders = outsiders.map(|(name, urls)| Sibling {

@@ -34,6 +34,11 @@ pub trait Peers: Clock {
     /// Whether a downgrade is in progress.
     fn downgrade_is_enabled(&self, url: &str) -> impl Future<Output = Option<bool>>;
 
+    /// Whether a member without a usable WAL waits at `url` to be added to the cluster.
+    fn waits_to_join(&self, _url: &str) -> impl Future<Output = bool> {
+        std::future::ready(false)
+    }
+
     /// The cluster version, as `peer` knows it.
     fn cluster_version(&self, peer: &Member) -> impl Future<Output = Option<Version>>;
 

@@ -4,6 +4,10 @@
 //! it, so a member that is told to stop first takes part in the shrinking. Any number of members may act at once: each step is
 //! decided anew from the member list, by [`Pods::next`].
 
+mod growth;
+
+pub use growth::find_learner;
+
 use crate::join::Peers;
 use crate::wait::{all, timeout, unless};
 use crate::{Host, propose, read};
@@ -48,6 +52,12 @@ pub enum Report {
     Unreadable(Unreadable),
     /// This surplus member is no longer in the member list.
     Removed(MemberId),
+    /// The cluster has removed this member, which has not noticed. The caller must pass it [`node::Input::Removed`].
+    OwnRemoval,
+    /// The leader has added this pod as a learner.
+    Added(u32),
+    /// The leader has promoted this learner.
+    Promoted(MemberId),
     /// Why surplus members stay for now.
     Delayed(String),
     /// The sole member has recorded its pod's peer URLs in place of these.
@@ -97,14 +107,18 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
     /// Follows the StatefulSet for as long as the member runs.
     pub async fn follow(&self) {
         loop {
+            let has_surplus = self.look().await;
             self.correct_own_urls().await;
-            let outcome = match self.look().await {
-                Ok(true) if self.host.leader() == Some(self.host.settings().id) => self.shrink().await,
-                _ => Outcome::Settled,
-            };
-            if outcome != Outcome::Shrunk {
-                self.host.sleep(POLL_INTERVAL).await;
+            if has_surplus == Ok(true) && self.is_in_charge() && self.shrink().await == Outcome::Shrunk {
+                continue;
             }
+            if has_surplus.is_ok() && self.host.leader() == Some(self.host.settings().id) {
+                self.grow().await;
+            }
+            if self.has_missed_own_removal().await {
+                self.kubernetes.report(Report::OwnRemoval);
+            }
+            self.host.sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -112,20 +126,18 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
     /// the rest may never have a quorum again.
     pub async fn prepare_to_stop(&self) {
         let mut progress_at = self.host.now();
-        while self.own().is_some() {
+        while !self.has_left(self.host.settings().id) {
             let outcome = match self.look().await {
                 Ok(true) => self.shrink().await,
                 Ok(false) => Outcome::Settled,
                 Err(outcome) => outcome,
             };
-            let is_surplus =
-                self.spec.get().is_some_and(|spec| !spec.has(self.pods.own()) && spec.replicas() > 0);
             match outcome {
-                Outcome::Settled | Outcome::Denied => return,
+                Outcome::Settled => return,
                 Outcome::Shrunk => progress_at = self.host.now(),
-                _ if is_surplus => {}
+                _ if self.is_surplus() => {}
                 // Its restart may be what the cluster needs.
-                Outcome::Blocked => return,
+                Outcome::Blocked | Outcome::Denied => return,
                 // This pod has never reached the API server, as under a NetworkPolicy.
                 Outcome::Unknown if self.spec.get().is_none() => return,
                 Outcome::Underway | Outcome::Unknown if self.host.since(progress_at) >= PATIENCE => return,
@@ -135,12 +147,52 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         }
     }
 
+    /// The leader removes members. One that is no pod of this StatefulSet does not read it, so every pod stands in.
+    fn is_in_charge(&self) -> bool {
+        let leader = self.members().into_iter().find(|member| Some(member.id) == self.host.leader());
+        leader.is_some_and(|leader| {
+            leader.id == self.host.settings().id || self.pods.ordinal_at(&leader.peer_urls).is_none()
+        })
+    }
+
+    /// A member learns of its removal from the peers that it dials. One that was down meanwhile may know none that still run,
+    /// or as a new learner none at all, so it asks the other pods.
+    async fn has_missed_own_removal(&self) -> bool {
+        let is_in_touch = self.host.leader().is_some() && self.own().is_some_and(|own| !own.is_learner);
+        let Some(spec) = self.spec.get().filter(|_| !is_in_touch) else { return false };
+        let settings = self.host.settings();
+        let omits_own = async |url: &str| {
+            let (cluster, members) = self.peers.members(url).await?;
+            (cluster == settings.cluster && members.iter().all(|member| member.id != settings.id))
+                .then_some(())
+        };
+        let confirms = async |url: String| {
+            omits_own(&url).await?;
+            // The peer may lag behind this member's addition, but not after this linearizable read.
+            self.peers.downgrade_is_enabled(&url).await?;
+            omits_own(&url).await
+        };
+        let checks =
+            self.pods.other_urls(spec).map(|url| timeout(self.host, settings.request_timeout, confirms(url)));
+        all(checks).await.contains(&Some(Some(())))
+    }
+
+    /// Whether the last read has shown that the StatefulSet goes on without this pod.
+    fn is_surplus(&self) -> bool {
+        self.spec.get().is_some_and(|spec| spec.replicas() > 0 && !spec.has(self.pods.own()))
+    }
+
     fn members(&self) -> Vec<Member> {
         self.host.published().iter().flat_map(|view| view.state.cluster.members().cloned()).collect()
     }
 
     fn own(&self) -> Option<Member> {
         self.members().into_iter().find(|member| member.id == self.host.settings().id)
+    }
+
+    /// A member that starts or repairs itself has no member list, and so cannot tell.
+    fn has_left(&self, id: MemberId) -> bool {
+        self.host.published().is_some_and(|view| view.state.cluster.is_removed(id))
     }
 
     async fn read(&self) -> Result<Spec, Outcome> {
@@ -162,13 +214,20 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
     /// Whether a member seems to be surplus. This costs the cluster nothing.
     async fn look(&self) -> Result<bool, Outcome> {
         let spec = self.read().await?;
-        Ok(self.members().iter().any(|member| self.pods.is_surplus(spec, member)))
+        let members = self.members();
+        // Without a member list, it goes by its own pod.
+        let is_unlisted_surplus = members.is_empty() && self.is_surplus();
+        Ok(is_unlisted_surplus || members.iter().any(|member| self.pods.is_surplus(spec, member)))
     }
 
     /// Takes one step.
     async fn shrink(&self) -> Outcome {
-        if let Err(error) = read::linearizable_view(self.host).await {
-            return self.delay(Outcome::Blocked, &format!("the cluster has no quorum: {}", error.message));
+        match read::linearizable_view(self.host).await {
+            Ok(_) => {}
+            Err(error) if error == api::error::STOPPED => return Outcome::Settled,
+            Err(error) => {
+                return self.delay(Outcome::Blocked, &format!("the cluster has no quorum: {}", error.message));
+            }
         }
         let members = self.members();
         let healthy = self.healthy(&members).await;
@@ -208,7 +267,7 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
     }
 
     async fn remove(&self, id: MemberId) -> Outcome {
-        let is_gone = || self.members().iter().all(|member| member.id != id);
+        let is_gone = || self.has_left(id);
         // Raft drops the proposal without a reply if another member's is in progress.
         let others_succeed = async {
             while !is_gone() {

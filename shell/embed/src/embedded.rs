@@ -157,6 +157,8 @@ impl Etcd {
     }
 
     /// Shuts the member down gracefully: RPCs in flight get their responses, and everything is durable when this returns.
+    ///
+    /// With `--stateful-set`, a surplus member first waits for its removal, without a time limit.
     pub fn stop(mut self) -> Ended {
         self.end()
     }

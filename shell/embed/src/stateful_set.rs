@@ -4,6 +4,7 @@ mod api;
 mod siblings;
 mod task;
 
+pub(crate) use siblings::Search;
 pub(crate) use task::Task;
 
 use config::Config;
@@ -28,8 +29,8 @@ impl StatefulSet {
         if !api::is_name(name) {
             return Err(format!("--stateful-set={name:?} is not the name of a Kubernetes object"));
         }
-        if !flags.bool("auto-rejoin") || !flags.bool("auto-rejoin-removed") {
-            return Err("--stateful-set needs --auto-rejoin and --auto-rejoin-removed".into());
+        if !flags.bool("auto-rejoin") {
+            return Err("--stateful-set needs --auto-rejoin".into());
         }
         let urls: Vec<_> =
             config.initial_advertise_peer_urls.iter().map(|url| url.as_str().to_owned()).collect();

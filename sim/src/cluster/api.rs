@@ -23,6 +23,7 @@ mod overload;
 mod peers;
 mod rbac;
 mod single_faults;
+pub mod stateful_set;
 pub mod switchover;
 #[cfg(test)]
 mod tests;

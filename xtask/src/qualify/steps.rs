@@ -28,7 +28,7 @@ pub const STEPS: &[Step] = &[
     step("suites", 180, &["cargo xtask suites"]),
     step("soak", 90, &["cargo xtask soak"]),
     step("chart", 120, &["cargo xtask chart"]),
-    step("sim", 150, &["cargo xtask sim-all --seed $SEED --minutes 10", "cargo xtask oracle --seed $SEED"]),
+    step("sim", 170, &["cargo xtask sim-all --seed $SEED --minutes 10", "cargo xtask oracle --seed $SEED"]),
     step("semver", 120, &["cargo xtask semver"]),
     step("build", 45, &["tests/install/build.sh ."]),
     step("leader-losses", 75, &["cargo xtask leader-losses"]),

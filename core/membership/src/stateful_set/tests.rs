@@ -115,5 +115,16 @@ fn an_empty_pod_asks_those_that_its_list_does_not_name() {
     assert_eq!(ask(2, None, &[], &[]), "etcd-0");
     let listed = [("etcd-1".to_owned(), vec![url(1)]), ("vm".to_owned(), vec!["http://vm:2380".to_owned()])];
     assert_eq!(ask(0, None, &listed, &[]), "etcd-1 vm");
-    assert_eq!(ask(0, Some(1), &listed, &[]), "vm");
+    assert_eq!(ask(0, Some(1), &listed, &[]), "etcd-1 vm", "its volume outlives the pod");
+}
+
+#[test]
+fn a_pod_is_missing_unless_it_or_a_namesake_is_a_member() {
+    let mut members = voters(2);
+    members.push(Member {
+        name: "etcd-3".into(),
+        peer_urls: vec!["http://vm:2380".into()],
+        ..Member::default()
+    });
+    assert_eq!(pods(0).missing(Spec::new(5), &members), [2, 4]);
 }

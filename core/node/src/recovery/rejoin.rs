@@ -51,12 +51,14 @@ pub struct Rejoining {
     founding: Founding,
     had_fence: bool,
     has_tried: bool,
+    /// No peer was seen whose name comes before this member's.
+    is_first: bool,
 }
 
 impl Rejoining {
     /// For a directory without a WAL.
     pub fn of_empty(founding: Founding) -> Self {
-        Self { is_new: true, founding, had_fence: false, has_tried: false }
+        Self { is_new: true, founding, had_fence: false, has_tried: false, is_first: true }
     }
 
     /// For a directory that boot has rejected for its WAL.
@@ -68,6 +70,7 @@ impl Rejoining {
     pub fn waiting(&self) -> Waiting {
         match self.founding {
             Founding::Never => Waiting::ToRejoin,
+            Founding::Alone if self.is_first => Waiting::ToFound,
             Founding::Confirmed | Founding::Unconfirmed | Founding::Alone => Waiting::ToBootstrap,
             Founding::Restore => Waiting::ToRestore,
         }
@@ -85,6 +88,7 @@ impl Rejoining {
         peer_urls: &[String],
         peers: &[Peer],
     ) -> Result<RejoinStep, BootError> {
+        self.is_first = peers.iter().all(|peer| peer.name > config.name);
         let is_lifted = std::mem::replace(&mut self.had_fence, fence.is_some()) && fence.is_none();
         // Without a quorum the peers may have been rolled back too.
         let needs_review = self.has_tried && FenceReview::begin(disk, config).is_some();

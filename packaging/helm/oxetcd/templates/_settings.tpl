@@ -32,8 +32,10 @@
 
 {{/* The chart's own variables in the pod template. Unlike a flag, one that an older image does not know is ignored. */}}
 {{- define "oxetcd.variables" -}}
-{{- /* --stateful-set needs --auto-rejoin. */}}
-{{- if not (has ((include "oxetcd.settings" . | fromJson).ETCD_AUTO_REJOIN | lower) (list "false" "f" "0")) }}
+{{- /* --stateful-set needs --auto-rejoin, and the pod's name in --name and in the peer URL. extraArgs may override them. */}}
+{{- $settings := include "oxetcd.settings" . | fromJson }}
+{{- $rejoins := not (has (lower $settings.ETCD_AUTO_REJOIN) (list "false" "f" "0")) }}
+{{- if and $rejoins (eq $settings.ETCD_NAME "$(POD_NAME)") (contains "://$(POD_NAME)." $settings.ETCD_INITIAL_ADVERTISE_PEER_URLS) }}
 - {name: ETCD_STATEFUL_SET, value: {{ include "oxetcd.name" . | quote }}}
 {{- with include "oxetcd.otherTokenPath" . }}
 - {name: ETCD_STATEFUL_SET_TOKEN_DIR, value: {{ . }}}

@@ -26,6 +26,10 @@ spec:
   {{- /* This release is known to exist, so its alert does not depend on pods that Prometheus has seen before. */}}
   {{- range (first $alerts.groups).rules }}
     {{- if eq .alert "EtcdClusterHasNoPods" }}{{ $_ := set . "expr" (printf "absent(up{%s})" $members) }}{{ end }}
+    {{- /* Its members must all read the StatefulSet. An old image, under whatever tag, does not try and lacks the metric. */}}
+    {{- if and (eq .alert "EtcdStatefulSetIsUnreadable") (contains "ETCD_STATEFUL_SET" (include "oxetcd.variables" $)) }}
+      {{- $_ := set . "expr" (printf "%s or (etcd_server_id{%s} unless on (instance) oxetcd_stateful_set_readable{%s})" .expr $members $members) }}
+    {{- end }}
   {{- end }}
   {{- toYaml $alerts | nindent 2 }}
 {{- end }}

@@ -1,7 +1,7 @@
 //! Keeps a copy of a data directory away from the cluster that it was copied from; see [`membership::copy`].
 
-use crate::bootstrap::joining;
 use crate::bootstrap::waiting::WaitingServer;
+use crate::bootstrap::{joining, removal};
 use crate::configure::descriptors;
 use crate::running::{bind, http_only};
 use crate::{Options, StartError};
@@ -45,6 +45,10 @@ pub(super) fn check(options: &Options) -> Result<(), StartError> {
     loop {
         match observe(options, &probe, (cluster, id), &members)? {
             Verdict::Start => break,
+            Verdict::Rejoin => {
+                removal::record(&boot.data_dir);
+                break;
+            }
             Verdict::Copy => {
                 return Err(StartError::Failed(format!(
                     "data directory {} is a copy: its member {id} is running at {recorded}, and this process advertises {}. \
@@ -56,7 +60,8 @@ pub(super) fn check(options: &Options) -> Result<(), StartError> {
             Verdict::Unreachable => {
                 return Err(StartError::Flags(format!(
                     "the other members dial this one at the peer URL {recorded}, but it now advertises {}. Scheme and port \
-                     cannot change in a rollout; undo the change, or make it while the StatefulSet has one replica",
+                     cannot change in a rollout; undo the change, or make it while the StatefulSet has one replica. \
+                     If this pod is no longer a member, delete its volume",
                     advertised.join(",")
                 )));
             }
@@ -98,6 +103,20 @@ fn observe(
         responder = if originals.contains(&true) { Responder::Original } else { Responder::Nobody };
         lists.extend(at_own.into_iter().chain(at_peers).flatten().flat_map(|(_, list)| list));
     }
+    let pods = options.extensions.settings.stateful_set.as_ref().map(|set| &set.pods);
+    let recorded: Vec<_> = urls_of(true).cloned().collect();
+    let is_recorded_at_pod = pods.map(|pods| pods.ordinal_at(&recorded) == Some(pods.own()));
+    let mut is_unknown_to_pods = false;
+    if let Some(pods) = pods.filter(|_| is_recorded_at_pod == Some(true)) {
+        // With this pod's scheme and port, which the recorded URLs lack.
+        let ordinals =
+            members.iter().filter(|it| it.id != id).filter_map(|it| pods.ordinal_at(&it.peer_urls));
+        let urls: Vec<_> = ordinals.map(|ordinal| pods.url(ordinal)).collect();
+        let at_pods = runtime.block_on(join_all(urls.iter().map(&list_at)));
+        let listed: Vec<_> = at_pods.into_iter().flatten().flat_map(|(_, list)| list).collect();
+        is_unknown_to_pods = !listed.is_empty() && listed.iter().all(|member| member.id != id);
+        lists.extend(listed);
+    }
     let as_listed = lists.iter().filter(|member| member.id == id);
     let known_to_peers: &Vec<_> = &as_listed.flat_map(|member| member.peer_urls.clone()).collect();
     lists.extend_from_slice(members);
@@ -106,15 +125,13 @@ fn observe(
         && copy::describes_a_cluster(options.extensions.settings.listed.len(), is_renamed)
         && !joining::lists_any(options, &lists)?;
     let advertised = &options.advertise_peer_urls;
-    let recorded: Vec<_> = urls_of(true).cloned().collect();
-    let pods = options.extensions.settings.stateful_set.as_ref().map(|set| &set.pods);
-    let is_recorded_at_pod = pods.map(|pods| pods.ordinal_at(&recorded) == Some(pods.own()));
     Ok(copy::judge(Observation {
         advertised,
         known_to_peers,
         responder,
         lists_only_strangers,
         is_recorded_at_pod,
+        is_unknown_to_pods,
     }))
 }
 

@@ -2,6 +2,7 @@
 
 use crate::configure::options::Options;
 use membership::Member;
+use membership::bootstrap::{Status, Waiting};
 use node::{BootConfig, Joining};
 use os::RealDisk;
 use rafthttp::Client;
@@ -76,6 +77,21 @@ pub(crate) fn introduce(options: &Options) -> Result<Introduction, JoinError> {
     })
 }
 
+/// See [`service::stateful_set::find_learner`].
+pub(super) async fn as_learner(
+    options: &Options,
+    urls: &[String],
+    fenced: Option<MemberId>,
+    known: &[Member],
+) -> Option<Introduction> {
+    let peers = HttpPeers::new(options.limits.dialing.clone());
+    let (joining, members) = service::stateful_set::find_learner(&peers, urls, fenced, known).await?;
+    tracing::info!("local-member-id" = %joining.member, "rejoining as a learner");
+    let others = members.into_iter().filter(|other| other.id != joining.member);
+    let members = others.map(|other| (other.id, other.peer_urls)).collect();
+    Some(Introduction { joining: Some(joining), members, returns_to: None })
+}
+
 /// The member lists of the peers that respond at `urls`.
 pub(crate) fn member_lists(options: &Options, urls: &[String]) -> Result<Vec<Vec<Member>>, JoinError> {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
@@ -141,6 +157,10 @@ impl Peers for HttpPeers {
 
     async fn downgrade_is_enabled(&self, url: &str) -> Option<bool> {
         self.client.downgrade_is_enabled(url).await.ok()
+    }
+
+    async fn waits_to_join(&self, url: &str) -> bool {
+        self.client.status(url).await.is_ok_and(|status| status == Status::Waiting(Waiting::ToRejoin))
     }
 
     async fn cluster_version(&self, peer: &Member) -> Option<Version> {

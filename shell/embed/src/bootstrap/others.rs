@@ -1,8 +1,9 @@
 //! Whom a member with `--auto-rejoin` asks for its cluster.
 
 use crate::bootstrap::waiting;
+use crate::stateful_set::Search;
 use crate::{Options, StartError};
-use membership::bootstrap::{Peer, Status};
+use membership::bootstrap::Peer;
 use std::time::{Duration, Instant};
 
 /// How long the siblings of a pod are remembered, which spares the API server.
@@ -12,14 +13,13 @@ const SIBLINGS_FOR: Duration = Duration::from_secs(2);
 pub(super) struct Others<'a> {
     options: &'a Options,
     members: Vec<(String, Vec<String>)>,
-    /// Names of those that count only if they run.
-    optional: Vec<String>,
+    search: Search,
     found: Option<Instant>,
 }
 
 impl<'a> Others<'a> {
     pub fn of(options: &'a Options) -> Self {
-        Self { options, members: Self::listed(options), optional: Vec::new(), found: None }
+        Self { options, members: Self::listed(options), search: Search::default(), found: None }
     }
 
     /// Those of `--initial-cluster`.
@@ -38,16 +38,29 @@ impl<'a> Others<'a> {
     pub fn poll(&mut self, timeout: Duration) -> Result<(Vec<Peer>, Vec<String>), StartError> {
         self.find_siblings()?;
         let (mut peers, failures) = waiting::poll(self.options, &self.members, timeout)?;
-        peers.retain(|peer| matches!(peer.status, Status::Running(_)) || !self.optional.contains(&peer.name));
+        peers.retain(|peer| {
+            self.search.siblings.iter().all(|it| it.name != peer.name || it.counts(&peer.status))
+        });
         Ok((peers, failures))
+    }
+
+    /// What a member that waits for these peers tells its operator.
+    pub fn explain_wait(&self, names: &str) -> String {
+        match &self.search.blindness {
+            None => format!("this member has no data, and waits for {names}"),
+            Some(cause) => format!(
+                "this member has no data, and cannot tell whether other pods have: DNS does not know its host name, and the \
+                 StatefulSet is unreadable: {cause}. A pod that will stay alone can do without --stateful-set; in the Helm \
+                 chart, give ETCD_STATEFUL_SET an empty value in extraEnv"
+            ),
+        }
     }
 
     fn find_siblings(&mut self) -> Result<(), StartError> {
         let Some(set) = &self.options.extensions.settings.stateful_set else { return Ok(()) };
         if self.found.is_none_or(|found| found.elapsed() >= SIBLINGS_FOR) {
-            let siblings = set.siblings(&Self::listed(self.options))?;
-            self.optional = siblings.iter().filter(|it| !it.is_required).map(|it| it.name.clone()).collect();
-            self.members = siblings.into_iter().map(|it| (it.name, it.urls)).collect();
+            self.search = set.search(&Self::listed(self.options))?;
+            self.members = self.search.siblings.iter().map(|it| (it.name.clone(), it.urls.clone())).collect();
             self.found = Some(Instant::now());
         }
         Ok(())

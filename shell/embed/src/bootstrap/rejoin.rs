@@ -206,9 +206,10 @@ impl Rejoin {
                 (RejoinStep::KeepRestored, _) => return Err(StartError::Failed(KEEPS_RESTORED.into())),
                 (RejoinStep::WaitFor(names), _) => {
                     let members = names.join(", ");
-                    if server.set_reason(&format!("this member has no data, and waits for {members}")) {
+                    if server.set_reason(&others.explain_wait(&members)) {
                         tracing::warn!(
                             members,
+                            reason = others.explain_wait(&members),
                             unreachable = failures.join("; "),
                             "waiting for members that may have the cluster's data; a new cluster starts once all are up and empty"
                         );
@@ -225,10 +226,15 @@ impl Rejoin {
             }
             let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
             let fenced = fenced.as_ref().and_then(|fence| fence.own);
-            let attempt = if is_own_cluster(options, urls, &known)? {
-                runtime.block_on(self.become_learner(urls, fenced, &known))
-            } else {
+            let is_pod = options.extensions.settings.stateful_set.is_some();
+            let attempt = if !is_own_cluster(options, urls, &known)? {
                 Err(Setback::OtherCluster)
+            } else if is_pod
+                && let Some(added) = runtime.block_on(joining::as_learner(options, urls, fenced, &known))
+            {
+                Ok(added)
+            } else {
+                runtime.block_on(self.become_learner(urls, fenced, &known))
             };
             let setback = match attempt {
                 Ok(introduction) => {
@@ -238,7 +244,8 @@ impl Rejoin {
                 Err(setback) => setback,
             };
             let error = self.explain(&setback);
-            if matches!(&setback, Setback::Rpc(error) if error.is_access_denied()) {
+            // The leader adds a pod that waits, without its credentials.
+            if !is_pod && matches!(&setback, Setback::Rpc(error) if error.is_access_denied()) {
                 return Err(StartError::Flags(format!("cannot rejoin: {error}")));
             }
             if server.set_reason(&format!("waiting to rejoin: {error}")) {

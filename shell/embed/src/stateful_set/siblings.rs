@@ -3,19 +3,29 @@
 use super::StatefulSet;
 use futures_util::future::join_all;
 use membership::stateful_set::Sibling;
+use service::stateful_set::Unreadable;
 use std::io;
 use tokio::runtime::{Builder, LocalOptions};
 
+/// What the API server and DNS have shown.
+#[derive(Default)]
+pub(crate) struct Search {
+    pub siblings: Vec<Sibling>,
+    /// The API server's error, if DNS has shown nothing either.
+    pub blindness: Option<Unreadable>,
+}
+
 impl StatefulSet {
     /// `listed` are the other members of `--initial-cluster`. It blocks.
-    pub fn siblings(&self, listed: &[(String, Vec<String>)]) -> io::Result<Vec<Sibling>> {
+    pub fn search(&self, listed: &[(String, Vec<String>)]) -> io::Result<Search> {
         let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
         let (spec, absent) = runtime.block_on(async { tokio::join!(self.read(), self.absent()) });
-        Ok(self.pods.siblings(spec.ok(), listed, &absent))
+        let siblings = self.pods.siblings(spec.clone().ok(), listed, absent.as_deref().unwrap_or_default());
+        Ok(Search { siblings, blindness: spec.err().filter(|_| absent.is_none()) })
     }
 
     /// The pods that are not behind the headless Service. A denial only counts once this pod's own record is there.
-    async fn absent(&self) -> Vec<u32> {
+    async fn absent(&self) -> Option<Vec<u32>> {
         let (resolver, pods) = (dial::Resolver::system(), &self.pods);
         // An absolute name keeps the search domains, whose servers may be down, out of the result.
         for root in [".", ""] {
@@ -23,9 +33,9 @@ impl StatefulSet {
             if exists(pods.own()).await == Some(true) {
                 let found = join_all(pods.searched().map(&exists)).await;
                 let denied = pods.searched().zip(found).filter(|(_, found)| *found == Some(false));
-                return denied.map(|(ordinal, _)| ordinal).collect();
+                return Some(denied.map(|(ordinal, _)| ordinal).collect());
             }
         }
-        Vec::new()
+        None
     }
 }

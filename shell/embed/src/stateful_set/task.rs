@@ -6,7 +6,7 @@ use crate::running::local;
 use grpc::{Mailbox, MailboxReceiver, NetPool, mailbox};
 use membership::stateful_set::Spec;
 use service::stateful_set::{Kubernetes, Pod, Report, Unreadable};
-use shared::{Member, PodStatus};
+use shared::{Member, PodStatus, ToNode};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -128,6 +128,16 @@ impl Kubernetes for Shell {
             Report::Removed(id) => {
                 self.last_delay.borrow_mut().clear();
                 tracing::info!("removed-member-id" = %id, "removed a member whose pod the StatefulSet no longer has");
+            }
+            Report::Added(ordinal) => {
+                tracing::info!("peer-url" = self.set.pods.url(ordinal), "added a waiting pod as a learner");
+            }
+            Report::Promoted(id) => {
+                tracing::info!("promoted-member-id" = %id, "promoted the learner of a pod")
+            }
+            Report::OwnRemoval => {
+                tracing::warn!("the other pods no longer list this member");
+                self.member.proposer.push(ToNode::FromPeers(node::Input::Removed, None));
             }
             Report::Delayed(reason) if is_news(&self.last_delay, &reason) => {
                 tracing::warn!(

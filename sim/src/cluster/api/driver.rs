@@ -43,6 +43,9 @@ impl Cluster {
             return Ok(());
         }
         host.show(seen, machine.member());
+        if let Some(shared) = &self.stateful_set {
+            return Ok(shared.see(seen)?);
+        }
         match seen {
             Seen::View(_) => {
                 world.v2.borrow_mut().compare(machine.member().applier())?;
@@ -64,7 +67,10 @@ impl Cluster {
         drop(links);
         world.executor.step(self.now);
         world.hosts.borrow().values().try_for_each(|host| host.audit())?;
-        self.follow_membership();
+        // Pods start their own members.
+        if self.stateful_set.is_none() {
+            self.follow_membership();
+        }
         Ok(world.check()?)
     }
 

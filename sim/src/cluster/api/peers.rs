@@ -25,9 +25,11 @@ impl SimHost {
     }
 
     fn peer_at(&self, url: &str) -> Option<Rc<Self>> {
-        let view = self.published()?;
-        let id =
-            view.state.cluster.members().find(|member| member.peer_urls.iter().any(|own| own == url))?.id;
+        let listed = || {
+            let is_at_url = |member: &&Member| member.peer_urls.iter().any(|own| own == url);
+            Some(self.published()?.state.cluster.members().find(is_at_url)?.id)
+        };
+        let id = self.world.addresses.borrow().get(url).copied().or_else(listed)?;
         self.world.hosts.borrow().values().find(|host| host.settings().id == id).cloned()
     }
 
@@ -52,6 +54,10 @@ impl Peers for SimHost {
     async fn downgrade_is_enabled(&self, url: &str) -> Option<bool> {
         let view = self.ask_peer(url, async |peer| read::linearizable_view(peer).await).await.ok()?.ok()?;
         Some(view.state.cluster.downgrade_is_enabled())
+    }
+
+    async fn waits_to_join(&self, url: &str) -> bool {
+        self.world.waiting.borrow().get(url).is_some_and(|until| self.world.now() <= *until)
     }
 
     async fn cluster_version(&self, peer: &Member) -> Option<Version> {

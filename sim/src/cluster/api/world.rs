@@ -55,11 +55,15 @@ pub struct World {
     /// Those that have ended, for the final audit.
     pub ended_hosts: RefCell<Vec<Rc<SimHost>>>,
     pub links: RefCell<Links>,
+    /// The member that started last at a peer URL, in runs in which several use the same one.
+    pub addresses: RefCell<BTreeMap<String, MemberId>>,
     pub rpcs: RefCell<BTreeMap<TaskId, Rpc>>,
     pub history: RefCell<Clients>,
     pub invariants: RefCell<Invariants>,
     pub v2: RefCell<super::v2::Stores>,
     pub summary: RefCell<Summary>,
+    /// The peer URLs at which a process without a member waits to be added, and until when it is known to.
+    pub waiting: RefCell<BTreeMap<String, u64>>,
     /// Clients begin nothing new.
     pub has_stopped: Cell<bool>,
     phase: Cell<Phase>,
@@ -79,11 +83,13 @@ impl World {
             ended_hosts: RefCell::default(),
             hosts: RefCell::default(),
             links: RefCell::new(Links { cut: Vec::new(), delay: Plan::good_network(), lost: 0 }),
+            addresses: RefCell::default(),
             rpcs: RefCell::default(),
             history: RefCell::new(Clients::new(kv::CLIENTS)),
             invariants: RefCell::default(),
             v2: RefCell::default(),
             summary: RefCell::default(),
+            waiting: RefCell::default(),
             has_stopped: Cell::new(false),
             phase: Cell::new(Phase::Setup),
             serial: Cell::new(1),

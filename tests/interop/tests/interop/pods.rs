@@ -43,3 +43,8 @@ fn an_empty_pod_founds_no_cluster_beside_its_siblings() {
 fn a_pod_that_its_peers_could_not_dial_does_not_become_ready() {
     scenario("peer_tls");
 }
+
+#[test]
+fn the_leader_admits_a_pod_that_cannot_call_the_cluster_api() {
+    scenario("growing");
+}

@@ -128,6 +128,32 @@ peer_tls() {
     stop 2
     start 2 "${tls[@]}"
     eventually shows 2 /readyz '^ok$'
+
+    # Pod 2 does not learn of its removal, and returns after the scheme has changed back.
+    stop 2
+    scale 1
+    stop 1
+    eventually has_voters 0 1
+    stop 0
+    scheme=http
+    start 0
+    eventually has_key 0
+    scale 3
+    for n in 1 2; do start $n; done
+    eventually has_voters 2 3
+}
+
+# As in a rollback that scales up and drops the credentials.
+growing() {
+    echo secret >password
+    scale 1
+    start 0 --root-password-file password --bcrypt-cost 4
+    eventually ctl 0 --user root:secret put k v
+    scale 2
+    start 1
+    eventually shows 1 /readyz '^ok$'
+    shows 0 /metrics '^oxetcd_cluster_voters 2$'
+    [ "$(ctl 1 --user root:secret get k --print-value-only)" = v ]
 }
 
 "$0"

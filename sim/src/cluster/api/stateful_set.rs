@@ -1,0 +1,220 @@
+//! The members are the pods of a StatefulSet, and follow it with [`service::stateful_set`] while clients write.
+//!
+//! `story.rs` has the course of a run and its faults, `kubelet.rs` the life of a pod, `process.rs` a member's part and the API
+//! server, and `checks.rs` the invariants. `founding.rs` is a model of its own, without Raft, of pods that start empty.
+
+mod bugs;
+mod checks;
+mod founding;
+mod joining;
+mod kubelet;
+mod process;
+mod story;
+#[cfg(test)]
+mod tests;
+
+use super::World;
+use crate::cluster::faults::Plan;
+use crate::cluster::features::Drawn;
+use crate::cluster::rot::Counts;
+use crate::cluster::sim_node::SimNode;
+use crate::cluster::{Cluster, SECOND_NS, Text};
+use crate::crash::guarded;
+use crate::machine::{Delay, Pace, Seen};
+pub use bugs::Bug;
+use checks::Checks;
+use kubelet::Slot;
+use membership::stateful_set::Pods;
+use process::ApiFault;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use stdx::prng::Prng;
+use types::MemberId;
+
+const REPLICAS_MAX: u32 = 7;
+/// The member that is no pod of the set. It has the name of such a pod, in another namespace.
+const OUTSIDER: u32 = 9;
+/// Between two rounds of the controller, the kubelet and the checks.
+const TICK_NS: u64 = SECOND_NS / 20;
+
+fn name_of(ordinal: u32) -> String {
+    format!("etcd-{ordinal}")
+}
+
+fn urls_of(ordinal: u32) -> Vec<String> {
+    let namespace = if ordinal == OUTSIDER { "other" } else { "default" };
+    vec![format!("http://{}.etcd.{namespace}.svc:2380", name_of(ordinal))]
+}
+
+/// The reverse of [`urls_of`]. The checks do not rely on [`Pods::ordinal_at`].
+fn ordinal_of(member: &membership::Member) -> u32 {
+    (0..=OUTSIDER).find(|ordinal| urls_of(*ordinal) == member.peer_urls).expect("no other URL is ever added")
+}
+
+/// The pods as the one with this ordinal derives them.
+fn pods_of(ordinal: u32) -> Pods {
+    Pods::new("etcd", &name_of(ordinal), &urls_of(ordinal)).expect("these are the flags of a pod")
+}
+
+/// Runs the StatefulSet of `seed`, with a planted bug if one is given.
+///
+/// # Errors
+/// The first broken invariant.
+pub fn run(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
+    let mut counts = guarded(|| founding::run(seed, bug))
+        .map_err(|what: String| format!("StatefulSet seed {seed}, founding: {what}"))?;
+    let mut release = Release::new(seed, bug);
+    let outcome = guarded(|| release.run());
+    let (shared, at_ms) = (&release.shared, release.cluster.now / 1_000_000);
+    shared.world.shut_down();
+    outcome.map_err(|Text(what)| {
+        format!("StatefulSet seed {seed}, at {at_ms} ms: {what}; after {}", release.journal.join(", "))
+    })?;
+    counts.extend(shared.world.summary.take().reached);
+    counts.remove("offloaded read");
+    Ok(counts)
+}
+
+/// What clients, the members' tasks and the loop share.
+pub(in crate::cluster) struct Shared {
+    world: Rc<World>,
+    bug: Option<Bug>,
+    /// By this factor the network, the disks, the API server and the kubelet are slower. Timeouts stay.
+    slowness: u64,
+    /// `spec.replicas`.
+    replicas: Cell<u32>,
+    /// By the ordinal of the pod that meets them.
+    api_faults: [Cell<Option<ApiFault>>; REPLICAS_MAX as usize],
+    checks: RefCell<Checks>,
+    /// New pods cannot call the Cluster API, so only the leader can add and promote them.
+    lacks_credentials: bool,
+}
+
+impl Shared {
+    /// Takes an output of a member.
+    pub(super) fn see(&self, seen: &Seen) -> Result<(), String> {
+        self.checks.borrow_mut().see(seen)
+    }
+
+    /// Whether a member has applied the removal of `id`, even one that is down now.
+    pub(in crate::cluster) fn is_removed(&self, id: MemberId) -> bool {
+        self.checks.borrow().removed.contains(&id)
+    }
+
+    /// Up to `max_ms`, or longer in a slow run.
+    fn draw_ns(&self, max_ms: u64) -> u64 {
+        self.world.below(max_ms * 1_000_000 * self.slowness)
+    }
+}
+
+/// The loop: one StatefulSet and its cluster.
+struct Release {
+    cluster: Cluster,
+    shared: Rc<Shared>,
+    /// One for each ordinal, and maybe one for the outsider.
+    slots: Vec<Slot>,
+    episode: story::Episode,
+    /// When the cluster was last seen to have a leader.
+    led_at: u64,
+    /// What the operator and the faults have done, for the report of a failure.
+    journal: Vec<String>,
+}
+
+impl Release {
+    fn new(seed: u64, bug: Option<Bug>) -> Self {
+        let mut rng = Prng::new(seed);
+        let replicas = [1, 2, 3, 3, 3, 5, 5, 7][rng.below(8) as usize];
+        let (outsider, slowness) =
+            (rng.chance(1, 5).then_some(OUTSIDER), if rng.chance(1, 4) { 10 } else { 1 });
+        let founders: Vec<_> = (0..replicas).chain(outsider).collect();
+        let mut cluster = new_cluster(seed, rng, &founders, slowness);
+        let shared = Rc::new(Shared {
+            world: Rc::new(World::new(seed, None)),
+            bug,
+            slowness,
+            replicas: Cell::new(replicas),
+            api_faults: Default::default(),
+            checks: RefCell::default(),
+            lacks_credentials: outsider.is_none() && seed % 4 == 1,
+        });
+        outsider.inspect(|_| shared.world.reach("runs with an outsider"));
+        if slowness > 1 {
+            shared.world.reach("slow runs");
+        }
+        (cluster.world, cluster.stateful_set) = (Some(shared.world.clone()), Some(shared.clone()));
+        let slot =
+            |ordinal| Slot { ordinal, volume: founders.iter().position(|it| *it == ordinal), pod: None };
+        let slots = (0..REPLICAS_MAX).chain(outsider).map(slot).collect();
+        let journal = vec![format!("founders {founders:?} at slowness {slowness}")];
+        Self { cluster, shared, slots, episode: story::Episode::default(), led_at: 0, journal }
+    }
+
+    /// Lets the members run for a tick, and then Kubernetes.
+    fn tick(&mut self) -> Result<(), Text> {
+        let until = self.cluster.now + TICK_NS;
+        loop {
+            // Only the kubelet starts a process.
+            self.cluster.nodes.iter_mut().for_each(|node| node.starts_at = None);
+            let Some((at, event)) = self.cluster.next_event().filter(|(at, _)| *at <= until) else { break };
+            self.cluster.now = self.cluster.now.max(at);
+            self.cluster.act(event)?;
+        }
+        self.cluster.now = until;
+        self.shared.world.executor.pass_to(until);
+        if self.cluster.leader().is_some() {
+            self.led_at = until;
+        }
+        (0..self.slots.len()).try_for_each(|slot| self.reconcile(slot))?;
+        self.check_undisturbed()
+    }
+
+    fn run_for(&mut self, duration_ns: u64) -> Result<(), Text> {
+        (0..duration_ns / TICK_NS).try_for_each(|_| self.tick())
+    }
+
+    /// Counts `what`, and records it with its `subject`.
+    fn note(&mut self, what: &'static str, subject: u32) {
+        self.shared.world.reach(what);
+        self.journal.push(format!("{} ms {what} ({subject})", self.cluster.now / 1_000_000));
+    }
+
+    fn explain(&self, what: &str) -> Text {
+        let members: Vec<_> = self.shared.checks.borrow().members.iter().map(|it| it.to_string()).collect();
+        let pods: Vec<_> = self.slots.iter().filter_map(|slot| slot.describe(&self.cluster)).collect();
+        let replicas = self.shared.replicas.get();
+        Text(format!("{what}; {replicas} replicas, members [{}]; {}", members.join(", "), pods.join("; ")))
+    }
+}
+
+/// A cluster with the server's default settings, and without faults.
+fn new_cluster(seed: u64, mut rng: Prng, founders: &[u32], slowness: u64) -> Cluster {
+    let mut features = Drawn::default();
+    features.auto_rejoin = true;
+    let plan = Plan {
+        members: founders.len() as u64,
+        clients: 0,
+        snapshots: [(60, 20), (1_000_000, 0)][rng.below(2) as usize],
+        has_false_alarms: false,
+        checks_reconfiguration: true,
+        features,
+        ..Plan::draw(&mut rng)
+    };
+    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+    cluster.heal();
+    let slow = |delay: Delay| Delay { min_ns: delay.min_ns * slowness, max_ns: delay.max_ns * slowness };
+    let Pace { log_sync, backend_sync, news, wake, .. } = cluster.pace;
+    cluster.pace = Pace {
+        log_sync: slow(log_sync),
+        backend_sync: slow(backend_sync),
+        news: slow(news),
+        wake: slow(wake),
+        ..cluster.pace
+    };
+    cluster.plan.delay = slow(cluster.plan.delay);
+    let flags = &mut cluster.shape.flags;
+    (flags.limits.interval_ns, flags.segment_size_bytes) = (SECOND_NS / 2, 64 << 10);
+    let listed: Vec<_> = founders.iter().map(|ordinal| (name_of(*ordinal), urls_of(*ordinal))).collect();
+    cluster.nodes =
+        listed.iter().map(|(name, _)| SimNode::new(name, &listed, None).with_plan(&cluster.plan)).collect();
+    cluster
+}

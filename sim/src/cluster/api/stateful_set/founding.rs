@@ -1,0 +1,231 @@
+//! Pods that start empty, in any order and each with its own view of the replicas, `--initial-cluster` and DNS.
+//!
+//! They decide with [`Pods::siblings`](membership::stateful_set::Pods::siblings) and [`Rejoining`]. There is no Raft: a volume
+//! only records the cluster that it belongs to.
+
+use super::{Bug, REPLICAS_MAX, name_of, pods_of, urls_of};
+use crate::cluster::rot::Counts;
+use crate::shape::Shape;
+use membership::Member;
+use membership::bootstrap::{Peer, Status};
+use membership::stateful_set::{Sibling, Spec};
+use node::{Founding, RejoinStep, Rejoining};
+use stdx::prng::Prng;
+use vfs::mem::MemDisk;
+
+const INSTALLS: usize = 10;
+const STEPS: usize = 200;
+/// The cluster of the volumes that are there before the install. Those that are founded count from 1.
+const OLD_CLUSTER: usize = 0;
+
+#[derive(Default)]
+struct Slot {
+    /// The cluster whose data the volume has.
+    cluster: Option<usize>,
+    is_running: bool,
+    has_dns_record: bool,
+    /// The process, while it runs without data.
+    empty: Option<EmptyPod>,
+}
+
+struct EmptyPod {
+    rejoining: Rejoining,
+    /// The replicas from which its `--initial-cluster` was rendered.
+    listed: u32,
+    /// Its last search for siblings, which it uses for a while.
+    search: Option<Search>,
+}
+
+#[derive(Clone)]
+struct Search {
+    /// Whom to ask, by ordinal.
+    siblings: Vec<(u32, Sibling)>,
+    /// The ordinals that the API server or DNS has shown.
+    shown: Vec<u32>,
+    /// The true replicas at that time.
+    replicas: u32,
+}
+
+struct Install<'a> {
+    rng: &'a mut Prng,
+    counts: &'a mut Counts,
+    bug: Option<Bug>,
+    replicas: u32,
+    /// Of four reads of the StatefulSet, and of four DNS queries.
+    failures: (u64, u64),
+    slots: Vec<Slot>,
+    founded: usize,
+}
+
+/// Runs several installs, half of them onto some volumes of an earlier cluster.
+pub fn run(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
+    let (mut rng, mut counts) = (Prng::new(seed ^ 0xf0), Counts::new());
+    for number in 0..INSTALLS {
+        let has_old_data = number % 2 == 1;
+        let slot = |_| Slot {
+            cluster: (has_old_data && rng.chance(1, 3)).then_some(OLD_CLUSTER),
+            ..Slot::default()
+        };
+        let slots = (0..REPLICAS_MAX).map(slot).collect();
+        let failures = ([0, 0, 2, 4][rng.below(4) as usize], [0, 0, 1, 4][rng.below(4) as usize]);
+        let replicas = 1 + rng.below(REPLICAS_MAX.into()) as u32;
+        let mut install =
+            Install { rng: &mut rng, counts: &mut counts, bug, replicas, failures, slots, founded: 0 };
+        (0..STEPS).try_for_each(|_| install.step())?;
+        if !has_old_data {
+            install.complete()?;
+        }
+    }
+    Ok(counts)
+}
+
+impl Install<'_> {
+    fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    fn step(&mut self) -> Result<(), String> {
+        let ordinal = self.rng.below(REPLICAS_MAX.into()) as u32;
+        let slot = &mut self.slots[ordinal as usize];
+        match self.rng.below(40) {
+            0 => self.replicas = self.rng.below(u64::from(REPLICAS_MAX) + 1) as u32,
+            1 | 2 => (slot.is_running, slot.empty) = (false, None),
+            // A pod has its address before its process runs.
+            3..12 => {
+                slot.has_dns_record = slot.is_running || ordinal < self.replicas && self.rng.chance(1, 2)
+            }
+            12..20 => {
+                let any = 1 + self.rng.below(REPLICAS_MAX.into()) as u32;
+                let listed = [1, any, self.replicas][self.rng.below(3) as usize];
+                self.start(ordinal, listed);
+            }
+            20..26 => self.search(ordinal),
+            _ => return self.poll(ordinal),
+        }
+        Ok(())
+    }
+
+    /// Without faults, and once all pods run that any of them lists, the pods end as one cluster.
+    fn complete(&mut self) -> Result<(), String> {
+        let listed = self.slots.iter().flat_map(|slot| &slot.empty).map(|pod| pod.listed).max();
+        (self.failures, self.replicas) = ((0, 0), self.replicas.max(listed.unwrap_or(1)));
+        for ordinal in 0..self.replicas {
+            self.start(ordinal, self.replicas);
+            self.slots[ordinal as usize].has_dns_record = true;
+        }
+        for ordinal in (0..self.replicas).chain(0..self.replicas) {
+            self.search(ordinal);
+            self.poll(ordinal)?;
+        }
+        match self.slots[..self.replicas as usize].iter().position(|slot| slot.cluster != Some(1)) {
+            Some(ordinal) => Err(format!("pod {ordinal} of {} does not become a member", self.replicas)),
+            None => Ok(()),
+        }
+    }
+
+    fn start(&mut self, ordinal: u32, listed: u32) {
+        let slot = &mut self.slots[ordinal as usize];
+        if ordinal < self.replicas && !std::mem::replace(&mut slot.is_running, true) && slot.cluster.is_none()
+        {
+            slot.empty =
+                Some(EmptyPod { rejoining: Rejoining::of_empty(Founding::Alone), listed, search: None });
+        }
+    }
+
+    /// As `shell/embed/src/stateful_set/siblings.rs`.
+    fn search(&mut self, own: u32) {
+        let Some(listed) = self.slots[own as usize].empty.as_ref().map(|pod| pod.listed) else { return };
+        let (pods, listed) = (pods_of(own), (0..listed).filter(|ordinal| *ordinal != own));
+        let spec = (!self.rng.chance(self.failures.0, 4)).then(|| Spec::new(self.replicas));
+        let mut resolve = |ordinal: u32| {
+            let has_record = self.slots.get(ordinal as usize).is_some_and(|slot| slot.has_dns_record);
+            (!self.rng.chance(self.failures.1, 4)).then_some(has_record)
+        };
+        let trusts_denials = resolve(own) == Some(true);
+        let responses: Vec<_> = pods.searched().map(|ordinal| (ordinal, resolve(ordinal))).collect();
+        let with = |wanted: bool| {
+            responses.iter().filter(move |(_, it)| *it == Some(wanted)).map(|(ordinal, _)| *ordinal)
+        };
+        let absent: Vec<_> = with(false).filter(|_| trusts_denials).collect();
+        let listed: Vec<_> = listed.map(|ordinal| (name_of(ordinal), urls_of(ordinal))).collect();
+        let mut siblings = pods.siblings(spec, &listed, &absent);
+        if self.bug == Some(Bug::AsksOnlyListed) {
+            siblings.retain(|sibling| listed.iter().any(|(name, _)| *name == sibling.name));
+        }
+        let with_ordinal = |it: Sibling| (pods.ordinal_at(&it.urls).expect("all siblings are pods"), it);
+        let siblings = siblings.into_iter().map(with_ordinal).collect();
+        let shown = with(true).chain(0..spec.map_or(0, Spec::replicas)).collect();
+        let pod = self.slots[own as usize].empty.as_mut().expect("it was there above");
+        pod.search = Some(Search { siblings, shown, replicas: self.replicas });
+    }
+
+    fn status(&self, ordinal: u32) -> Status {
+        let Some(slot) =
+            self.slots.get(ordinal as usize).filter(|slot| slot.is_running && slot.has_dns_record)
+        else {
+            return Status::Silent;
+        };
+        if let Some(pod) = &slot.empty {
+            return Status::Waiting(pod.rejoining.waiting());
+        }
+        let ordinals = (0..REPLICAS_MAX).filter(|other| self.slots[*other as usize].cluster == slot.cluster);
+        let member =
+            |other| Member { peer_urls: urls_of(other), client_urls: urls_of(other), ..Member::default() };
+        Status::Running(ordinals.map(member).collect())
+    }
+
+    /// One round of `Rejoin::prepare` in `shell/embed`.
+    fn poll(&mut self, own: u32) -> Result<(), String> {
+        let Some(search) = self.slots[own as usize].empty.as_ref().and_then(|pod| pod.search.clone()) else {
+            return Ok(());
+        };
+        let (mut peers, mut found) = (Vec::new(), None);
+        for &(ordinal, ref sibling) in &search.siblings {
+            let status = self.status(ordinal);
+            let is_ignored = self.bug == Some(Bug::IgnoresSilentPods) && status == Status::Silent;
+            if matches!(status, Status::Running(_)) {
+                found = self.slots[ordinal as usize].cluster;
+            }
+            if sibling.counts(&status) && !is_ignored {
+                peers.push(Peer::new(&name_of(ordinal), &urls_of(ordinal), status));
+            }
+        }
+        let mut config = Shape::small().config(1);
+        config.name = name_of(own);
+        let pod = self.slots[own as usize].empty.as_mut().expect("it was there above");
+        let step = pod.rejoining.next(&MemDisk::new(), &config, None, &urls_of(own), &peers);
+        let cluster = match step.map_err(|error| error.to_string())? {
+            RejoinStep::WaitFor(_) => None,
+            RejoinStep::Replace => found.inspect(|_| self.count("empty pods that join")),
+            RejoinStep::FoundAlone => Some(self.found(own, &search)?),
+            step => return Err(format!("the empty pod {own} decides on {step:?}")),
+        };
+        if cluster.is_some() {
+            let slot = &mut self.slots[own as usize];
+            (slot.cluster, slot.empty) = (cluster, None);
+        }
+        Ok(())
+    }
+
+    /// Checks that pod `own` may found a cluster, and returns that.
+    fn found(&mut self, own: u32, search: &Search) -> Result<usize, String> {
+        self.founded += 1;
+        if self.founded > 1 {
+            return Err(format!("pod {own} founds a second cluster"));
+        }
+        let has_data =
+            |ordinal: &u32| self.slots.get(*ordinal as usize).is_some_and(|slot| slot.cluster.is_some());
+        // A pod beyond the replicas is being deleted, and may never respond again.
+        let counts = |ordinal: &u32| *ordinal < search.replicas || self.status(*ordinal) != Status::Silent;
+        if let Some(other) = search.shown.iter().copied().filter(has_data).find(counts) {
+            return Err(format!("pod {own} founds a cluster, although pod {other} has data"));
+        }
+        let is_first = !(0..REPLICAS_MAX).any(|ordinal| has_data(&ordinal));
+        self.count(if is_first {
+            "clusters founded"
+        } else {
+            "clusters founded while old volumes are out of sight"
+        });
+        Ok(self.founded)
+    }
+}

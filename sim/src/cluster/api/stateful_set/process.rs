@@ -1,0 +1,186 @@
+//! The task that runs [`Pod`] in a member's process, as `shell/embed` does, and the API server that it reads.
+
+use super::{Bug, OUTSIDER, Shared, pods_of};
+use crate::cluster::SECOND_NS;
+use crate::cluster::api::executor::TaskId;
+use crate::cluster::api::host::SimHost;
+use membership::Change;
+use membership::stateful_set::Spec;
+use node::Input;
+use service::stateful_set::{Kubernetes, Pod, Report, Unreadable};
+use service::wait::{timeout, unless};
+use service::{Clock, Host};
+use std::cell::Cell;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+/// As in `shell/embed/src/stateful_set/api.rs`.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The age up to which [`Bug::CachedStatefulSet`] uses a response.
+const CACHE_NS: u64 = 10 * SECOND_NS;
+
+/// What the API server does to the reads of one pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ApiFault {
+    /// A response is seconds old when it arrives.
+    Slow,
+    /// Every second read fails.
+    Flaky,
+    /// No response arrives.
+    Silent,
+    Denies,
+}
+
+/// What the kubelet and the checks know of one process.
+pub struct Process {
+    shared: Rc<Shared>,
+    pub ordinal: u32,
+    task: Cell<Option<TaskId>>,
+    is_signalled: Cell<bool>,
+    /// It has prepared for its stop.
+    pub may_stop: Cell<bool>,
+    /// It has reported [`Report::OwnRemoval`].
+    pub has_found_removal: Cell<bool>,
+    /// The replicas that the API server had at its latest read; `None` if that failed.
+    pub last_read: Cell<Option<u32>>,
+    /// Whether its latest successful read showed its own pod as surplus.
+    pub is_surplus: Cell<bool>,
+    /// The latest of its SIGTERM, a removal by it, and the read that showed its pod as wanted again.
+    pub progress_at: Cell<u64>,
+    /// The replicas in its latest [`Report::Read`], and those that it names for a quorum.
+    pub reported: Cell<Option<(u32, Option<u32>)>>,
+    cached: Cell<Option<(u64, u32)>>,
+}
+
+impl Process {
+    pub fn new(shared: &Rc<Shared>, ordinal: u32) -> Rc<Self> {
+        Rc::new(Self {
+            shared: shared.clone(),
+            ordinal,
+            task: Cell::default(),
+            is_signalled: Cell::default(),
+            may_stop: Cell::default(),
+            has_found_removal: Cell::default(),
+            last_read: Cell::default(),
+            is_surplus: Cell::default(),
+            progress_at: Cell::default(),
+            reported: Cell::default(),
+            cached: Cell::default(),
+        })
+    }
+
+    /// SIGTERM. Only the first counts.
+    pub fn signal(&self) {
+        let world = &self.shared.world;
+        if !self.is_signalled.replace(true) {
+            self.progress_at.set(world.now());
+            self.task.get().inspect(|task| world.executor.wake_at(world.now(), *task));
+        }
+    }
+
+    /// Runs until the member may stop or its process ends, and checks each removal that it proposes.
+    pub async fn run(self: Rc<Self>, host: Rc<SimHost>) {
+        self.task.set(Some(host.world.executor.current()));
+        let mut work = pin!(host.run(Box::pin(self.follow(&host))));
+        poll_fn(|cx| {
+            let queued = host.queue.borrow().len();
+            let poll = work.as_mut().poll(cx);
+            for input in &host.queue.borrow()[queued..] {
+                if let Input::ProposeChange { change, .. } = input
+                    && let Change::Remove(id) = **change
+                {
+                    let checks = self.shared.checks.borrow();
+                    checks.check_removal(&self, id).unwrap_or_else(|what| host.world.violate(what));
+                    let leader = checks.members.iter().find(|member| Some(member.id) == host.leader());
+                    if leader.is_some_and(|leader| leader.ordinal == OUTSIDER) && !self.is_signalled.get() {
+                        host.world.reach("removals in place of the outsider");
+                    }
+                }
+            }
+            poll.map(drop)
+        })
+        .await;
+    }
+
+    async fn follow(&self, host: &SimHost) {
+        let pods = pods_of(self.ordinal);
+        let pod = Pod::new(host, host, self, &pods);
+        let signal = poll_fn(|_| if self.is_signalled.get() { Poll::Ready(()) } else { Poll::Pending });
+        unless(signal, pod.follow()).await;
+        if self.shared.bug != Some(Bug::SkipsPreparation) {
+            pod.prepare_to_stop().await;
+        }
+        self.may_stop.set(true);
+    }
+
+    /// One GET of `spec.replicas`.
+    async fn get(&self) -> Result<u32, Unreadable> {
+        let (shared, world) = (&self.shared, &self.shared.world);
+        let fault = shared.api_faults[self.ordinal as usize].get();
+        let travel = |extra_ns| world.executor.sleep(Duration::from_nanos(shared.draw_ns(50) + extra_ns));
+        travel(0).await;
+        let replicas = shared.replicas.get();
+        travel(if fault == Some(ApiFault::Slow) { world.below(6 * SECOND_NS) } else { 0 }).await;
+        match fault {
+            Some(ApiFault::Silent) => pending().await,
+            Some(ApiFault::Denies) => Err(Unreadable::Denied("403 Forbidden".into())),
+            Some(ApiFault::Flaky) if world.below(2) == 0 => Err(Unreadable::Failed("500".into())),
+            _ => Ok(replicas),
+        }
+    }
+
+    /// What the planted bug makes of a response.
+    fn spoil(&self, response: Result<u32, Unreadable>) -> Result<u32, Unreadable> {
+        let now = self.shared.world.now();
+        match (self.shared.bug, response) {
+            (Some(Bug::UnreadableMeansOne), Err(_)) => Ok(1),
+            (Some(Bug::CachedStatefulSet), Ok(replicas)) => {
+                let cached =
+                    self.cached.get().filter(|(at, _)| now < at + CACHE_NS).unwrap_or((now, replicas));
+                self.cached.set(Some(cached));
+                Ok(cached.1)
+            }
+            (_, response) => response,
+        }
+    }
+}
+
+impl Kubernetes for Process {
+    async fn read(&self) -> Result<Spec, Unreadable> {
+        let world = &self.shared.world;
+        let response = match self.shared.bug {
+            Some(Bug::ReadHangs) => Some(self.get().await),
+            _ => timeout(&world.executor, READ_TIMEOUT, self.get()).await,
+        };
+        let response = response.unwrap_or_else(|| Err(Unreadable::Failed("timeout".into())));
+        self.last_read.set(response.as_ref().ok().copied());
+        if let Ok(replicas) = response
+            && self.is_surplus.replace((1..=self.ordinal).contains(&replicas))
+        {
+            self.progress_at.set(world.now());
+        }
+        self.spoil(response).map(Spec::new)
+    }
+
+    fn report(&self, report: Report) {
+        let world = &self.shared.world;
+        match report {
+            Report::Read { spec, replicas_for_quorum } => {
+                self.reported.set(Some((spec.replicas(), replicas_for_quorum)));
+            }
+            Report::Removed(_) if self.is_signalled.get() => {
+                self.progress_at.set(world.now());
+                world.reach("removals reported by a stopping member");
+            }
+            Report::Removed(_) => world.reach("removals reported by a member that runs on"),
+            Report::Added(_) => world.reach("pods added by the leader"),
+            Report::Promoted(_) => world.reach("pods promoted by the leader"),
+            Report::OwnRemoval => self.has_found_removal.set(true),
+            Report::Moved(urls) => world.violate(format!("pod {} moves from {urls:?}", self.ordinal)),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,368 @@
+//! The course of a run: a few episodes of scaling and faults. After each, the voters must come to equal the pods.
+
+use super::kubelet::{Container, GRACE_NS, Slot};
+use super::process::ApiFault;
+use super::{OUTSIDER, REPLICAS_MAX, Release, checks};
+use crate::cluster::{SECOND_NS, Text};
+use membership::Change;
+
+const EPISODES: usize = 3;
+/// The members follow any change within this time, once the faults have ended.
+const TIMEOUT_NS: u64 = 400 * SECOND_NS;
+/// After so long without a leader and without a pod that starts or stops, the operator reads what the pods report.
+const OUTAGE_NS: u64 = 12 * SECOND_NS;
+
+/// What may leave the pods too few for a quorum. The later ones take precedence in the counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Cause {
+    /// A member's pod was already down or deleted when it became surplus, so that it could not take part.
+    Restart,
+    Fault,
+    ForcedDeletion,
+    ScaleToZero,
+}
+
+impl Cause {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Restart => "shortages after a scale-down during a restart",
+            Self::Fault => "shortages after a fault",
+            Self::ForcedDeletion => "shortages after a forced deletion",
+            Self::ScaleToZero => "shortages after a scale through 0",
+        }
+    }
+}
+
+/// The conditions since the voters last equalled the pods.
+pub struct Episode {
+    /// A single change of the replicas, without faults.
+    pub is_plain: bool,
+    pub grace_ns: u64,
+    pub has_pending_pods: bool,
+    /// Within this time the pods that are deleted together get SIGTERM; with `None` at once.
+    pub signal_spread_ns: Option<u64>,
+    cause: Option<Cause>,
+}
+
+impl Default for Episode {
+    fn default() -> Self {
+        Self {
+            is_plain: false,
+            grace_ns: GRACE_NS,
+            has_pending_pods: false,
+            signal_spread_ns: None,
+            cause: None,
+        }
+    }
+}
+
+/// How the pods end up when they are left alone.
+enum Rest {
+    Settled,
+    /// They are too few for a quorum, which needs these replicas.
+    Short(u32),
+    /// See [`Cluster::waits_for_unaware_voter`](crate::cluster::Cluster::waits_for_unaware_voter).
+    Deadlocked,
+}
+
+impl Release {
+    pub fn run(&mut self) -> Result<(), Text> {
+        (0..2).for_each(|_| self.shared.world.executor.spawn(checks::write(self.shared.clone())));
+        self.settle()?;
+        for _ in 0..EPISODES {
+            let world = self.shared.world.clone();
+            let signal_spread_ns = (world.below(3) == 0).then_some(self.shared.slowness * SECOND_NS / 5);
+            self.episode =
+                Episode { signal_spread_ns, has_pending_pods: world.below(3) == 0, ..Episode::default() };
+            match world.below(5) {
+                0 | 1 => self.scale_once()?,
+                2 => self.scale_repeatedly(false)?,
+                _ => self.scale_repeatedly(true)?,
+            }
+            if !self.settle()? {
+                return Ok(());
+            }
+        }
+        self.shared.world.has_stopped.set(true);
+        self.run_for(3 * SECOND_NS)?;
+        self.await_state(TIMEOUT_NS, "the members do not converge", |it| it.cluster.is_converged())?;
+        self.verify_writes()
+    }
+
+    fn await_state(
+        &mut self,
+        limit_ns: u64,
+        otherwise: &str,
+        holds: impl Fn(&Self) -> bool,
+    ) -> Result<(), Text> {
+        let until = self.cluster.now + limit_ns;
+        while !holds(self) {
+            if self.cluster.now >= until {
+                return Err(self.explain(otherwise));
+            }
+            self.tick()?;
+        }
+        Ok(())
+    }
+
+    fn blame(&mut self, cause: Cause) {
+        self.episode.cause = self.episode.cause.max(Some(cause));
+    }
+
+    fn scale(&mut self, replicas: u32) {
+        let old = self.shared.replicas.replace(replicas);
+        let is_restarting = |slot: &Slot| slot.is_terminating() || slot.running().is_none();
+        let members = self.shared.checks.borrow().members.clone();
+        let mut leaving = members.iter().filter(|member| (replicas..old).contains(&member.ordinal));
+        if leaving.any(|member| is_restarting(&self.slots[member.ordinal as usize])) {
+            self.blame(Cause::Restart);
+        }
+        if replicas == 0 {
+            self.blame(Cause::ScaleToZero);
+        }
+        self.note(if replicas == 0 { "scales to 0" } else { "changes of the replicas" }, replicas);
+    }
+
+    fn draw_replicas(&self) -> u32 {
+        1 + self.shared.world.below(REPLICAS_MAX.into()) as u32
+    }
+
+    /// Deletes a pod that stays, as an update of the pod template does.
+    fn roll(&mut self) {
+        if let Some(ordinal) = self.shared.world.pick(0..self.shared.replicas.get()) {
+            self.note("rolling restarts", ordinal);
+            self.delete(ordinal as usize, self.episode.grace_ns);
+        }
+    }
+
+    /// One change without faults, mostly downward.
+    fn scale_once(&mut self) -> Result<(), Text> {
+        let (world, old) = (self.shared.world.clone(), self.shared.replicas.get());
+        let lower = world.pick(1..old).filter(|_| world.below(4) > 0);
+        let (replicas, rolls) = (lower.unwrap_or_else(|| self.draw_replicas()), world.below(3) == 0);
+        self.episode.is_plain = true;
+        self.scale(replicas);
+        if rolls {
+            self.roll();
+        }
+        if replicas >= old {
+            return Ok(());
+        }
+        world.reach(if rolls { "plain scale-downs with a restart" } else { "plain scale-downs" });
+        // One or two voters have no quorum during any restart.
+        let voters = self.slots.iter().filter(|slot| self.is_wanted(slot.ordinal)).count();
+        self.shared.checks.borrow_mut().forbids_elections = !rolls || voters >= 3;
+        self.await_state(GRACE_NS, "a surplus member outlasts its grace period", |it| {
+            it.shared.checks.borrow().members.iter().all(|member| it.is_wanted(member.ordinal))
+        })
+    }
+
+    /// Changes in quick succession, at any step of the one before.
+    fn scale_repeatedly(&mut self, has_faults: bool) -> Result<(), Text> {
+        let world = self.shared.world.clone();
+        if has_faults && world.below(6) == 0 {
+            self.episode.grace_ns = world.below(5 * SECOND_NS);
+            self.blame(Cause::Fault);
+            self.note("short grace periods", (self.episode.grace_ns / SECOND_NS) as u32);
+        }
+        for _ in 0..2 + world.below(if has_faults { 8 } else { 4 }) {
+            match world.below(if has_faults { 20 } else { 10 }) {
+                0 => self.scale(0),
+                1 => self.roll(),
+                2 => {
+                    self.scale(self.draw_replicas());
+                    self.roll();
+                }
+                3..10 => self.scale(self.draw_replicas()),
+                _ => self.disturb()?,
+            }
+            self.run_for(
+                world.below([SECOND_NS / 4, 2 * SECOND_NS, 10 * SECOND_NS][world.below(3) as usize]),
+            )?;
+        }
+        // Long enough for a pod that stays to give up on the API server.
+        if has_faults && world.below(8) == 0 {
+            self.break_api(ApiFault::Silent);
+            self.roll();
+            self.await_state(TIMEOUT_NS, "pods do not end", |it| !it.slots.iter().any(Slot::is_terminating))?;
+        }
+        if self.shared.replicas.get() == 0 {
+            self.scale(self.draw_replicas());
+        }
+        self.cluster.cut.clear();
+        self.cluster.plan.lost = 0;
+        self.shared.api_faults.iter().for_each(|fault| fault.set(None));
+        Ok(())
+    }
+
+    fn disturb(&mut self) -> Result<(), Text> {
+        let world = self.shared.world.clone();
+        let leader = self.cluster.leader().filter(|_| world.below(3) == 0);
+        let running = self.slots.iter().filter_map(|slot| Some((slot.ordinal, slot.running()?.place)));
+        let victims =
+            running.filter(|(_, place)| !self.has_ended(*place) && leader.is_none_or(|it| it == *place));
+        let Some((ordinal, place)) = world.pick(victims) else { return Ok(()) };
+        self.blame(Cause::Fault);
+        match world.below(12) {
+            0 | 1 => {
+                self.note("crashes", ordinal);
+                self.cluster.crash(place);
+            }
+            2 | 3 => {
+                self.note("partitions", ordinal);
+                self.cluster.cut_off(place);
+            }
+            4 => {
+                self.note("lossy networks", 50);
+                self.cluster.plan.lost = 50;
+            }
+            5 | 6 => {
+                // A scale-down that does not wait, or one pod.
+                self.blame(Cause::ForcedDeletion);
+                if world.below(2) == 0 {
+                    self.scale(self.draw_replicas());
+                } else if ordinal != OUTSIDER {
+                    self.delete(ordinal as usize, 0);
+                }
+                (self.shared.replicas.get()..REPLICAS_MAX)
+                    .for_each(|surplus| self.delete(surplus as usize, 0));
+                self.note("forced deletions", ordinal);
+            }
+            7 if ordinal != OUTSIDER => {
+                self.note("removals by the operator", ordinal);
+                self.request(Change::Remove(self.cluster.nodes[place].id))?;
+            }
+            _ => {
+                let faults = [ApiFault::Slow, ApiFault::Flaky, ApiFault::Silent, ApiFault::Denies];
+                self.break_api(faults[world.below(4) as usize]);
+            }
+        }
+        self.cluster.serve_hosts()
+    }
+
+    /// For all pods, or for some.
+    fn break_api(&mut self, fault: ApiFault) {
+        let world = &self.shared.world;
+        let pods = if world.below(2) == 0 { u32::MAX } else { world.below(1 << REPLICAS_MAX) as u32 };
+        let affected =
+            self.shared.api_faults.iter().enumerate().filter(|(ordinal, _)| pods >> ordinal & 1 == 1);
+        affected.for_each(|(_, it)| it.set(Some(fault)));
+        self.blame(Cause::Fault);
+        let name = match fault {
+            ApiFault::Slow => "slow APIs",
+            ApiFault::Flaky => "flaky APIs",
+            ApiFault::Silent => "silent APIs",
+            ApiFault::Denies => "APIs that deny",
+        };
+        self.note(name, pods);
+    }
+
+    /// Waits until the voters equal the pods, and does what the pods ask for if they are too few. Returns false if the run
+    /// cannot go on.
+    fn settle(&mut self) -> Result<bool, Text> {
+        let replicas = self.shared.replicas.get();
+        loop {
+            match self.await_rest()? {
+                Rest::Settled if self.shared.replicas.get() == replicas => break,
+                Rest::Settled => {
+                    self.episode = Episode::default();
+                    self.scale(replicas);
+                }
+                Rest::Short(needed) => {
+                    let Some(cause) = self.episode.cause else {
+                        return Err(
+                            self.explain("the pods are too few for a quorum, and no fault explains it")
+                        );
+                    };
+                    // A pod that was down knows an old member list, and the one that it asks for may know better.
+                    let is_first = self.shared.replicas.get() == replicas;
+                    self.shared.world.reach(if is_first {
+                        cause.name()
+                    } else {
+                        "shortages that take another scale-up"
+                    });
+                    self.scale(needed);
+                }
+                Rest::Deadlocked => {
+                    self.shared.world.reach("runs deadlocked by a promotion");
+                    return Ok(false);
+                }
+            }
+        }
+        self.shared.checks.borrow_mut().forbids_elections = false;
+        self.shared.world.reach("times that the voters came to equal the pods");
+        Ok(true)
+    }
+
+    fn await_rest(&mut self) -> Result<Rest, Text> {
+        let until = self.cluster.now + TIMEOUT_NS;
+        let (mut unsettled_at, mut busy_at) = (self.cluster.now, self.cluster.now);
+        while self.cluster.now < until {
+            self.tick()?;
+            let now = self.cluster.now;
+            if !self.is_settled() {
+                unsettled_at = now;
+            }
+            if self.led_at == now || !self.slots.iter().all(|slot| self.is_steady(slot)) {
+                busy_at = now;
+            }
+            // A change that is still in flight shows within this time.
+            if now - unsettled_at >= SECOND_NS {
+                return Ok(Rest::Settled);
+            }
+            if now - busy_at >= OUTAGE_NS
+                && let Some(needed) = self.shortage()
+            {
+                return Ok(Rest::Short(needed));
+            }
+        }
+        if self.episode.cause.is_some()
+            && self.cluster.leader().is_none()
+            && self.cluster.waits_for_unaware_voter()
+        {
+            return Ok(Rest::Deadlocked);
+        }
+        Err(self.explain("the voters do not come to equal the pods"))
+    }
+
+    /// Whether Kubernetes has nothing left to do for this ordinal.
+    fn is_steady(&self, slot: &Slot) -> bool {
+        let has_started =
+            |container: &Container| matches!(container, Container::Running(_) | Container::Joining { .. });
+        match &slot.pod {
+            Some(pod) => {
+                self.is_wanted(slot.ordinal) && pod.deletion.is_none() && has_started(&pod.container)
+            }
+            None => !self.is_wanted(slot.ordinal),
+        }
+    }
+
+    /// Whether each pod runs a voter that serves, and there are no other members.
+    fn is_settled(&self) -> bool {
+        let members = &self.shared.checks.borrow().members;
+        let votes = |slot: &Slot| {
+            let node = slot.running().map(|running| &self.cluster.nodes[running.place]);
+            node.is_some_and(|node| {
+                node.serves() && members.iter().any(|it| it.id == node.id && !it.is_learner)
+            })
+        };
+        self.led_at == self.cluster.now
+            && members.iter().all(|member| self.is_wanted(member.ordinal))
+            && self.slots.iter().all(|slot| self.is_steady(slot) && (slot.pod.is_none() || votes(slot)))
+    }
+
+    /// The replicas that the pods ask for.
+    fn shortage(&self) -> Option<u32> {
+        let replicas = self.shared.replicas.get();
+        let running = || self.slots.iter().filter(|slot| slot.ordinal != OUTSIDER).filter_map(Slot::running);
+        let reports = running().filter_map(|running| running.process.reported.get());
+        let named = reports.filter(|(read, _)| *read == replicas).filter_map(|(_, needed)| needed).max();
+        let needed = self.shared.checks.borrow().replicas_for_quorum();
+        // A pod without a member list can only say that the others have no quorum.
+        if running().next().is_none() && needed > replicas {
+            self.shared.world.reach("shortages in which no pod has a member list");
+            return Some(needed);
+        }
+        named
+    }
+}

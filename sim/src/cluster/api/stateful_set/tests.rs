@@ -1,0 +1,59 @@
+use super::{Bug, run};
+use crate::sweep::{assert_occurred, sweep};
+
+const SEEDS: u64 = 32;
+const SITUATIONS: [&str; 26] = [
+    "APIs that deny",
+    "Pending pods",
+    "SIGKILLs",
+    "acknowledged puts",
+    "clusters founded",
+    "crashes",
+    "empty pods that join",
+    "flaky APIs",
+    "forced deletions",
+    "joins with a removed member's volume",
+    "joins with an empty volume",
+    "lossy networks",
+    "partitions",
+    "plain scale-downs",
+    "plain scale-downs with a restart",
+    "pods added by the leader",
+    "pods promoted by the leader",
+    "removals by the operator",
+    "removals reported by a member that runs on",
+    "removals reported by a stopping member",
+    "runs with an outsider",
+    "short grace periods",
+    "shortages after a scale through 0",
+    "silent APIs",
+    "slow APIs",
+    "slow runs",
+];
+
+#[test]
+fn the_voters_come_to_equal_the_pods_and_no_write_is_lost() {
+    assert_occurred(&sweep("--stateful-set", 1..=SEEDS, |seed| run(seed, None)), SITUATIONS);
+}
+
+#[test]
+fn the_same_seed_is_the_same_run() {
+    assert_eq!(run(2, None).unwrap(), run(2, None).unwrap());
+}
+
+#[test]
+fn planted_bugs_are_found_by_their_symptom() {
+    for &bug in Bug::ALL {
+        let symptom = match bug {
+            Bug::SkipsPreparation => "a scale-down loses the quorum",
+            Bug::CachedStatefulSet => "although the API server had",
+            Bug::UnreadableMeansOne => "although the StatefulSet is unreadable",
+            Bug::ReadHangs => "does not stop",
+            Bug::AsksOnlyListed => "has data",
+            Bug::IgnoresSilentPods => "founds a second cluster",
+        };
+        // These seeds are clean without the bug, as the first test shows.
+        let is_found = (1..=SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|what| what.contains(symptom)));
+        assert!(is_found, "{bug:?}");
+    }
+}
