@@ -33,8 +33,8 @@ pub struct Observation<'a> {
     pub lists_only_strangers: bool,
     /// With `--stateful-set`: whether the recorded peer URLs have this pod's host name.
     pub is_recorded_at_pod: Option<bool>,
-    /// Members of its cluster have responded at the other pods, and none of them lists it.
-    pub is_unknown_to_pods: bool,
+    /// Another pod has recorded its removal.
+    pub is_removed: bool,
 }
 
 /// What the member does.
@@ -71,7 +71,7 @@ pub fn judge(seen: Observation<'_>) -> Verdict {
         // `member update` has moved it here. Its old address may have been given to another member since.
         _ if shares_url(seen.known_to_peers, seen.advertised) => Verdict::Start,
         Responder::Itself => Verdict::Start,
-        _ if seen.is_recorded_at_pod == Some(true) && seen.is_unknown_to_pods => Verdict::Rejoin,
+        _ if seen.is_recorded_at_pod == Some(true) && seen.is_removed => Verdict::Rejoin,
         _ if seen.is_recorded_at_pod == Some(true) => Verdict::Unreachable,
         Responder::Original => Verdict::Copy,
         // A pod keeps its host name for life, so this one was another.
@@ -103,7 +103,7 @@ mod tests {
                 responder,
                 lists_only_strangers,
                 is_recorded_at_pod: None,
-                is_unknown_to_pods: false,
+                is_removed: false,
             };
             assert_eq!(judge(seen), verdict, "{seen:?}");
         }
@@ -120,7 +120,7 @@ mod tests {
                 responder,
                 lists_only_strangers,
                 is_recorded_at_pod,
-                is_unknown_to_pods: known_to_peers.is_empty(),
+                is_removed: known_to_peers.is_empty(),
             };
             assert_eq!(judge(seen), verdict, "{seen:?}");
         }

@@ -9,10 +9,10 @@ mod tests;
 
 pub use spec::Spec;
 
-use crate::Member;
 use crate::bootstrap::{Status, Waiting};
 use crate::prune::{NoQuorum, Step};
 use crate::shrink::{self, Candidate};
+use crate::{Cluster, Member};
 use std::ops::Range;
 use types::MemberId;
 
@@ -115,12 +115,15 @@ impl Pods {
         format!("{}{}{}", self.around_host.0, self.host(ordinal), self.around_host.1)
     }
 
-    /// The peer URLs of the other pods that the StatefulSet has.
-    pub fn other_urls(&self, spec: Spec) -> impl Iterator<Item = String> {
-        spec.ordinals()
-            .take(SIBLINGS_MAX)
-            .filter(|ordinal| *ordinal != self.own)
-            .map(|ordinal| self.url(ordinal))
+    /// The ordinals of the StatefulSet's other pods.
+    pub fn others(&self, spec: Spec) -> impl Iterator<Item = u32> {
+        spec.ordinals().take(SIBLINGS_MAX).filter(|ordinal| *ordinal != self.own)
+    }
+
+    /// Whether the pod that has `listed` these members is one that the `known` cluster has never had.
+    pub fn is_stranger(&self, ordinal: u32, listed: &[Member], known: &Cluster) -> bool {
+        let mut at_pod = listed.iter().filter(|member| self.ordinal_at(&member.peer_urls) == Some(ordinal));
+        at_pod.any(|member| known.member(member.id).is_none() && !known.is_removed(member.id))
     }
 
     /// Whether a pod can have this name.

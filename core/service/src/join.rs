@@ -34,6 +34,11 @@ pub trait Peers: Clock {
     /// Whether a downgrade is in progress.
     fn downgrade_is_enabled(&self, url: &str) -> impl Future<Output = Option<bool>>;
 
+    /// Whether the peer at `url` has recorded the removal of `id` from `cluster`.
+    fn has_removed(&self, _url: &str, _cluster: ClusterId, _id: MemberId) -> impl Future<Output = bool> {
+        std::future::ready(false)
+    }
+
     /// Whether a member without a usable WAL waits at `url` to be added to the cluster.
     fn waits_to_join(&self, _url: &str) -> impl Future<Output = bool> {
         std::future::ready(false)

@@ -5,6 +5,7 @@
 //! decided anew from the member list, by [`Pods::next`].
 
 mod growth;
+mod siblings;
 
 pub use growth::find_learner;
 
@@ -58,6 +59,8 @@ pub enum Report {
     Added(u32),
     /// The leader has promoted this learner.
     Promoted(MemberId),
+    /// These pods, often none, serve other data than this member. It must not be ready while there are any.
+    Rivals(Vec<u32>),
     /// Why surplus members stay for now.
     Delayed(String),
     /// The sole member has recorded its pod's peer URLs in place of these.
@@ -109,14 +112,18 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         loop {
             let has_surplus = self.look().await;
             self.correct_own_urls().await;
+            if let Some(spec) = self.spec.get() {
+                if self.has_missed_own_removal(spec).await {
+                    self.kubernetes.report(Report::OwnRemoval);
+                } else if let Some(rivals) = self.rivals(spec).await {
+                    self.kubernetes.report(Report::Rivals(rivals));
+                }
+            }
             if has_surplus == Ok(true) && self.is_in_charge() && self.shrink().await == Outcome::Shrunk {
                 continue;
             }
             if has_surplus.is_ok() && self.host.leader() == Some(self.host.settings().id) {
                 self.grow().await;
-            }
-            if self.has_missed_own_removal().await {
-                self.kubernetes.report(Report::OwnRemoval);
             }
             self.host.sleep(POLL_INTERVAL).await;
         }
@@ -153,28 +160,6 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         leader.is_some_and(|leader| {
             leader.id == self.host.settings().id || self.pods.ordinal_at(&leader.peer_urls).is_none()
         })
-    }
-
-    /// A member learns of its removal from the peers that it dials. One that was down meanwhile may know none that still run,
-    /// or as a new learner none at all, so it asks the other pods.
-    async fn has_missed_own_removal(&self) -> bool {
-        let is_in_touch = self.host.leader().is_some() && self.own().is_some_and(|own| !own.is_learner);
-        let Some(spec) = self.spec.get().filter(|_| !is_in_touch) else { return false };
-        let settings = self.host.settings();
-        let omits_own = async |url: &str| {
-            let (cluster, members) = self.peers.members(url).await?;
-            (cluster == settings.cluster && members.iter().all(|member| member.id != settings.id))
-                .then_some(())
-        };
-        let confirms = async |url: String| {
-            omits_own(&url).await?;
-            // The peer may lag behind this member's addition, but not after this linearizable read.
-            self.peers.downgrade_is_enabled(&url).await?;
-            omits_own(&url).await
-        };
-        let checks =
-            self.pods.other_urls(spec).map(|url| timeout(self.host, settings.request_timeout, confirms(url)));
-        all(checks).await.contains(&Some(Some(())))
     }
 
     /// Whether the last read has shown that the StatefulSet goes on without this pod.
@@ -226,7 +211,8 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
             Ok(_) => {}
             Err(error) if error == api::error::STOPPED => return Outcome::Settled,
             Err(error) => {
-                return self.delay(Outcome::Blocked, &format!("the cluster has no quorum: {}", error.message));
+                return self
+                    .delay(Outcome::Blocked, &format!("the cluster has no quorum: {}", error.message));
             }
         }
         let members = self.members();

@@ -38,7 +38,9 @@ mod writer;
 
 pub use error::{Error, Result};
 pub use read_back::Wanted;
-pub use replay::{Replay, TornTail, newest_snapshot, read_only, valid_snapshots, valid_snapshots_on};
+pub use replay::{
+    Replay, TornTail, newest_metadata, newest_snapshot, read_only, valid_snapshots, valid_snapshots_on,
+};
 pub use scrub::{Scrub, Synced};
 pub use segment::{SegmentName, exists, segments};
 pub use tail::{Committed, Tail};

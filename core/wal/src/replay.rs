@@ -174,6 +174,19 @@ pub fn newest_snapshot(workers: Workers, disk: &dyn Disk, dir: &Path) -> Result<
     Ok(snapshots.into_iter().max_by_key(|snapshot| snapshot.index).unwrap_or_default())
 }
 
+/// The metadata at the head of the newest segment, without reading the rest. `None` after any error, which opening reports.
+pub fn newest_metadata(disk: &dyn Disk, dir: &Path) -> Option<walpb::Metadata> {
+    let name = segment::newest_run(disk, dir).ok()?.pop()?;
+    let segments = [Segment::open_to_read(disk, dir, name).ok()?];
+    let mut reader = Reader::new(&segments).ok()?;
+    while let Next::Record(record) = reader.next().ok()? {
+        if record.kind == Kind::Metadata {
+            return record.decode().ok();
+        }
+    }
+    None
+}
+
 /// `None` after any error, or without a snapshot.
 fn search_backwards(disk: &dyn Disk, dir: &Path) -> Option<walpb::Snapshot> {
     let (mut opened, mut snapshots, mut commit) = (Vec::new(), Vec::new(), None);

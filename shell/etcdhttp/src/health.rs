@@ -287,7 +287,7 @@ impl Checkup {
         let is_asked = self.probe == Probe::Readyz && self.only.is_none() && !is_excluded;
         if let Some(pod) = local.member().pod.lock().clone().filter(|_| is_asked) {
             // A shortage explains a failure, but is none: the surplus pods may still run.
-            match pod.shortage.filter(|_| has_failed).or(pod.unreachable) {
+            match pod.shortage.clone().filter(|_| has_failed).or_else(|| pod.problem()) {
                 Some(reason) => {
                     has_failed = true;
                     lines.push_str(&format!("[-]{POD_CHECK} failed: {reason}\n"));

@@ -89,13 +89,22 @@ impl Client {
     /// No response names its sender. But a stream request from `id` to nobody gets status 412 from a peer of `id`, and 404
     /// from `id` itself. Neither opens a stream.
     pub async fn is_other_member(&self, url: &str, cluster: ClusterId, id: MemberId) -> bool {
+        self.knock(url, cluster, id).await.is_some_and(|it| it.body().starts_with(TO_MISMATCH.as_bytes()))
+    }
+
+    /// Whether the member at `url` has recorded the removal of `id` from `cluster`.
+    pub async fn has_removed(&self, url: &str, cluster: ClusterId, id: MemberId) -> bool {
+        self.knock(url, cluster, id).await.is_some_and(|response| response.status() == 410)
+    }
+
+    /// A stream request from `id` to nobody.
+    async fn knock(&self, url: &str, cluster: ClusterId, id: MemberId) -> Option<Response<Bytes>> {
         let mut headers =
             Identity { own: id, cluster, peer_urls: Vec::new() }.request_headers(Some(MemberId(0)));
         // The receiver would dial them.
         headers.remove(PEER_URLS);
         let request = request(Method::GET, &format!("/raft/stream/message/{id}"), headers, Bytes::new());
-        let response = timeout(ANSWER_TIMEOUT, self.ask(url, request, ANSWER_BYTES_MAX)).await;
-        matches!(response, Ok(Ok(response)) if response.body().starts_with(TO_MISMATCH.as_bytes()))
+        timeout(ANSWER_TIMEOUT, self.ask(url, request, ANSWER_BYTES_MAX)).await.ok()?.ok()
     }
 
     /// Whether the member at `url` runs, or waits without a usable WAL.

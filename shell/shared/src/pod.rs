@@ -10,4 +10,19 @@ pub struct PodStatus {
     pub shortage: Option<String>,
     /// Why other pods with the same flags could not connect to this one. The pod is not ready then.
     pub unreachable: Option<String>,
+    /// The names of the pods that serve other data than this one. The pod is not ready while there are any.
+    pub rivals: Vec<String>,
+}
+
+impl PodStatus {
+    /// Why clients must not be sent to this pod.
+    pub fn problem(&self) -> Option<String> {
+        if self.rivals.is_empty() {
+            return self.unreachable.clone();
+        }
+        Some(format!(
+            "this pod serves other data than {}; save a snapshot of both sides, then delete the volumes and pods of one",
+            self.rivals.join(", ")
+        ))
+    }
 }

@@ -28,6 +28,11 @@ pub fn identity(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Opt
     Some((info.cluster, info.member))
 }
 
+/// The member ID at the head of the newest WAL segment.
+pub fn member_id(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Option<MemberId> {
+    wal::newest_metadata(disk, &Paths::new(data_dir, wal_dir).wal).map(|metadata| MemberId(metadata.node_id))
+}
+
 /// As much of these small `buckets` as can be read.
 pub(crate) fn scan_buckets(root: &bolt::Root, buckets: &[Bucket]) -> Scan {
     let mut scan = Scan::default();

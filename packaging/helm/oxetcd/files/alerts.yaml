@@ -90,11 +90,12 @@ groups:
         expr: >-
           count by (cluster, namespace, job, statefulset) (group by (cluster, namespace, job, statefulset, cluster_id)
           (label_replace(oxetcd_cluster_info{job=~".*etcd.*", namespace!=""}, "statefulset", "$1", "pod", "(.*)-[0-9]+"))) > 1
+          or on (cluster, namespace, job) max by (cluster, namespace, job) (oxetcd_stateful_set_rivals{job=~".*etcd.*"}) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: 'The pods of {{ $labels.job }} belong to {{ $value }} different clusters'
-          description: 'Clients see different data through one Service. Stop them, and compare oxetcd_cluster_info of the pods.'
+          summary: 'The pods of {{ $labels.job }} belong to different clusters'
+          description: 'Their /readyz says which. See "Old and misplaced volumes" in docs/kubernetes.md.'
       - alert: EtcdStatefulSetIsUnreadable
         expr: oxetcd_stateful_set_readable{job=~".*etcd.*"} == 0
         for: 15m

@@ -68,6 +68,8 @@
   {{- end -}}
 {{- end -}}
 
+{{- include "oxetcd.foundingChecks" . -}}
+
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
   {{- $running := include "oxetcd.etcdContainer" .spec.template.spec -}}
   {{- if include "oxetcd.isBitnami" . }}{{ include "oxetcd.adoptionChecks" (list $ .) }}{{ end -}}

@@ -28,3 +28,21 @@
   {{- end -}}
 {{- end -}}
 {{- end -}}
+
+{{/* Rejects an installation whose pods are all empty and would found a cluster, while claims of further pods hold an older one. */}}
+{{- define "oxetcd.foundingChecks" -}}
+{{- $name := include "oxetcd.name" . -}}
+{{- if not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
+  {{- $unused := list -}}
+  {{- $isAnyUsed := false -}}
+  {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}
+    {{- if and (regexMatch (printf "^data-%s-[0-9]+$" (regexQuoteMeta $name)) .metadata.name) (not .metadata.deletionTimestamp) -}}
+      {{- if lt (splitList "-" .metadata.name | last | atoi) (int $.Values.replicas) }}{{ $isAnyUsed = true }}
+      {{- else }}{{ $unused = append $unused .metadata.name }}{{ end -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if and $unused (not $isAnyUsed) -}}
+    {{- fail (printf "the pods would start a new cluster beside the data in the claims %s; delete those, or raise replicas to use them" (join ", " $unused)) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}

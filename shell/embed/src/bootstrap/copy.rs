@@ -33,7 +33,8 @@ pub(super) fn check(options: &Options) -> Result<(), StartError> {
         return Ok(());
     }
     let members = node::recorded::members(&disk, &boot.data_dir);
-    if !copy::is_suspect(advertised, &members) {
+    let is_of_other_pod = is_of_other_pod(options, &members);
+    if !is_of_other_pod && !copy::is_suspect(advertised, &members) {
         return Ok(());
     }
     let identity = node::recorded::identity(&disk, &boot.data_dir, boot.wal_dir.as_deref());
@@ -65,6 +66,14 @@ pub(super) fn check(options: &Options) -> Result<(), StartError> {
                     advertised.join(",")
                 )));
             }
+            _ if is_of_other_pod => {
+                let reason = format!(
+                    "this volume is that of the member at {recorded}, or a copy of it; give each pod its own volume, or an empty one"
+                );
+                if probes.set_reason(&reason) {
+                    tracing::warn!("local-member-id" = %id, "waiting: {reason}");
+                }
+            }
             _ if probes.set_reason(LOOKS_LIKE_COPY) => tracing::warn!(
                 "local-member-id" = %id,
                 "recorded-peer-urls" = recorded,
@@ -76,6 +85,15 @@ pub(super) fn check(options: &Options) -> Result<(), StartError> {
         std::thread::sleep(RETRY_INTERVAL);
     }
     Ok(())
+}
+
+/// Whether the volume has got to the wrong pod of its StatefulSet. The members would take that pod for another, and a
+/// scale-down would remove the wrong one.
+fn is_of_other_pod(options: &Options, members: &[Member]) -> bool {
+    let (Some(set), boot) = (&options.extensions.settings.stateful_set, &options.boot) else { return false };
+    let id = node::recorded::member_id(&RealDisk::new(), &boot.data_dir, boot.wal_dir.as_deref());
+    let own = members.iter().find(|member| Some(member.id) == id);
+    own.and_then(|own| set.pods.ordinal_at(&own.peer_urls)).is_some_and(|ordinal| ordinal != set.pods.own())
 }
 
 fn observe(
@@ -106,16 +124,16 @@ fn observe(
     let pods = options.extensions.settings.stateful_set.as_ref().map(|set| &set.pods);
     let recorded: Vec<_> = urls_of(true).cloned().collect();
     let is_recorded_at_pod = pods.map(|pods| pods.ordinal_at(&recorded) == Some(pods.own()));
-    let mut is_unknown_to_pods = false;
+    let mut is_removed = false;
     if let Some(pods) = pods.filter(|_| is_recorded_at_pod == Some(true)) {
         // With this pod's scheme and port, which the recorded URLs lack.
         let ordinals =
             members.iter().filter(|it| it.id != id).filter_map(|it| pods.ordinal_at(&it.peer_urls));
         let urls: Vec<_> = ordinals.map(|ordinal| pods.url(ordinal)).collect();
         let at_pods = runtime.block_on(join_all(urls.iter().map(&list_at)));
-        let listed: Vec<_> = at_pods.into_iter().flatten().flat_map(|(_, list)| list).collect();
-        is_unknown_to_pods = !listed.is_empty() && listed.iter().all(|member| member.id != id);
-        lists.extend(listed);
+        lists.extend(at_pods.into_iter().flatten().flat_map(|(_, list)| list));
+        let removals = join_all(urls.iter().map(|url| client.has_removed(url, cluster, id)));
+        is_removed = runtime.block_on(removals).contains(&true);
     }
     let as_listed = lists.iter().filter(|member| member.id == id);
     let known_to_peers: &Vec<_> = &as_listed.flat_map(|member| member.peer_urls.clone()).collect();
@@ -131,7 +149,7 @@ fn observe(
         responder,
         lists_only_strangers,
         is_recorded_at_pod,
-        is_unknown_to_pods,
+        is_removed,
     }))
 }
 

@@ -159,6 +159,10 @@ impl Peers for HttpPeers {
         self.client.downgrade_is_enabled(url).await.ok()
     }
 
+    async fn has_removed(&self, url: &str, cluster: ClusterId, id: MemberId) -> bool {
+        self.client.has_removed(url, cluster, id).await
+    }
+
     async fn waits_to_join(&self, url: &str) -> bool {
         self.client.status(url).await.is_ok_and(|status| status == Status::Waiting(Waiting::ToRejoin))
     }

@@ -139,6 +139,16 @@ impl Kubernetes for Shell {
                 tracing::warn!("the other pods no longer list this member");
                 self.member.proposer.push(ToNode::FromPeers(node::Input::Removed, None));
             }
+            Report::Rivals(ordinals) => self.show(|status| {
+                let rivals: Vec<_> =
+                    ordinals.iter().map(|it| format!("{}-{it}", self.set.pods.set())).collect();
+                if std::mem::replace(&mut status.rivals, rivals) != status.rivals && !ordinals.is_empty() {
+                    tracing::error!(
+                        reason = status.problem(),
+                        "the StatefulSet has two clusters; this pod is not ready"
+                    );
+                }
+            }),
             Report::Delayed(reason) if is_news(&self.last_delay, &reason) => {
                 tracing::warn!(
                     reason,

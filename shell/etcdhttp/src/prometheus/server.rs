@@ -126,7 +126,12 @@ fn membership(page: &mut Page, member: &shared::Member) {
         page.gauge("oxetcd_cluster_voters", "Voters in the member list.")
             .value(view.state.cluster.voters().count() as u64);
     }
-    let Some(replicas) = member.pod.lock().as_ref().map(|pod| pod.replicas) else { return };
+    let Some(shared::PodStatus { replicas, rivals, .. }) = member.pod.lock().clone() else { return };
+    page.gauge(
+        "oxetcd_stateful_set_rivals",
+        "Pods of --stateful-set that serve other data than this member.",
+    )
+    .value(rivals.len() as u64);
     page.gauge("oxetcd_stateful_set_readable", "Whether the last read of --stateful-set has succeeded.")
         .value(u64::from(replicas.is_some()));
     if let Some(replicas) = replicas {

@@ -56,6 +56,11 @@ impl Peers for SimHost {
         Some(view.state.cluster.downgrade_is_enabled())
     }
 
+    async fn has_removed(&self, url: &str, _: ClusterId, id: MemberId) -> bool {
+        let view = self.ask_peer(url, async |peer| peer.published()).await;
+        view.ok().flatten().is_some_and(|view| view.state.cluster.is_removed(id))
+    }
+
     async fn waits_to_join(&self, url: &str) -> bool {
         self.world.waiting.borrow().get(url).is_some_and(|until| self.world.now() <= *until)
     }

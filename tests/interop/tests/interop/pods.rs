@@ -48,3 +48,8 @@ fn a_pod_that_its_peers_could_not_dial_does_not_become_ready() {
 fn the_leader_admits_a_pod_that_cannot_call_the_cluster_api() {
     scenario("growing");
 }
+
+#[test]
+fn pods_on_old_or_misplaced_volumes_are_not_ready_and_cost_no_data() {
+    scenario("old_volumes");
+}

@@ -20,7 +20,7 @@ openssl s_server -quiet -WWW -accept 127.0.0.1:6443 -cert "$certificate" -key "$
 pids=() scheme=http
 
 eventually() {
-    for _ in $(seq 1200); do
+    for _ in $(seq 900); do
         if "$@" >/dev/null 2>&1; then return; fi
         sleep 0.1
     done
@@ -141,6 +141,42 @@ peer_tls() {
     scale 3
     for n in 1 2; do start $n; done
     eventually has_voters 2 3
+}
+
+old_volumes() {
+    scale 1
+    start 0
+    eventually ctl 0 put k old
+    stop 0
+    cp -a data0 old
+    three_pods
+
+    # Pod 0 knows nothing of the others, which must not take that for their removal.
+    stop 0 1 2
+    rm -r data0
+    mv old data0
+    for n in 0 1 2; do start $n; done
+    eventually shows 1 /readyz '^ok$'
+    if wait "${pids[0]}"; then false; fi
+    start 0
+    eventually has_key 0
+    eventually has_voters 0 3
+
+    stop 0 1 2
+    rm -r data0
+    scale 1
+    start 0
+    eventually ctl 0 put k new
+    scale 3
+    for n in 1 2; do start $n; done
+    eventually shows 0 /readyz 'serves other data than etcd-1, etcd-2'
+    eventually shows 1 /readyz 'serves other data than etcd-0'
+
+    stop 0 1 2
+    rm -r data0
+    mv data1 data0
+    start 0
+    eventually shows 0 /readyz 'this volume is that of the member at http://etcd-1'
 }
 
 # As in a rollback that scales up and drops the credentials.

@@ -178,6 +178,9 @@ impl Kubernetes for Process {
             Report::Removed(_) => world.reach("removals reported by a member that runs on"),
             Report::Added(_) => world.reach("pods added by the leader"),
             Report::Promoted(_) => world.reach("pods promoted by the leader"),
+            Report::Rivals(rivals) if !rivals.is_empty() => {
+                world.violate(format!("pod {} takes {rivals:?} for another cluster", self.ordinal));
+            }
             Report::OwnRemoval => self.has_found_removal.set(true),
             Report::Moved(urls) => world.violate(format!("pod {} moves from {urls:?}", self.ordinal)),
             _ => {}
