@@ -256,6 +256,16 @@ tests:
         expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
         exp_samples:
           - {labels: '{alertname="EtcdReleaseHasSeveralClusters", namespace="bad"}', value: 1}
+  - name: two clusters with one ID
+    interval: 1m
+    input_series:
+      - {series: 'oxetcd_stateful_set_rivals{job="etcd", namespace="bad", instance="0"}', values: '2x10'}
+      - {series: 'oxetcd_stateful_set_rivals{job="etcd", namespace="good", instance="0"}', values: '0x10'}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (alertname, namespace) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="EtcdReleaseHasSeveralClusters", namespace="bad"}', value: 1}
   - name: a StatefulSet that cannot be read
     interval: 1m
     input_series:

@@ -5,6 +5,7 @@
 use crate::recovery::boot::{BootConfig, BootError};
 use crate::recovery::fence_review::FenceReview;
 use crate::recovery::lost_wal::{self, Fence};
+use membership::Member;
 use membership::bootstrap::{self, Peer, Waiting};
 use membership::replace::awaits_first_start;
 use vfs::Disk;
@@ -66,6 +67,12 @@ impl Rejoining {
         Self { is_new: false, ..Self::of_empty(Founding::Never) }
     }
 
+    /// Whether the peers must be asked before a directory with this `fence` is opened; its review would take their silence for
+    /// consent.
+    pub fn precedes_review(fence: &Fence) -> bool {
+        fence.is_of_sole_voter()
+    }
+
     /// What the member tells its peers meanwhile.
     pub fn waiting(&self) -> Waiting {
         match self.founding {
@@ -91,7 +98,9 @@ impl Rejoining {
         self.is_first = peers.iter().all(|peer| peer.name > config.name);
         let is_lifted = std::mem::replace(&mut self.had_fence, fence.is_some()) && fence.is_none();
         // Without a quorum the peers may have been rolled back too.
-        let needs_review = self.has_tried && FenceReview::begin(disk, config).is_some();
+        let needs_review = self.has_tried
+            && !fence.is_some_and(|fence| is_outgrown(fence, peers))
+            && FenceReview::begin(disk, config).is_some();
         if is_lifted || needs_review {
             return Ok(RejoinStep::Open);
         }
@@ -128,6 +137,13 @@ impl Rejoining {
         let names: Vec<_> = blockers.into_iter().map(|peer| peer.name.clone()).collect();
         Some(if names.is_empty() { step } else { RejoinStep::WaitFor(names) })
     }
+}
+
+/// Whether the fenced sole voter has peers that run with other voters. Once they have removed it they send it nothing, so a
+/// review would lift the fence, and the member would serve its old data beside them.
+fn is_outgrown(fence: &Fence, peers: &[Peer]) -> bool {
+    let is_new_voter = |member: &Member| !member.is_learner && Some(member.id) != fence.own;
+    fence.is_of_sole_voter() && bootstrap::member_lists(peers).concat().iter().any(is_new_voter)
 }
 
 /// The member with the first name waits for `blockers`, and all others wait for that member.

@@ -95,6 +95,7 @@ metrics.prometheusRule.rules: ""
 namespaceOverride: ""
 networkPolicy.extraIngress: ""
 nodeAffinityPreset.type: affinity
+persistence.existingClaim: ""
 persistence.selector: ""
 runtimeClassName: ""
 schedulerName: ""

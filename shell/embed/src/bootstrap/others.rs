@@ -3,7 +3,7 @@
 use crate::bootstrap::waiting;
 use crate::stateful_set::Search;
 use crate::{Options, StartError};
-use membership::bootstrap::Peer;
+use membership::bootstrap::{Peer, Status, Waiting};
 use std::time::{Duration, Instant};
 
 /// How long the siblings of a pod are remembered, which spares the API server.
@@ -45,8 +45,14 @@ impl<'a> Others<'a> {
     }
 
     /// What a member that waits for these peers tells its operator.
-    pub fn explain_wait(&self, names: &str) -> String {
+    pub fn explain_wait(&self, names: &str, peers: &[Peer]) -> String {
+        let is_waiting = |peer: &Peer| matches!(peer.status, Status::Waiting(_));
+        let knows_cluster = |peer: &Peer| peer.status == Status::Waiting(Waiting::ToRejoin);
         match &self.search.blindness {
+            _ if peers.iter().all(is_waiting) && peers.iter().any(knows_cluster) => format!(
+                "this member has no data, and waits for {names}. No member has usable data, but some know of an earlier \
+                 cluster; to start anew or from a backup, empty their data directories and restart them"
+            ),
             None => format!("this member has no data, and waits for {names}"),
             Some(cause) => format!(
                 "this member has no data, and cannot tell whether other pods have: DNS does not know its host name, and the \

@@ -45,7 +45,7 @@ pub(crate) fn start(
         return assemble(options);
     }
     copy::check(&options)?;
-    fence::review(&options)?;
+    let fenced = fence::review(&options)?;
     let Some(rejoin) = options.extensions.settings.rejoin.clone() else {
         return start_alone(options, assemble);
     };
@@ -66,6 +66,8 @@ pub(crate) fn start(
         return start(options, assemble);
     } else if returns && removal::is_recorded(&options.boot.data_dir) {
         tracing::warn!("this member was removed from the cluster; rejoining under a new ID");
+        rejoin.prepare(&options, Rejoining::of_lost_wal())?.configure(&mut options)?;
+    } else if fenced.as_ref().is_some_and(Rejoining::precedes_review) {
         rejoin.prepare(&options, Rejoining::of_lost_wal())?.configure(&mut options)?;
     }
     let mut is_replaced = false;
@@ -206,10 +208,10 @@ impl Rejoin {
                 (RejoinStep::KeepRestored, _) => return Err(StartError::Failed(KEEPS_RESTORED.into())),
                 (RejoinStep::WaitFor(names), _) => {
                     let members = names.join(", ");
-                    if server.set_reason(&others.explain_wait(&members)) {
+                    if server.set_reason(&others.explain_wait(&members, &peers)) {
                         tracing::warn!(
                             members,
-                            reason = others.explain_wait(&members),
+                            reason = others.explain_wait(&members, &peers),
                             unreachable = failures.join("; "),
                             "waiting for members that may have the cluster's data; a new cluster starts once all are up and empty"
                         );

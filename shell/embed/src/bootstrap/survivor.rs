@@ -1,6 +1,7 @@
 //! `--auto-rejoin-survivor`: the member that the operator has chosen continues alone, once the quorum's data is known to be gone.
 
 use crate::bootstrap::others::Others;
+use crate::bootstrap::removal;
 use crate::{Options, StartError};
 use membership::bootstrap::{Status, is_quorum_lost};
 use os::RealDisk;
@@ -13,6 +14,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Whether to force a new cluster.
 pub(super) fn must_continue_alone(options: &Options) -> Result<bool, StartError> {
+    if has_applied_removal(options) {
+        tracing::warn!(
+            "ignoring --auto-rejoin-survivor: this member was removed, so its data ends there. To use that data, run \
+             etcdutl snapshot restore --skip-hash-check on its member/snap/db"
+        );
+        return Ok(false);
+    }
     let (start, mut others) = (Instant::now(), Others::of(options));
     loop {
         let (peers, failures) = others.poll(POLL_TIMEOUT)?;
@@ -34,6 +42,15 @@ pub(super) fn must_continue_alone(options: &Options) -> Result<bool, StartError>
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+fn has_applied_removal(options: &Options) -> bool {
+    let (disk, boot) = (RealDisk::new(), &options.boot);
+    let members = node::recorded::members(&disk, &boot.data_dir);
+    let id = node::recorded::member_id(&disk, &boot.data_dir, boot.wal_dir.as_deref());
+    removal::is_recorded(&boot.data_dir)
+        && !members.is_empty()
+        && members.iter().all(|member| Some(member.id) != id)
 }
 
 /// The peer URLs of the voters in the data directory.

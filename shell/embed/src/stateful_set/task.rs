@@ -92,10 +92,13 @@ impl Shell {
         self.show(|status| status.unreachable = None);
     }
 
+    fn has_leader(&self) -> bool {
+        self.member.view().is_some_and(|view| view.leader.is_some())
+    }
+
     fn show_spec(&self, spec: Spec, replicas_for_quorum: Option<u32>) {
         let (name, replicas) = (self.set.pods.set(), spec.replicas());
-        let has_leader = self.member.view().is_some_and(|view| view.leader.is_some());
-        let shortage = replicas_for_quorum.filter(|_| !has_leader).map(|needed| {
+        let shortage = replicas_for_quorum.filter(|_| !self.has_leader()).map(|needed| {
             format!(
                 "the pods are too few for a quorum, and may lack acknowledged writes; scale the StatefulSet to at least \
                  {needed}, and down again once its pods are ready"
@@ -123,7 +126,12 @@ impl Kubernetes for Shell {
                 if is_news(&self.last_read, &error.to_string()) {
                     tracing::warn!(%error, "cannot read the StatefulSet; until then a scale-down removes no member");
                 }
-                self.show(|status| (status.replicas, status.shortage) = (None, None));
+                let shortage = (!self.has_leader()).then(|| {
+                    format!(
+                        "the StatefulSet is unreadable: {error}. If a scale-down has cost the quorum, undo it"
+                    )
+                });
+                self.show(|status| (status.replicas, status.shortage) = (None, shortage));
             }
             Report::Removed(id) => {
                 self.last_delay.borrow_mut().clear();

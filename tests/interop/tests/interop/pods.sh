@@ -158,6 +158,8 @@ old_volumes() {
     for n in 0 1 2; do start $n; done
     eventually shows 1 /readyz '^ok$'
     if wait "${pids[0]}"; then false; fi
+    # Once it is removed, no leader contradicts its fence.
+    eventually ctl 1 member remove "$(ctl 1 member list | grep etcd-0 | cut -d, -f1)"
     start 0
     eventually has_key 0
     eventually has_voters 0 3
