@@ -160,6 +160,9 @@ old_volumes() {
     if wait "${pids[0]}"; then false; fi
     # Once it is removed, no leader contradicts its fence.
     eventually ctl 1 member remove "$(ctl 1 member list | grep etcd-0 | cut -d, -f1)"
+    stop 1 2
+    for n in 1 2; do start $n; done
+    eventually has_voters 1 2
     start 0
     eventually has_key 0
     eventually has_voters 0 3
