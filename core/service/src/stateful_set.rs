@@ -2,7 +2,7 @@
 //!
 //! The leader removes members whose pods are gone. That alone would come too late for a scale-down that takes the quorum with
 //! it, so a member that is told to stop first takes part in the shrinking. Any number of members may act at once: each step is
-//! decided anew from the member list, by [`Pods::next`].
+//! decided again from the member list, by [`Pods::next`].
 
 mod growth;
 mod siblings;

@@ -51,7 +51,7 @@ impl<'a> Others<'a> {
         match &self.search.blindness {
             _ if peers.iter().all(is_waiting) && peers.iter().any(knows_cluster) => format!(
                 "this member has no data, and waits for {names}. No member has usable data, but some know of an earlier \
-                 cluster; to start anew or from a backup, empty their data directories and restart them"
+                 cluster; to start empty or from a backup, empty their data directories and restart them"
             ),
             None => format!("this member has no data, and waits for {names}"),
             Some(cause) => format!(

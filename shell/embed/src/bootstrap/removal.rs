@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Time for whoever has removed the member of a pod to scale the StatefulSet too.
+/// Time for the operator who has removed the member of a pod to scale the StatefulSet too.
 const RETURN_AFTER: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

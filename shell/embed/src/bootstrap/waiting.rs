@@ -122,6 +122,8 @@ fn respond_to_peer(state: &State, _path: &str) -> HttpResponse {
 }
 
 fn respond_to_probe(state: &State, path: &str) -> HttpResponse {
+    // Only peers need to tell these two apart.
+    let waiting = if state.waiting == Waiting::ToFound { Waiting::ToBootstrap } else { state.waiting };
     match path {
         "/livez" => text_error(200, "ok"),
         "/metrics" => text_error(
@@ -130,7 +132,7 @@ fn respond_to_probe(state: &State, path: &str) -> HttpResponse {
                 "# TYPE etcd_server_has_leader gauge\netcd_server_has_leader 0\n\
                  # HELP oxetcd_member_waiting 1 while the member has no data and waits for its peers.\n\
                  # TYPE oxetcd_member_waiting gauge\noxetcd_member_waiting{{to=\"{}\"}} 1",
-                state.waiting.name()
+                waiting.name()
             ),
         ),
         _ => text_error(503, &state.reason),
