@@ -66,7 +66,10 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         node.arg(format!("--jobs={}", options.jobs)).args(["--last-release", crate::semver::LAST_RELEASE]);
         node.arg(format!("--image=localhost/oxetcd:{}", dist::etcd_tag()?)).args(&options.scenarios);
     }
-    process::run(&mut node).with_context(|| format!("the logs are in {}", directory.join("log").display()))
+    process::run(&mut node)
+        .with_context(|| format!("the logs are in {}", directory.join("log").display()))?;
+    // The volumes take about 12 GB.
+    Ok(std::fs::remove_dir_all(directory.join("state"))?)
 }
 
 fn helm() -> anyhow::Result<PathBuf> {
