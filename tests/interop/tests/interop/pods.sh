@@ -28,8 +28,8 @@ eventually() {
 }
 
 scale() {
-    echo "{\"kind\": \"StatefulSet\", \"metadata\": {}, \"spec\": {\"replicas\": $1}}" >set
-    mv set $sets/etcd
+    echo "{\"kind\": \"StatefulSet\", \"metadata\": {}, \"spec\": {\"replicas\": $1}}" >set.json
+    mv set.json $sets/etcd
 }
 
 # ORDINAL FLAGS...: only pod 0 is listed, as after `kubectl scale`.
