@@ -9,6 +9,41 @@ use std::time::{Duration, Instant};
 const DASHBOARD: &str = include_str!("../../../../packaging/helm/oxetcd/files/dashboard.json");
 const ALERTS: &str = include_str!("../../../../packaging/helm/oxetcd/files/alerts.yaml");
 
+/// The only pod of a StatefulSet, and a file server in place of the API server.
+fn start_pod(place: &Place) -> [Server; 2] {
+    // With data, it looks up no sibling.
+    place
+        .start(
+            &ours("etcd"),
+            &["--name=etcd-0", &format!("--initial-cluster=etcd-0=http://{}", place.peer())],
+        )
+        .stop();
+    let (api, [port]) = (place.path().join("api"), interop::free_ports());
+    let sets = api.join("apis/apps/v1/namespaces/test/statefulsets");
+    std::fs::create_dir_all(&sets).unwrap();
+    let set = json!({"kind": "StatefulSet", "metadata": {}, "spec": {"replicas": 1}});
+    std::fs::write(sets.join("etcd"), set.to_string()).unwrap();
+    let authority = interop::Authority::new(&api, "ca");
+    let certificate = authority.sign("api", &["127.0.0.1"], 1);
+    std::fs::copy(authority.file(), api.join("ca.crt")).unwrap();
+    for name in ["token", "namespace"] {
+        std::fs::write(api.join(name), "test").unwrap();
+    }
+    let mut openssl = Command::new("openssl");
+    openssl.current_dir(&api).args(["s_server", "-quiet", "-WWW", "-accept", &format!("127.0.0.1:{port}")]);
+    openssl.args(["-cert", &certificate.certificate, "-key", &certificate.key]);
+    let flags = [
+        "--name=etcd-0",
+        "--auto-rejoin",
+        "--stateful-set=etcd",
+        "--initial-advertise-peer-urls=http://etcd-0.headless.test:2380",
+        &format!("--stateful-set-token-dir={}", api.display()),
+    ];
+    let mut pod = place.command(&ours("etcd"), &flags);
+    pod.env("KUBERNETES_SERVICE_HOST", "127.0.0.1").env("KUBERNETES_SERVICE_PORT", port.to_string());
+    [Server::spawn(openssl, &api), Server::start(pod, place.path())]
+}
+
 #[test]
 fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
     let Some(programs) = Programs::find(&["etcd", "etcdctl-3.7", "prometheus"]) else { return };
@@ -25,7 +60,10 @@ fn every_query_of_the_dashboard_and_every_metric_of_the_alerts_has_data() {
     let second = Place::new("prometheus-standby");
     let _standby = second.start(&etcd, &[&backup.replace("--backup-url", "--standby-url")]);
 
-    let others = [waiting.endpoint(), second.endpoint()];
+    let pod = Place::new("prometheus-pod");
+    let _pod_and_api = start_pod(&pod);
+
+    let others = [waiting.endpoint(), second.endpoint(), pod.endpoint()];
     let targets = Vec::from_iter((0..3).map(|index| cluster.endpoint(index)).chain(others));
     let job = json!({"job_name": "etcd", "scrape_interval": "1s", "static_configs": [{"targets": targets}]});
     std::fs::write(place.path().join("prometheus.yml"), json!({"scrape_configs": [job]}).to_string())
