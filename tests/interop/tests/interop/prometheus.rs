@@ -20,14 +20,14 @@ fn start_pod(place: &Place) -> [Server; 2] {
         .stop();
     let (api, [port]) = (place.path().join("api"), interop::free_ports());
     let sets = api.join("apis/apps/v1/namespaces/test/statefulsets");
-    std::fs::create_dir_all(&sets).unwrap();
+    std::fs::create_dir_all(&sets).expect("the scratch directory is writable");
     let set = json!({"kind": "StatefulSet", "metadata": {}, "spec": {"replicas": 1}});
-    std::fs::write(sets.join("etcd"), set.to_string()).unwrap();
+    std::fs::write(sets.join("etcd"), set.to_string()).expect("the scratch directory is writable");
     let authority = interop::Authority::new(&api, "ca");
     let certificate = authority.sign("api", &["127.0.0.1"], 1);
-    std::fs::copy(authority.file(), api.join("ca.crt")).unwrap();
+    std::fs::copy(authority.file(), api.join("ca.crt")).expect("the scratch directory is writable");
     for name in ["token", "namespace"] {
-        std::fs::write(api.join(name), "test").unwrap();
+        std::fs::write(api.join(name), "test").expect("the scratch directory is writable");
     }
     let mut openssl = Command::new("openssl");
     openssl.current_dir(&api).args(["s_server", "-quiet", "-WWW", "-accept", &format!("127.0.0.1:{port}")]);
