@@ -4,6 +4,7 @@ use anyhow::{Context, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
+use http::HeaderMap;
 use prost::Message;
 
 use crate::frames::PREFIX_BYTES;
@@ -35,7 +36,13 @@ impl Client {
     pub(crate) async fn open(&self, method: &str) -> anyhow::Result<Stream> {
         let mut requests = self.requests.clone().ready().await?;
         let (response, sends) = requests.send_request(head(method).body(())?, false)?;
-        Ok(Stream { sends, response: Some(response), body: None, held: BytesMut::new() })
+        Ok(Stream {
+            sends,
+            response: Some(response),
+            headers: HeaderMap::new(),
+            body: None,
+            held: BytesMut::new(),
+        })
     }
 
     /// Sends a unary request that has its gRPC prefix already, and leaves the response to the caller.
@@ -68,7 +75,26 @@ impl Client {
         stream.next().await?.with_context(|| format!("{method} has failed"))
     }
 
-    /// Makes such a call and looks at nothing of its answer but that it has `bytes_min`.
+    /// Starts an RPC with one request.
+    pub(crate) async fn request(&self, method: &str, request: &impl Message) -> anyhow::Result<Stream> {
+        let mut stream = self.open(method).await?;
+        stream.sends.send_data(framed(request)?, true)?;
+        Ok(stream)
+    }
+
+    /// As [`Client::call`], but waits for the status as gRPC clients do, so that the stream is not reset.
+    pub(crate) async fn unary<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+    ) -> anyhow::Result<A> {
+        let mut stream = self.request(method, request).await?;
+        let response = stream.next().await?;
+        stream.finish().await.with_context(|| format!("{method} has failed"))?;
+        response.with_context(|| format!("{method} has no response"))
+    }
+
+    /// Makes a unary RPC and looks at nothing of its answer but that it has `bytes_min`.
     pub(crate) async fn pass_over(
         &self,
         method: &str,
@@ -90,6 +116,15 @@ impl Client {
     }
 }
 
+fn framed(message: &impl Message) -> anyhow::Result<Bytes> {
+    let length = message.encoded_len();
+    let mut frame = BytesMut::with_capacity(PREFIX_BYTES + length);
+    frame.put_u8(0);
+    frame.put_u32(u32::try_from(length)?);
+    message.encode(&mut frame)?;
+    Ok(frame.freeze())
+}
+
 fn head(method: &str) -> http::request::Builder {
     http::Request::post(format!("http://localhost/{method}"))
         .header("content-type", "application/grpc")
@@ -101,18 +136,23 @@ pub(crate) struct Stream {
     sends: SendStream<Bytes>,
     /// Until the headers have come, which may be with the first answer.
     response: Option<ResponseFuture>,
+    headers: HeaderMap,
     body: Option<RecvStream>,
     held: BytesMut,
 }
 
 impl Stream {
     pub(crate) fn send(&mut self, message: &impl Message) -> anyhow::Result<()> {
-        let length = message.encoded_len();
-        let mut frame = BytesMut::with_capacity(PREFIX_BYTES + length);
-        frame.put_u8(0);
-        frame.put_u32(u32::try_from(length)?);
-        message.encode(&mut frame)?;
-        self.send_framed(frame.freeze())
+        self.send_framed(framed(message)?)
+    }
+
+    /// After the last response, fails unless the status is OK.
+    pub(crate) async fn finish(mut self) -> anyhow::Result<()> {
+        ensure!(self.next::<()>().await?.is_none(), "an unexpected response");
+        let trailers = self.body.context("the response is there")?.trailers().await?.unwrap_or(self.headers);
+        let field = |name| trailers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        ensure!(field("grpc-status") == "0", "status {}: {}", field("grpc-status"), field("grpc-message"));
+        Ok(())
     }
 
     /// Sends messages that have their gRPC prefixes already.
@@ -123,7 +163,8 @@ impl Stream {
     /// The next answer; `None` at the end, however the call ended.
     pub(crate) async fn next<A: Message + Default>(&mut self) -> anyhow::Result<Option<A>> {
         if let Some(response) = self.response.take() {
-            self.body = Some(response.await?.into_body());
+            let (head, body) = response.await?.into_parts();
+            (self.headers, self.body) = (head.headers, Some(body));
         }
         let body = self.body.as_mut().context("the response is there")?;
         loop {

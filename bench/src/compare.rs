@@ -1,6 +1,5 @@
 //! Two programs in turn, scenario by scenario.
 
-use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -10,11 +9,11 @@ use clap::Args;
 
 use crate::data::{self, Row};
 use crate::floors::{self, sync_ms};
-use crate::process::{Program, keep_to, processors};
+use crate::process::{Program, processors};
 use crate::progress::Progress;
 use crate::results::{Figures, Pair, Results, read, write};
 use crate::run::{Extent, OPERATIONS_PER_SECOND, Run};
-use crate::scenarios::{SCENARIOS, Scenario, names};
+use crate::scenarios::{self, SCENARIOS, Scenario};
 use crate::scratch::Scratch;
 use crate::tools::{self, Tools};
 use crate::{budgets, overload, page};
@@ -38,7 +37,7 @@ pub(crate) struct Compare {
     /// The full matrix, which takes hours: every scenario that needs no root, long loads, unsteady pairs repeated, a run with GOGC=400
     #[arg(long, alias = "plots")]
     all: bool,
-    /// Pairs of runs; 7 with --all
+    /// Pairs of runs, added to those in --results of the same programs, machine, length, size and rate; 7 with --all
     #[arg(long, default_value_t = 3, default_value_if("all", "true", "7"))]
     pairs: usize,
     /// Only scenarios of these names, such as put,get-tls
@@ -103,8 +102,7 @@ pub(crate) fn run(mut compare: Compare) -> anyhow::Result<()> {
 impl Compare {
     fn chosen(&self) -> anyhow::Result<Vec<&'static Scenario>> {
         for name in &self.only {
-            let is_known = SCENARIOS.iter().any(|scenario| scenario.name == name);
-            ensure!(is_known, "unknown scenario {name:?}; choose from {}", names());
+            scenarios::find(name)?;
         }
         let is_chosen = |scenario: &&Scenario| match &self.only[..] {
             [] => self.all && !scenario.needs_root || page::is_published(scenario),
@@ -131,6 +129,7 @@ impl Compare {
             match self.measure(scenario, progress) {
                 Ok(results) => {
                     rows.extend(results.rows(scenario.name));
+                    rows.extend(results.dropped_rows(scenario.name));
                     for miss in &results.misses {
                         progress.finished(&format!("{} MISSED {miss}", scenario.name));
                     }
@@ -148,10 +147,17 @@ impl Compare {
     /// Runs pairs, the first of a pair alternating, until enough of them count.
     fn measure(&self, scenario: &Scenario, progress: Progress) -> anyhow::Result<Results> {
         let shared = Scratch::create(&self.extent.dir, "shared")?;
-        let missed = RefCell::new(Vec::new());
-        let run = |name: &str, program: &Program, is_baseline, half_load| {
+        let run = |results: &mut Results, name: &str, program: &Program, is_baseline, half_load| {
             progress.running(&format!("{}, {name}", scenario.name));
-            let run_one = || self.run_one(scenario, &shared, program, is_baseline, half_load);
+            let mut run_one = || {
+                let outcome = self.run_one(scenario, &shared, program, is_baseline, half_load);
+                if outcome.is_err() {
+                    results.dropped.baseline_failures += usize::from(is_baseline);
+                    results.dropped.oxetcd_failures += usize::from(!is_baseline);
+                    write(&self.results, scenario.name, results)?;
+                }
+                outcome
+            };
             let (figures, misses) = match run_one() {
                 // A Go follower that gets a snapshot as it starts now and then never becomes ready.
                 Err(error) if program.path != self.ours => {
@@ -162,15 +168,12 @@ impl Compare {
                 outcome => outcome?,
             };
             progress.finished(&format!("{}, {name}: {}", scenario.name, figures.summary()));
-            missed.borrow_mut().extend(misses);
+            results.misses.extend(misses);
             anyhow::Ok(figures)
         };
-        let program =
-            |path: &Path| Program { path: path.to_owned(), flags: Vec::new(), environment: Vec::new() };
         let baseline = if scenario.is_against_itself { &self.ours } else { &self.theirs };
         let (ours, theirs) = (program(&self.ours), program(baseline));
-        let mut results = provenance(&self.ours, &self.extent)?;
-        results.is_against_itself = scenario.is_against_itself;
+        let mut results = self.initial_results(scenario)?;
         if scenario.has_criteria {
             (results.unpaired, results.misses) = self.run_one(scenario, &shared, &ours, false, None)?;
             if self.extent.loads.is_empty() {
@@ -182,17 +185,19 @@ impl Compare {
         if self.short {
             half_load = scenario.has_half_load.then_some(SHORT_LOAD);
         } else if scenario.has_half_load {
-            let saturated = run("theirs, to find its limit", &theirs, true, None)?;
+            let saturated = run(&mut results, "theirs, to find its limit", &theirs, true, None)?;
             half_load = saturated.get(OPERATIONS_PER_SECOND).map(|per_second| per_second / 2.0);
         }
         let is_thorough = self.all && !self.short;
         let probe_disk = || (is_thorough && !scenario.only_reads).then(|| sync_ms(&self.extent)).transpose();
         let wanted = self.pairs.min(scenario.pairs_max);
-        for number in 0..2 * wanted {
+        let (earlier, earlier_fair) = (results.pairs.len(), results.fair());
+        for number in earlier..earlier + 2 * wanted {
             let mut syncs_ms = Vec::from_iter(probe_disk()?);
             let mut run = |name, program, is_baseline| {
                 let figures = run(
-                    &format!("pair {} of {wanted}, {name}", number + 1),
+                    &mut results,
+                    &format!("pair {} of {}, {name}", number + 1, earlier + wanted),
                     program,
                     is_baseline,
                     half_load,
@@ -208,18 +213,32 @@ impl Compare {
                 (run("ours", &ours, false)?, theirs)
             };
             results.pairs.push(Pair { ours, theirs, syncs_ms });
-            results.misses.extend(missed.take());
             write(&self.results, scenario.name, &results)?;
-            if results.fair() == wanted {
+            if results.fair() == earlier_fair + wanted {
                 break;
             }
         }
         if is_thorough && !self.untuned && scenario.is_tunable && !scenario.is_drawn {
             let tuned = Program { environment: vec![("GOGC", "400")], ..theirs };
-            results.tuned = Some(run("theirs, GOGC=400", &tuned, true, half_load)?);
+            results.tuned = Some(run(&mut results, "theirs, GOGC=400", &tuned, true, half_load)?);
             write(&self.results, scenario.name, &results)?;
         }
         Ok(results)
+    }
+
+    /// The saved results that new pairs are added to, or empty ones.
+    fn initial_results(&self, scenario: &Scenario) -> anyhow::Result<Results> {
+        let mut results = provenance(&self.ours, &self.extent)?;
+        results.is_against_itself = scenario.is_against_itself;
+        if self.short || scenario.has_criteria {
+            return Ok(results);
+        }
+        for path in [&self.ours, &self.theirs] {
+            let file = std::fs::File::open(path).with_context(|| format!("open {}", path.display()))?;
+            results.builds += &tools::output(Command::new("cksum").stdin(file))?;
+        }
+        let earlier = read(&self.results, scenario.name).context("unreadable results: remove the file")?;
+        Ok(results.continuing(earlier.unwrap_or_default()))
     }
 
     /// Returns the figures and the missed criteria.
@@ -231,24 +250,14 @@ impl Compare {
         is_baseline: bool,
         half_load: Option<f64>,
     ) -> anyhow::Result<(Figures, Vec<String>)> {
-        let processors = processors()?;
-        let mut run = Run {
-            program,
-            is_baseline,
-            extent: &self.extent,
-            tools: &self.tools,
-            shared,
-            half_load,
-            profiles: None,
-            figures: Figures::default(),
-            misses: Vec::new(),
-        };
-        let outcome = (scenario.run)(&mut run);
-        // A scenario may have kept us to one, also if it has failed.
-        keep_to(&processors)?;
-        outcome.with_context(|| format!("measure {}", program.path.display()))?;
-        Ok((run.figures, run.misses))
+        let oxetcd = &self::program(&self.ours);
+        Run { oxetcd, is_baseline, half_load, ..Run::new(program, &self.extent, &self.tools, shared) }
+            .execute(scenario)
     }
+}
+
+fn program(path: &Path) -> Program {
+    Program { path: path.to_owned(), flags: Vec::new(), environment: Vec::new() }
 }
 
 /// The rows of the published scenarios that have results in a directory.
@@ -257,8 +266,9 @@ fn rows(directory: &Path) -> anyhow::Result<Vec<Row>> {
     let published = SCENARIOS.iter().filter(|scenario| page::is_published(scenario));
     for name in [FLOORS].into_iter().chain(published.map(|scenario| scenario.name)) {
         let results: Option<Results> =
-            read(directory, name).context("unreadable results: remove the file or measure again")?;
+            read(directory, name).context("unreadable results: remove the file and measure again")?;
         rows.extend(results.iter().flat_map(|results| results.rows(name)));
+        rows.extend(results.iter().flat_map(|results| results.dropped_rows(name)));
     }
     Ok(rows)
 }
@@ -291,7 +301,14 @@ fn provenance(server: &Path, extent: &Extent) -> anyhow::Result<Results> {
         }
         _ => told("git", &["describe", "--always", "--abbrev=7", "--dirty"]),
     };
-    Ok(Results { commit, machine, seconds: Some(extent.seconds), ..Results::default() })
+    Ok(Results {
+        commit,
+        machine,
+        seconds: Some(extent.seconds),
+        many: extent.many,
+        write_rate: extent.write_rate,
+        ..Results::default()
+    })
 }
 
 /// Operations a second that stand for half of what the other program can do.

@@ -5,6 +5,11 @@ use std::path::Path;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
+/// Prefix of the figures that are only plotted.
+pub(crate) const SERIES: &str = "series, ";
+/// Prefix of the counts of runs and pairs that the other figures of a scenario leave out.
+pub(crate) const DROPPED: &str = "dropped: ";
+
 /// One figure of both servers. docs/benchmarks.md describes the columns.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Row {
@@ -65,12 +70,14 @@ pub(crate) fn find<'a>(rows: &'a [Row], scenario: &str, figure: &str) -> Option<
     rows.iter().find(|row| row.scenario == scenario && row.figure == figure)
 }
 
-/// Rows as Markdown.
+/// Rows as Markdown, without those of a time series.
 pub(crate) fn table<'a>(rows: impl IntoIterator<Item = &'a Row>) -> String {
     let mut text =
         String::from("| Scenario | Figure | oxetcd | Go | Ratio (low to high) |\n|---|---|--:|--:|---|\n");
     text.extend(
-        rows.into_iter().map(|row| format!("| `{}` | {} | {} |\n", row.scenario, row.figure, row.cells())),
+        rows.into_iter()
+            .filter(|row| !row.figure.starts_with(SERIES))
+            .map(|row| format!("| `{}` | {} | {} |\n", row.scenario, row.figure, row.cells())),
     );
     text
 }

@@ -29,14 +29,15 @@ impl Dataset {
         Ok(if run.is_baseline { copy } else { original })
     }
 
-    /// The data directory. The first run, which is oxetcd's, writes it.
+    /// The data directory. oxetcd writes it during the first run.
     pub(crate) fn directory(&self, run: &Run<'_>) -> anyhow::Result<PathBuf> {
         let directory = run.shared.path().join("data");
         if directory.exists() {
             return Ok(directory);
         }
         let setting = Setting { data_dir: Some(&directory), flags: &[QUOTA, NO_FSYNC], ..LARGE };
-        let mut server = run.start(&setting)?.swap_remove(0);
+        let mut server =
+            Run::new(run.oxetcd, run.extent, run.tools, run.shared).start(&setting)?.swap_remove(0);
         let load = Load::new(Kind::Put, &server.target, 1, 1);
         let load = Load { key_space: self.keys, make_key: long_key, value_size: self.value_size, ..load };
         (0..self.versions).try_for_each(|_| load.fill())?;

@@ -30,6 +30,7 @@ mod objects;
 mod overload;
 mod pace;
 mod page;
+mod pki;
 mod process;
 mod profile;
 mod progress;
@@ -43,9 +44,11 @@ mod scenarios;
 mod scratch;
 mod slow_disk;
 mod spread;
+mod sustained;
 mod svg;
 mod target;
 mod tools;
+mod train;
 mod upkeep;
 mod usage;
 mod users;
@@ -81,6 +84,8 @@ enum Command {
     Agree(agree::Agree),
     /// Runs one server, and draws where its CPU time and its allocations go
     Profile(profile::Profile),
+    /// Runs scenarios once on one server, and prints their figures
+    Train(train::Train),
     /// Measures the key index alone
     Index(index::IndexArguments),
     /// Runs the Raft core and Go's raft library in turn, and prints a table
@@ -117,6 +122,7 @@ fn main() -> anyhow::Result<()> {
         Command::Render { page } => page::publish(&page, &data::read(&page::data_file(&page))?),
         Command::Agree(agree) => agree::run(&agree),
         Command::Profile(profile) => profile::run(&profile),
+        Command::Train(train) => train::run(&train),
         Command::Index(index) => index::run(&index),
         Command::Consensus(Consensus { theirs, rounds }) => consensus::compare(&theirs, rounds),
         Command::Null { address, through_thread, sync_to } => {

@@ -11,6 +11,7 @@ use crate::large::{PER_FILE_BYTE, PER_MISSED_BYTE, READ_PER_BYTE, UNTIL_IT_SERVE
 use crate::results::{BASELINE, P50};
 use crate::run::{ANONYMOUS_MIB, OPERATIONS_PER_SECOND, P99, TIME};
 use crate::scenarios::{CLIENTS, SCENARIOS, Scenario};
+use crate::sustained;
 use crate::svg::{Curve, chart};
 
 /// Replaces the data file of `page` with `rows` and renders it. Writes nothing if rendering fails.
@@ -44,6 +45,9 @@ fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
     let mut files = vec![(data_file(page), data::to_csv(rows)?), (page.to_owned(), text)];
     for (file, title, axis, figure) in PLOTS {
         files.push((page.with_extension("").join(file), chart(title, axis, &curves(rows, axis, figure)?)));
+    }
+    if rows.iter().any(|row| row.scenario == sustained::NAME) {
+        files.push((page.with_extension("").join("sustained.svg"), sustained::plot::render(rows)?));
     }
     Ok(files)
 }
@@ -134,7 +138,16 @@ fn run(rows: &[Row]) -> anyhow::Result<String> {
         let names = [first, other].map(|row| format!("{} ({}; {})", row.scenario, row.commit, row.machine));
         bail!("{} are from different runs: run `cargo xtask compare`", names.join(" and "));
     }
-    Ok(format!("Commit {}, measured on {}.\n", first.commit, first.machine))
+    Ok(format!("Commit {}, measured on {}.\n{}", first.commit, first.machine, dropped(rows)))
+}
+
+/// A paragraph on the runs that the figures leave out, if there are any.
+fn dropped(rows: &[Row]) -> String {
+    let item = |row: &Row| {
+        Some(format!("- `{}`, {}: {}\n", row.scenario, row.figure.strip_prefix(data::DROPPED)?, row.oxetcd))
+    };
+    let items: String = rows.iter().filter_map(item).collect();
+    if items.is_empty() { items } else { format!("\nThe figures leave out:\n\n{items}") }
 }
 
 /// The curves through figures named like `10 clients: p99, ms`.
@@ -243,6 +256,15 @@ mod tests {
     fn figures_of_two_commits_are_not_published() {
         let error = changed_by(|rows| rows[3].commit.push_str("-dirty")).unwrap_err();
         assert!(error.to_string().contains("are from different runs"), "{error}");
+    }
+
+    #[test]
+    fn the_page_says_what_was_dropped() {
+        let mut results = crate::results::Results::default();
+        assert_eq!(dropped(&results.dropped_rows("put")), "");
+        results.dropped.baseline_failures = 2;
+        let text = run(&results.dropped_rows("put")).unwrap();
+        assert!(text.ends_with("leave out:\n\n- `put`, failed runs of the baseline: 2\n"), "{text}");
     }
 
     #[test]

@@ -7,15 +7,17 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use rustix::process::{WaitId, WaitIdOptions, waitid};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::cgroup::Cgroup;
 use crate::load::read_once;
+use crate::pki::Pki;
 use crate::target::Target;
 use crate::tools::{SLOW_FSYNC, Tools};
 
 /// A process that is measured.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pid(i32);
 
 impl Pid {
@@ -50,6 +52,20 @@ pub(crate) fn cpu_seconds(pid: Pid) -> anyhow::Result<f64> {
         fields.split_whitespace().skip(11).take(2).map(str::parse).collect::<Result<_, _>>()?;
     let [user, system] = ticks[..] else { bail!("stat is too short") };
     Ok((user + system) / rustix::param::clock_ticks_per_second() as f64)
+}
+
+/// CPU time of oxetcd's Raft thread; `None` if the process has no such thread.
+pub(crate) fn raft_thread_seconds(pid: Pid) -> Option<f64> {
+    let mut threads = std::fs::read_dir(format!("/proc/{}/task", pid.0)).ok()?.flatten().map(|it| it.path());
+    let thread = threads.find(|it| std::fs::read(it.join("comm")).is_ok_and(|name| name == b"raft-0\n"))?;
+    let schedstat = std::fs::read_to_string(thread.join("schedstat")).ok()?;
+    Some(schedstat.split(' ').next()?.parse::<f64>().ok()? / 1e9)
+}
+
+/// [`anonymous_bytes`], and the RSS, which includes mapped files.
+pub(crate) fn anonymous_and_resident_bytes(pid: Pid) -> anyhow::Result<(f64, f64)> {
+    let status = pid.read("status")?;
+    Ok((field(&status, "RssAnon:")? * 1024.0, field(&status, "VmRSS:")? * 1024.0))
 }
 
 /// Memory of a process that no file backs: what the program itself takes.
@@ -112,6 +128,8 @@ pub(crate) struct Setting<'a> {
     pub(crate) members: usize,
     /// Whether clients speak with TLS.
     pub(crate) is_encrypted: bool,
+    /// For mTLS on the client and peer ports.
+    pub(crate) pki: Option<&'a Pki>,
     /// Servers get one processor, this process another one.
     pub(crate) is_pinned: bool,
     /// Initially added to every fsync; `None` runs the servers without the means to delay them.
@@ -123,6 +141,12 @@ pub(crate) struct Setting<'a> {
     pub(crate) flags: &'a [&'a str],
 }
 
+impl Setting<'_> {
+    fn peer_url(&self, address: SocketAddr) -> String {
+        format!("{}://{address}", if self.pki.is_some() { "https" } else { "http" })
+    }
+}
+
 /// For writing a data set quickly.
 pub(crate) const NO_FSYNC: &str = "--unsafe-no-fsync";
 
@@ -130,6 +154,7 @@ pub(crate) const NO_FSYNC: &str = "--unsafe-no-fsync";
 pub(crate) const ALONE: Setting = Setting {
     members: 1,
     is_encrypted: false,
+    pki: None,
     is_pinned: false,
     fsync_delay: None,
     data_dir: None,
@@ -159,7 +184,10 @@ impl Server {
     ) -> anyhow::Result<Vec<Server>> {
         let ports = free_ports(2 * setting.members)?;
         let members: Vec<[SocketAddr; 2]> = ports.chunks_exact(2).map(|pair| [pair[0], pair[1]]).collect();
-        let listed = members.iter().enumerate().map(|(number, [_, peer])| format!("m{number}=http://{peer}"));
+        let listed = members
+            .iter()
+            .enumerate()
+            .map(|(number, [_, peer])| format!("m{number}={}", setting.peer_url(*peer)));
         let cluster = listed.collect::<Vec<_>>().join(",");
         let processors = processors()?;
         if setting.is_pinned {
@@ -187,9 +215,10 @@ impl Server {
         add: impl FnOnce(String) -> anyhow::Result<()>,
     ) -> anyhow::Result<Server> {
         let ports = free_ports(2)?;
-        add(format!("http://{}", ports[1]))?;
+        add(setting.peer_url(ports[1]))?;
         let others = members.iter().map(|member| member.listed.clone());
-        let cluster = others.chain([format!("new=http://{}", ports[1])]).collect::<Vec<_>>().join(",");
+        let cluster =
+            others.chain([format!("new={}", setting.peer_url(ports[1]))]).collect::<Vec<_>>().join(",");
         let setting = Setting { cgroup: Some(cgroup), ..*setting };
         Self::start_member(program, tools, parent, ("new", [ports[0], ports[1]]), &cluster, &setting)
     }
@@ -206,10 +235,11 @@ impl Server {
         let dir = parent.join(format!("bench-{}", client.port()));
         std::fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
         let log = File::create(dir.join("log"))?;
-        let (client_url, peer_url, target) = if setting.is_encrypted {
-            (format!("https://{client}"), format!("http://{peer}"), Target::encrypted(client)?)
-        } else {
-            (format!("http://{client}"), format!("http://{peer}"), Target::plain(client))
+        let peer_url = setting.peer_url(peer);
+        let (client_url, target) = match setting.pki {
+            Some(pki) => (format!("https://{client}"), Target::authenticated(client, pki)?),
+            None if setting.is_encrypted => (format!("https://{client}"), Target::encrypted(client)?),
+            None => (format!("http://{client}"), Target::plain(client)),
         };
         let mut command =
             setting.cgroup.map_or_else(|| Command::new(&program.path), |it| it.command(&program.path));
@@ -224,6 +254,7 @@ impl Server {
             .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
             .args(["--initial-cluster", cluster])
             .args(setting.is_encrypted.then_some("--auto-tls"))
+            .args(setting.pki.map(Pki::flags).unwrap_or_default())
             .args(setting.flags)
             .args(&program.flags)
             .envs(program.environment.iter().copied())
@@ -252,10 +283,15 @@ impl Server {
 
     /// Ends the process in order.
     pub(crate) fn stop(&mut self) -> anyhow::Result<()> {
-        rustix::process::kill_process(
-            rustix::process::Pid::from_child(&self.child),
-            rustix::process::Signal::TERM,
-        )?;
+        self.stop_and_inspect(|| ())
+    }
+
+    /// As [`Server::stop`]. `inspect` runs after the exit, while `/proc` still has the final counters.
+    pub(crate) fn stop_and_inspect(&mut self, inspect: impl FnOnce()) -> anyhow::Result<()> {
+        let pid = rustix::process::Pid::from_child(&self.child);
+        rustix::process::kill_process(pid, rustix::process::Signal::TERM)?;
+        waitid(WaitId::Pid(pid), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?;
+        inspect();
         self.child.wait()?;
         Ok(())
     }
@@ -275,8 +311,16 @@ impl Server {
 
     /// From now on the program runs in `cgroup`, and with fsync.
     pub(crate) fn start_in(&mut self, cgroup: &Cgroup) -> anyhow::Result<()> {
+        self.start_durably(cgroup.command(Path::new(self.command.get_program())))
+    }
+
+    /// From now on the program runs without [`NO_FSYNC`].
+    pub(crate) fn start_with_fsync(&mut self) -> anyhow::Result<()> {
+        self.start_durably(Command::new(self.command.get_program()))
+    }
+
+    fn start_durably(&mut self, mut command: Command) -> anyhow::Result<()> {
         let log = File::options().append(true).open(self.dir.join("log"))?;
-        let mut command = cgroup.command(Path::new(self.command.get_program()));
         command.args(self.command.get_args().filter(|argument| *argument != NO_FSYNC));
         command.envs(self.command.get_envs().filter_map(|(name, value)| Some((name, value?))));
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);

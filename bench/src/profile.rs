@@ -15,9 +15,8 @@ use flate2::read::GzDecoder;
 use prost::Message;
 
 use crate::process::Program;
-use crate::results::Figures;
 use crate::run::{Extent, Run};
-use crate::scenarios::{SCENARIOS, names};
+use crate::scenarios;
 use crate::scratch::Scratch;
 use crate::svg::flames;
 use crate::target::{Target, runtime};
@@ -41,8 +40,7 @@ pub(crate) struct Profile {
 
 /// Runs the scenario once.
 pub(crate) fn run(profile: &Profile) -> anyhow::Result<()> {
-    let scenario = SCENARIOS.iter().find(|scenario| scenario.name == profile.scenario);
-    let scenario = scenario.with_context(|| format!("there are only {}", names()))?;
+    let scenario = scenarios::find(&profile.scenario)?;
     if profile.tools.list_tools {
         tools::list(&[scenario]);
         return Ok(());
@@ -51,19 +49,12 @@ pub(crate) fn run(profile: &Profile) -> anyhow::Result<()> {
     std::fs::create_dir_all(&profile.into)?;
     let program =
         Program { path: profile.program.clone(), flags: vec!["--enable-pprof"], environment: Vec::new() };
-    let mut run = Run {
-        program: &program,
-        extent: &profile.extent,
-        tools: &profile.tools,
-        shared: &Scratch::create(&profile.extent.dir, "shared")?,
-        half_load: None,
-        is_baseline: false,
+    let shared = Scratch::create(&profile.extent.dir, "shared")?;
+    let run = Run {
         profiles: Some(profile.into.join(scenario.name)),
-        figures: Figures::default(),
-        misses: Vec::new(),
+        ..Run::new(&program, &profile.extent, &profile.tools, &shared)
     };
-    (scenario.run)(&mut run)?;
-    println!("{}", run.figures.summary());
+    println!("{}", run.execute(scenario)?.0.summary());
     Ok(())
 }
 

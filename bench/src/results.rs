@@ -6,7 +6,8 @@ use anyhow::Context;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::data::{Row, shown};
+use crate::data::{DROPPED, Row, SERIES, shown};
+use crate::run::RAFT_CPU;
 
 /// Figures by name, in the order in which they were first added. One that is added again has the median.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -44,8 +45,13 @@ impl Figures {
 
     /// On one line.
     pub(crate) fn summary(&self) -> String {
+        self.lines().collect::<Vec<_>>().join("; ")
+    }
+
+    /// Each figure with its value, except those of a time series.
+    pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
         let one = |(name, values): &(String, Vec<f64>)| Some(format!("{name} {}", shown(median(values)?)));
-        self.0.iter().filter_map(one).collect::<Vec<_>>().join("; ")
+        self.0.iter().filter(|(name, _)| !name.starts_with(SERIES)).filter_map(one)
     }
 }
 
@@ -68,6 +74,14 @@ impl Pair {
     }
 }
 
+/// Runs of a commit that are in no pair of its results.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Dropped {
+    pub(crate) baseline_failures: usize,
+    pub(crate) oxetcd_failures: usize,
+    replaced_pairs: usize,
+}
+
 /// All that is known of a scenario.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Results {
@@ -78,6 +92,17 @@ pub(crate) struct Results {
     pub(crate) machine: String,
     /// The value of `--seconds`.
     pub(crate) seconds: Option<f64>,
+    /// The value of `--many`.
+    #[serde(default)]
+    pub(crate) many: u64,
+    /// The value of `--write-rate`.
+    #[serde(default)]
+    pub(crate) write_rate: u32,
+    /// Checksums of both programs: a commit can be built in several ways, or with uncommitted changes.
+    #[serde(default)]
+    pub(crate) builds: String,
+    #[serde(default)]
+    pub(crate) dropped: Dropped,
     pub(crate) pairs: Vec<Pair>,
     /// Whether `theirs` in each pair is oxetcd too.
     #[serde(default)]
@@ -93,6 +118,28 @@ pub(crate) struct Results {
 }
 
 impl Results {
+    /// Continues `earlier` if it measured the same as these empty results will. Other pairs of the commit count as dropped.
+    pub(crate) fn continuing(self, earlier: Results) -> Results {
+        // The machine starts with the date.
+        let setup = |it: &Results| {
+            (
+                it.machine.split_once("; ").map(|it| it.1.to_owned()),
+                it.builds.clone(),
+                it.seconds,
+                it.many,
+                it.write_rate,
+            )
+        };
+        if earlier.commit != self.commit {
+            return self;
+        }
+        if setup(&earlier) == setup(&self) {
+            return earlier;
+        }
+        let replaced_pairs = earlier.dropped.replaced_pairs + earlier.pairs.len();
+        Results { dropped: Dropped { replaced_pairs, ..earlier.dropped }, ..self }
+    }
+
     /// How many pairs found a steady disk.
     pub(crate) fn fair(&self) -> usize {
         self.pairs.iter().filter(|pair| pair.is_fair()).count()
@@ -106,15 +153,7 @@ impl Results {
 
     /// One row for each figure.
     pub(crate) fn rows(&self, scenario: &str) -> Vec<Row> {
-        let base = Row {
-            scenario: scenario.to_owned(),
-            pairs: self.counted().count(),
-            unsteady_pairs: self.pairs.len() - self.fair(),
-            seconds: self.seconds,
-            commit: self.commit.clone(),
-            machine: self.machine.clone(),
-            ..Row::default()
-        };
+        let base = self.base_row(scenario);
         let row = |name: &str| {
             let values = self.values(name);
             let (ours, theirs): (Vec<f64>, Vec<f64>) = values.iter().copied().unzip();
@@ -139,8 +178,42 @@ impl Results {
             }
             rows.push(row);
         }
-        rows.extend(self.unpaired.rows(&base));
+        let mut one_sided = self.unpaired.clone();
+        for name in self.names().filter(|name| name.ends_with(RAFT_CPU) && self.values(name).is_empty()) {
+            for value in self.counted().filter_map(|pair| pair.ours.get(name)) {
+                one_sided.add(name.to_owned(), value);
+            }
+        }
+        rows.extend(one_sided.rows(&base));
         rows
+    }
+
+    /// One row for each reason for which [`Results::rows`] leaves out runs.
+    pub(crate) fn dropped_rows(&self, scenario: &str) -> Vec<Row> {
+        let counts = [
+            ("failed runs of the baseline", self.dropped.baseline_failures),
+            ("failed runs of oxetcd", self.dropped.oxetcd_failures),
+            ("pairs on an unsteady disk", self.pairs.len() - self.counted().count()),
+            ("earlier pairs with another build, machine, length, size or rate", self.dropped.replaced_pairs),
+        ];
+        let row = |(reason, count)| Row {
+            figure: format!("{DROPPED}{reason}"),
+            oxetcd: count as f64,
+            ..self.base_row(scenario)
+        };
+        counts.into_iter().filter(|(_, count)| *count > 0).map(row).collect()
+    }
+
+    fn base_row(&self, scenario: &str) -> Row {
+        Row {
+            scenario: scenario.to_owned(),
+            pairs: self.counted().count(),
+            unsteady_pairs: self.pairs.len() - self.fair(),
+            seconds: self.seconds,
+            commit: self.commit.clone(),
+            machine: self.machine.clone(),
+            ..Row::default()
+        }
     }
 
     fn names(&self) -> impl Iterator<Item = &str> {
@@ -221,6 +294,31 @@ mod tests {
         let rows = results.rows("put");
         assert_eq!((rows[0].pairs, rows[0].unsteady_pairs), (7, 1));
         assert_eq!(rows.iter().map(Row::cells).collect::<Vec<_>>(), ["4.00 | 10.0 | 0.40 (0.10 to 0.70)"]);
+    }
+
+    #[test]
+    fn earlier_pairs_of_a_commit_count_or_are_reported_as_dropped() {
+        let check = |edit: fn(&mut Results)| {
+            let mut new = Results { machine: "Monday; 2 CPUs".into(), ..Results::default() };
+            let earlier = Results { pairs: vec![pair(1.0, 2.0, &[])], ..new.clone() };
+            edit(&mut new);
+            let results = new.continuing(earlier);
+            (results.pairs.len(), results.dropped_rows("put").len())
+        };
+        assert_eq!(check(|new| new.machine = "Tuesday; 2 CPUs".into()), (1, 0));
+        assert_eq!(check(|new| new.machine = "Monday; 4 CPUs".into()), (0, 1));
+        assert_eq!(check(|new| new.many = 1), (0, 1));
+        assert_eq!(check(|new| new.seconds = Some(1.0)), (0, 1));
+        assert_eq!(check(|new| new.builds = "other".into()), (0, 1));
+        assert_eq!(check(|new| new.commit = "other".into()), (0, 0));
+    }
+
+    #[test]
+    fn the_raft_thread_is_reported_without_a_counterpart() {
+        let mut results = Results { pairs: vec![pair(1.0, 2.0, &[])], ..Results::default() };
+        results.pairs[0].ours.add(RAFT_CPU.to_owned(), 5.0);
+        let row = &results.rows("put")[1];
+        assert_eq!((&*row.figure, row.oxetcd, row.go), (RAFT_CPU, 5.0, None));
     }
 
     #[test]

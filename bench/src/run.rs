@@ -9,9 +9,12 @@ use clap::builder::PossibleValuesParser;
 
 use crate::latencies::Latencies;
 use crate::overload;
-use crate::process::{ALONE, Program, Server, Setting, anonymous_bytes, mapped_bytes};
+use crate::process::{
+    ALONE, Program, Server, Setting, anonymous_bytes, keep_to, mapped_bytes, processors, raft_thread_seconds,
+};
 use crate::profile;
 use crate::results::{Figures, P50};
+use crate::scenarios::Scenario;
 use crate::scratch::Scratch;
 use crate::tools::Tools;
 use crate::usage::Usage;
@@ -34,6 +37,9 @@ pub(crate) struct Extent {
     /// Keys, revisions or leases where the scenario is about having many
     #[arg(long, default_value_t = 1_000_000)]
     pub(crate) many: u64,
+    /// Writes per second in the scenario sustained; its gets are a fifth of that
+    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(10..=100_000))]
+    pub(crate) write_rate: u32,
     /// Only these loads of the scenario overload; saves no results
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(overload::load_names()))]
     pub(crate) loads: Vec<String>,
@@ -45,6 +51,8 @@ pub(crate) struct Extent {
 /// What a scenario gets, and where it puts its figures.
 pub(crate) struct Run<'a> {
     pub(crate) program: &'a Program,
+    /// Writes the data sets that both sides of a pair open, whichever runs first.
+    pub(crate) oxetcd: &'a Program,
     /// Whether this is the side of a pair that oxetcd is compared with.
     pub(crate) is_baseline: bool,
     pub(crate) extent: &'a Extent,
@@ -60,7 +68,38 @@ pub(crate) struct Run<'a> {
     pub(crate) misses: Vec<String>,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    /// A run of the program under test, without half load or profiles.
+    pub(crate) fn new(
+        program: &'a Program,
+        extent: &'a Extent,
+        tools: &'a Tools,
+        shared: &'a Scratch,
+    ) -> Self {
+        Run {
+            program,
+            oxetcd: program,
+            is_baseline: false,
+            extent,
+            tools,
+            shared,
+            half_load: None,
+            profiles: None,
+            figures: Figures::default(),
+            misses: Vec::new(),
+        }
+    }
+
+    /// Returns the figures and the missed criteria.
+    pub(crate) fn execute(mut self, scenario: &Scenario) -> anyhow::Result<(Figures, Vec<String>)> {
+        let processors = processors()?;
+        let outcome = (scenario.run)(&mut self);
+        // A scenario may have pinned this thread, also if it has failed.
+        keep_to(&processors)?;
+        outcome.with_context(|| format!("measure {}", self.program.path.display()))?;
+        Ok((self.figures, self.misses))
+    }
+
     /// Starts the members of a new cluster and waits until all of them serve.
     pub(crate) fn start(&self, setting: &Setting) -> anyhow::Result<Vec<Server>> {
         let mut servers = Server::start(self.program, self.tools, &self.extent.dir, setting)?;
@@ -136,6 +175,7 @@ impl Run<'_> {
         let (usage, ((operations, result), seconds)) = self.usage_of(part, servers, timed).await?;
         self.add(part, OPERATIONS_PER_SECOND, operations as f64 / seconds);
         self.add_costs(part, &usage, operations * servers.len());
+        self.add_raft_cost(part, &usage, operations);
         self.add(part, "load generator CPU, us per operation", usage.own_seconds * 1e6 / operations as f64);
         Ok(result)
     }
@@ -143,6 +183,13 @@ impl Run<'_> {
     /// Adds the costs of an operation, summed over the members.
     pub(crate) fn add_cluster_costs(&mut self, usage: &Usage, operations: usize) {
         self.add_costs("all members", usage, operations);
+        self.add_raft_cost("", usage, operations);
+    }
+
+    fn add_raft_cost(&mut self, part: &str, usage: &Usage, operations: usize) {
+        if let Some(seconds) = usage.raft_seconds {
+            self.add(part, RAFT_CPU, seconds * 1e6 / operations as f64);
+        }
     }
 
     pub(crate) fn add_costs(&mut self, part: &str, usage: &Usage, operations: usize) {
@@ -162,31 +209,33 @@ impl Run<'_> {
         servers: &[Server],
         work: impl AsyncFnOnce() -> anyhow::Result<T>,
     ) -> anyhow::Result<(Usage, T)> {
+        let mut leader = &servers[0];
+        for server in &servers[1..] {
+            if server.metric("etcd_server_is_leader").await? == 1.0 {
+                leader = server;
+            }
+        }
         let mut profiling = None;
         if let Some(prefix) = &self.profiles {
             let mut prefix = prefix.clone().into_os_string();
             if !part.is_empty() {
                 prefix.push(format!("-{}", part.replace(' ', "-")));
             }
-            // The leader has most to do.
-            let mut profiled = &servers[0];
-            for server in servers {
-                if server.metric("etcd_server_is_leader").await? == 1.0 {
-                    profiled = server;
-                }
-            }
-            profiling = Some(profile::begin(&profiled.target, prefix.into(), self.length()).await?);
+            profiling = Some(profile::begin(&leader.target, prefix.into(), self.length()).await?);
         }
         let syncs_before = log_syncs(servers).await?;
         let pids = servers.iter().map(Server::pid).collect::<anyhow::Result<Vec<_>>>()?;
+        let raft_before = raft_thread_seconds(leader.pid()?);
         let before = Usage::of(&pids)?;
         let result = work().await?;
         let usage = Usage::of(&pids)?.since(&before);
+        let raft_seconds =
+            raft_thread_seconds(leader.pid()?).zip(raft_before).map(|(now, before)| now - before);
         let syncs = log_syncs(servers).await? - syncs_before;
         if let Some(profiling) = profiling {
             profiling.join().map_err(|_| anyhow::anyhow!("a profile cannot be made"))??;
         }
-        Ok((Usage { wal_fsyncs: Some(syncs), ..usage }, result))
+        Ok((Usage { wal_fsyncs: Some(syncs), raft_seconds, ..usage }, result))
     }
 }
 
@@ -201,6 +250,8 @@ async fn log_syncs(servers: &[Server]) -> anyhow::Result<f64> {
 
 /// The figure that tells how much a server can do.
 pub(crate) const OPERATIONS_PER_SECOND: &str = "operations/s";
+/// Go etcd has no counterpart.
+pub(crate) const RAFT_CPU: &str = "leader's Raft thread CPU, us per operation";
 pub(crate) const TIME: &str = "time, ms";
 pub(crate) const P99: &str = "p99, ms";
 pub(crate) const ANONYMOUS_MIB: &str = "anonymous memory, MiB";

@@ -13,7 +13,7 @@ use crate::target::runtime;
 use crate::tools::{BENCHMARK, ETCDCTL, KUBERNETES, SLOW_FSYNC};
 use crate::{
     backup, cluster, distance, fan_out, keys, kubernetes, large, leases, overload, ranges, restart, scale,
-    slow_disk, spread, upkeep, users, watch,
+    slow_disk, spread, sustained, upkeep, users, watch,
 };
 
 /// One way to measure a server.
@@ -233,6 +233,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         upkeep::run,
     )),
     long(scenario("cluster", "Three members: leader loss, and a follower's catch-up.", cluster::run)),
+    long(scenario(
+        sustained::NAME,
+        "Five minutes of kube-apiserver's requests, with maintenance; three members, mTLS, 1 GB.",
+        sustained::run,
+    )),
     reading(long(scenario(
         "defrag",
         "1000 puts/s during a defrag of 250,000 revisions of 900 bytes, on a RAM disk.",
@@ -293,8 +298,13 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     )),
 ];
 
+pub(crate) fn find(name: &str) -> anyhow::Result<&'static Scenario> {
+    let scenario = SCENARIOS.iter().find(|scenario| scenario.name == name);
+    scenario.with_context(|| format!("unknown scenario {name:?}; choose from {}", names()))
+}
+
 /// The names of all.
-pub(crate) fn names() -> String {
+fn names() -> String {
     SCENARIOS.iter().map(|scenario| scenario.name).collect::<Vec<_>>().join(", ")
 }
 

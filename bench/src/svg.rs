@@ -32,7 +32,7 @@ pub(crate) fn chart(title: &str, x_title: &str, curves: &[Curve]) -> String {
     for x in ticks(x_low, x_high).into_iter().filter(|x| short(*x).starts_with('1')) {
         text(&mut svg, (x_of(x), HEIGHT - BOTTOM + 18.0), "middle", &short(x));
     }
-    for ((name, points), colour) in curves.iter().zip(["#1b6ca8", "#c8553d", "#6a994e"]) {
+    for ((name, points), colour) in curves.iter().zip(COLOURS) {
         let places: Vec<(f64, f64)> = points.iter().map(|(x, y)| (x_of(*x), y_of(*y))).collect();
         line(&mut svg, &places, colour);
         if let Some((x, y)) = places.last() {
@@ -50,7 +50,7 @@ fn ticks(low: f64, high: f64) -> Vec<f64> {
     all.filter(|tick| (low * 0.999..=high * 1.001).contains(tick)).collect()
 }
 
-fn short(value: f64) -> String {
+pub(crate) fn short(value: f64) -> String {
     match value {
         1e6.. => format!("{}M", value / 1e6),
         1e3.. => format!("{}k", value / 1e3),
@@ -120,23 +120,28 @@ fn draw(
     }
 }
 
-fn begin(width: f64, height: f64) -> String {
+pub(crate) fn begin(width: f64, height: f64) -> String {
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" font-family=\"sans-serif\" \
          font-size=\"12\">\n<rect width=\"100%\" height=\"100%\" fill=\"#fff\"/>\n"
     )
 }
 
-fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, text: &str) {
+pub(crate) fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, text: &str) {
     let text = escaped(text);
     writeln!(svg, "<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\">{text}</text>")
         .expect("a string grows");
 }
 
-fn line(svg: &mut String, points: &[(f64, f64)], colour: &str) {
+pub(crate) fn line(svg: &mut String, points: &[(f64, f64)], colour: &str) {
     let points: Vec<String> = points.iter().map(|(x, y)| format!("{x:.1},{y:.1}")).collect();
     let points = points.join(" ");
     writeln!(svg, "<polyline points=\"{points}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"1.5\"/>")
+        .expect("a string grows");
+}
+
+pub(crate) fn rectangle(svg: &mut String, (x, y): (f64, f64), (width, height): (f64, f64), colour: &str) {
+    writeln!(svg, r#"<rect x="{x:.1}" y="{y:.1}" width="{width:.1}" height="{height:.1}" fill="{colour}"/>"#)
         .expect("a string grows");
 }
 
@@ -144,6 +149,8 @@ fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
+/// Of oxetcd, Go etcd and a third curve.
+pub(crate) const COLOURS: [&str; 3] = ["#1b6ca8", "#c8553d", "#6a994e"];
 const WIDTH: f64 = 640.0;
 const HEIGHT: f64 = 360.0;
 const LEFT: f64 = 60.0;

@@ -8,6 +8,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
+use crate::pki::Pki;
+
 /// A connection, encrypted or not.
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin {}
 impl<IO: AsyncRead + AsyncWrite + Unpin> Socket for IO {}
@@ -29,9 +31,26 @@ impl Target {
 
     /// With TLS; every certificate is believed.
     pub(crate) fn encrypted(address: SocketAddr) -> anyhow::Result<Target> {
+        Self::with_tls(address, &tls::Trust::Anybody, None)
+    }
+
+    /// With mTLS.
+    pub(crate) fn authenticated(address: SocketAddr, pki: &Pki) -> anyhow::Result<Target> {
+        Self::with_tls(address, &tls::Trust::File(pki.ca.clone()), Some(&pki.client))
+    }
+
+    fn with_tls(
+        address: SocketAddr,
+        trust: &tls::Trust,
+        identity: Option<&tls::Identity>,
+    ) -> anyhow::Result<Target> {
         let client = |protocol| {
-            let trust = tls::Trust::Anybody;
-            tls::Client::new(tls::ClientOptions { trust, protocol: Some(protocol), ..Default::default() })
+            tls::Client::new(tls::ClientOptions {
+                trust: trust.clone(),
+                identity: identity.cloned(),
+                protocol: Some(protocol),
+                ..Default::default()
+            })
         };
         let clients = [client(tls::Protocol::Http1)?, client(tls::Protocol::Http2)?];
         Ok(Target { address, encryption: Some(Arc::new(clients)), source: None })

@@ -10,6 +10,8 @@ pub(crate) struct Usage {
     pub(crate) switches: f64,
     /// From the servers' metrics, if they were read.
     pub(crate) wal_fsyncs: Option<f64>,
+    /// CPU time of the leader's Raft thread, if it was read.
+    pub(crate) raft_seconds: Option<f64>,
 }
 
 impl Usage {
@@ -24,6 +26,7 @@ impl Usage {
             written_bytes: sum(written_bytes)?,
             switches: sum(context_switches)?,
             wal_fsyncs: None,
+            raft_seconds: None,
         })
     }
 
@@ -34,6 +37,7 @@ impl Usage {
             written_bytes: self.written_bytes - before.written_bytes,
             switches: self.switches - before.switches,
             wal_fsyncs: None,
+            raft_seconds: None,
         }
     }
 }
