@@ -10,6 +10,12 @@ const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
 
 /// Scenario, figure, and the highest median ratio. A leading `*` stands for a size, which depends on the flags.
 const BUDGETS: &[(&str, &str, f64)] = &[
+    ("sustained", "all members: server CPU, s", 0.35),
+    ("sustained", "peak anonymous memory, MiB", 0.35),
+    ("sustained", "writes: p99.9, ms", 0.2),
+    ("sustained", "events: p99.9, ms", 0.2),
+    ("spread-put", CLUSTER_CPU, 0.24),
+    ("spread-get", CLUSTER_CPU, 0.30),
     ("put", CPU, 0.7),
     ("get", CPU, 0.7),
     ("watch", CPU, 0.5),
