@@ -38,7 +38,7 @@ pub(crate) struct Extent {
     #[arg(long, default_value_t = 1_000_000)]
     pub(crate) many: u64,
     /// Writes per second in the scenario sustained; its gets are a fifth of that
-    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(10..=100_000))]
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(10..=100_000))]
     pub(crate) write_rate: u32,
     /// Only these loads of the scenario overload; saves no results
     #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(overload::load_names()))]

@@ -56,8 +56,7 @@ pub(crate) fn run(run: &mut Run<'_>) -> anyhow::Result<()> {
     let outcome = std::thread::scope(|scope| {
         let sampler = scope.spawn(|| shared.block_on(shared.meter.sample_forever()));
         let lists = scope.spawn(|| shared.block_on(lists::run(&shared)));
-        let operations =
-            scope.spawn(|| shared.block_on(maintenance::run(&shared, &mut members, scratch.path())));
+        let operations = scope.spawn(|| shared.block_on(maintenance::run(&shared, &mut members)));
         let are_others_done = || lists.is_finished() && operations.is_finished();
         let traffic = shared.block_on(traffic::run(&shared, &mut workload, are_others_done));
         shared.is_stopped.send_replace(true);

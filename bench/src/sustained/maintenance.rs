@@ -1,9 +1,6 @@
 //! The operator's part: a snapshot, a defragmentation and a graceful restart, all of followers.
 
-use std::fs::File;
-use std::io::Write;
 use std::ops::Range;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -18,17 +15,13 @@ use crate::target::Target;
 /// The name of each operation, and its start in seconds of a full run.
 pub(super) const SCHEDULE: [(&str, u32); 3] = [("snapshot", 45), ("defragmentation", 160), ("restart", 220)];
 
-/// Returns when each operation of [`SCHEDULE`] ran. The snapshot is saved in `directory`.
-pub(super) async fn run(
-    shared: &Shared,
-    members: &mut [Server],
-    directory: &Path,
-) -> anyhow::Result<[Range<Duration>; 3]> {
+/// Returns when each operation of [`SCHEDULE`] ran.
+pub(super) async fn run(shared: &Shared, members: &mut [Server]) -> anyhow::Result<[Range<Duration>; 3]> {
     let Shared { clock, targets, meter, .. } = shared;
     // Waiting for a member starts a runtime, which cannot be nested in this thread's.
     let restart = async { std::thread::scope(|scope| join(scope.spawn(|| restart(&mut members[2], meter)))) };
     Ok([
-        timed(*clock, SCHEDULE[0], snapshot(&targets[2], &directory.join("snapshot.db"))).await?,
+        timed(*clock, SCHEDULE[0], snapshot(&targets[2])).await?,
         timed(*clock, SCHEDULE[1], defragment(&targets[1])).await?,
         timed(*clock, SCHEDULE[2], restart).await?,
     ])
@@ -47,17 +40,17 @@ async fn timed(
     Ok(start..end)
 }
 
-/// Writes and fsyncs the file, as `etcdctl snapshot save` does.
-async fn snapshot(target: &Target, path: &Path) -> anyhow::Result<()> {
+/// Discards the bytes. A backup goes to another disk, and the fsync of a gigabyte would stall all three members on this one.
+async fn snapshot(target: &Target) -> anyhow::Result<()> {
     let client = Client::connect(target).await?;
     let mut stream = client.request("etcdserverpb.Maintenance/Snapshot", &SnapshotRequest {}).await?;
-    let mut file = File::create(path)?;
+    let mut bytes = 0;
     while let Some(response) = stream.next::<SnapshotResponse>().await? {
-        file.write_all(&response.blob)?;
+        bytes += response.blob.len();
     }
     stream.finish().await?;
-    ensure!(file.metadata()?.len() % 512 == 32, "the snapshot lacks its SHA-256");
-    Ok(file.sync_all()?)
+    ensure!(bytes % 512 == 32, "the snapshot lacks its SHA-256");
+    Ok(())
 }
 
 async fn defragment(target: &Target) -> anyhow::Result<()> {
