@@ -492,6 +492,14 @@ impl Log {
         {}
     }
 
+    /// Drops durable entries up to `until` from memory, while it holds more than `bytes_max`.
+    pub fn trim(&mut self, bytes_max: u64, until: u64) {
+        while self.cached_first <= self.durable.min(until)
+            && self.cached_bytes > bytes_max
+            && self.evict_one()
+        {}
+    }
+
     fn evict_one(&mut self) -> bool {
         let Some(entry) = self.entries.pop_front() else { return false };
         self.cached_bytes -= memory_bytes(&entry);

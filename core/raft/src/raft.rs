@@ -628,8 +628,20 @@ impl Raft {
         let is_alone = self.tracker.members().len() <= 1 && bytes_max != u64::MAX;
         let until = if is_alone { self.log.applying() } else { 0 };
         self.log.evict(bytes_max, until);
+        if self.pipeline.is_some() {
+            self.log.trim(bytes_max / SPARE_CACHE_DIVISOR, self.last_unneeded());
+        }
+    }
+
+    /// The last entry that neither apply nor a follower of this member is still to get.
+    fn last_unneeded(&self) -> u64 {
+        let followers = self.tracker.members().iter().filter(|_| self.role == Role::Leader);
+        followers.map(|progress| progress.matched).fold(self.log.applied(), u64::min)
     }
 }
+
+/// Entries that nothing waits for may take this part of the cache. They spare the next leader a read of its WAL.
+const SPARE_CACHE_DIVISOR: u64 = 8;
 
 fn snapshot_of(id: EntryId, conf_state: &ConfState) -> Snapshot {
     let metadata =

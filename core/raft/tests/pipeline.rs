@@ -248,3 +248,20 @@ fn a_vote_from_before_a_wipe_elects_nobody_once_the_others_have_committed() {
     }
     assert_ne!(candidate.status().role, Role::Leader);
 }
+
+#[test]
+fn the_cache_fills_only_with_entries_that_a_follower_or_apply_still_needs() {
+    let cached = |stalled, applies| {
+        let mut group = Group { stalled, ..Group::new(3, 0) };
+        (0..8).for_each(|_| group.members[0].propose(vec![0; 1000].into()).unwrap());
+        group.settle(CommitUpdates::All);
+        for raft in group.members.iter_mut().filter(|_| applies) {
+            let last = raft.take_committed().last().unwrap().index;
+            raft.applied(LogIndex(last));
+        }
+        [0, 1].map(|place| group.members[place].cached_entries())
+    };
+    assert_eq!(cached(None, true), [1, 1]);
+    assert_eq!(cached(Some(2), true), [8, 1]);
+    assert_eq!(cached(None, false), [8, 9]);
+}
