@@ -7,7 +7,7 @@
 /// The default of `--batch-interval`.
 pub(crate) const INTERVAL_NS: u64 = 3_000_000;
 /// See [`Spacing::ByRound`].
-const ROUNDS_PER_SPACE: u64 = 2;
+const ROUNDS_PER_SPACE: u64 = 3;
 /// See [`Spacing::ByRate`]: a millisecond at 4,000 requests per second.
 const SPACE_NS_PER_RATE: u64 = 250;
 /// Intervals in one measurement.
@@ -24,7 +24,7 @@ const TRIAL_GAP_MAX: u32 = 128;
 pub(crate) enum Spacing {
     /// The whole interval.
     Fixed,
-    /// Twice as long as a round takes, once a request arrives during each: requests then wait for the disks anyway.
+    /// Three times as long as a round takes, once a request arrives during every other: half of them then wait for the disks anyway.
     ByRound,
     /// In proportion to the request rate. The round of a sole voter is one fsync, which costs little at a low rate.
     ByRate,
@@ -122,7 +122,7 @@ impl Batcher {
         let round_ns = self.round_ns.unwrap_or(0);
         let space_ns = match self.spacing {
             Spacing::Fixed => self.interval_ns,
-            Spacing::ByRound if rate.saturating_mul(round_ns) >= 1_000_000_000 => ROUNDS_PER_SPACE * round_ns,
+            Spacing::ByRound if rate.saturating_mul(round_ns) >= 500_000_000 => ROUNDS_PER_SPACE * round_ns,
             Spacing::ByRate if rate.saturating_mul(SPACE_NS_PER_RATE) > round_ns => {
                 rate.saturating_mul(SPACE_NS_PER_RATE)
             }
@@ -216,7 +216,7 @@ mod tests {
             [round_ns; 100].into_iter().for_each(|ns| batcher.round_took(ns));
             batcher.space_at(rate) as f64 / 1e6
         };
-        assert_eq!([500, 2000, 9000].map(|rate| space_ms(Spacing::ByRound, 500_000, rate)), [0.0, 1.0, 1.0]);
+        assert_eq!([900, 1000, 9000].map(|rate| space_ms(Spacing::ByRound, 500_000, rate)), [0.0, 1.5, 1.5]);
         assert_eq!([500, 4000, 90_000].map(|rate| space_ms(Spacing::ByRate, 500_000, rate)), [0.0, 1.0, 3.0]);
         assert_eq!(space_ms(Spacing::ByRound, 9_000_000, 500), 3.0);
         assert_eq!(space_ms(Spacing::Fixed, 1000, 500), 3.0);
@@ -227,8 +227,8 @@ mod tests {
         let mut batcher = Batcher { spacing: Spacing::ByRound, ..Batcher::new(1) };
         [5 * STEP_NS, 1_000_000_000].into_iter().for_each(|ns| batcher.round_took(ns));
         let (requests, rounds) = run(&mut batcher, 0, 0, 2);
-        // 20 s at a round every 1.2 ms, and the trials without spacing.
-        assert!((16_000..requests / 4).contains(&rounds), "{rounds} rounds for {requests} requests");
+        // 20 s at a round every 1.7 ms, and the trials without spacing.
+        assert!((16_000..requests / 5).contains(&rounds), "{rounds} rounds for {requests} requests");
     }
 
     #[test]
