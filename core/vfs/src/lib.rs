@@ -16,6 +16,7 @@ mod error;
 mod job;
 pub mod mem;
 mod name;
+pub mod pacing;
 mod workers;
 
 pub use disk::{Disk, File, LockKind, OpenMode, Page, UNREADABLE_PAGE_FILE, View};

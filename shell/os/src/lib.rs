@@ -20,6 +20,7 @@ mod map;
 pub mod memory;
 mod names;
 pub mod notify;
+pub mod pacing;
 mod page_tail;
 mod path_check;
 pub mod process;

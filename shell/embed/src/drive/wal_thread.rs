@@ -149,11 +149,15 @@ struct WalDisk {
 
 impl WalDisk {
     fn perform(&self, effect: Effect) {
-        let began = Instant::now();
+        let (began, is_fsync) = (Instant::now(), matches!(effect, Effect::SyncData(_)));
         let result = effect.perform(&*self.disk);
         // It holds the file open, and with it a lock that the job may take again.
         drop(effect);
-        self.is_fast.store(began.elapsed() < FAST_FSYNC, Ordering::Relaxed);
+        let took = began.elapsed();
+        self.is_fast.store(took < FAST_FSYNC, Ordering::Relaxed);
         self.member.proposer.complete(Completion::Wal(result));
+        if is_fsync {
+            os::pacing::record_wal_fsync(took);
+        }
     }
 }

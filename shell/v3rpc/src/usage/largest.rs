@@ -7,8 +7,8 @@ use shared::Member;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::yield_now;
-use tokio::time::{Instant, sleep};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
 use usage::Sizes;
 use usage::report::PrefixSize;
 use usage::text::{NAME_BYTES_MAX, truncate};
@@ -31,19 +31,11 @@ pub(super) struct Largest {
 /// The largest prefixes with the bytes of their history, and their revision. Starts a scan if one is due, and waits for it
 /// if the store is small.
 pub(super) async fn prefixes(member: &Arc<Member>) -> (Vec<(PrefixSize, u64)>, i64) {
-    if let Some(mut scan) = begin(member) {
-        for _ in 0..UNPACED_STEPS {
-            scan.step(member);
-            if scan.scan.is_done() {
-                break;
-            }
-            yield_now().await;
-        }
-        if scan.scan.is_done() {
-            scan.finish(member);
-        } else {
-            unwind::spawn_local(scan.run_paced(member.clone()));
-        }
+    if let Some(scan) = begin(member) {
+        // A task of its own, so that the scan also ends if this request is cancelled.
+        let (awaited, waiting) = oneshot::channel();
+        unwind::spawn_local(scan.run(member.clone(), awaited));
+        let _may_go_on = timeout(REPORT_WAIT_MAX, waiting).await;
     }
     let largest = member.attachment::<Usage>().largest.lock();
     (largest.rows.clone(), largest.revision)
@@ -111,17 +103,29 @@ struct SizeScan {
 }
 
 impl SizeScan {
-    async fn run_paced(mut self, member: Arc<Member>) {
-        while !self.scan.is_done() {
-            let took = self.step(&member);
-            sleep((took * STEP_PAUSE).max(PAUSE_MIN)).await;
+    /// Drops `awaited` at the end of the scan, or once it proves long.
+    async fn run(mut self, member: Arc<Member>, awaited: oneshot::Sender<()>) {
+        let (mut awaited, mut pacer) = (Some(awaited), os::pacing::Pacer::begin());
+        for number in 1.. {
+            let (shared, began) = (member.clone(), Instant::now());
+            // A step may wait for the disk (contract C33). It fails by a panic or the end of the runtime, which stop the member.
+            let stepping = unwind::spawn_blocking(move || (self.step(&shared), self));
+            let Ok((busy, stepped)) = stepping.await else { return };
+            self = stepped;
+            if self.scan.is_done() {
+                return self.finish(&member);
+            }
+            if number < UNPACED_STEPS {
+                continue;
+            }
+            awaited.take();
+            sleep((busy * STEP_PAUSE).max(PAUSE_MIN).max(pacer.pause_after(began.elapsed()))).await;
             let mut largest = member.attachment::<Usage>().largest.lock();
             if largest.requested.is_some_and(|requested| requested.elapsed() > ABANDONED_AFTER) {
                 (largest.records, largest.is_scanning) = (Some(self.records), false);
                 return;
             }
         }
-        self.finish(&member);
     }
 
     /// Adds the next records or keys, on a view that is held for this step only. Returns the time that took.
@@ -150,6 +154,8 @@ impl SizeScan {
 const STEP_KEYS: usize = 2000;
 /// A report waits for these: enough for 50,000 keys, or for 200 MB of large values.
 const UNPACED_STEPS: usize = 52;
+/// If they take longer, the report says that the scan is in progress.
+const REPORT_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The pause after a step, as a multiple of its time: a running scan takes 5% of a CPU.
 const STEP_PAUSE: u32 = 19;
 const PAUSE_MIN: Duration = Duration::from_millis(1);

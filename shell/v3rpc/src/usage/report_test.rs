@@ -10,7 +10,7 @@ use proto::etcdserverpb::{
 use service::Credentials;
 use std::time::Duration;
 use tokio::task::LocalSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use usage::report::Report;
 
 async fn report(harness: &Harness) -> Report {
@@ -108,6 +108,28 @@ async fn a_large_store_is_scanned_in_the_background() {
         assert_eq!((sizes(&report), report.prefixes_revision), (vec![("/k/", 60_000)], 481));
     };
     LocalSet::new().run_until(checks).await;
+}
+
+#[test]
+fn the_scan_reads_on_another_thread_and_survives_a_cancelled_report() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().max_blocking_threads(1).build();
+    LocalSet::new().block_on(&runtime.unwrap(), async {
+        let mut harness = Harness::new(0);
+        let (put, caller) =
+            (PutRequest { key: "/k/a".into(), ..PutRequest::default() }, harness.caller.clone());
+        harness.run(kv::put(put, caller)).await.unwrap();
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let _occupies_the_pool = unwind::spawn_blocking(move || released.recv());
+        let _cancelled = timeout(Duration::from_millis(50), report(&harness)).await;
+        assert_eq!(report(&harness).await.prefixes_revision, 0, "it has read on this thread");
+        drop(release);
+        let scanned = async {
+            while report(&harness).await.prefixes_revision == 0 {
+                tokio::task::yield_now().await;
+            }
+        };
+        timeout(Duration::from_secs(60), scanned).await.expect("the scan goes on");
+    });
 }
 
 #[tokio::test(start_paused = true)]
