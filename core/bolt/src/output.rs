@@ -8,6 +8,9 @@ use crate::format::{
 use crate::page::LeafElement;
 use crate::space::Space;
 
+/// A run of several pages ends here. Growing it further would copy more than the saved writes cost.
+const RUN_BYTES_MAX: usize = 128 << 10;
+
 /// An element of a branch: a child and a key not above its first one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BranchElement<'a> {
@@ -110,7 +113,7 @@ impl Output<'_> {
                 .expect("a page is cut long before it has that many bytes"),
         };
         let is_adjacent = |run: &Run| run.first.0 + (run.bytes.len() / self.page_size) as u64 == header.id.0;
-        if !self.runs.last().is_some_and(is_adjacent) {
+        if !self.runs.last().is_some_and(|run| is_adjacent(run) && run.bytes.len() + len <= RUN_BYTES_MAX) {
             self.runs.push(Run { first: header.id, bytes: Vec::new() });
         }
         let run = self.runs.last_mut().expect("pushed above if there was none");

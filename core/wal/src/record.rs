@@ -70,6 +70,13 @@ impl Batch {
         self.bytes.shrink_to(Self::KEPT_CAPACITY);
     }
 
+    /// Makes room for `entries` and a hard state at once, so that a large batch is not copied as it grows.
+    pub(crate) fn reserve(&mut self, entries: &[raftpb::Entry]) {
+        const FRAME_BYTES_MAX: usize = 32 + Fields::CAPACITY;
+        let data_bytes: usize = entries.iter().flat_map(|entry| &entry.data).map(|data| data.len()).sum();
+        self.bytes.reserve(data_bytes + (entries.len() + 1) * FRAME_BYTES_MAX);
+    }
+
     /// Adds the record that opens a segment.
     pub(crate) fn push_crc(&mut self) {
         self.push_frame(Kind::Crc, None);

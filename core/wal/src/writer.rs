@@ -503,6 +503,7 @@ fn push_log(
     entries: &[raftpb::Entry],
 ) -> LogIndex {
     let mut last_index = last_index;
+    batch.reserve(entries);
     for (position, entry) in entries.iter().enumerate() {
         let next = last_index.next().get();
         let fits = if position == 0 { (1..=next).contains(&entry.index) } else { entry.index == next };
