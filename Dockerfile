@@ -2,8 +2,10 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN apt-get update && apt-get install -y --no-install-recommends rpm
-RUN SOURCE_DATE_EPOCH=0 cargo xtask dist && mv target/dist-stage/*/rootfs /rootfs
+RUN apt-get update && apt-get install -y --no-install-recommends rpm && rustup component add llvm-tools
+# Under emulation, set it to --no-pgo.
+ARG DIST_FLAGS=
+RUN SOURCE_DATE_EPOCH=0 cargo xtask dist $DIST_FLAGS && mv target/dist-stage/*/rootfs /rootfs
 
 FROM scratch
 COPY --from=build /rootfs /

@@ -25,6 +25,7 @@ jobs:
       - name: The tag is the version in Cargo.toml
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: apt-get update && apt-get install -y --no-install-recommends dnsmasq-base iproute2 jq rpm skopeo socat systemd umoci
+      - run: rustup component add llvm-tools
       - run: cargo xtask dist --test
       - run: tests/install/cargo.sh .
       - run: tests/install/library.sh .

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 /// Scenarios that together use every part of the instrument.
 const CI_SCENARIOS: &str =
-    "start,put,objects,get-tls,mixed,watch,watch-beside,keep-alive,ranges,keys,upkeep,overload";
+    "start,put,objects,get-tls,mixed,watch,watch-beside,keep-alive,ranges,keys,upkeep,overload,sustained";
 
 /// Measures oxetcd as `cargo xtask dist` compiles it, or the programs in `OXETCD_BIN`, and Go etcd in turn, and updates docs/benchmarks.md with its data file and plots.
 /// `arguments` are those of `bench compare`.
@@ -64,13 +64,12 @@ impl Build {
         if let Build::Test = self {
             return process::build(&programs.iter().flat_map(|name| ["--bin", name]).collect::<Vec<_>>());
         }
-        // Apart, so that the server gets none of the load generator's features.
         let (bench, shipped): (Vec<&str>, Vec<_>) = programs.iter().partition(|name| **name == "bench");
         if !shipped.is_empty() {
-            dist::compile_for_host(&dist::PROGRAMS)?;
+            dist::compile_programs()?;
         }
         if !bench.is_empty() {
-            dist::compile_for_host(&bench)?;
+            dist::compile_bench()?;
         }
         Ok(dist::host_directory())
     }

@@ -41,6 +41,10 @@ pub const CURL: Tool = Tool { name: "curl with HTTP/2", probe: "curl --version |
 pub const CXX: Tool = Tool { name: "a C++ compiler", probe: "${CXX:-c++} --version" };
 pub const RUSTFMT: Tool = Tool { name: "rustfmt", probe: "cargo fmt --version" };
 pub const CLIPPY: Tool = Tool { name: "Clippy", probe: "cargo clippy --version" };
+pub const LLVM_TOOLS: Tool = Tool {
+    name: "llvm-profdata (rustup component add llvm-tools)",
+    probe: r#"test -x "$(rustc --print target-libdir)/../bin/llvm-profdata""#,
+};
 pub const SHELLCHECK: Tool =
     Tool { name: "ShellCheck and git", probe: "shellcheck --version && git rev-parse HEAD" };
 pub const PACKAGING: Tool = Tool {

@@ -5,12 +5,13 @@ mod files;
 mod image;
 mod licences;
 mod man;
+mod pgo;
 mod rpm;
 mod sbom;
 mod system;
 
 use crate::artifacts::Artifacts;
-use crate::prerequisites::{INSTALL_TESTS, PACKAGING};
+use crate::prerequisites::{INSTALL_TESTS, LLVM_TOOLS, PACKAGING};
 use crate::{process, tally};
 use anyhow::{Context, ensure};
 use std::path::{Path, PathBuf};
@@ -74,6 +75,9 @@ pub struct Options {
     /// Links the test build statically instead of compiling a release, to test the packaging. Its size is not checked.
     #[arg(long, conflicts_with_all = ["arch", "cargo"])]
     quick: bool,
+    /// Leaves out profile-guided optimization: the build takes half the time, and the server needs more CPU.
+    #[arg(long)]
+    no_pgo: bool,
     /// Further arguments for `cargo build`.
     #[arg(last = true)]
     cargo: Vec<String>,
@@ -176,25 +180,38 @@ pub fn etcd_tag() -> anyhow::Result<String> {
     ))
 }
 
-/// Builds this machine's static, stripped binaries and returns their directory.
+/// Builds this machine's static, stripped binaries for a test, and returns their directory.
 ///
 /// # Errors
 /// When the build fails.
 pub fn binaries() -> anyhow::Result<PathBuf> {
-    build(Arch::HOST, &Options::default())
+    build(Arch::HOST, &Options { no_pgo: true, ..Options::default() })
 }
 
-/// Compiles `packages` as for a release, into [`host_directory`], and leaves their symbols in them.
+/// Compiles the programs as for a release, into [`host_directory`], and leaves their symbols in them.
+///
+/// # Errors
+/// When the tools for profile-guided optimization are missing, or a build or the training fails.
+pub fn compile_programs() -> anyhow::Result<()> {
+    LLVM_TOOLS.require()?;
+    compile_for_host(&PROGRAMS, &pgo::flags(&[])?)
+}
+
+/// Compiles the load generator and returns its path. It is built apart, so that the server gets none of its features.
 ///
 /// # Errors
 /// When the build fails.
-pub fn compile_for_host(packages: &[&str]) -> anyhow::Result<()> {
+pub fn compile_bench() -> anyhow::Result<PathBuf> {
+    compile_for_host(&["bench"], &[]).map(|()| host_directory().join("bench"))
+}
+
+fn compile_for_host(packages: &[&str], flags: &[String]) -> anyhow::Result<()> {
     let mut command = process::cargo(&["build", "--release", "--locked"]);
-    set_environment(&mut command, Arch::HOST);
+    set_environment(&mut command, Arch::HOST, flags);
     process::run(command.args(packages.iter().map(|name| format!("--package={name}"))))
 }
 
-/// See [`compile_for_host`].
+/// See [`compile_programs`].
 pub fn host_directory() -> PathBuf {
     process::target().join(Arch::HOST.triple()).join("release")
 }
@@ -207,7 +224,11 @@ fn build(arch: Arch, options: &Options) -> anyhow::Result<PathBuf> {
     } else {
         let mut command = Command::new(process::root().join("build"));
         command.arg("--release").args(&options.cargo).env("BINDIR", &bin);
-        set_environment(&mut command, arch);
+        // An emulated server is too slow for the training.
+        let is_guided =
+            arch == Arch::HOST && !options.no_pgo && LLVM_TOOLS.allows("profile-guided optimization")?;
+        let flags = if is_guided { pgo::flags(&options.cargo)? } else { Vec::new() };
+        set_environment(&mut command, arch, &flags);
         process::run(&mut command)?;
     }
     for program in PROGRAMS {
@@ -242,9 +263,10 @@ fn link_test_build(bin: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn set_environment(command: &mut Command, arch: Arch) {
+/// `flags` are further ones for rustc.
+fn set_environment(command: &mut Command, arch: Arch, flags: &[String]) {
     command.env("CARGO_BUILD_TARGET", arch.triple());
-    command.env("CARGO_ENCODED_RUSTFLAGS", RUSTFLAGS);
+    command.env("CARGO_ENCODED_RUSTFLAGS", [&[RUSTFLAGS.to_owned()], flags].concat().join("\x1f"));
     if arch != Arch::HOST {
         let triple = arch.triple().to_uppercase().replace('-', "_");
         command.env(format!("CARGO_TARGET_{triple}_LINKER"), arch.tool("gcc"));
