@@ -180,6 +180,8 @@ pub struct Machine {
     writer: Writer,
     scrubber: Option<Scrubber>,
     index_writer: Option<bolt::IndexWriter>,
+    /// What the index file follows.
+    newest_file: Option<backend::NewestFile>,
     runtime: Runtime,
     pub(crate) observed: Observed,
     writer_syncs: bool,
@@ -239,6 +241,7 @@ impl Machine {
             writer,
             scrubber: None,
             index_writer: None,
+            newest_file: None,
             runtime,
             observed: Observed::default(),
             writer_syncs: false,
@@ -393,12 +396,15 @@ impl Machine {
     }
 
     fn observe_events(&mut self) {
+        let mut has_installed = false;
         while let Some(event) = self.runtime.poll_event() {
             match event {
                 RuntimeEvent::Member(MemberEvent::History(event)) => self.observed.history.push(event),
                 RuntimeEvent::Member(MemberEvent::IndexFileUsed(used)) if used.skipped_bytes > 0 => {
                     self.observed.counts.push("boots from the index file");
+                    self.observed.counts.extend(has_installed.then_some("snapshots installed unread"));
                 }
+                RuntimeEvent::Member(MemberEvent::SnapshotBackendRecovered { .. }) => has_installed = true,
                 RuntimeEvent::Member(MemberEvent::LogKept { .. }) => self.observed.counts.push("logs kept"),
                 RuntimeEvent::Member(MemberEvent::AutoDefragStarted { .. }) => {
                     self.observed.counts.push("automatic defragmentations");
@@ -439,7 +445,10 @@ impl Machine {
                 let result = pending.and_then(Pending::finish);
                 self.drive_writer(result);
             }
-            Due::WriterRested => self.rouse_writer(),
+            Due::WriterRested => {
+                self.write_index();
+                self.rouse_writer();
+            }
             Due::News(event) => {
                 self.hear(event);
                 self.write_index();
@@ -561,6 +570,7 @@ impl Machine {
             // What fails about a file that is not in use yet is no reason to stop.
             let is_in_doubt = matches!(&resume, Err(error) if !is_temporary(&error.path));
             let step = self.writer.step(std::mem::replace(&mut resume, Ok(())));
+            self.newest_file = self.writer.newest_file().or(self.newest_file.take());
             let has_failed = matches!(step, WriterStep::Failed(_));
             assert!(!is_in_doubt || has_failed, "a writer whose file is in doubt fails at once");
             match step {
@@ -578,7 +588,9 @@ impl Machine {
                 }
                 WriterStep::Pause => {
                     let configured = std::time::Duration::from_nanos(self.draw(|pace| pace.pause));
-                    let at = self.now + self.writer.pause(configured).as_nanos() as u64;
+                    // A defragmentation pauses for at most as long as a step takes.
+                    let paced = configured.min(std::time::Duration::from_millis(10));
+                    let at = self.now + self.writer.pause(configured, paced).as_nanos() as u64;
                     return self.push(at, Due::WriterRested);
                 }
                 WriterStep::Idle => return,

@@ -115,6 +115,11 @@ impl Copy {
         Ok(Self { db: copy, next: Vec::new() })
     }
 
+    /// What is copied so far.
+    pub fn root(&self) -> bolt::Root {
+        self.db.root()
+    }
+
     /// Copies the next `step_bytes` of `db`, which is the last step if that reaches the end. The caller makes no commit
     /// meanwhile. A running member passes its `spare` disk space; a tool may fill the disk.
     pub async fn step(

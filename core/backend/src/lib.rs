@@ -31,7 +31,7 @@ pub use schema::{
 };
 pub use segment::{Record, Segment};
 pub use tombstones::KeyBlock;
-pub use writer::{Compaction, Event, Task, Writer, WriterStep};
+pub use writer::{Compaction, Event, NewestFile, Task, Writer, WriterStep};
 
 /// What the backend can fail with.
 #[derive(Clone, Debug, thiserror::Error)]

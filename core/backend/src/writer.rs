@@ -15,8 +15,8 @@ use std::time::Duration;
 use types::{LogIndex, Revision};
 use vfs::{Cx, Disk, Effect, File, Job, Step};
 
-/// The longest pause between two steps of a defragmentation. It leaves disk time to the WAL.
-const COPY_PAUSE: Duration = Duration::from_millis(10);
+/// How often a commit that waits for the space of a replaced file checks for it.
+const ROOM_POLL: Duration = Duration::from_millis(10);
 
 /// A task for the writer. Commits go first, in their order; the others one after the other.
 #[derive(Debug)]
@@ -98,6 +98,28 @@ pub enum WriterStep {
     Failed(Error),
 }
 
+/// See [`Writer::newest_file`]. It pins its pages, and keeps its file open.
+#[derive(Clone)]
+pub struct NewestFile {
+    root: bolt::Root,
+    is_copy: bool,
+}
+
+impl NewestFile {
+    /// Has `index` take a step towards this state.
+    ///
+    /// # Errors
+    /// As [`bolt::IndexWriter::step`].
+    pub fn step_index(&self, index: &mut bolt::IndexWriter) -> bolt::Result<bolt::IndexStep> {
+        if self.is_copy { index.step_copy(&self.root) } else { index.step(&self.root) }
+    }
+
+    /// Whether the backend was found corrupt. A corrupt copy only fails its defragmentation.
+    pub fn is_backend_corrupt(&self) -> bool {
+        !self.is_copy && self.root.corruption().is_some()
+    }
+}
+
 /// A compaction between two batches.
 struct Progress {
     task: Compaction,
@@ -151,7 +173,7 @@ pub struct Writer {
     rests: bool,
     /// See [`crate::Buffer::hurry_maintenance`].
     hurries: bool,
-    /// The file that a defragmentation has replaced. It takes disk space until its last reader has gone.
+    /// The file that a defragmentation has replaced, or its failed copy. It takes disk space until its last reader has gone.
     replaced: Option<Weak<dyn File>>,
 }
 
@@ -176,14 +198,24 @@ impl Writer {
         self.db.as_ref().map(bolt::Db::pinned_states)
     }
 
-    /// How long the last [`WriterStep::Pause`] lasts, with this `--compaction-sleep-interval`.
-    pub fn pause(&self, compaction_pause: Duration) -> Duration {
+    /// How long the last [`WriterStep::Pause`] lasts, with this `--compaction-sleep-interval`. A defragmentation makes the
+    /// `paced` pause of [`vfs::pacing`]. A compaction does not: if it were slower than Go etcd's, the file would need a larger quota.
+    pub fn pause(&self, compaction_pause: Duration, paced: Duration) -> Duration {
         match self.chores.front() {
-            _ if self.replaced.is_some() && !self.commits.is_empty() => COPY_PAUSE,
+            _ if self.replaced.is_some() && !self.commits.is_empty() => ROOM_POLL,
             _ if self.hurries => Duration::ZERO,
             Some(Chore::Compact(_)) => compaction_pause,
-            _ => compaction_pause.min(COPY_PAUSE),
+            _ => paced,
         }
+    }
+
+    /// The newest state of the file that is being filled: the copy during a defragmentation. `None` during a step.
+    pub fn newest_file(&self) -> Option<NewestFile> {
+        let db = self.db.as_ref()?;
+        Some(match self.chores.front() {
+            Some(Chore::Defragment(_, Some(copy))) => NewestFile { root: copy.root(), is_copy: true },
+            _ => NewestFile { root: db.root(), is_copy: false },
+        })
     }
 
     /// The commits, and the compactions and defragmentations, that wait for their next step.
@@ -273,8 +305,9 @@ impl Writer {
                 Work::Commit(frozen) => commit(&mut db, &cx, &frozen).await,
                 Work::Batch(progress) => compact_batch(&mut db, &cx, progress).await,
                 Work::Copy { how, copy, step_bytes } => {
+                    let copy_file = copy.as_ref().map(|copy| copy.root().weak_file());
                     let copied = copy_step(&db, &cx, &disk, (how, copy), step_bytes).await;
-                    take_copied(&mut db, &*disk, how, copied)
+                    take_copied(&mut db, &*disk, how, copy_file, copied)
                 }
             };
             (db, result)
@@ -317,6 +350,7 @@ fn take_copied(
     db: &mut bolt::Db,
     disk: &dyn Disk,
     how: Defragmentation,
+    copy_file: Option<Weak<dyn File>>,
     copied: Result<Copied, Trouble>,
 ) -> Result<Done> {
     match copied {
@@ -330,7 +364,8 @@ fn take_copied(
         }
         Err(Trouble::GivenUp(error)) => {
             remove_temporary(disk, db.path());
-            Ok(Done::whole(Event::NotDefragmented { error }))
+            // The index writer may still be reading it.
+            Ok(Done { replaced: copy_file, ..Done::whole(Event::NotDefragmented { error }) })
         }
         Err(Trouble::InDoubt(error)) => Err(error),
     }

@@ -319,8 +319,28 @@ fn a_commit_without_room_besides_two_files_waits_until_one_is_gone() {
 }
 
 #[test]
+fn a_commit_without_room_waits_for_the_last_reader_of_a_failed_copy() {
+    let mut fixture = Fixture::new();
+    fixture.submit_records(1000);
+    fixture.finish();
+    fixture.leave_free(fixture.file.in_use_bytes * 3 / 4);
+    fixture.defragment(8000);
+    let mut reader = None;
+    let first = fixture.event(|fixture| reader = fixture.writer.newest_file());
+    assert!(matches!(first, Some(Event::NotDefragmented { .. })));
+    fixture.submit_records(300);
+    let mut pauses = 0;
+    let second = fixture.event(|_| {
+        pauses += 1;
+        reader.take_if(|_| pauses == 5);
+    });
+    assert!(matches!(second, Some(Event::Committed { .. })) && pauses >= 5);
+    assert_eq!(fixture.found(Damage::LoseAll), fixture.expected);
+}
+
+#[test]
 fn the_compaction_sleep_interval_slows_only_a_compaction_that_nothing_waits_for() {
-    let interval = Duration::from_secs(5);
+    let (interval, paced) = (Duration::from_secs(5), Duration::from_millis(7));
     let longest_pause = |task: Task, hurries: bool| {
         let mut fixture = Fixture::new();
         fixture.submit_records(100);
@@ -332,14 +352,14 @@ fn the_compaction_sleep_interval_slows_only_a_compaction_that_nothing_waits_for(
         fixture.writer.submit(Task::Commit(buffer.freeze(consistent)));
         fixture.writer.submit(task);
         let mut longest = None;
-        while fixture.event(|it| longest = longest.max(Some(it.writer.pause(interval)))).is_some() {}
+        while fixture.event(|it| longest = longest.max(Some(it.writer.pause(interval, paced)))).is_some() {}
         longest.unwrap()
     };
     let compact =
         || Task::Compact(Compaction { revision: 90, keep: Vec::new(), batch_limit: 10, hashes_from: None });
     let defragment = || Task::Defragment(Defragmentation { step_bytes: 2000 });
     assert_eq!(longest_pause(compact(), false), interval);
-    assert_eq!(longest_pause(defragment(), false), Duration::from_millis(10));
+    assert_eq!(longest_pause(defragment(), false), paced);
     assert_eq!([compact(), defragment()].map(|task| longest_pause(task, true)), [Duration::ZERO; 2]);
 }
 

@@ -100,7 +100,7 @@ impl ChecksumFile {
             file.set_len(((new.len() + 1) * BLOCK_LEN) as u64)?;
         }
         write_block(&*file, 0, &Header::of(metas).encode())?;
-        self.written = table.clone();
+        self.written = table.without_records();
         Ok(file)
     }
 

@@ -43,6 +43,11 @@ impl Checksums {
         }
     }
 
+    /// A copy of the page checksums alone, which have a fifth of all blocks.
+    pub fn without_records(&self) -> Self {
+        Self { blocks: self.blocks.clone(), digest: self.digest, records: RecordChecksums::default() }
+    }
+
     pub fn get(&self, id: PageId) -> u32 {
         let id = id.0 as usize;
         self.blocks.get(id / BLOCK_ENTRIES).map_or(NOT_LIVE, |block| block[id % BLOCK_ENTRIES])

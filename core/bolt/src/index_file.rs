@@ -3,15 +3,18 @@
 //! An entry names its leaf by page and checksums, so it never has to be invalidated: it stops matching. The seal then confirms
 //! the checksums of all pages, read or not. Format: `docs/internals/formats/index-file.md`.
 
+mod builder;
 mod reader;
 mod writer;
 
+pub use builder::IndexBuilder;
 pub use reader::IndexUse;
 pub(crate) use reader::{LeafIndex, load_bucket};
 pub use writer::{IndexPolicy, IndexStep, IndexWriter, Summarize};
 
 use crate::checksums::{Checksums, NOT_LIVE};
 use crate::format::{PageId, u32_at, u64_at};
+use crate::page::NodePage;
 use vfs::File;
 
 /// Magic and version.
@@ -68,11 +71,34 @@ impl<'a> Entry<'a> {
 
 /// The CRC of the checksums of `count` pages; `None` unless all are live.
 fn fingerprint(table: &Checksums, first: PageId, count: u32) -> Option<u32> {
+    let ids = first.0..first.0.checked_add(count.into()).filter(|_| count > 0)?;
+    fingerprint_of(ids.map(|id| table.get(PageId(id))))
+}
+
+fn fingerprint_of(checksums: impl Iterator<Item = u32>) -> Option<u32> {
     let mut crc = crc32fast::Hasher::new();
-    for id in first.0..first.0.checked_add(count.into()).filter(|_| count > 0)? {
-        crc.update(&Some(table.get(PageId(id))).filter(|sum| *sum != NOT_LIVE)?.to_le_bytes());
+    for sum in checksums {
+        crc.update(&(sum != NOT_LIVE).then_some(sum)?.to_le_bytes());
     }
     Some(crc.finalize())
+}
+
+/// The records of a leaf's entry; `None` if the leaf is to be read instead. See [`IndexPolicy::saving_min`].
+fn summarize_leaf(
+    leaf: &NodePage<'_>,
+    summarize: Summarize,
+    saving_min: usize,
+    checksum_of: impl Fn(usize) -> Option<u32>,
+) -> Option<Vec<u8>> {
+    let (mut records, mut summary) = (Vec::new(), Vec::new());
+    for element in 0..leaf.count() {
+        let (key, value) = leaf.pair(element).ok()?;
+        summary.clear();
+        summarize(key, value, &mut summary).then_some(())?;
+        Record { checksum: checksum_of(element)?, key, summary: &summary }.encode(&mut records)?;
+    }
+    (records.len() <= SUMMARY_BYTES_MAX && records.len() * saving_min <= leaf.bytes().len())
+        .then_some(records)
 }
 
 /// One key-value of a leaf.

@@ -1,17 +1,19 @@
 //! Verification of a whole file against its seal and its checksum file (contract C18).
 
-use crate::checksum_file::{Header, Stored};
+use crate::checksum_file::{ChecksumFile, Header, Stored};
 use crate::checksums::{Checksums, checksum};
 use crate::db::Visit;
 use crate::error::{Error, Result};
 use crate::format::{META_PAGE_USED, Meta, PAGE_HEADER_LEN, PageId};
 use crate::freelist::StoredFreelist;
+use crate::index_file::IndexBuilder;
 use crate::page::{Content, mismatch};
 use crate::root::{Root, State, newest_meta};
 use crate::seal::{self, HEAD_LEN, MetaPages};
 use crate::walk::{PageSet, Separators, TreeWalk};
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 use vfs::{Disk, File, LockKind, OpenMode};
 
 /// Why a checksum file has to be rebuilt. None of these is a fault of the database.
@@ -127,6 +129,18 @@ impl Verified {
     pub fn seal(&self, file: &dyn File) -> Result<()> {
         Ok(file.write_at(0, self.root.image().metas_at(0))?)
     }
+
+    /// After [`Verified::seal`]: writes the file's checksum file to `path`, without an fsync.
+    ///
+    /// # Errors
+    /// [`Error::Disk`].
+    pub fn write_checksums(&self, disk: &Arc<dyn Disk>, path: &Path) -> Result<()> {
+        let State { file, pages, .. } = &**self.root.state();
+        let metas = MetaPages::read(&**file, pages.page_size, newest_meta(&**file)?.1)?;
+        let table = pages.checksums.as_ref().expect("verification computes them");
+        ChecksumFile::new(disk.clone(), path, Checksums::default()).write(&metas, table)?;
+        Ok(())
+    }
 }
 
 /// Reads every live page of a file that no writer has open, and changes nothing. `checksums` is its checksum file, if it may
@@ -141,6 +155,18 @@ pub fn verify(
     visit: &mut Visit<'_>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Verified> {
+    verify_indexing(disk, path, checksums, None, visit, progress)
+}
+
+/// As [`verify`], with its errors, and gives each leaf to `index`.
+pub fn verify_indexing(
+    disk: &dyn Disk,
+    path: &Path,
+    checksums: Option<&Path>,
+    index: Option<&mut IndexBuilder>,
+    visit: &mut Visit<'_>,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<Verified> {
     let file = disk.open(path, OpenMode::Read)?;
     file.try_lock(LockKind::FlockShared)?;
     let (meta, slot) = newest_meta(&*file)?;
@@ -148,7 +174,7 @@ pub fn verify(
     let stored = checksums.and_then(|path| Stored::read(disk, path, meta.high_water)).unwrap_or_default();
     let seen = PageSet::with_checksums(meta.high_water);
     let walked = State::load(file.clone(), meta, &metas, &seen)
-        .and_then(|state| walk(&state, &seen, visit, progress).map(|()| state));
+        .and_then(|state| walk(&state, &seen, index, visit, progress).map(|()| state));
     let found = seen.take_checksums();
     let (mut state, _) =
         Expected { file: &*file, meta, metas: &metas, stored: Some(stored) }.check(walked, &found)?;
@@ -176,6 +202,7 @@ impl Root {
 fn walk(
     state: &State,
     seen: &PageSet,
+    mut index_file: Option<&mut IndexBuilder>,
     visit: &mut Visit<'_>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<()> {
@@ -188,6 +215,9 @@ fn walk(
             for index in 0..leaf.count() {
                 let (key, value) = leaf.pair(index)?;
                 visit(name, key, value);
+            }
+            if let Some(index_file) = &mut index_file {
+                index_file.add(name, &leaf);
             }
             done = total.min(done + leaf.page_count() * page_size);
             progress(done, total);

@@ -60,6 +60,8 @@ pub use recovery::recorded;
 pub use recovery::rejoin::{Founding, RejoinStep, Rejoining};
 pub use recovery::repair::{Repair, RepairEvent, RepairStep};
 pub use recovery::v2_keys::V2Keys;
-pub use recovery::verify_database::{VerifiedDatabase, verify_database, verify_received};
+pub use recovery::verify_database::{
+    VerifiedDatabase, verify_database, verify_received, verify_received_indexing,
+};
 pub use runtime::{Action, Completion, End, Recovery, RepairSource, Runtime, RuntimeEvent, Standing};
 pub use snapshot_stream::{HeldChunks, ReceiveError, SnapshotReceiver, SnapshotSender};

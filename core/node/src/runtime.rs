@@ -93,6 +93,7 @@ impl Runtime {
     ) -> Result<Self, BootError> {
         if features.index_file.is_none() {
             crate::recovery::index_file::forget(&*disk, &recover::paths(&config));
+            crate::member::durability::received_index::discard(&*disk, &recover::paths(&config).snap);
         }
         let cause = match recover::first_boot(cx, &disk, &config, &features).await {
             Ok((booted, aside)) => {

@@ -1,4 +1,4 @@
-//! Snapshots between oxetcd members: the stream of [`node::SnapshotSender`], compressed and throttled.
+//! Snapshots between oxetcd members: the stream of [`node::SnapshotSender`], compressed and paced.
 
 use crate::client::{Error, STALL_TIMEOUT, request};
 use crate::snapshots::{PIECES_AHEAD, in_background, with_remedy};
@@ -64,7 +64,7 @@ pub(crate) fn compress(
     let mut sender = SnapshotSender::new(root, CHUNK_BYTES, held);
     let mut encoder = zstd::Encoder::new(Vec::new(), ZSTD_LEVEL)?;
     let (mut flushed_at, mut due_at) = (Instant::now(), Instant::now());
-    for piece in &mut sender {
+    for piece in os::pacing::paced(&mut sender) {
         let piece = piece.map_err(io::Error::other)?;
         encoder.write_all(&piece)?;
         if flushed_at.elapsed() >= FLUSH_INTERVAL {
@@ -152,6 +152,7 @@ pub(crate) async fn expire(transport: Weak<Transport>) {
 pub(crate) fn store(
     turn: &Turn,
     index: LogIndex,
+    index_file: Option<bolt::IndexPolicy>,
     arrived: mpsc::Receiver<Bytes>,
     completed: oneshot::Receiver<()>,
 ) -> io::Result<(u64, u64)> {
@@ -174,7 +175,7 @@ pub(crate) fn store(
         turn.discard();
     }
     decoded?;
-    receiver.verify(index).map_err(failed)?;
+    receiver.verify_indexing(index, index_file).map_err(failed)?;
     let began = Instant::now();
     vfs::drive(&*turn.disk, Job::new(async move |cx| receiver.finish(&cx, index).await)).map_err(failed)?;
     Ok((decoder.get_ref().bytes, u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX)))

@@ -147,7 +147,7 @@ async fn post(transport: &Transport, url: &str, snapshot: OutgoingSnapshot) -> R
             if let Some(held) = held {
                 return page_transfer::compress(&root, held, rate, emit).map(Some);
             }
-            for piece in root.image().pieces(PIECE_BYTES) {
+            for piece in os::pacing::paced(root.image().pieces(PIECE_BYTES)) {
                 if !emit(piece.map_err(io::Error::other)?) {
                     break;
                 }
@@ -275,7 +275,7 @@ async fn save(
     body: &mut Arrivals,
 ) -> Result<(u64, u64), io::Error> {
     let (disk, dir) = transport.snapshots();
-    let name = transport.temporary_name();
+    let (name, index_file) = (transport.temporary_name(), transport.index_file.get());
     let (frames, arrived) = mpsc::channel(PIECES_AHEAD);
     let (complete, completed) = oneshot::channel();
     let leftover = Turn::take(transport);
@@ -284,11 +284,11 @@ async fn save(
     let storing = in_background(move || {
         let _task = is_progress.then(os::progress::Task::of_this_thread);
         if let Some(turn) = turn {
-            return page_transfer::store(&turn, index, arrived, completed);
+            return page_transfer::store(&turn, index, index_file, arrived, completed);
         }
         // A whole file needs its disk space.
         leftover.into_iter().for_each(|turn| turn.discard());
-        store(disk, &dir, &name, index, arrived, completed)
+        store(disk, &dir, &name, index, index_file, arrived, completed)
     });
     // Nobody takes the next one if the disk has failed.
     while let Some(frame) = body.frame().await?
@@ -306,6 +306,7 @@ fn store(
     dir: &Path,
     name: &str,
     index: LogIndex,
+    index_file: Option<bolt::IndexPolicy>,
     arrived: mpsc::Receiver<Bytes>,
     completed: oneshot::Receiver<()>,
 ) -> io::Result<(u64, u64)> {
@@ -313,7 +314,7 @@ fn store(
     let file = disk.open(path, OpenMode::Truncate { mode: 0o600 }).map_err(with_remedy)?;
     let written = write_frames(&*file, arrived).map_err(with_remedy)?;
     completed.blocking_recv().map_err(io::Error::other)?;
-    node::verify_received(&**disk, path, index).map_err(|error| {
+    node::verify_received_indexing(disk, path, index, index_file).map_err(|error| {
         io::Error::other(format!(
             "the received database failed verification: {error}; check the sender's data directory"
         ))
@@ -460,7 +461,7 @@ mod tests {
                 drop(complete)
             }
             let stored =
-                store(Arc::new(disk.clone()), Path::new("/"), "tmp", LogIndex(9), arrived, completed);
+                store(Arc::new(disk.clone()), Path::new("/"), "tmp", LogIndex(9), None, arrived, completed);
             assert_eq!(stored.unwrap_err().to_string().contains("failed verification"), is_complete);
             assert_eq!(disk.files(), []);
         }
@@ -472,7 +473,8 @@ mod tests {
         disk.set_capacity(Some(10_000));
         let ((frames, arrived), (_complete, completed)) = (mpsc::channel(2), oneshot::channel());
         (0..2).for_each(|_| frames.blocking_send(vec![7; 8000].into()).unwrap());
-        let stored = store(Arc::new(disk.clone()), Path::new("/"), "tmp", LogIndex(9), arrived, completed);
+        let stored =
+            store(Arc::new(disk.clone()), Path::new("/"), "tmp", LogIndex(9), None, arrived, completed);
         assert!(stored.unwrap_err().to_string().contains("free disk space"));
         assert_eq!(disk.files(), []);
     }

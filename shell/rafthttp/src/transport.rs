@@ -107,6 +107,7 @@ pub struct Transport {
     /// When a sender last used the unfinished file.
     pub(crate) received_at: Cell<tokio::time::Instant>,
     pub(crate) snapshot_rate: Cell<u64>,
+    pub(crate) index_file: Cell<Option<bolt::IndexPolicy>>,
     /// The highest term that this member has sent a message in.
     pub(crate) term: Cell<u64>,
 }
@@ -131,6 +132,7 @@ impl Transport {
             is_receiving: Arc::default(),
             received_at: Cell::new(tokio::time::Instant::now()),
             snapshot_rate: Cell::new(0),
+            index_file: Cell::new(None),
             term: Cell::new(0),
             settings,
         });
@@ -143,6 +145,11 @@ impl Transport {
     /// Limits how fast a snapshot for an oxetcd peer is read; 0, the default, is no limit.
     pub fn limit_snapshots(&self, bytes_per_second: u64) {
         self.snapshot_rate.set(bytes_per_second);
+    }
+
+    /// Has the verification of a received snapshot write its index file by this policy; by default it writes none.
+    pub fn index_snapshots(&self, policy: Option<bolt::IndexPolicy>) {
+        self.index_file.set(policy);
     }
 
     /// Removes an aborted snapshot transfer that no sender resumes. Runs for as long as the transport lives.

@@ -202,8 +202,10 @@ fn a_member_that_replays_compactions_stays_as_small_as_its_peers() {
 
 #[test]
 fn random_runs_reach_the_index_file_the_kept_log_and_resumed_transfers() {
-    let (wanted, mut counts) =
-        (["boots from the index file", "logs kept", "transfers resumed"], rot::Counts::new());
+    let (wanted, mut counts) = (
+        ["boots from the index file", "snapshots installed unread", "logs kept", "transfers resumed"],
+        rot::Counts::new(),
+    );
     let is_complete = (1..=60).any(|seed| {
         let mut cluster = Cluster::new(seed, None);
         cluster.run().map_err(|text| text.0).unwrap();

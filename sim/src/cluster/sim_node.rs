@@ -251,12 +251,13 @@ impl SimNode {
 
     /// The same for the stream of an oxetcd peer, which may not be `whole`.
     pub fn receive_pages(&self, index: u64, stream: &[u8], is_whole: bool) -> bool {
+        let index_file = self.machine.as_ref().and_then(Machine::index_policy);
         let receive = || -> Result<bool, node::ReceiveError> {
             let mut receiver =
                 node::SnapshotReceiver::open(std::sync::Arc::new(self.disk.clone()), &snap_dir())?;
             receiver.write(stream)?;
             if is_whole {
-                receiver.verify(LogIndex(index))?;
+                receiver.verify_indexing(LogIndex(index), index_file)?;
                 vfs::drive(
                     &self.disk,
                     vfs::Job::new(async move |cx| receiver.finish(&cx, LogIndex(index)).await),

@@ -1,4 +1,4 @@
-//! The writer of the index file, which takes a step after each event of the backend.
+//! The writer of the index file, which takes a step after each event and each pause of the backend.
 
 use super::Machine;
 use node::Completion;
@@ -13,15 +13,19 @@ pub(crate) fn index_policy() -> bolt::IndexPolicy {
 }
 
 impl Machine {
+    pub(crate) fn index_policy(&self) -> Option<bolt::IndexPolicy> {
+        self.runtime.features().index_file
+    }
+
     pub(super) fn start_index_writer(&mut self) {
-        self.index_writer =
-            self.runtime.features().index_file.map(|policy| self.member().index_writer(policy));
+        self.newest_file = self.writer.newest_file();
+        self.index_writer = self.index_policy().map(|policy| self.member().index_writer(policy));
     }
 
     pub(super) fn write_index(&mut self) {
-        let root = self.member().applier().file().root.clone();
-        if self.index_writer.as_mut().is_some_and(|writer| writer.step(&root).is_err())
-            && root.corruption().is_some()
+        let Some(file) = &self.newest_file else { return };
+        if self.index_writer.as_mut().is_some_and(|writer| file.step_index(writer).is_err())
+            && file.is_backend_corrupt()
         {
             self.observed.counts.push(Self::SCRUB_FINDINGS);
             self.complete(Completion::CorruptionFound);

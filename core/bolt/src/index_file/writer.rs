@@ -3,8 +3,7 @@
 //! Nothing here is fsynced: a lost block only makes the next open read its leaves.
 
 use super::{
-    BLOCK_BYTES, Entry, HEADER, Record, SUMMARY_BYTES_MAX, after, fingerprint, has_header, read_block,
-    write_block,
+    BLOCK_BYTES, Entry, HEADER, after, fingerprint, has_header, read_block, summarize_leaf, write_block,
 };
 use crate::checksums::{Checksums, NOT_LIVE};
 use crate::error::{Error, Result};
@@ -68,6 +67,10 @@ pub struct IndexWriter {
     policy: IndexPolicy,
     /// Tells the database file from its successor: all roots of a file share it.
     database: Option<Arc<OnceLock<Error>>>,
+    /// The last step was for a copy. The entries of the file that it will replace are still needed.
+    follows_copy: bool,
+    /// The file has entries of another database file, and so maybe keys that have been deleted.
+    has_foreign_entries: bool,
     phase: Phase,
     /// The length of the file when the disk last had no room for it.
     outgrown_bytes: u64,
@@ -161,6 +164,8 @@ impl IndexWriter {
             summarize,
             policy,
             database: None,
+            follows_copy: false,
+            has_foreign_entries: false,
             phase: Phase::Start,
             outgrown_bytes: 0,
         }
@@ -189,21 +194,40 @@ impl IndexWriter {
     /// # Errors
     /// [`Error::Corrupt`], which sets [`Root::corruption`], and [`Error::Disk`]. The next step starts over from the file.
     pub fn step(&mut self, root: &Root) -> Result<IndexStep> {
+        self.follows_copy = false;
+        self.advance(root)
+    }
+
+    /// As [`IndexWriter::step`], with its errors, for the newest state of a `copy` that is to replace the database. Its leaves are
+    /// summarized while they are still cached. The index file fits both files until the next call of [`IndexWriter::step`].
+    pub fn step_copy(&mut self, copy: &Root) -> Result<IndexStep> {
+        if copy.size_bytes() < self.policy.database_bytes_min {
+            return Ok(IndexStep::Idle);
+        }
+        self.follows_copy = true;
+        self.advance(copy)
+    }
+
+    fn advance(&mut self, root: &Root) -> Result<IndexStep> {
         let pages = &root.state().pages;
         let (Some(table), Some(bucket)) = (&pages.checksums, root.bucket(self.bucket)) else {
             return Ok(IndexStep::Idle);
         };
         let previous = self.database.replace(pages.corruption.clone());
         let is_replaced = previous.is_some_and(|previous| !Arc::ptr_eq(&previous, &pages.corruption));
+        if is_replaced && !matches!(self.phase, Phase::Removed) {
+            (self.phase, self.has_foreign_entries) = (Phase::Start, true);
+        }
         let is_wanted = root.size_bytes() >= self.policy.database_bytes_min && self.has_room()?;
         self.phase = match std::mem::replace(&mut self.phase, Phase::Start) {
             Phase::Removed if is_wanted => {
                 Phase::Waiting(Log::create(&*self.disk, &self.path)?, Checksums::default())
             }
             Phase::Removed => Phase::Removed,
-            // After a defragmentation no entry matches, and deleted keys should be gone from the disk.
-            _ if is_replaced || !is_wanted => {
-                Self::remove(&*self.disk, &self.path).map(|()| Phase::Removed)?
+            _ if !is_wanted => Self::remove(&*self.disk, &self.path).map(|()| Phase::Removed)?,
+            // After a defragmentation deleted keys should be gone from the disk.
+            Phase::Waiting(log, _) if self.has_foreign_entries && !self.follows_copy => {
+                self.begin_pruning(log)?
             }
             Phase::Start => self.open()?,
             Phase::Loading(log, matching) => self.load(log, matching, table)?,
@@ -211,9 +235,10 @@ impl IndexWriter {
                 self.phase = Phase::Waiting(log, last);
                 return Ok(IndexStep::Idle);
             }
-            Phase::Waiting(log, _) => {
-                Phase::Summarizing(log, Pass { began_with: table.clone(), next: Vec::new(), leaves: 0 })
-            }
+            Phase::Waiting(log, _) => Phase::Summarizing(
+                log,
+                Pass { began_with: table.without_records(), next: Vec::new(), leaves: 0 },
+            ),
             Phase::Summarizing(log, pass) => self.summarize(log, pass, bucket, table)?,
             Phase::Pruning { new, old, offset } => self.prune(new, old, offset, table)?,
         };
@@ -256,8 +281,8 @@ impl IndexWriter {
         while log.end <= until {
             let Some(block) = read_block(&*log.file, log.end) else {
                 log.file.set_len(log.end)?;
-                // As after an offline defragmentation.
-                if log.entries > 2 * matching {
+                // As after a defragmentation, whose two files had about equally many entries.
+                if 2 * log.entries > 3 * matching && !self.follows_copy {
                     return self.begin_pruning(log);
                 }
                 return Ok(Phase::Waiting(log, Checksums::default()));
@@ -316,7 +341,7 @@ impl IndexWriter {
             }
         }
         log.flush()?;
-        if log.entries <= 2 * pass.leaves {
+        if log.entries <= 2 * pass.leaves || self.follows_copy {
             return Ok(Phase::Waiting(log, pass.began_with));
         }
         self.begin_pruning(log)
@@ -328,7 +353,9 @@ impl IndexWriter {
     }
 
     fn append(&self, log: &mut Log, leaf: &NodePage<'_>, table: &Checksums) -> Result<()> {
-        let records = self.records(leaf, table).unwrap_or_default();
+        let checksum_of = |element| table.records.get(leaf.id(), element);
+        let records =
+            summarize_leaf(leaf, self.summarize, self.policy.saving_min, checksum_of).unwrap_or_default();
         // Last, so that it covers what was read.
         leaf.verify()?;
         let (page, page_count) = (leaf.id(), u32::try_from(leaf.page_count()).unwrap_or(0));
@@ -336,25 +363,19 @@ impl IndexWriter {
         log.append(Entry { page, page_count, fingerprint, records: &records }, table)
     }
 
-    fn records(&self, leaf: &NodePage<'_>, table: &Checksums) -> Option<Vec<u8>> {
-        let (mut records, mut summary) = (Vec::new(), Vec::new());
-        for element in 0..leaf.count() {
-            let (key, value) = leaf.pair(element).ok()?;
-            summary.clear();
-            (self.summarize)(key, value, &mut summary).then_some(())?;
-            Record { checksum: table.records.get(leaf.id(), element)?, key, summary: &summary }
-                .encode(&mut records)?;
-        }
-        (records.len() <= SUMMARY_BYTES_MAX && records.len() * self.policy.saving_min <= leaf.bytes().len())
-            .then_some(records)
-    }
-
-    fn prune(&self, mut new: Log, old: Arc<dyn File>, mut offset: u64, table: &Checksums) -> Result<Phase> {
+    fn prune(
+        &mut self,
+        mut new: Log,
+        old: Arc<dyn File>,
+        mut offset: u64,
+        table: &Checksums,
+    ) -> Result<Phase> {
         let until = offset + self.policy.step_bytes;
         while offset <= until {
             let Some(block) = read_block(&*old, offset) else {
                 new.flush()?;
                 self.disk.rename(&temporary(&self.path), &self.path)?;
+                self.has_foreign_entries = false;
                 return Ok(Phase::Waiting(new, Checksums::default()));
             };
             for (_, entry) in Entry::all(&block) {

@@ -264,8 +264,8 @@ pub(super) const FLAGS: &[Flag] = &[
         Section::Own,
         "snapshot-bytes-per-second",
         Kind::Uint,
-        "134217728",
-        "Rate at which a snapshot for an oxetcd peer is read, before compression. 0 means unlimited.",
+        "0",
+        "Highest rate at which a snapshot for an oxetcd peer is read, before compression. 0 means unlimited.",
     ),
     Flag::new(
         Section::Own,

@@ -4,6 +4,7 @@ pub(crate) mod index_file;
 pub(crate) mod log;
 pub(crate) mod log_retention;
 pub(crate) mod persistence;
+pub(crate) mod received_index;
 pub(crate) mod reclaiming_disk;
 pub(crate) mod transfer;
 pub(crate) mod wal_budget;

@@ -7,6 +7,7 @@ use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::applying::growth::Growth;
 use crate::member::carry_over::CarryOver;
 use crate::member::durability::log::{LogStage, Retention};
+use crate::member::durability::received_index;
 use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
 use crate::member::durability::wal_budget::WalBudget;
 use crate::member::event::Event;
@@ -371,7 +372,10 @@ async fn open(
         let log = read_log_on(cx.workers(), &*disk, &paths)?;
         let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
         if recovered.is_some() {
+            // With its own checksum file, nothing else tells that the backend is another one.
+            history::forget(&*disk, &paths)?;
             index_file::forget(&*disk, &paths);
+            received_index::install(&*disk, &paths.snap, &checksums::path(&paths), &index_file::path(&paths));
         }
         let (mut db, mut scan, indexed) = open_indexed(cx, &disk, config, &paths).await?;
         // A received backend replaces one that has passed this check.
@@ -501,6 +505,7 @@ async fn restart(
     let rebuilt = rebuilt.filter(|event| consistent.0 > 0 || matches!(event, Event::ChecksumsNotSaved(_)));
     let corrected_members = membership_repair::write(cx, &mut db, corrections).await?;
     snap::remove_temporaries(&*disk, &paths.snap)?;
+    received_index::discard(&*disk, &paths.snap);
     crate::SnapshotReceiver::discard_if_in_the_way(&*disk, &paths.snap);
     snap::remove_above(&*disk, &paths.snap, LogIndex(log.snapshot.index))?;
     snap::remove_databases_below(&*disk, &paths.snap, LogIndex(scan.consistent().0 + 1))?;

@@ -1,11 +1,13 @@
 //! Boot's checks of a database, for a file that is not being started: a stopped member's, a backup, a received snapshot.
 
+use crate::member::durability::received_index;
 use crate::recovery::checksums::checksums_path;
 use crate::recovery::restore::{Part, Scan};
 use backend::Bucket;
-use bolt::{PageId, Root};
+use bolt::{IndexBuilder, IndexPolicy, PageId, Root};
 use membership::Cluster;
 use std::path::Path;
+use std::sync::Arc;
 use types::LogIndex;
 use vfs::{Disk, OpenMode};
 
@@ -44,7 +46,7 @@ pub(crate) fn verify_and_scan(
     db: &Path,
     progress: &mut dyn FnMut(u64, u64),
 ) -> bolt::Result<(VerifiedDatabase, Scan)> {
-    let (file, scan) = read(disk, db, &[Bucket::Key, Bucket::Meta], progress)?;
+    let (file, scan) = read(disk, db, &[Bucket::Key, Bucket::Meta], None, progress)?;
     let compacted =
         scan.compaction(backend::META_SCHEDULED_COMPACT).max(scan.compaction(backend::META_FINISHED_COMPACT));
     let verified = VerifiedDatabase {
@@ -63,7 +65,32 @@ pub(crate) fn verify_and_scan(
 /// # Errors
 /// As [`verify_database`]; [`bolt::Error::Unsupported`] for another index or a newer version.
 pub fn verify_received(disk: &dyn Disk, path: &Path, index: LogIndex) -> bolt::Result<()> {
-    let (file, scan) = read(disk, path, &Bucket::ALL, &mut |_, _| {})?;
+    verify_and_seal(disk, path, index, None).map(drop)
+}
+
+/// As [`verify_received`], with its errors, for a file in a member's `snap` directory. With a policy for the `index_file`, the
+/// same pass writes that, and the member boots on the snapshot without reading it again.
+pub fn verify_received_indexing(
+    disk: &Arc<dyn Disk>,
+    path: &Path,
+    index: LogIndex,
+    index_file: Option<IndexPolicy>,
+) -> bolt::Result<()> {
+    let mut builder = index_file.and_then(|policy| received_index::begin(&**disk, path, policy));
+    let verified = verify_and_seal(&**disk, path, index, builder.as_mut());
+    if let Some((builder, snap_dir)) = builder.zip(path.parent()) {
+        received_index::finish(disk, snap_dir, builder, verified.as_ref().ok());
+    }
+    verified.map(drop)
+}
+
+fn verify_and_seal(
+    disk: &dyn Disk,
+    path: &Path,
+    index: LogIndex,
+    index_file: Option<&mut IndexBuilder>,
+) -> bolt::Result<bolt::Verified> {
+    let (file, scan) = read(disk, path, &Bucket::ALL, index_file, &mut |_, _| {})?;
     let unsupported = |what| Err(bolt::Error::Unsupported { path: path.to_owned(), what });
     if scan.consistent() != index {
         return unsupported(format!("consistent index {} in a snapshot at index {index}", scan.consistent()));
@@ -73,7 +100,8 @@ pub fn verify_received(disk: &dyn Disk, path: &Path, index: LogIndex) -> bolt::R
     if let Some(version) = newest.filter(|version| version.level() > types::ETCD_VERSION.level()) {
         return unsupported(format!("a snapshot of etcd {version}"));
     }
-    file.seal(&*disk.open(path, OpenMode::ReadWrite)?)
+    file.seal(&*disk.open(path, OpenMode::ReadWrite)?)?;
+    Ok(file)
 }
 
 /// Builds no key index: a running member has one in memory already.
@@ -81,6 +109,7 @@ fn read(
     disk: &dyn Disk,
     db: &Path,
     required: &[Bucket],
+    index_file: Option<&mut IndexBuilder>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> bolt::Result<(bolt::Verified, Scan)> {
     let (mut scan, mut recent, mut first_bad) = (Scan::default(), (Part::default(), 0), None);
@@ -94,7 +123,8 @@ fn read(
             first_bad.get_or_insert_with(|| (bucket.to_vec(), key.to_vec()));
         }
     };
-    let file = bolt::verify(disk, db, checksums_path(db).as_deref(), &mut visit, progress)?;
+    let file =
+        bolt::verify_indexing(disk, db, checksums_path(db).as_deref(), index_file, &mut visit, progress)?;
     if let Some(((bucket, key), what)) = first_bad.zip(scan.bad.take()) {
         return Err(file.root.report_bad_record(&bucket, &key, what));
     }

@@ -5,7 +5,7 @@
 
 use super::{BEGIN, CHUNK, CHUNKS_MAX, DATA, END, FRAME_LEN, HeldChunks};
 use crate::member::durability::reclaiming_disk::INDEX_FILE_NAME;
-use crate::recovery::verify_database::verify_received;
+use crate::recovery::verify_database::verify_received_indexing;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use types::LogIndex;
@@ -148,8 +148,18 @@ impl SnapshotReceiver {
     /// # Errors
     /// [`ReceiveError`].
     pub fn verify(&self, index: LogIndex) -> Result<(), ReceiveError> {
+        self.verify_indexing(index, None)
+    }
+
+    /// As [`SnapshotReceiver::verify`], with its errors; see [`verify_received_indexing`].
+    pub fn verify_indexing(
+        &self,
+        index: LogIndex,
+        index_file: Option<bolt::IndexPolicy>,
+    ) -> Result<(), ReceiveError> {
         let verified = if self.has_ended {
-            verify_received(&*self.disk, &self.dir.join(DATABASE), index).map_err(ReceiveError::from)
+            verify_received_indexing(&self.disk, &self.dir.join(DATABASE), index, index_file)
+                .map_err(ReceiveError::from)
         } else {
             Err(ReceiveError::Malformed("it ends early"))
         };

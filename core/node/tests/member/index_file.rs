@@ -1,6 +1,7 @@
 //! Boots from the index file: the same state as from a walk, whatever has happened to the files.
 
 use crate::common::{Machine, config};
+use backend::WriterStep;
 use bolt::{IndexPolicy, IndexStep, IndexWriter};
 use node::{Event, Input};
 use proto::etcdserverpb::{
@@ -225,4 +226,55 @@ fn a_file_that_outgrows_the_disk_is_not_written_again_and_again() {
     let steps: Vec<_> = (0..200).map(|_| writer.step(root)).collect();
     assert!(steps[100..].iter().all(|step| *step == Ok(IndexStep::Idle)));
     assert!(!disk.exists(Path::new(INDEX)).unwrap());
+}
+
+#[test]
+fn the_file_fits_the_database_at_every_step_of_a_defragmentation() {
+    let mut member = Indexed::filled(400);
+    let Indexed { machine: Machine { writer, disk, .. }, writer: index, .. } = &mut member;
+    writer.submit(backend::Task::Defragment(backend::Defragmentation { step_bytes: 100_000 }));
+    let mut resume = Ok(());
+    loop {
+        match writer.step(std::mem::replace(&mut resume, Ok(()))) {
+            WriterStep::Perform(effect) => resume = effect.perform(disk),
+            WriterStep::Pause => {
+                while writer.newest_file().unwrap().step_index(index).unwrap() == IndexStep::Busy {}
+                assert!(check(disk) > 0.9, "the old file");
+            }
+            WriterStep::Event(backend::Event::Defragmented { .. }) => break,
+            _ => panic!("the defragmentation has failed"),
+        }
+    }
+    assert!(check(disk) > 0.85, "the new file, before the index writer has seen it");
+    let with_both = disk.content(Path::new(INDEX)).unwrap().len();
+    while writer.newest_file().unwrap().step_index(index).unwrap() == IndexStep::Busy {}
+    assert!(check(disk) > 0.95 && member.index().len() < with_both * 2 / 3);
+}
+
+#[test]
+fn the_verification_of_a_snapshot_writes_files_that_spare_its_boot_the_read() {
+    const STAGED: [&str; 2] = ["/data/member/snap/db.tmp.index", "/data/member/snap/db.tmp.checksums"];
+    let member = Indexed::filled(300);
+    let image: Vec<u8> = member.root().image().pieces(1 << 20).flat_map(Result::unwrap).collect();
+    let (disk, index) = (member.machine.disk.kill(), member.machine.member.applier().durable_index());
+    disk.open(Path::new(DB), OpenMode::Truncate { mode: 0o600 }).unwrap().write_at(0, &image).unwrap();
+    let mut policy = IndexPolicy::default();
+    policy.database_bytes_min = 0;
+    let verify = |index| {
+        let shared: std::sync::Arc<dyn Disk> = std::sync::Arc::new(disk.clone());
+        let is_valid = node::verify_received_indexing(&shared, Path::new(DB), index, Some(policy)).is_ok();
+        (is_valid, STAGED.map(|path| disk.exists(Path::new(path)).unwrap()))
+    };
+    assert_eq!(verify(index.next()), (false, [false; 2]));
+    disk.set_capacity(Some(100 << 20));
+    assert_eq!(verify(index), (true, [false; 2]), "a small disk takes the snapshot alone");
+    disk.set_capacity(None);
+    assert_eq!(verify(index), (true, [true; 2]));
+
+    let not_installed = Machine::boot(disk.kill(), config()).unwrap().disk;
+    assert!(STAGED.iter().all(|path| !not_installed.exists(Path::new(path)).unwrap()));
+    for (from, to) in STAGED.into_iter().zip([INDEX, "/data/member/db.checksums"]) {
+        disk.rename(Path::new(from), Path::new(to)).unwrap();
+    }
+    assert!(check(&disk) > 0.95);
 }

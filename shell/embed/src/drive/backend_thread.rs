@@ -2,7 +2,8 @@
 
 use crate::fail_points::WriterPoints;
 use crate::report::backend_log::BackendLog;
-use backend::{Event, Task, Writer, WriterStep};
+use backend::{Event, NewestFile, Task, Writer, WriterStep};
+use os::pacing::Pacer;
 use parking_lot::{Condvar, Mutex};
 use shared::stats::{BackendStats, DebuggingStats, Stats, nanoseconds};
 use shared::{Member, ToNode};
@@ -17,6 +18,8 @@ use vfs::Disk;
 pub(crate) struct BackendQueue {
     state: Mutex<State>,
     wakeup: Condvar,
+    /// For the index thread.
+    newest_file: Mutex<Option<NewestFile>>,
 }
 
 #[derive(Default)]
@@ -29,6 +32,16 @@ impl BackendQueue {
     pub(crate) fn push(&self, task: Task) {
         self.state.lock().tasks.push(task);
         self.wakeup.notify_one();
+    }
+
+    /// [`Writer::newest_file`] after the last step.
+    pub(crate) fn newest_file(&self) -> Option<NewestFile> {
+        self.newest_file.lock().clone()
+    }
+
+    fn set_newest_file(&self, file: NewestFile) {
+        // Dropped outside the lock: it may be the last reference to a replaced file.
+        let _outdated = self.newest_file.lock().replace(file);
     }
 
     /// Ends the thread once the step in progress is done; tasks that wait are dropped.
@@ -67,11 +80,15 @@ pub(crate) fn spawn(
     unwind::spawn_thread("backend", move || {
         let mut resume = Ok(());
         let mut times = Times::new(&member.stats, log);
+        let mut pacer = Pacer::begin();
         loop {
             // A step writes pages, so it can hang as an fsync can.
             let operation = member.stats.disk.begin(Instant::now());
             let step = writer.step(std::mem::replace(&mut resume, Ok(())));
             drop(operation);
+            if let Some(file) = writer.newest_file() {
+                queue.set_newest_file(file);
+            }
             let runs = match step {
                 WriterStep::Perform(target) => {
                     let began = Instant::now();
@@ -87,8 +104,15 @@ pub(crate) fn spawn(
                     // Commits go between the parts of long work, also when that does not rest.
                     queue.wait(Some(Duration::ZERO), &mut writer, &mut times)
                 }
-                WriterStep::Pause => queue.wait(Some(writer.pause(pause)), &mut writer, &mut times),
-                WriterStep::Idle => queue.wait(None, &mut writer, &mut times),
+                WriterStep::Pause => {
+                    let paced = pacer.pause_after(times.step.elapsed());
+                    queue.wait(Some(writer.pause(pause, paced)), &mut writer, &mut times)
+                }
+                WriterStep::Idle => {
+                    let runs = queue.wait(None, &mut writer, &mut times);
+                    pacer = Pacer::begin();
+                    runs
+                }
                 WriterStep::Failed(error) => {
                     member.proposer.complete(node::Completion::WriterFailed(error.to_string()));
                     false

@@ -1,5 +1,6 @@
 //! The thread that keeps the index file up to date.
 
+use crate::drive::backend_thread::BackendQueue;
 use crate::drive::timed_thread::TimedThread;
 use bolt::{IndexStep, IndexWriter};
 use node::Completion;
@@ -13,21 +14,24 @@ const IDLE_PAUSE: Duration = Duration::from_secs(1);
 const ACTIVE_PAUSE: Duration = Duration::from_millis(100);
 const ERROR_PAUSE: Duration = Duration::from_secs(60);
 
-pub(crate) fn spawn(mut writer: IndexWriter, member: Arc<Member>) -> io::Result<TimedThread> {
+pub(crate) fn spawn(
+    mut writer: IndexWriter,
+    backend: Arc<BackendQueue>,
+    member: Arc<Member>,
+) -> io::Result<TimedThread> {
     TimedThread::spawn("index", move |pause| {
-        let (mut next, mut worked_at) = (IDLE_PAUSE, None);
+        let (mut next, mut worked_at, mut pacer) = (IDLE_PAUSE, None, os::pacing::Pacer::begin());
         while pause(next) {
-            let Some(root) = member.view().map(|view| view.state.store.data().file().root.clone()) else {
+            let Some(file) = backend.newest_file() else {
                 next = IDLE_PAUSE;
                 continue;
             };
             let began = Instant::now();
-            next = match writer.step(&root) {
-                // At most half of a CPU and of the disk's time.
-                Ok(IndexStep::Busy) => worked_at.insert(began).elapsed(),
+            next = match file.step_index(&mut writer) {
+                Ok(IndexStep::Busy) => pacer.pause_after(worked_at.insert(began).elapsed()),
                 Ok(_) if worked_at.is_some_and(|at: Instant| at.elapsed() < IDLE_PAUSE) => ACTIVE_PAUSE,
                 Ok(_) => IDLE_PAUSE,
-                Err(_) if root.corruption().is_some() => {
+                Err(_) if file.is_backend_corrupt() => {
                     return member.proposer.complete(Completion::CorruptionFound);
                 }
                 Err(error) => {

@@ -79,10 +79,11 @@ impl Workers {
             }
             scrub_thread::spawn(scrubber, member.clone(), disk.clone())
         });
-        let index =
-            features.index_file.map(|policy| index_thread::spawn(node.index_writer(policy), member.clone()));
-        let background = [scrub.transpose()?, index.transpose()?];
         let queue = Arc::new(BackendQueue::default());
+        let index = features
+            .index_file
+            .map(|policy| index_thread::spawn(node.index_writer(policy), queue.clone(), member.clone()));
+        let background = [scrub.transpose()?, index.transpose()?];
         let log = BackendLog::new(driver.config.data_dir.join("member/snap/db"), node.applier().file());
         let thread = backend_thread::spawn(
             writer,

@@ -76,12 +76,14 @@ impl Peers {
         let member = member.clone();
         let hold = options.boot.hold.and_then(|version| version.to_string().try_into().ok());
         let snapshot_rate = options.extensions.settings.snapshot_bytes_per_second;
+        let index_file = options.extensions.settings.features.index_file;
         pool.run_on(0, move || {
             HOLD.set(hold);
             let queue = member.clone();
             let deliver = move |input, permit| queue.proposer.push(ToNode::FromPeers(input, permit));
             let transport = Transport::new(settings, Box::new(deliver));
             transport.limit_snapshots(snapshot_rate);
+            transport.index_snapshots(index_file);
             unwind::spawn_local(transport.expire_transfers());
             TRANSPORT.set(Some(transport.clone()));
             unwind::spawn_local(v3rpc::usage::sample_vitals(member.clone()));

@@ -17,11 +17,13 @@ pub(crate) fn spawn(
 ) -> io::Result<TimedThread> {
     TimedThread::spawn("scrub", move |pause| {
         os::process::give_way();
-        while pause(Duration::from_nanos(scrubber.wake_at().saturating_sub(monotonic_ns()))) {
+        let (mut pacer, mut paced) = (os::pacing::Pacer::begin(), Duration::ZERO);
+        while pause(paced.max(Duration::from_nanos(scrubber.wake_at().saturating_sub(monotonic_ns())))) {
             let now = monotonic_ns();
             report(scrubber.step_wal(&*disk, now), &member.stats.wal_scrub, &member);
             let root = member.view().map(|view| view.state.store.data().file().root.clone());
             report(scrubber.step_database(root.as_ref(), now), &member.stats.database_scrub, &member);
+            paced = pacer.pause_after(Duration::from_nanos(monotonic_ns() - now));
         }
     })
 }

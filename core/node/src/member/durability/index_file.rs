@@ -13,7 +13,7 @@ pub(crate) fn writer(disk: Arc<dyn Disk>, snap_dir: &Path, policy: IndexPolicy) 
     IndexWriter::new(disk, &snap_dir.with_file_name(INDEX_FILE_NAME), bucket, summarize, policy)
 }
 
-fn summarize(_revision: &[u8], value: &[u8], out: &mut Vec<u8>) -> bool {
+pub(super) fn summarize(_revision: &[u8], value: &[u8], out: &mut Vec<u8>) -> bool {
     let Some(RecordHead { key, create_revision, version, lease }) = RecordHead::parse(value) else {
         return false;
     };

@@ -307,6 +307,9 @@ async fn save_snapshot(
     wal.release_to(until);
     wal.close_before(LogIndex(snapshot.metadata.index));
     let _ = wal.purge(cx, retention.wals).await;
-    let _ = snap::remove_databases_below(disk, path, LogIndex(snapshot.metadata.index));
+    let unneeded = snap::remove_databases_below(disk, path, LogIndex(snapshot.metadata.index));
+    if unneeded.is_ok_and(|removed| !removed.is_empty()) {
+        super::received_index::discard(disk, path);
+    }
     Ok(LogEvent::SnapshotSaved { metadata: snapshot.metadata.clone(), until, set_aside })
 }

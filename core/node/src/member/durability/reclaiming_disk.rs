@@ -38,6 +38,7 @@ impl Expendable {
     fn remove_one(&self) -> bool {
         crate::SnapshotReceiver::discard_if_idle(&*self.disk, &self.snap_dir)
             || bolt::IndexWriter::discard(&*self.disk, &self.snap_dir.with_file_name(INDEX_FILE_NAME))
+            || super::received_index::discard(&*self.disk, &self.snap_dir)
             || self.remove_oldest_segment().unwrap_or(false)
     }
 
