@@ -396,15 +396,12 @@ impl Machine {
     }
 
     fn observe_events(&mut self) {
-        let mut has_installed = false;
         while let Some(event) = self.runtime.poll_event() {
             match event {
                 RuntimeEvent::Member(MemberEvent::History(event)) => self.observed.history.push(event),
                 RuntimeEvent::Member(MemberEvent::IndexFileUsed(used)) if used.skipped_bytes > 0 => {
                     self.observed.counts.push("boots from the index file");
-                    self.observed.counts.extend(has_installed.then_some("snapshots installed unread"));
                 }
-                RuntimeEvent::Member(MemberEvent::SnapshotBackendRecovered { .. }) => has_installed = true,
                 RuntimeEvent::Member(MemberEvent::LogKept { .. }) => self.observed.counts.push("logs kept"),
                 RuntimeEvent::Member(MemberEvent::AutoDefragStarted { .. }) => {
                     self.observed.counts.push("automatic defragmentations");

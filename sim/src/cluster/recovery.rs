@@ -61,6 +61,7 @@ impl Cluster {
     }
 
     fn count_events(&mut self, place: usize, runtime: &mut Runtime) {
+        let mut has_installed = false;
         while let Some(event) = runtime.poll_event() {
             let node = &mut self.nodes[place];
             let what = match event {
@@ -77,6 +78,15 @@ impl Cluster {
                 RuntimeEvent::FenceLifted => {
                     node.is_fenced = false;
                     "fences lifted"
+                }
+                RuntimeEvent::Member(node::Event::SnapshotBackendRecovered { .. }) => {
+                    has_installed = true;
+                    continue;
+                }
+                RuntimeEvent::Member(node::Event::IndexFileUsed(used))
+                    if has_installed && used.skipped_bytes > 0 =>
+                {
+                    "snapshots installed unread"
                 }
                 _ => continue,
             };
