@@ -281,8 +281,8 @@ impl IndexWriter {
         while log.end <= until {
             let Some(block) = read_block(&*log.file, log.end) else {
                 log.file.set_len(log.end)?;
-                // As after a defragmentation, whose two files had about equally many entries.
-                if 2 * log.entries > 3 * matching && !self.follows_copy {
+                // An entry that does not match may have a deleted key that a defragmentation was to remove from the disk.
+                if log.entries > matching && !self.follows_copy {
                     return self.begin_pruning(log);
                 }
                 return Ok(Phase::Waiting(log, Checksums::default()));

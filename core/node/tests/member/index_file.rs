@@ -200,6 +200,15 @@ fn the_file_gives_way_to_a_full_disk_and_forgets_what_a_defragmentation_dropped(
     let id = member.machine.member.request_ids().next_id();
     member.machine.member.handle(Input::Defragment(id));
     member.machine.reply_to(id).result.unwrap();
+    // Also if the old entries are few, and the process ends before it has pruned them.
+    let (old, mut restarted) = (member.index(), Indexed::on(member.machine.disk.kill()));
+    restarted.write(300);
+    let root = restarted.root();
+    while restarted.writer.step_copy(&root).unwrap() == IndexStep::Busy {}
+    assert!(restarted.index().starts_with(&old));
+    let mut restarted = Indexed::on(restarted.machine.disk.kill());
+    restarted.catch_up();
+    assert!(!has_secret(&restarted));
     member.catch_up();
     assert!(!has_secret(&member) && check(&member.machine.disk) > 0.7);
 
