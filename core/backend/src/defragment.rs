@@ -138,10 +138,15 @@ impl Copy {
         if let Some(spare) = spare {
             self.check_room(db, bytes as u64, spare)?;
         }
-        self.db.commit(cx, batch).await.map_err(Error::from)?;
         if !is_last {
+            // With two fsyncs per step, a slow disk would need ten times as long as with Go etcd.
+            self.db.commit_unsynced(cx, batch).await.map_err(Error::from)?;
             return Ok(Progress::Part(self));
         }
+        // It creates the other buckets, or has the record at which the previous step ended.
+        let before = self.db.root().txid();
+        let durable = self.db.commit(cx, batch).await.map_err(Error::from)?.txid();
+        assert!(durable > before, "the last step fsyncs the copy");
         // A finding in the old file must reach the member, and that file is the one to set aside.
         root.ensure_sound().map_err(Error::from)?;
         self.db.rename(cx, db.path()).await.map_err(Error::from)?;

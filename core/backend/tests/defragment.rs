@@ -339,6 +339,27 @@ fn a_commit_without_room_waits_for_the_last_reader_of_a_failed_copy() {
 }
 
 #[test]
+fn the_number_of_fsyncs_does_not_grow_with_the_steps() {
+    let effects = |step_bytes| {
+        let mut fixture = Fixture::new();
+        fixture.submit_records(1000);
+        fixture.finish();
+        fixture.defragment(step_bytes);
+        let mut count = 0;
+        loop {
+            match fixture.writer.step(Ok(())) {
+                WriterStep::Perform(effect) => count += effect.perform(&fixture.disk).map(|()| 1).unwrap(),
+                WriterStep::Pause => {}
+                step => break assert!(matches!(step, WriterStep::Event(Event::Defragmented { .. }))),
+            }
+        }
+        assert_eq!(fixture.found(Damage::LoseAll), fixture.expected);
+        count
+    };
+    assert_eq!(effects(8000), effects(1 << 20));
+}
+
+#[test]
 fn the_compaction_sleep_interval_slows_only_a_compaction_that_nothing_waits_for() {
     let (interval, paced) = (Duration::from_secs(5), Duration::from_millis(7));
     let longest_pause = |task: Task, hurries: bool| {

@@ -111,6 +111,13 @@ struct Plan {
     checksums: Option<Checksums>,
 }
 
+/// Whether a commit has to survive a crash.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Durability {
+    Fsync,
+    None,
+}
+
 /// Where an open file keeps its checksums.
 #[derive(Clone, Copy)]
 enum Checksummed<'a> {
@@ -376,7 +383,7 @@ impl Db {
         if self.metas.pages[self.metas.newest] != sealed {
             let meta = Meta { txid: next_txid(base.meta.txid, self.metas.newest_slot()), ..base.meta };
             self.is_broken = true;
-            self.write_meta(cx, meta, base.buckets.clone(), Some(table.clone())).await?;
+            self.write_meta(cx, meta, base.buckets.clone(), Some(table.clone()), Durability::Fsync).await?;
         }
         let Some(file) = &mut self.checksum_file else { return Ok(Ok(())) };
         let save = async {
@@ -412,7 +419,13 @@ impl Db {
     /// [`Error::PairSize`] and [`Error::NoSuchBucket`] for what the batch asks for: nothing happened then. After any
     /// other error every later commit is refused with [`Error::Unusable`]; the same holds if the future is dropped.
     pub async fn commit(&mut self, cx: &Cx, batch: Batch) -> Result<Root> {
-        self.commit_with(cx, batch, None).await
+        self.commit_with(cx, batch, None, Durability::Fsync).await
+    }
+
+    /// As [`Db::commit`], with its errors, but without an fsync: for a temporary file that is discarded after a crash. The next
+    /// [`Db::commit`] that changes anything makes all of the file durable.
+    pub async fn commit_unsynced(&mut self, cx: &Cx, batch: Batch) -> Result<Root> {
+        self.commit_with(cx, batch, None, Durability::None).await
     }
 
     /// As [`Db::commit`], with any number of further `pairs` of `bucket` in bounded memory. They ascend from above a put in
@@ -430,10 +443,16 @@ impl Db {
         bucket: &[u8],
         pairs: &mut (dyn Iterator<Item = (Bytes, Bytes)> + Send),
     ) -> Result<Root> {
-        self.commit_with(cx, batch, Some(Appendix { bucket, pairs })).await
+        self.commit_with(cx, batch, Some(Appendix { bucket, pairs }), Durability::Fsync).await
     }
 
-    async fn commit_with(&mut self, cx: &Cx, batch: Batch, appendix: Option<Appendix<'_>>) -> Result<Root> {
+    async fn commit_with(
+        &mut self,
+        cx: &Cx,
+        batch: Batch,
+        appendix: Option<Appendix<'_>>,
+        durability: Durability,
+    ) -> Result<Root> {
         self.root.ensure_sound()?;
         let file = self.root.state().file.clone();
         if self.is_broken {
@@ -456,26 +475,32 @@ impl Db {
             file.write_at(run.first.0 * page_size, &run.bytes)?;
         }
         drop(runs);
-        cx.sync_data(&file).await?;
-        self.write_meta(cx, meta, buckets, checksums).await?;
+        match durability {
+            Durability::Fsync => cx.sync_data(&file).await?,
+            Durability::None => file.write_back_paced()?,
+        }
+        self.write_meta(cx, meta, buckets, checksums, durability).await?;
         self.update_checksum_file();
         Ok(self.root())
     }
 
-    /// Ends a commit whose pages are durable.
+    /// Ends a commit whose pages have its `durability`.
     async fn write_meta(
         &mut self,
         cx: &Cx,
         meta: Meta,
         buckets: BTreeMap<Bytes, BucketRoot>,
         checksums: Option<Checksums>,
+        durability: Durability,
     ) -> Result<()> {
         let base = self.root.state();
         let (file, slot) = (base.file.clone(), other_slot(self.metas.newest_slot()));
         let page = meta_page(&meta, slot, checksums.as_ref().map(Checksums::digest));
         base.pages.meta_checksums.set(slot, None);
         file.write_at(slot.0 * u64::from(meta.page_size), &page)?;
-        cx.sync_data(&file).await?;
+        if durability == Durability::Fsync {
+            cx.sync_data(&file).await?;
+        }
         base.pages.meta_checksums.set(slot, Some(checksum(&page)));
 
         let pages = base.pages.grown_to(meta.high_water, checksums, &*file)?;

@@ -80,6 +80,11 @@ pub trait File: Send + Sync {
     fn sync_data_paced(&self) -> Result<()> {
         self.sync_data()
     }
+    /// Has the device write what was written, at the pace of [`File::sync_data_paced`], so it may block for as long. Nothing is
+    /// durable by it; an error is that of a failed sync.
+    fn write_back_paced(&self) -> Result<()> {
+        Ok(())
+    }
     /// Has the device begin with what was written, so that a later sync waits for less. Nothing is durable by it;
     /// an error is that of a failed sync.
     fn begin_write_back(&self) -> Result<()> {

@@ -431,6 +431,17 @@ impl File for RealFile {
         self.sync_data()
     }
 
+    fn write_back_paced(&self) -> Result<()> {
+        let (fd, ranges) = (self.open.fd(), self.unsynced.take());
+        if !self.syncs {
+            return Ok(());
+        }
+        // No fsync follows that would write the last piece.
+        write_back(fd, ranges.clone())
+            .and_then(|()| begin_write_back(fd, ranges))
+            .map_err(|cause| self.open.error("sync", cause))
+    }
+
     fn begin_write_back(&self) -> Result<()> {
         if !self.syncs {
             return Ok(());

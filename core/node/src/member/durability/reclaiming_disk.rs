@@ -206,6 +206,10 @@ impl File for ReclaimingFile {
         self.file.sync_data_paced()
     }
 
+    fn write_back_paced(&self) -> Result<()> {
+        self.file.write_back_paced()
+    }
+
     fn begin_write_back(&self) -> Result<()> {
         self.file.begin_write_back()
     }
