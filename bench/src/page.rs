@@ -46,7 +46,9 @@ fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
     for (file, title, axis, figure) in PLOTS {
         files.push((page.with_extension("").join(file), chart(title, axis, &curves(rows, axis, figure)?)));
     }
-    files.push((page.with_extension("").join("sustained.svg"), sustained::plot::render(rows)?));
+    if rows.iter().any(|row| row.scenario == sustained::NAME) {
+        files.push((page.with_extension("").join("sustained.svg"), sustained::plot::render(rows)?));
+    }
     Ok(files)
 }
 
@@ -169,24 +171,6 @@ const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
 
 /// Load, label, scenario and figure.
 const SUMMARY: &[(&str, &str, &str, &str)] = &[
-    (
-        "Five minutes of Kubernetes load, three members, 1 GB",
-        "CPU, s",
-        "sustained",
-        "all members: server CPU, s",
-    ),
-    ("", "peak anonymous memory, MiB", "sustained", "peak anonymous memory, MiB"),
-    ("", "peak RSS, MiB", "sustained", "peak RSS, MiB"),
-    ("", "peak file size, MiB", "sustained", "peak file size, MiB"),
-    ("", "bytes written, MiB", "sustained", "all members: bytes written, MiB"),
-    ("", "write p50, ms", "sustained", "writes: p50, ms"),
-    ("", "write p99, ms", "sustained", "writes: p99, ms"),
-    ("", "write p99.9, ms", "sustained", "writes: p99.9, ms"),
-    ("", "write p99.9 outside maintenance, ms", "sustained", "writes outside maintenance: p99.9, ms"),
-    ("", "event p50, ms", "sustained", "events: p50, ms"),
-    ("", "event p99, ms", "sustained", "events: p99, ms"),
-    ("", "event p99.9, ms", "sustained", "events: p99.9, ms"),
-    ("", "event p99.9 outside maintenance, ms", "sustained", "events outside maintenance: p99.9, ms"),
     ("Three members, 1,000 puts/s", "CPU per put, µs", "spread-steady", CLUSTER_CPU),
     ("", "put p50, ms", "spread-steady", P50),
     ("", "put p99, ms", "spread-steady", P99),
