@@ -42,6 +42,7 @@ mod run;
 mod scale;
 mod scenarios;
 mod scratch;
+mod settle;
 mod slow_disk;
 mod spread;
 mod sustained;

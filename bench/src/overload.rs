@@ -30,6 +30,7 @@ use crate::cluster;
 use crate::keys::QUOTA;
 use crate::process::{Server, Setting, THREE, anonymous_bytes, cpu_seconds};
 use crate::run::{ANONYMOUS_MIB, MIB, Run};
+use crate::settle::wait_for_disk;
 use crate::target::runtime;
 
 pub(crate) const NAME: &str = "overload";
@@ -132,6 +133,7 @@ impl Cluster {
             top: Top::new(program.etcdctl()),
         };
         cluster.settle();
+        wait_for_disk(run.extent)?;
         cluster.restart()?;
         sleep(scale.settle_max);
         cluster.idle_bytes =

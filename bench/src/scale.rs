@@ -20,7 +20,7 @@ use crate::process::{ALONE, NO_FSYNC, Server, Setting, read_bytes};
 use crate::run::{P99, Run};
 use crate::scratch::Scratch;
 use crate::target::{Target, runtime};
-use crate::tools;
+use crate::{settle, tools};
 
 const QUOTA: &str = "--quota-backend-bytes=137438953472";
 const PUTS_PER_SECOND: f64 = 200.0;
@@ -28,6 +28,7 @@ const REVISION: &str = "etcd_debugging_mvcc_current_revision";
 const EMPTY: &str = "empty cluster";
 const QUIET: &str = "quiet";
 const AFTER: &str = "after the defragmentation";
+const LOWEST_QUIET: &str = "lowest quiet p99, ms";
 const SHARE_READ: &str = "share of the file read";
 
 pub(crate) fn one_member(run: &mut Run<'_>) -> anyhow::Result<()> {
@@ -44,6 +45,7 @@ fn measure(run: &mut Run<'_>, count: usize, bytes: u64) -> anyhow::Result<()> {
     // The last is for the member that joins, and then for the restore.
     let machines = (0..=count).map(machine).collect::<anyhow::Result<Vec<_>>>()?;
     let length = 15 * run.length();
+    settle::wait_for_disk(run.extent)?;
     let empty = run.start(&Setting { members: count, ..ALONE })?;
     beside_puts(run, EMPTY, &empty[leader(&empty)?].target, || rest(length))?;
     drop(empty);
@@ -60,6 +62,7 @@ fn measure(run: &mut Run<'_>, count: usize, bytes: u64) -> anyhow::Result<()> {
         member.start_in(machine)?;
         member.wait_until_it_serves()?;
     }
+    settle::wait_for_disk(run.extent)?;
     restart(run, "restart", &mut members)?;
     let target = members[leader(&members)?].target.clone();
     beside_puts(run, QUIET, &target, || rest(length))?;
@@ -84,6 +87,9 @@ fn measure(run: &mut Run<'_>, count: usize, bytes: u64) -> anyhow::Result<()> {
     // The disk may still have been busy with the data set, or with the old file.
     let quiet = [EMPTY, QUIET, AFTER].iter().filter_map(|part| run.figures.get(&format!("{part}: {P99}")));
     let quiet = quiet.reduce(f64::min).context("no put was made")?;
+    run.add("", LOWEST_QUIET, quiet);
+    // Against a disk that stalls at rest, any maintenance would pass.
+    run.require_at_most(LOWEST_QUIET, settle::STALL.as_secs_f64() * 1000.0)?;
     run.require_at_most(&format!("compaction: {P99}"), 2.0 * quiet)?;
     run.require_at_most(&format!("defragmentation: {P99}"), 2.0 * quiet)
 }

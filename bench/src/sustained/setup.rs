@@ -19,6 +19,7 @@ use crate::objects::operation;
 use crate::pki::Pki;
 use crate::process::{NO_FSYNC, Server, Setting, THREE};
 use crate::run::Run;
+use crate::settle::wait_for_disk;
 use crate::target::{Target, runtime};
 
 /// An object and the revision at which it was loaded.
@@ -51,6 +52,7 @@ pub(super) fn cluster(
     settle(&mut members)?;
     // The members have purged the WAL of the load meanwhile.
     rustix::fs::syncfs(File::open(directory)?)?;
+    wait_for_disk(run.extent)?;
     Ok((members, loaded))
 }
 
