@@ -86,6 +86,7 @@ pub(crate) fn shown(value: f64) -> String {
     match value {
         100.0.. => format!("{value:.0}"),
         10.0.. => format!("{value:.1}"),
+        0.0 => "0".to_owned(),
         0.0..0.005 => "<0.01".to_owned(),
         _ => format!("{value:.2}"),
     }

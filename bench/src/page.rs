@@ -11,8 +11,8 @@ use crate::large::{PER_FILE_BYTE, PER_MISSED_BYTE, READ_PER_BYTE, UNTIL_IT_SERVE
 use crate::results::{BASELINE, P50};
 use crate::run::{ANONYMOUS_MIB, OPERATIONS_PER_SECOND, P99, TIME};
 use crate::scenarios::{CLIENTS, SCENARIOS, Scenario};
-use crate::sustained;
 use crate::svg::{Curve, chart};
+use crate::{budgets, sustained};
 
 /// Replaces the data file of `page` with `rows` and renders it. Writes nothing if rendering fails.
 pub(crate) fn publish(page: &Path, rows: &[Row]) -> anyhow::Result<()> {
@@ -32,11 +32,13 @@ fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
     let mut text = std::fs::read_to_string(page).with_context(|| format!("read {}", page.display()))?;
     for (name, block) in [
         ("run", run(rows)?),
+        ("sustained", sustained_table(rows)?),
         ("summary", summary(rows)?),
         (
             "worse",
             data::table(rows.iter().filter(|row| row.go.is_some() && row.is_worse() && !is_headline(row))),
         ),
+        ("budgets", missed_budgets(rows)),
         ("backup", backup(rows)?),
         ("scenarios", scenarios()?),
     ] {
@@ -46,9 +48,7 @@ fn files(page: &Path, rows: &[Row]) -> anyhow::Result<Vec<(PathBuf, String)>> {
     for (file, title, axis, figure) in PLOTS {
         files.push((page.with_extension("").join(file), chart(title, axis, &curves(rows, axis, figure)?)));
     }
-    if rows.iter().any(|row| row.scenario == sustained::NAME) {
-        files.push((page.with_extension("").join("sustained.svg"), sustained::plot::render(rows)?));
-    }
+    files.push((page.with_extension("").join("sustained.svg"), sustained::plot::render(rows)?));
     Ok(files)
 }
 
@@ -62,12 +62,34 @@ fn with_block(page: &str, name: &str, block: &str) -> anyhow::Result<String> {
 /// Whether the page has figures of this scenario. These are what `compare` runs by default.
 pub(crate) fn is_published(scenario: &Scenario) -> bool {
     scenario.is_drawn
-        || scenario.name == "backup"
+        || ["backup", sustained::NAME].contains(&scenario.name)
         || SUMMARY.iter().any(|(_, _, name, _)| *name == scenario.name)
 }
 
 pub(crate) fn is_headline(row: &Row) -> bool {
     SUMMARY.iter().any(|(_, _, scenario, figure)| *scenario == row.scenario && *figure == row.figure)
+        || row.scenario == sustained::NAME && SUSTAINED.iter().any(|(_, figure)| *figure == row.figure)
+}
+
+/// The label of a figure, marked if it is worse than Go's, and the cells with its values.
+fn labelled_cells(rows: &[Row], label: &str, scenario: &str, figure: &str) -> anyhow::Result<String> {
+    let row = data::find(rows, scenario, figure)
+        .with_context(|| format!("the results lack {figure:?}: measure again with --only {scenario}"))?;
+    let mark = if row.is_worse() { " **(worse)**" } else { "" };
+    Ok(format!("{label}{mark} | {}", row.cells()))
+}
+
+fn sustained_table(rows: &[Row]) -> anyhow::Result<String> {
+    let mut text = String::from("| Figure | oxetcd | Go | Ratio (low to high) |\n|---|--:|--:|---|\n");
+    for (label, figure) in SUSTAINED {
+        writeln!(text, "| {} |", labelled_cells(rows, label, sustained::NAME, figure)?)?;
+    }
+    Ok(text)
+}
+
+fn missed_budgets(rows: &[Row]) -> String {
+    let items: String = budgets::misses(rows, false).iter().map(|miss| format!("- {miss}\n")).collect();
+    if items.is_empty() { "None.\n".to_owned() } else { items }
 }
 
 fn summary(rows: &[Row]) -> anyhow::Result<String> {
@@ -75,16 +97,8 @@ fn summary(rows: &[Row]) -> anyhow::Result<String> {
         String::from("| Load | Figure | oxetcd | Go | Ratio (low to high) | Load generator | Scenario |\n");
     text.push_str("|---|---|--:|--:|---|---|---|\n");
     for (load, label, scenario, figure) in SUMMARY {
-        let row = data::find(rows, scenario, figure);
-        let row = row
-            .with_context(|| format!("the results lack {figure:?}: measure again with --only {scenario}"))?;
-        let mark = if row.is_worse() { " **(worse)**" } else { "" };
-        writeln!(
-            text,
-            "| {load} | {label}{mark} | {} | {} | `{scenario}` |",
-            row.cells(),
-            generator(scenario)
-        )?;
+        let cells = labelled_cells(rows, label, scenario, figure)?;
+        writeln!(text, "| {load} | {cells} | {} | `{scenario}` |", generator(scenario))?;
     }
     Ok(text)
 }
@@ -168,6 +182,26 @@ fn curves(rows: &[Row], axis: &str, figure: &str) -> anyhow::Result<[Curve; 2]> 
 }
 
 const CLUSTER_CPU: &str = "all members: server CPU, us per operation";
+
+/// Label and figure.
+const SUSTAINED: &[(&str, &str)] = &[
+    ("CPU of all members, s", "all members: server CPU, s"),
+    ("Peak anonymous memory of any member, MiB", "peak anonymous memory, MiB"),
+    ("Peak RSS, with the mapped database, MiB", "peak RSS, MiB"),
+    ("Peak file size, MiB", "peak file size, MiB"),
+    ("Bytes written by all members, MiB", "all members: bytes written, MiB"),
+    ("Write p50, ms", "writes: p50, ms"),
+    ("Write p99, ms", "writes: p99, ms"),
+    ("Write p99.9, ms", "writes: p99.9, ms"),
+    ("Write p99.9 outside maintenance, ms", "writes outside maintenance: p99.9, ms"),
+    ("Event p50, ms", "events: p50, ms"),
+    ("Event p99, ms", "events: p99, ms"),
+    ("Event p99.9, ms", "events: p99.9, ms"),
+    ("Event p99.9 outside maintenance, ms", "events outside maintenance: p99.9, ms"),
+    ("Snapshot, ms", "snapshot: time, ms"),
+    ("Defragmentation, ms", "defragmentation: time, ms"),
+    ("Restart, ms", "restart: time, ms"),
+];
 
 /// Load, label, scenario and figure.
 const SUMMARY: &[(&str, &str, &str, &str)] = &[
@@ -253,6 +287,13 @@ mod tests {
     }
 
     #[test]
+    fn the_page_lists_missed_budgets() {
+        let list = |ratio| missed_budgets(&[data::tests::row("spread-get", CLUSTER_CPU, [ratio; 3])]);
+        assert_eq!(list(0.1), "None.\n");
+        assert!(list(0.9).starts_with("- spread-get, "), "{}", list(0.9));
+    }
+
+    #[test]
     fn figures_of_two_commits_are_not_published() {
         let error = changed_by(|rows| rows[3].commit.push_str("-dirty")).unwrap_err();
         assert!(error.to_string().contains("are from different runs"), "{error}");
@@ -276,9 +317,12 @@ mod tests {
 
     #[test]
     fn a_missing_figure_is_an_error() {
-        for (scenario, remedy) in
-            [("put", "--only put"), ("backup", "--only backup"), ("sizes", "clients,sizes")]
-        {
+        for (scenario, remedy) in [
+            ("put", "--only put"),
+            ("sustained", "--only sustained"),
+            ("backup", "--only backup"),
+            ("sizes", "clients,sizes"),
+        ] {
             let error = changed_by(|rows| rows.retain(|row| row.scenario != scenario)).unwrap_err();
             assert!(error.to_string().ends_with(remedy), "{error}");
         }
