@@ -1,4 +1,4 @@
-//! Events as bytes of a `WatchResponse`, written once for everybody who wants them.
+//! Events in the wire format of `WatchResponse`, encoded once and shared between watchers.
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
@@ -8,11 +8,11 @@ use std::sync::Arc;
 /// Events in order, each encoded as field 11 of `WatchResponse`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// None if they are too many to be kept.
+    /// The encoded events; `None` if they exceed `KEPT_BYTES_MAX`.
     bytes: Option<Bytes>,
-    /// Where each event ends.
+    /// The end offset of each event.
     ends: Vec<usize>,
-    /// The batch that this one is a loan of, and that has the ends.
+    /// For a result of `lend`: the original batch, which holds the offsets.
     lender: Option<Arc<Batch>>,
 }
 
@@ -53,7 +53,7 @@ impl Batch {
         self.lender.as_ref().map_or(&self.ends, |lender| lender.ends())
     }
 
-    /// All events, ready to stand behind the other fields of a response; `None` if they were only counted.
+    /// The encoded events, to be appended to the other fields of a response; `None` if only their sizes were kept.
     pub fn bytes(&self) -> Option<&Bytes> {
         self.bytes.as_ref()
     }
@@ -80,8 +80,8 @@ impl Batch {
         self.ends().is_empty()
     }
 
-    /// Cuts the events into parts of less than `bytes_max` bytes, and of one event at least; returns the bytes that each
-    /// part covers.
+    /// Splits the events into fragments of less than `bytes_max` bytes, but of at least one event. Returns their byte
+    /// ranges.
     pub fn fragments(&self, bytes_max: usize) -> impl Iterator<Item = Range<usize>> {
         let (mut start, mut next) = (0, 0);
         std::iter::from_fn(move || {
@@ -96,7 +96,7 @@ impl Batch {
     }
 }
 
-/// Events under way.
+/// A batch that is being encoded.
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
     bytes: Vec<u8>,
@@ -154,7 +154,7 @@ impl Builder {
         written
     }
 
-    /// Keeps the events only as long as they are few.
+    /// Once the batch exceeds `KEPT_BYTES_MAX`, discards the encoded events and keeps only their sizes.
     pub fn limit(&mut self) {
         if self.dropped > 0 || self.bytes.len() > KEPT_BYTES_MAX {
             self.dropped += self.bytes.len();
@@ -162,7 +162,7 @@ impl Builder {
         }
     }
 
-    /// What was pushed since the last call.
+    /// Takes the events that were pushed since the last call.
     pub fn take(&mut self) -> Arc<Batch> {
         let Self { mut bytes, ends, dropped } = std::mem::take(self);
         bytes.shrink_to_fit();
@@ -184,10 +184,10 @@ fn varint_len(value: i64) -> usize {
     encoded_len_varint(value.cast_unsigned())
 }
 
-/// Bytes of events that are kept for all who want them. More can only be those of one revision, as when a range is deleted:
-/// each client has them made while it takes them (contract C17).
+/// The largest batch that is kept in memory. Only a single revision, such as a range deletion, can exceed it. Its
+/// events are then encoded again for each watcher, as the client reads them (contract C17).
 const KEPT_BYTES_MAX: usize = 4 << 20;
-/// Number of the events in `WatchResponse`.
+/// The field number of `events` in `WatchResponse`.
 const EVENTS: u32 = 11;
 /// `mvccpb.Event.EventType`; puts are zero and left out.
 const DELETE: u64 = 1;

@@ -1,4 +1,4 @@
-//! The watchers of one thread's streams; see the crate.
+//! The watch streams and watchers of one thread. The crate documentation describes the design.
 
 mod delivery;
 mod lag;
@@ -16,40 +16,40 @@ use mvcc::{KeyRange, Result, View};
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::sync::Arc;
 
-/// A stream of a hub.
+/// Identifies a watch stream within its hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StreamId(u64);
 
-/// A watcher to be.
+/// The parameters of a new watcher.
 #[derive(Clone, Debug)]
 pub struct Spec {
-    /// The id that its stream knows it by; 0: the next one that is free, from 0 on.
+    /// The watch ID within the stream. 0 selects the next unused ID, counting from 0.
     pub watch_id: i64,
     /// The keys.
     pub range: KeyRange,
-    /// The first revision of interest, any future one too; 0: what comes from now on.
+    /// The first revision to deliver, which may be in the future. 0 means the next revision.
     pub start_revision: i64,
-    /// What to tell of them.
+    /// The event filters and `prev_kv`.
     pub wants: Wants,
-    /// Messages that are too large may be cut.
+    /// Whether an oversized response may be split into fragments.
     pub takes_fragments: bool,
-    /// It wants to know of progress from time to time.
+    /// Whether the watcher gets periodic progress notifications.
     pub wants_progress: bool,
 }
 
-/// Why a watcher was not made.
+/// Why the hub rejected a new watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
     /// Another watcher of the stream has the id.
     DuplicateId,
 }
 
-/// What a stream is told.
+/// A watch response for a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The watcher; -1 if it is about all of the stream.
+    /// The watch ID; -1 in a progress notification for the whole stream.
     pub watch_id: i64,
-    /// Everything that concerns the watcher up to this revision was told, with this message. 0 in a cancellation.
+    /// With this message, the watcher has all its events up to this revision. 0 in a cancellation.
     pub revision: i64,
     /// The content.
     pub content: Content,
@@ -60,32 +60,32 @@ pub struct Message {
 pub enum Content {
     /// Events.
     Events {
-        /// Shared by everybody who wants the same.
+        /// The events, shared between watchers with the same range and options.
         batch: Arc<Batch>,
-        /// Whether the message may be cut if it is too large.
+        /// Whether an oversized response may be split into fragments.
         takes_fragments: bool,
     },
-    /// Events that are too many to be kept.
+    /// Events that are too large to keep in memory.
     LongEvents {
-        /// Makes them.
+        /// Encodes the events on demand.
         events: Box<LongEvents>,
-        /// As above.
+        /// Whether an oversized response may be split into fragments.
         takes_fragments: bool,
     },
-    /// None, just the revision.
+    /// A progress notification.
     Progress,
-    /// The watcher needs history that is gone, and has ended.
+    /// The watcher is cancelled, because a revision that it needs has been compacted.
     Compacted {
-        /// What the store was compacted at.
+        /// The store's compacted revision.
         compact_revision: i64,
     },
 }
 
 impl Content {
-    /// The events in one piece, however many there are; `None` if it has none.
+    /// Returns all events in one buffer, however large; `None` for a progress notification or cancellation.
     ///
     /// # Errors
-    /// Those of the file.
+    /// Those of `EventReader::next_piece`.
     pub fn all_events(&self) -> Result<Option<Bytes>> {
         match self {
             Self::Events { batch, .. } => Ok(batch.bytes().cloned()),
@@ -104,39 +104,39 @@ impl Content {
 /// Whether a client has room for another message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Room {
-    /// It has.
+    /// The stream can take another message.
     Left,
-    /// It took this one and has enough: [`Hub::resume`] says when it takes more.
+    /// The stream took this message, and takes no more until [`Hub::resume`].
     Full,
 }
 
-/// How many there are.
+/// The numbers of streams and watchers in a hub.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Open streams.
     pub streams: usize,
     /// Watchers of all streams.
     pub watchers: usize,
-    /// Watchers that have not been told everything yet.
+    /// Unsynced watchers: those that have not reached the hub's revision.
     pub watchers_behind: usize,
 }
 
 /// Takes a message for a stream.
 pub type Sink<'a> = &'a mut dyn FnMut(StreamId, Message) -> Room;
 
-/// Decides whether a stream may hold a [shared](Batch::is_shared) batch, and returns what it is to get, usually a
-/// [loan](Batch::lend). The last argument is whether the stream holds no queued message. A refusal then makes it
-/// [full](Room::Full); otherwise the watcher tries again after the queue.
+/// Decides whether a stream may hold a [shared](Batch::is_shared) batch, and returns the batch to send, usually a
+/// [loan](Batch::lend). The last argument is true if the stream is neither full nor has queued messages. In that case
+/// `None` marks it as [full](Room::Full); otherwise the watcher retries once the queue has drained.
 pub type Lender<'a> = &'a mut dyn FnMut(StreamId, &Arc<Batch>, bool) -> Option<Arc<Batch>>;
 
 /// Where a watcher is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
-    /// With others.
+    /// In this watcher group.
     In(GroupId),
-    /// Its client has no room; it needs this revision next.
+    /// In no group, because its stream is blocked. Holds the next revision that it needs.
     Waiting(i64),
-    /// It was cancelled, and its client has not given its id back.
+    /// Cancelled by a compaction. Its watch ID stays in use until the client cancels it too.
     Ended,
 }
 
@@ -154,7 +154,7 @@ struct Watcher {
 /// Invariants: each group is in one lane, at the revision that it needs next; a synced group is in the shared lane; no
 /// group is empty; a watcher is in exactly the group that its place names, or waits in its stream.
 pub struct Hub {
-    /// What everybody is told from; none while nobody watches, as it holds pages of the file.
+    /// The view that events are read from. `rest` drops it while there are no watchers, because it pins backend pages.
     view: Option<View>,
     revision: i64,
     streams: BTreeMap<StreamId, Stream>,
@@ -166,19 +166,19 @@ pub struct Hub {
     synced: usize,
     /// Watchers whose start revision was in the future when they were created.
     future_starts: BTreeSet<(StreamId, i64, WatcherId)>,
-    /// The place of whoever has been told everything up to the view before.
+    /// The next revision of the live group, whose watchers keep up with the published views.
     live: i64,
-    /// Streams that have room, with messages that a step has queued to stay short.
+    /// Streams that have room, but whose messages were queued because a step reached `STEP_MESSAGES_MAX`.
     deferred: VecDeque<StreamId>,
     /// Streams that have room again, with queued messages or groups of their own.
     resumed: VecDeque<StreamId>,
-    /// Those alternate with the shared lane.
+    /// Whether `resumed` goes first in this step. It alternates with the shared lane.
     is_turn_of_resumed: bool,
     /// Watchers of closed streams that steps have yet to remove.
     closing: Vec<btree_map::IntoValues<i64, WatcherId>>,
-    /// Streams that ask or are ticked.
+    /// Streams with a pending progress request or progress tick.
     asking: Vec<StreamId>,
-    /// Numbers given to streams, watchers, groups and pieces.
+    /// The last ID given to a stream, watcher, group or piece of history.
     numbers: u64,
     work: u64,
     /// The revisions that a group which reads history will probably need in its next step.
@@ -209,14 +209,14 @@ impl Hub {
         }
     }
 
-    /// After a step: what keeps the next piece of history from waiting for the disk, if it would (contract C33).
+    /// After a step, returns the prefetch for the next piece of history, unless its pages are cached (contract C33).
     pub fn take_fetch(&mut self) -> Option<mvcc::Fetch> {
         let ahead = std::mem::take(&mut self.ahead).take(crate::watcher_group::RECORDS_MAX);
         let revisions: Vec<_> = ahead.map(|main| types::Revision::new(main, 0)).collect();
         self.view.as_ref()?.data().fetch_for(&revisions, || revisions.clone())
     }
 
-    /// The revision of the newest view that was shown.
+    /// The revision of the hub's newest view.
     pub fn revision(&self) -> i64 {
         self.revision
     }
@@ -237,13 +237,13 @@ impl Hub {
         self.work
     }
 
-    /// Whether nobody watches anything.
+    /// Whether the hub has no watchers.
     pub fn is_empty(&self) -> bool {
         self.watchers.is_empty()
     }
 
-    /// Shows a view; an older one is passed over. Views should be shown one after the other as they are published: of
-    /// what a view leaves out, a compaction may have taken something, which ends whoever needs it.
+    /// Moves to `view`, unless it is older than the current one. The caller should pass every published view, in order:
+    /// if it skips one, a compaction may have removed events meanwhile, and the watchers that need them are cancelled.
     pub fn advance(&mut self, view: View) {
         if view.revision() < self.revision {
             return;
@@ -267,11 +267,11 @@ impl Hub {
         self.view = Some(view);
     }
 
-    /// Lets go of the view, whose pages cannot be used again as long as somebody has it. There must be a newer one
-    /// before anybody watches again.
+    /// Drops the view, so that the backend can reuse its pages. The caller must supply a new view before it creates a
+    /// watcher.
     ///
     /// # Panics
-    /// If somebody watches.
+    /// If there are watchers.
     pub fn rest(&mut self) {
         assert!(self.is_empty(), "watchers need a view");
         self.view = None;
@@ -290,7 +290,8 @@ impl Hub {
         watchers.into_values().for_each(|id| self.drop_watcher(id));
     }
 
-    /// As [`Hub::close`], but leaves very many watchers to the next steps. They are told nothing, and count until then.
+    /// As [`Hub::close`], but if the stream has very many watchers, later steps remove them. Until then they are still
+    /// counted, but get no messages.
     pub fn close_in_steps(&mut self, stream: StreamId) {
         match self.streams.get_mut(&stream).filter(|stream| stream.watchers.len() > CLOSED_PER_STEP) {
             Some(state) => {
@@ -306,7 +307,7 @@ impl Hub {
         !self.closing.is_empty()
     }
 
-    /// Does a bounded part of that work; returns whether there was any.
+    /// Removes a bounded number of the watchers of closed streams; returns whether there was such work.
     pub fn step_closing(&mut self) -> bool {
         let Some(mut rest) = self.closing.pop() else { return false };
         rest.by_ref().take(CLOSED_PER_STEP).for_each(|id| self.drop_watcher(id));
@@ -314,10 +315,11 @@ impl Hub {
         true
     }
 
-    /// Adds a watcher and returns its id on the stream; its client is to be told before the next [`Hub::step`].
+    /// Adds a watcher and returns its watch ID. The caller must send the `created` response before the next
+    /// [`Hub::step`], so that no event precedes it.
     ///
     /// # Errors
-    /// [`Refused`]; the stream goes on.
+    /// [`Refused`] if the watch ID is in use. The stream stays open.
     ///
     /// # Panics
     /// If the stream is not open.
@@ -339,7 +341,7 @@ impl Hub {
         Ok(watch_id)
     }
 
-    /// What each watcher of a stream watches.
+    /// The watch ID and key range of each watcher of a stream.
     pub fn ranges(&self, stream: StreamId) -> impl Iterator<Item = (i64, &KeyRange)> {
         let watchers = self.streams.get(&stream).into_iter().flat_map(|stream| &stream.watchers);
         watchers.filter_map(|(watch_id, id)| Some((*watch_id, &self.watchers.get(id)?.spec.range)))
@@ -351,15 +353,15 @@ impl Hub {
         known.inspect(|id| self.drop_watcher(*id)).is_some()
     }
 
-    /// Asks for a message without events about the whole stream. A step sends it once everything is told that is there
-    /// now; it sends none if the stream is behind then, has a watcher whose first revision is still to come, or has no
-    /// watchers.
+    /// Requests a progress notification for the whole stream. A step sends it after the events up to the current
+    /// revision. The request is dropped if the stream is then blocked or unsynced, has a watcher with a future start
+    /// revision, or has no watchers.
     pub fn ask_progress(&mut self, stream: StreamId) {
         self.ask(stream, |stream| stream.asks = true);
     }
 
-    /// To be called from time to time: each watcher of the stream that wants to know of progress, had no event since the
-    /// last call and lacks nothing will be told by a step how far it is.
+    /// Schedules the stream's periodic progress notifications. A step sends one to each synced watcher that has asked
+    /// for them and has had no event since the last tick.
     pub fn tick(&mut self, stream: StreamId) {
         self.ask(stream, |stream| stream.is_ticked = true);
     }
@@ -375,7 +377,7 @@ impl Hub {
         mark(stream);
     }
 
-    /// The stream's client has room again.
+    /// Resumes delivery to a stream that was full.
     pub fn resume(&mut self, stream: StreamId) {
         let Some(state) = self.streams.get_mut(&stream) else { return };
         state.is_full = false;
@@ -398,7 +400,7 @@ impl Hub {
         }
     }
 
-    /// The places of a stream's lane or of the shared one; `None` if the stream is closed.
+    /// The groups, by next revision, of a stream's lane or of the shared lane; `None` if the stream is closed.
     fn places(&mut self, owner: Option<StreamId>) -> Option<&mut BTreeMap<i64, GroupId>> {
         match owner {
             Some(stream) => Some(&mut self.streams.get_mut(&stream)?.lane.places),
@@ -424,7 +426,7 @@ impl Hub {
         }
     }
 
-    /// Puts a group where it is now, and merges it with the one that is there.
+    /// Returns a group to a lane after a read, and merges it with any group at the same revision.
     fn settle(&mut self, id: GroupId, mut group: WatcherGroup) {
         if group.len() == 0 {
             return;
@@ -482,5 +484,5 @@ impl std::fmt::Debug for Hub {
 /// Up to this many watchers of a stream leave and rejoin shared groups whenever it blocks, and so share the reading with other
 /// slow streams. For more that is quadratic: they get a queue and a lane of their own.
 const FEW_WATCHERS: usize = 16;
-/// Removing them takes about a millisecond (contract C9).
+/// Watchers of a closed stream that one step removes, in about a millisecond (contract C9).
 const CLOSED_PER_STEP: usize = 1024;

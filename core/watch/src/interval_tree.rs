@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use std::cmp::Ordering;
 
-/// Keys from `start` on.
+/// A half-open interval of keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Span {
     pub start: Bytes,
@@ -26,7 +26,7 @@ impl End {
     }
 }
 
-/// Spans, each with at least one number.
+/// Maps each span to one or more numbers.
 #[derive(Debug, Default)]
 pub(crate) struct IntervalTree(Option<Box<Node>>);
 

@@ -13,8 +13,8 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
-    /// Takes out the oldest and the newest group that lacks `revision`, alternately. Returns it with the last revision that
-    /// it may read without overtaking another.
+    /// Removes a group that has yet to read `revision`, alternating between the oldest and the newest. Returns it with
+    /// the last revision that it may read without overtaking another group.
     pub fn take_turn(&mut self, revision: i64) -> Option<(GroupId, i64)> {
         self.is_turn_of_oldest = !self.is_turn_of_oldest;
         let mut behind = self.places.range(..=revision);

@@ -1,20 +1,21 @@
-//! Watches: who wants to know of which keys, and what each is told.
+//! Watchers and the delivery of their events.
 //!
-//! Layer: above `mvcc`. A [`Hub`] serves the streams of one thread; threads share nothing but the published views. It is
-//! a state machine: [`Hub::advance`] shows it a newer view, [`Hub::step`] does a bounded part of the work and hands
-//! messages over, and whoever takes them says when a client has enough.
+//! Layer: above `mvcc`. A [`Hub`] serves the watch streams of one thread; threads share only the published views. It is
+//! a state machine: [`Hub::advance`] gives it a newer view, and [`Hub::step`] does a bounded amount of work and passes
+//! messages to a sink, which reports when a stream is full.
 //!
-//! A watcher is a place, the next revision that it needs, and what it is told is read from the view when its client has
-//! room: at once for one that keeps up, from history for one that does not. A stream queues at most the rest of the piece
-//! of history during which it filled up. So a client that reads nothing costs bounded memory, and delays no other.
+//! A watcher has no event queue, only a *place*: the next revision that it needs. The hub reads events from the view
+//! when the stream has room, in bounded runs of revisions called *pieces*. A stream queues at most the rest of the
+//! piece during which it filled up. A client that stops reading therefore costs bounded memory, and delays no other
+//! client.
 //!
-//! Watchers at the same place are a *group* and share one reading: a record is matched once, and an event is encoded
-//! once for everybody who wants it in the same form. A group that reaches the place of another joins it. The one at the
-//! end, *live*, gets what is new; the others are behind (etcd calls them unsynced) or wait for a revision to come.
+//! Watchers at the same place form a *group* and share one read: each record is matched once, and each event is encoded
+//! once for all watchers with the same range and options. Groups merge when they reach the same place. The *live* group
+//! gets the new revisions; the others lag (etcd calls them unsynced) or wait for a future revision.
 //!
-//! Guarantees (contract C17), each watcher for itself: events in the order of their revisions, none twice, none
-//! missing; all events of a revision in one message unless it is cut on request; and a message of revision `r` without
-//! events says that everything up to `r` was told before. The one way out is a cancellation when history is compacted.
+//! Guarantees for each watcher (contract C17): events arrive in revision order, without duplicates or gaps. All events
+//! of a revision are in one message, unless the client allows fragments. A progress notification at revision `r`
+//! follows all events up to `r`. A watcher that needs a compacted revision is cancelled.
 
 mod event;
 mod hub;
@@ -30,13 +31,13 @@ pub use event::Batch;
 pub use hub::{Content, Counts, Hub, Lender, Message, Refused, Room, Spec, StreamId, StreamLag};
 pub use long::{EventReader, LongEvents};
 
-/// What a watcher wants to be told of its keys.
+/// A watcher's event filters and its `prev_kv` option.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Wants {
     /// No puts.
     pub no_puts: bool,
     /// No deletions.
     pub no_deletes: bool,
-    /// With the pair that was there before.
+    /// Include the previous KV in each event.
     pub previous: bool,
 }

@@ -1,4 +1,4 @@
-//! Events that are too many to be kept: made anew for each client while it takes them.
+//! Events that are too large to keep in memory. They are encoded again for each watcher, as its client reads them.
 
 use crate::Wants;
 use crate::event::{Batch, Builder};
@@ -10,16 +10,17 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::Revision;
 
-/// The events of a [`Batch`] that has none of their bytes, for one watcher.
+/// One watcher's access to the events of a [`Batch`] that has kept only their sizes.
 #[derive(Clone)]
 pub struct LongEvents {
-    /// Makes them.
+    /// Encodes the events.
     pub reader: EventReader,
-    /// Where they are now. Whoever waits for a client lets go of it, as it holds pages of the file, and reads a later one.
+    /// A view that contains the events. It pins backend pages, so the caller should drop it before waiting for the
+    /// client, and continue from a newer view.
     pub view: View,
 }
 
-/// Where a watcher is within events that are made piece by piece.
+/// A cursor that encodes a watcher's events piece by piece.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventReader {
     batch: Arc<Batch>,
@@ -27,14 +28,14 @@ pub struct EventReader {
     wants: Wants,
     first: i64,
     until: i64,
-    /// Where the next piece begins; `None` behind the last.
+    /// Where the next piece begins; `None` after the last.
     next: Option<Revision>,
     /// Events in the pieces so far.
     events_read: usize,
 }
 
 impl EventReader {
-    /// What the watcher of `range` is to be told of the revisions `first` to `until`, which is `batch`.
+    /// A reader of the events in `range` from revision `first` through `until`. `batch` holds their sizes.
     pub(crate) fn new(
         batch: Arc<Batch>,
         (range, wants): (KeyRange, Wants),
@@ -43,7 +44,7 @@ impl EventReader {
         Self { batch, range, wants, first, until, next: Some(Revision::new(first, 0)), events_read: 0 }
     }
 
-    /// Where each event ends; there are no bytes.
+    /// The batch, which holds the sizes of the events but not their bytes.
     pub fn batch(&self) -> &Batch {
         &self.batch
     }
@@ -53,11 +54,12 @@ impl EventReader {
         self.first
     }
 
-    /// The next events, encoded; none if nothing in a bounded piece of history concerns the watcher. `None` behind the
-    /// last.
+    /// Encodes the events of the next piece of history. The result is empty if none matches the watcher, and `None`
+    /// after the last piece.
     ///
     /// # Errors
-    /// Those of the file; [`Error::Compacted`] if a compaction has removed a part of what was counted, such as previous values.
+    /// The backend is unreadable or corrupt; or [`Error::Compacted`] if a compaction has removed data that the batch's
+    /// sizes include, such as previous KVs.
     pub fn next_piece(&mut self, view: &View) -> Result<Option<Bytes>> {
         let Some(next) = self.next else { return Ok(None) };
         let (mut records, mut bytes, mut failure) = (0, 0, None);

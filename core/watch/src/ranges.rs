@@ -1,11 +1,11 @@
-//! Finding, for a key, everybody who watches a range that it is in.
+//! Finds the watched ranges that contain a key.
 
 use crate::interval_tree::{End, IntervalTree, Span};
 use bytes::Bytes;
 use mvcc::KeyRange;
 use std::collections::BTreeMap;
 
-/// Ranges of keys, each with the numbers that were given to it.
+/// Maps key ranges to numbers, which are indexes into a watcher group's `interests`.
 #[derive(Debug, Default)]
 pub(crate) struct Ranges {
     singles: BTreeMap<Bytes, Vec<u32>>,
@@ -22,7 +22,7 @@ impl Ranges {
         numbers.map_or(&[], Vec::as_slice)
     }
 
-    /// Gives `range` another number.
+    /// Adds `number` to `range`.
     pub fn insert(&mut self, range: &KeyRange, number: u32) {
         match span(range) {
             Err(key) => self.singles.entry(key.clone()).or_default().push(number),
@@ -30,7 +30,7 @@ impl Ranges {
         }
     }
 
-    /// Takes a number back.
+    /// Removes `number` from `range`.
     pub fn remove(&mut self, range: &KeyRange, number: u32) {
         match span(range) {
             Ok(span) => self.spans.remove(&span, number),

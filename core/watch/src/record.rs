@@ -1,4 +1,4 @@
-//! A record of the store, and the event that it is to a watcher.
+//! Turns records of the `key` bucket into watch events.
 
 use crate::Wants;
 use crate::event::{Builder, Change};
@@ -14,13 +14,13 @@ pub(crate) struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// Reads the key that a record has in the file; `None` if it is no revision.
+    /// Parses the record's backend key; `None` if that is not a revision.
     pub fn of(key: &[u8], value: &'a [u8]) -> Option<Self> {
         let (revision, is_tombstone) = Revision::from_key(key)?;
         Some(Self { revision, is_tombstone, value })
     }
 
-    /// What it says of its key.
+    /// Parses the key and metadata of the stored KV.
     ///
     /// # Errors
     /// [`Error::BadRecord`].
@@ -30,8 +30,8 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// Writes its event, if a watcher wants it; returns the bytes. `previous` is the pair before it, once somebody has
-    /// looked.
+    /// Appends the record's event unless `wants` filters it out, and returns the bytes written. `previous` caches the
+    /// lookup of the previous KV between calls.
     pub fn write(
         &self,
         head: &RecordHead<'_>,
@@ -59,9 +59,9 @@ impl<'a> Record<'a> {
     }
 }
 
-/// The encoded pair that a key had before `revision`, if it had one that is not compacted.
+/// The encoded KV that `key` had before `revision`; `None` if it had none or that is compacted.
 fn pair_before(view: &View, key: &[u8], revision: i64) -> Option<Bytes> {
     let found = view.index().get(key, revision - 1)?;
-    // The index forgets before the file does, so an error is corruption, which fails the enclosing scan.
+    // The index is compacted before the backend, so an error here is corruption, which fails the enclosing scan.
     view.data().value(found.modified).ok()
 }

@@ -30,12 +30,12 @@ pub(crate) struct Stream {
     pub asks: bool,
     /// Its watchers are due a progress notification.
     pub is_ticked: bool,
-    /// The hub's revision at the last of these two; the notification must reach it.
+    /// The hub's revision at the last progress request or tick. The notification must have at least this revision.
     pub asked_at: i64,
 }
 
 impl Stream {
-    /// The next id that no watcher has. One that a client chose does not move the count.
+    /// Allocates the next unused watch ID. IDs that the client chooses do not advance the counter.
     pub fn unused_watch_id(&mut self) -> i64 {
         loop {
             let id = self.next_watch_id;

@@ -1,4 +1,4 @@
-//! Watchers that need the same revision next, and what they are told of a piece of history.
+//! A group of watchers that need the same revision next, and so share one read of history.
 
 use crate::event::{Batch, Builder};
 use crate::ranges::Ranges;
@@ -13,7 +13,7 @@ use types::Revision;
 /// A watcher's number in its hub.
 pub(crate) type WatcherId = u64;
 
-/// Watchers at one place.
+/// Watchers that need the same revision next.
 #[derive(Debug)]
 pub(crate) struct WatcherGroup {
     /// The revision that all of them need next.
@@ -21,20 +21,20 @@ pub(crate) struct WatcherGroup {
     /// The stream whose lane it is in; `None` in the shared lane.
     pub owner: Option<StreamId>,
     interests: Vec<Interest>,
-    /// Places in `interests` that nobody has.
+    /// Unused indexes of `interests`.
     free: Vec<u32>,
     ranges: Ranges,
     watchers: usize,
     watchers_by_stream: BTreeMap<StreamId, usize>,
     /// Records, spans and interests examined since [`Self::take_work`].
     work: usize,
-    /// Interests that the present piece of history concerns.
+    /// The interests that have events in the current piece of history.
     touched: Vec<u32>,
-    /// Room for the interests in one key.
+    /// Scratch buffer for the interests that match one key.
     found: Vec<u32>,
 }
 
-/// Who wants the same events.
+/// Watchers with the same range and options, which share their encoded events.
 #[derive(Debug)]
 struct Interest {
     wants: Wants,
@@ -43,7 +43,7 @@ struct Interest {
 }
 
 impl WatcherGroup {
-    /// Nobody, at `next`.
+    /// An empty group that needs revision `next`.
     pub fn new(next: i64, owner: Option<StreamId>) -> Self {
         Self {
             next,
@@ -119,23 +119,23 @@ impl WatcherGroup {
         }
     }
 
-    /// Everybody in it.
+    /// All watchers of the group.
     pub fn watchers(&self) -> impl Iterator<Item = WatcherId> {
-        // What is free has no watchers.
+        // Unused interests have no watchers, so they need no filtering.
         self.interests.iter().flat_map(|interest| &interest.watchers).copied()
     }
 
-    /// Reads the revisions up to `until` of `view`, fewer if that is much, and writes the events: [`Self::take_events`]
-    /// has them. Everybody needs what is behind next.
+    /// Reads one piece of history, at most through revision `until`, and advances `next` past it. [`Self::take_events`]
+    /// then returns the events.
     ///
     /// # Errors
-    /// Those of the file.
+    /// The backend is unreadable or corrupt.
     pub fn read(&mut self, view: &View, until: i64) -> Result<()> {
         let (mut records, mut bytes, mut last, mut failure) = (0, 0, 0, None);
         let (mut event_bytes, mut is_merged, mut is_oversized) = (0, false, false);
         let rest = view.data().scan(Revision::new(self.next, 0), &mut |key, value| {
             let Some(record) = Record::of(key, value) else { return ControlFlow::Continue(()) };
-            // A revision is told whole.
+            // A piece never ends within a revision (contract C17).
             let is_enough = (records >= RECORDS_MAX || bytes >= BYTES_MAX) && record.revision.main > last;
             if is_enough || record.revision.main > until || failure.is_some() {
                 return ControlFlow::Break(());
@@ -166,13 +166,13 @@ impl WatcherGroup {
         Ok(())
     }
 
-    /// Takes a batch of the events that were read, with those who are to have it; `None` when all are taken.
+    /// Takes one batch of the events that were read, with the watchers that receive it; `None` when all are taken.
     pub fn take_events(&mut self) -> Option<(Arc<Batch>, &BTreeSet<WatcherId>)> {
         let interest = &mut self.interests[self.touched.pop()? as usize];
         Some((interest.events.take(), &interest.watchers))
     }
 
-    /// Writes the events of one record; returns their bytes.
+    /// Encodes a record's event for each matching interest; returns the bytes written.
     fn take(&mut self, view: &View, record: &Record<'_>) -> Result<usize> {
         let head = record.head(view)?;
         self.found.clear();
@@ -199,8 +199,8 @@ impl WatcherGroup {
     }
 }
 
-/// Records, and bytes of records and events, behind which a piece ends with the revision (contract C9). A client that
-/// does not read holds one piece.
+/// A piece ends at the first revision boundary after this many records, or after `BYTES_MAX` bytes of records and
+/// events (contract C9). A client that does not read holds one piece.
 pub(crate) const RECORDS_MAX: usize = 1024;
 pub(crate) const BYTES_MAX: usize = 256 << 10;
 /// Bytes of events in a message of several revisions. etcd sends a synced watcher one revision at a time, so merging must not

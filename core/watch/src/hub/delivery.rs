@@ -11,7 +11,7 @@ impl Hub {
     /// queued. Returns whether there is more to do now.
     ///
     /// # Errors
-    /// The file cannot be read; nobody can be told anything any more.
+    /// The backend is unreadable or corrupt. The hub cannot be used afterwards.
     pub fn step(&mut self, sink: Sink<'_>) -> Result<bool> {
         self.step_lending(&mut |_, batch, _| Some(batch.clone()), sink)
     }
@@ -31,12 +31,13 @@ impl Hub {
         if !self.shared.places.contains_key(&self.live) {
             self.live = self.revision + 1;
         }
-        // Before the next view comes: there may always be one.
+        // Send progress notifications now: under constant writes, a newer view may arrive before every step.
         self.answer_asking(sink);
         Ok(has_worked || has_closed)
     }
 
-    /// Finishes the last piece for the clients that have room. No other is read before: they would count as blocked.
+    /// Sends the rest of the last piece to the streams that have room. This must precede the next read, for which their
+    /// queued messages would make them count as blocked.
     fn step_deferred(&mut self, sink: Sink<'_>) -> bool {
         let has_work = !self.deferred.is_empty();
         let mut budget = STEP_MESSAGES_MAX;
@@ -81,7 +82,7 @@ impl Hub {
         {
             *budget -= 1;
             self.work += 1;
-            // Its client may have cancelled it, and reused the id.
+            // The client may have cancelled the watcher meanwhile, and reused its ID.
             if stream.watchers.get(&message.watch_id) == Some(&watcher) {
                 stream.is_full = sink(id, message) == Room::Full;
             }
@@ -118,7 +119,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Hands out what a group has read. A watcher whose message is neither sent nor queued waits at `from`.
+    /// Delivers the events that a group has read. A watcher whose message is neither sent nor queued leaves the group,
+    /// and later reads again from revision `from`, so it misses no event (contract C17).
     fn tell(&mut self, group: &mut WatcherGroup, from: i64, view: &View, lend: Lender<'_>, sink: Sink<'_>) {
         let (revision, piece) = (group.next - 1, self.next_number());
         let (mut waiting, mut sent) = (Vec::new(), 0);
@@ -176,7 +178,7 @@ impl Hub {
         }
     }
 
-    /// Ends the watchers of a group whose history is gone.
+    /// Cancels the watchers of a group whose next revision has been compacted.
     fn cancel_compacted(&mut self, group: &WatcherGroup, compact_revision: i64, sink: Sink<'_>) {
         for (number, id) in group.watchers().enumerate() {
             let Some(watcher) = self.watchers.get_mut(&id) else { continue };

@@ -14,16 +14,16 @@ pub struct StreamLag<'a> {
     pub key: &'a [u8],
     /// How many of its watchers are behind; at least 1.
     pub watchers: usize,
-    /// Revisions that the furthest is behind; at least 1.
+    /// The lag of its slowest watcher, in revisions; at least 1.
     pub revisions: u64,
 }
 
 impl Hub {
-    /// Shows `visit` the lagging ones among a bounded number of streams after `after`. Returns the `after` of the next
-    /// call, or `None` at the end.
+    /// Examines a bounded number of streams after `after`, and calls `visit` for those that lag. Returns the `after`
+    /// for the next call, or `None` at the end.
     ///
-    /// A stream lags if its client has no room, or if a watcher is behind those that keep up. Of a stream with many
-    /// watchers, the furthest is that of a sample.
+    /// A stream lags if it is full, or if one of its watchers is behind the live group. In a stream with many watchers,
+    /// the slowest is chosen from a sample.
     pub fn lagging<'a>(
         &'a self,
         after: Option<StreamId>,
