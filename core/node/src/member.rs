@@ -1,4 +1,4 @@
-//! One member: routes inputs to its jobs, and runs them in order.
+//! One member: routes inputs to its parts, and runs them in order.
 //!
 //! This is the running member. It imports neither `recovery` nor `offline`.
 
@@ -63,13 +63,13 @@ use types::{LogIndex, MemberId, RequestId, RequestIds};
 
 /// Bytes proposed and not yet applied at which proposals are rejected (contract C7).
 pub(crate) const UNAPPLIED_BYTES_MAX: u64 = 256 << 20;
-/// The limit for uncommitted entries in a member with little memory.
+/// The lowest value to which a small memory limit can reduce the limit on uncommitted bytes.
 const UNCOMMITTED_BYTES_MIN: u64 = 16 << 20;
 
-/// One member.
+/// A running member: the state machine that joins Raft, the WAL stage and the apply stage.
 ///
-/// Each job owns its state and borrows the replica while it runs. Their invariants are asserted before anything is
-/// published or acknowledged.
+/// Each part owns its state and borrows the replica while it runs. Their invariants are asserted before anything is published or
+/// acknowledged.
 pub struct Member {
     replica: Replica,
     ticker: Ticker,
@@ -95,7 +95,7 @@ pub struct Member {
     lost_log: Option<LostLog>,
     /// [`Output::Ready`] has been queued.
     has_told_ready: bool,
-    /// So has the output that tells its ending.
+    /// The final output, which says why the member ends, has been returned.
     has_told_ending: bool,
 }
 
@@ -145,12 +145,12 @@ impl Member {
         self.lost_log = Some(LostLog::begin(&mut self.replica, loss));
     }
 
-    /// The members that it recovers from, which its own state may not name yet.
+    /// While it recovers a lost Raft log: the cluster's members, which its own state may not list yet.
     pub(crate) fn recovers_among(&self) -> Option<&[membership::Member]> {
         self.lost_log.as_ref().map(LostLog::members)
     }
 
-    /// Whether it was just bootstrapped with other founders, or has never got further than that.
+    /// Whether its Raft log holds only the bootstrap entries of a cluster with several members.
     pub(crate) fn is_empty_founder(&self) -> bool {
         let (raft, last) = (&self.replica.raft, self.status().last);
         let has_snapshot = self.replica.apply.last_snapshot() > LogIndex(0);
@@ -194,7 +194,7 @@ impl Member {
     pub(crate) fn resize_raft_cache(&mut self, bytes_max: u64) {
         let Replica { apply, raft, settings, .. } = &mut self.replica;
         apply.wal_budget.limit_replay(bytes_max.saturating_mul(4));
-        // An entry stays after its client has given up, and so has no reservation.
+        // An entry outlives its client's timeout and memory reservation, so uncommitted entries need their own limit.
         let uncommitted = bytes_max.saturating_mul(8).clamp(UNCOMMITTED_BYTES_MIN, UNAPPLIED_BYTES_MAX);
         raft.set_memory_limits(bytes_max.min(raft::Config::new(settings.own).cache_bytes_max), uncommitted);
     }
@@ -253,7 +253,7 @@ impl Member {
         self.replica.outbox.pop().or_else(|| self.last_output())
     }
 
-    /// The output that tells the supervisor's ending, once.
+    /// Returns the final output once, after the supervisor has ended the member.
     fn last_output(&mut self) -> Option<Output> {
         let ending = self.supervisor().state().ending().filter(|_| !self.has_told_ending)?;
         self.has_told_ending = true;
@@ -301,7 +301,7 @@ impl Member {
         }
     }
 
-    /// Why it halts and must not vote under its ID again.
+    /// The reason to fence the data directory, if the member halts for one.
     pub(crate) fn bar(&self) -> Option<&Bar> {
         self.supervisor().bar()
     }
@@ -329,7 +329,7 @@ impl Member {
         crate::LiveWal(self.persistence.files())
     }
 
-    /// Where Raft stands.
+    /// Raft's current status.
     pub fn status(&self) -> Status {
         self.replica.raft.status()
     }
@@ -367,8 +367,8 @@ impl Member {
         carry_over.restore(&mut self.replica, &mut self.internal, &mut self.publisher);
     }
 
-    /// Runs the jobs until there is an output or nothing to do. Replies go out before the next fsync is requested, so
-    /// that a driver that blocks in it does not delay them.
+    /// Runs the parts until there is an output or nothing to do. Replies go out before the next fsync is requested, so that a driver that
+    /// blocks in the fsync does not delay them.
     fn work(&mut self, now: u64) {
         loop {
             self.quarantine_if_corrupt();
@@ -408,7 +408,7 @@ impl Member {
         }
     }
 
-    /// Any thread may have found the corruption.
+    /// Reports a corrupt backend to the supervisor. Any thread may have set the corruption mark.
     fn quarantine_if_corrupt(&mut self) {
         let Some(cause) = self.applier().file().root.corruption().cloned() else { return };
         if self.replica.supervisor.report(Evidence::BackendUnusable(Defect::Corrupt(cause.clone()))) {
@@ -416,7 +416,7 @@ impl Member {
         }
     }
 
-    /// Lets the parts that judge the member report to the supervisor, on the state that this pass has applied.
+    /// Lets log recovery, history comparison and shutdown report to the supervisor, based on what this pass has applied.
     fn gather_evidence(&mut self, now: u64) {
         let replica = &mut self.replica;
         if let Some(task) = self.lost_log.as_mut().and_then(|lost_log| lost_log.advance(replica, now)) {
@@ -476,7 +476,7 @@ impl Member {
         self.commit_pacer.flush(replica, now, self.write_batch.batcher.interval_ns);
     }
 
-    /// Takes what is new from Raft; false if nothing is.
+    /// Routes Raft's messages, committed entries, WAL work and read indexes. Returns whether there were any.
     fn take_from_raft(&mut self) -> bool {
         let replica = &mut self.replica;
         let mut messages = replica.raft.take_messages();
@@ -484,7 +484,7 @@ impl Member {
         self.lost_log.iter().for_each(|lost_log| lost_log.withhold(&mut messages));
         let mut has_news = !messages.is_empty();
         self.transfers.send(replica, messages);
-        // Before the WAL's turn: Raft may find that it must read the entries back.
+        // This precedes the WAL work, because Raft may request here that the entries be read back from the WAL.
         let committed = replica.raft.take_committed();
         has_news |= !committed.is_empty();
         self.lost_log.iter_mut().for_each(|lost_log| lost_log.take_committed(&committed));
@@ -533,7 +533,7 @@ impl Member {
         self.retention.iter_mut().for_each(|retention| retention.check_if_due(replica, now));
         replica.apply.tick(now);
         self.transfers.send_snapshots(replica, now);
-        // One step between two inputs: they must not wait for a whole compaction, nor for a very large entry.
+        // Yield after each step, so that inputs do not wait for a whole compaction or a very large entry.
         if !replica.outbox.has_yielded() {
             let is_compacting = replica.apply.step_compaction(now);
             let is_held_up = replica.apply.is_held_up() || self.internal.markers.holds_up_apply(replica);
@@ -563,7 +563,7 @@ impl Member {
         Ok(())
     }
 
-    /// Publication before replies, then the rest (contract C5).
+    /// Publishes the new view, and only then releases replies and reads, so that a client can read its own write (contract C5).
     fn finish_pass(&mut self, now: u64) {
         let replica = &mut self.replica;
         let status = replica.raft.status();
@@ -605,7 +605,7 @@ impl Member {
         }
     }
 
-    /// Enters the deadlines that follow from a job's state, and tells the driver the first of all timers.
+    /// Updates each part's deadline, and asks the driver for a wake-up at the earliest timer.
     fn set_timers(&mut self, now: u64) {
         let replica = &mut self.replica;
         for (timer, at) in [

@@ -1,4 +1,4 @@
-//! Boot and recovery: from a data directory, sound or not, to a [`crate::Member`].
+//! Boot and recovery: turns a data directory into a [`crate::Member`], and repairs it if necessary.
 //!
 //! It imports `member`, and not `offline`.
 

@@ -52,7 +52,7 @@ struct Repairing {
     inputs: Vec<Input>,
     began_at: Option<u64>,
     step_at: u64,
-    /// False if it only takes a peer's state.
+    /// False if the backend is intact, and the member only needs a peer's state.
     is_corrupt: bool,
 }
 
@@ -69,14 +69,14 @@ pub struct Runtime {
     condition: Condition,
     /// The first boot found nothing but the entries of a bootstrap.
     began_empty: bool,
-    /// The inputs that a later boot needs too.
+    /// The last `Input::Connections`. Like `is_stopping`, it is passed to the member again after each boot.
     connections: Vec<(MemberId, u64)>,
     is_stopping: bool,
     was_ready: bool,
     /// No view has been published since the backend was found corrupt.
     is_withdrawn: bool,
     wake_at: Option<u64>,
-    /// It waits for the running member to end.
+    /// A standby's next base, which is installed once the running member has ended.
     base: Option<Box<Base>>,
 }
 
@@ -162,7 +162,7 @@ impl Runtime {
         }
     }
 
-    /// The same, for request IDs and metrics.
+    /// Mutable access to the member of the current boot, for request IDs and metrics.
     pub fn member_mut(&mut self) -> Option<&mut Member> {
         match &mut self.state {
             State::Running(member) | State::Closing(member, _) => Some(member),
@@ -170,7 +170,7 @@ impl Runtime {
         }
     }
 
-    /// While there is no member: why not, and what the next one inherits.
+    /// During a repair or a fence review: the error that prevents a boot, and the state that the next boot inherits.
     pub fn obstacle(&self) -> Option<(&BootError, &CarryOver)> {
         match &self.state {
             State::Repairing(repairing) => Some((&repairing.cause, &repairing.carry_over)),
@@ -221,7 +221,7 @@ impl Runtime {
         }
     }
 
-    /// Takes the result of work on another thread. That of an earlier boot is dropped.
+    /// Takes the result of work on another thread. Results for an earlier boot are dropped.
     pub fn complete(&mut self, completion: Completion) {
         if let Completion::Resized { buffer, raft_cache_bytes_max } = completion {
             (self.config.limits, self.features.raft_cache_bytes_max) = (buffer, Some(raft_cache_bytes_max));
@@ -230,7 +230,7 @@ impl Runtime {
         match completion {
             Completion::Wal(result) => member.handle(Input::LogPerformed(result)),
             Completion::Hashes(results) => member.take_hash_results(results),
-            // A writer that has met corruption fails too, but that is repaired.
+            // Corruption fails the writer too, but leads to a repair instead of an exit.
             Completion::WriterFailed(reason) if member.corruption().is_none() => {
                 self.actions.push_back(Action::End(End::Failed(reason)));
             }
@@ -300,7 +300,7 @@ impl Runtime {
 
     /// An event for the server log; call it after each [`Runtime::poll`] and [`Runtime::recover`] until it returns `None`.
     pub fn poll_event(&mut self) -> Option<RuntimeEvent> {
-        // The runtime reports corruption itself, as it finds that of a boot too.
+        // Skip the member's corruption event: the runtime reports corruption itself, including that found by a boot.
         let of_member = std::iter::from_fn(|| self.member_mut()?.poll_event())
             .find(|event| !matches!(event, Event::BackendCorrupt(_)));
         of_member.map(RuntimeEvent::Member).or_else(|| self.events.pop_front())
@@ -320,7 +320,7 @@ impl Runtime {
         self.actions.extend(request.map(Action::CompareHashes));
         match output {
             Some(Output::Publish(_)) if self.is_withdrawn => self.output(Output::Continue),
-            // These say less than the ending that they stand for.
+            // The supervisor's ending is more specific than these outputs.
             Some(Output::Restart | Output::Halt(_) | Output::Removed | Output::Stopped) => {
                 self.act_on(state.ending().expect("the member has ended"));
             }
@@ -335,7 +335,7 @@ impl Runtime {
         let (supervisor, corruption) = (member.supervisor(), member.corruption().cloned());
         let failure = supervisor.failure().to_owned();
         let next = match (ending, corruption, supervisor.defect()) {
-            // Corruption may be found after the supervisor has decided, and a boot would stumble over it.
+            // Corruption may be found after the supervisor has decided, and would fail the next boot.
             (Ending::InstallSnapshot | Ending::InstallBase | Ending::Repair, Some(cause), _) => {
                 Next::Repair(cause.into())
             }
@@ -358,8 +358,8 @@ impl Runtime {
         self.close(next);
     }
 
-    /// Wiped while no peer responded, it has bootstrapped under an ID that an earlier rejoin removed. A fence makes it
-    /// rejoin at its next start.
+    /// Whether a removed member was wiped, reached no peer, and bootstrapped under an ID that an earlier rejoin had removed. A fence makes
+    /// it rejoin at its next start.
     fn is_stale_founder(&self) -> bool {
         self.features.auto_rejoin
             && self.member().is_some_and(|member| Fence::of(member).unpublished().is_some())
@@ -378,7 +378,7 @@ impl Runtime {
             crate::recovery::standby::check(&paths, applier.standby(), self.features.standby.as_deref())?;
         }
         if applier.is_standby() {
-            // A crash has kept such a base from the WAL.
+            // Remove any base that a crash left before the WAL recorded it.
             snap::remove_databases_below(&*self.disk, &paths.snap, LogIndex(u64::MAX))?;
         }
         self.events.extend(booted.drops_v2_keys().then_some(RuntimeEvent::V2StoreEmptied));

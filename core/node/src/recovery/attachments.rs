@@ -15,7 +15,7 @@ pub(super) struct Attachments {
 }
 
 impl Attachments {
-    /// Takes the next record, which has `lease`.
+    /// Notes the next record in revision order, if it has a `lease`.
     pub fn push(&mut self, record: &Record<'_>, lease: Option<i64>) {
         if let Some(lease) = lease {
             self.puts.push((record.revision, lease));
@@ -23,7 +23,7 @@ impl Attachments {
         }
     }
 
-    /// Takes the next records.
+    /// Appends the puts of the records that follow these.
     pub fn append(&mut self, next: Self) {
         self.puts.extend(next.puts);
         next.span.iter().flat_map(|(least, greatest)| [least, greatest]).for_each(|key| self.cover(key));

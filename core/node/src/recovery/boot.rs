@@ -1,7 +1,7 @@
-//! From a data directory to a member: new ones are made, existing ones are checked before anything is changed.
+//! Boots a member: initializes a new data directory, or validates and opens an existing one.
 //!
-//! Order for a new member: directories, backend with its buckets, log with the bootstrap entry. The WAL comes last and
-//! whole, because its presence is what makes a directory an existing one.
+//! A new member creates its directories, then the backend with its buckets, then the WAL with the bootstrap entries. The WAL is created
+//! last and atomically, because its presence marks the directory as initialized.
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::applying::growth::Growth;
@@ -58,7 +58,7 @@ pub struct BootConfig {
     pub token: String,
     /// What a new member has learned from the others if the cluster exists already (`--initial-cluster-state existing`).
     pub joining: Option<Joining>,
-    /// `--force-new-cluster`: the member goes on alone with the data of its cluster.
+    /// `--force-new-cluster`: the member keeps its data and removes all other members.
     pub forces_new_cluster: bool,
     /// `--advertise-client-urls`.
     pub client_urls: Vec<String>,
@@ -70,23 +70,23 @@ pub struct BootConfig {
     pub timing: Timing,
     /// `--snapshot-count`.
     pub snapshot_count: u64,
-    /// Entries before a snapshot that stay in the Raft log, so that slow members need none.
+    /// How many entries before a snapshot stay in the Raft log, so that slow followers can catch up without a snapshot.
     pub catch_up_entries: u64,
     /// `--max-wals` and `--max-snapshots`.
     pub retention: Retention,
-    /// When the write buffer is cut.
+    /// When the write buffer is frozen and committed.
     pub limits: backend::Limits,
     /// `--compaction-batch-limit`.
     pub compaction_batch_limit: usize,
     /// How the backend is defragmented.
     pub defragmentation: backend::Defragmentation,
-    /// Smallest lease time to live, in seconds.
+    /// The minimum lease TTL, in seconds.
     pub min_lease_ttl: i64,
     /// `--max-learners`.
     pub max_learners: usize,
-    /// What the member sees to by itself.
+    /// Settings of the member's automatic work, such as auto-compaction and lease checkpoints.
     pub policy: Policy,
-    /// Bytes after which a log segment is cut.
+    /// The size at which the WAL starts a new segment.
     pub segment_size_bytes: u64,
     /// The wall clock in milliseconds since 1970, for request IDs.
     pub now_ms: u64,
@@ -124,31 +124,31 @@ impl BootConfig {
     }
 }
 
-/// The place of a new member in a cluster that exists; its log begins empty and comes from the leader.
+/// The IDs of a new member that joins an existing cluster. Its Raft log starts empty, and the leader fills it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Joining {
-    /// The cluster.
+    /// The cluster's ID.
     pub cluster: ClusterId,
-    /// The member, as it was added.
+    /// The ID that the member got when it was added.
     pub member: MemberId,
 }
 
 /// Why a member does not start.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum BootError {
-    /// A directory or file operation.
+    /// A directory or file operation failed.
     #[error(transparent)]
     Disk(#[from] vfs::Error),
     /// Another process uses the directory.
     #[error("data directory {0} is in use by another process; stop that process or change --data-dir")]
     InUse(PathBuf),
-    /// The WAL is unreadable or damaged.
+    /// The WAL is unreadable or corrupt.
     #[error("WAL: {0}")]
     Log(#[from] wal::Error),
-    /// The snapshot files.
+    /// A `.snap` file is corrupt, or an operation on one failed.
     #[error("snapshots: {0}")]
     Snapshots(#[from] snap::Error),
-    /// The backend file is unreadable or damaged.
+    /// The backend file is unreadable or corrupt.
     #[error("backend: {0}")]
     Backend(#[from] bolt::Error),
     /// The directory is sound, but this release cannot serve it; nothing was changed.
@@ -156,7 +156,7 @@ pub enum BootError {
     Refused {
         /// The directory.
         path: PathBuf,
-        /// Which property of it, and why.
+        /// Why it cannot be served.
         reason: String,
     },
     /// The parts of the directory contradict each other.
@@ -164,10 +164,10 @@ pub enum BootError {
     Inconsistent {
         /// The directory.
         path: PathBuf,
-        /// What does not fit.
+        /// The contradiction.
         reason: String,
     },
-    /// The configuration asks for something impossible.
+    /// The configuration is invalid.
     #[error("{0}")]
     Config(String),
 }
@@ -185,7 +185,7 @@ impl BootError {
     }
 }
 
-/// What is worth telling about a start.
+/// What boot found in the data directory.
 #[derive(Clone, Debug)]
 pub struct BootInfo {
     /// This member.
@@ -204,7 +204,7 @@ pub struct BootInfo {
     pub cluster_version: Option<Version>,
     /// What was cut off the end of the WAL, if a crash had torn it, or which entries it lacked.
     pub repaired: Option<String>,
-    /// Members whose records in the database an older release had left wrong; those are right now.
+    /// The members whose backend records boot has corrected, because an older etcd had left them wrong.
     pub corrected_members: Vec<String>,
 }
 
@@ -212,7 +212,7 @@ pub struct BootInfo {
 pub struct Booted {
     /// The member.
     pub member: Member,
-    /// The backend's writer, to be driven beside it.
+    /// The backend writer, which the caller must drive alongside the member.
     pub writer: Writer,
     /// For the server log.
     pub info: BootInfo,
@@ -221,14 +221,14 @@ pub struct Booted {
 /// The WAL as read before it was opened for writing.
 pub(crate) struct LogContent {
     pub metadata: walpb::Metadata,
-    /// What the WAL is opened at; all zero without a snapshot.
+    /// The snapshot record at which the WAL is opened; all zero without a snapshot.
     pub snapshot: walpb::Snapshot,
     pub hard_state: HardState,
-    /// Consecutive from the one after the snapshot on.
+    /// The consecutive entries that follow the snapshot.
     pub entries: Vec<Entry>,
     /// The last v2 request among them.
     last_v2: Option<LogIndex>,
-    /// The last one that the backend holds already and that set a cluster version above its own.
+    /// The last applied entry that set a cluster version above the current one, as before a downgrade.
     last_above: Option<LogIndex>,
     repaired: Option<String>,
 }
@@ -277,7 +277,7 @@ impl LogContent {
     }
 }
 
-/// Everything that a start has opened.
+/// Everything that boot has opened.
 struct Opened {
     db: bolt::Db,
     scan: Scan,
@@ -286,7 +286,7 @@ struct Opened {
     log: LogContent,
     raft: raft::Raft,
     wal: Wal,
-    /// `None` if it is unreadable.
+    /// The v2 store; `None` if it is unreadable.
     v2: Option<v2store::Store>,
     corrected_members: Vec<String>,
 }
@@ -300,7 +300,7 @@ pub async fn boot(cx: &Cx, disk: Arc<dyn Disk>, config: BootConfig) -> Result<Bo
     open(cx, disk, &config, &demands, Newcomer::Plain).await
 }
 
-/// What an empty directory becomes.
+/// The kind of member to create if the data directory is empty.
 #[derive(Clone, Copy)]
 pub(crate) enum Newcomer<'a> {
     /// A founder, or a member that was added.
@@ -310,7 +310,7 @@ pub(crate) enum Newcomer<'a> {
     Returning(&'a [membership::Member]),
 }
 
-/// [`boot`] with a choice for an empty directory.
+/// Like [`boot`]; `newcomer` selects what to create if the directory is empty.
 pub(crate) async fn boot_as(
     cx: &Cx,
     disk: Arc<dyn Disk>,
@@ -320,10 +320,10 @@ pub(crate) async fn boot_as(
     open(cx, disk, config, &Demands::of(config), newcomer).await
 }
 
-/// Starts the member that takes the place of the one with this `carry_over`, on a snapshot from the leader.
+/// Boots the member again within the same process, after a snapshot install or a repair. It inherits `carry_over`.
 ///
-/// What the operator has asked of the directory concerns the start of the process: a new cluster that was forced has other
-/// members by now, who have sent the snapshot, and may have raised a version that this one would have held.
+/// `--force-new-cluster` and boot's check of `--hold-cluster-version` apply only to the first boot of a process. Since then, other members
+/// may have joined the forced cluster or raised the cluster version.
 ///
 /// # Errors
 /// [`BootError`].
@@ -336,7 +336,7 @@ pub async fn renew(
     renew_as(cx, disk, config, carry_over, Newcomer::Plain).await
 }
 
-/// [`renew`] with a choice for an empty directory.
+/// Like [`renew`]; `newcomer` selects what to create if the directory is empty.
 pub(crate) async fn renew_as(
     cx: &Cx,
     disk: Arc<dyn Disk>,
@@ -367,12 +367,12 @@ async fn open(
         }
         check_backend_file(&*disk, &paths)?;
         unreadable::check(&*disk, &paths)?;
-        // While it is open, no other process writes to it or to the WAL.
+        // The lock on the backend keeps other processes from writing to it or to the WAL.
         let old = open_to_read(&*disk, &paths, &paths.db)?;
         let log = read_log_on(cx.workers(), &*disk, &paths)?;
         let recovered = finish_install(cx, &*disk, &paths, &log, old).await?;
         if recovered.is_some() {
-            // With its own checksum file, nothing else tells that the backend is another one.
+            // A received backend may bring a matching checksum file, so `restart` would not notice that the backend was replaced.
             history::forget(&*disk, &paths)?;
             index_file::forget(&*disk, &paths);
             received_index::install(&*disk, &paths.snap, &checksums::path(&paths), &index_file::path(&paths));
@@ -404,7 +404,8 @@ fn reclaiming(disk: Arc<dyn Disk>, config: &BootConfig, paths: &Paths) -> (Arc<E
     (expendable.clone(), Arc::new(ReclaimingDisk(expendable)))
 }
 
-/// The lock of the backend file is held from the first read on: two programs cannot both make a member here.
+/// Initializes a data directory and boots from it. The backend is locked before its first read, so two processes cannot both initialize the
+/// directory.
 async fn create(
     cx: &Cx,
     disk: Arc<dyn Disk>,
@@ -417,7 +418,7 @@ async fn create(
     let (expendable, disk) = reclaiming(disk, config, paths);
     let mut made = make_dirs(&*disk, &paths.snap)?;
     let (mut db, mut scan) = open_backend(cx, &disk, config, paths).await?;
-    // A crash between backend and WAL leaves an empty file; anything else has lost its WAL.
+    // A crash before the WAL was created leaves a backend without data. A backend with data has lost its WAL.
     if scan.consistent() > LogIndex(0) || scan.last_revision > 0 {
         foreign_wal::check_without_wal(&*disk, paths, &scan)?;
         return Err(paths.refused(format!(
@@ -449,7 +450,7 @@ async fn create(
     Ok(booted)
 }
 
-/// A log without its backend cannot be served. Opening the file would make a new one in its place.
+/// Fails if the backend file is missing or empty. Opening it for writing would silently create a new one.
 pub(crate) fn check_backend_file(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
     let shown = paths.db.display();
     if !disk.exists(&paths.db)? {
@@ -470,7 +471,7 @@ async fn restart(
     opened: (bolt::Db, Scan, LogContent),
 ) -> Result<Booted, BootError> {
     let disk: Arc<dyn Disk> = Arc::new(ReclaimingDisk(expendable.clone()));
-    // Up to the checks everything is only read.
+    // Nothing is written until all checks have passed.
     let (mut db, mut scan, mut log) = opened;
     let (consistent, now) = (scan.consistent(), config.now_ns());
     let Resolved { cluster, corrections, mut gap } =
@@ -494,7 +495,8 @@ async fn restart(
     };
     let raft = restore_raft(config, paths, &scan, &cluster, &mut log)?;
 
-    // From here on the backend counts as durable at its index: a snapshot may be recorded there (contract C2).
+    // After a process crash the last commit may be only in the page cache. Fsync it, because a snapshot may be recorded at its index
+    // (contract C2).
     db.settle(cx).await?;
     // Another program has written the backend, or it may be another file than the one that the checksums were kept for.
     if db.checksum_rebuild().is_some() || config.forces_new_cluster || gap.is_some() {
@@ -518,13 +520,13 @@ async fn restart(
     if let Some((hard_state, entries)) = seized.filter(|(_, entries)| !entries.is_empty()) {
         wal.save(cx, Some(&hard_state), &entries).await?;
     }
-    // A fence that has let the boot get here is void, or overruled by the flag.
+    // Any fence that still exists is void, or overridden by `--force-new-cluster`.
     lost_wal::unfence(cx, &*disk, &paths.data).await?;
     let loss = LossRecord::read(&*disk, paths, &log)?.filter(|_| !config.forces_new_cluster);
     if loss.is_none() {
         LossRecord::remove(cx, &*disk, paths).await?;
     }
-    // Also after a snapshot install. A failure leaves the WAL intact, and the next snapshot tries again.
+    // This also purges after a snapshot install. A failure leaves the WAL intact, and the next snapshot tries again.
     let _ = wal.purge(cx, config.retention.wals).await;
     let torn =
         replay.torn.map(|torn| format!("{} at offset {}: {}", torn.path.display(), torn.offset, torn.reason));
@@ -540,9 +542,10 @@ async fn restart(
     Ok(booted)
 }
 
-/// Puts the database of a snapshot from the leader in place, if the WAL restarts at one and the backend is older.
-/// That is how a snapshot is installed, and where an interrupted installation goes on. Of the old one only the index is read:
-/// the leader keeps its log for a member that starts on a snapshot, but not for long.
+/// Replaces the backend with the received database of the WAL's newest snapshot, if that file exists and the backend is older.
+///
+/// This completes every snapshot install, including one that a crash interrupted: the rename is atomic, and each boot checks again. Only
+/// the consistent index of the old backend is read, because the leader retains the following entries for a limited time.
 async fn finish_install(
     cx: &Cx,
     disk: &dyn Disk,
@@ -569,7 +572,7 @@ async fn finish_install(
     Ok(None)
 }
 
-/// Opens a database only to read it; other programs may do so too.
+/// Opens a database read-only, under a shared lock.
 pub(crate) fn open_to_read(disk: &dyn Disk, paths: &Paths, path: &Path) -> Result<bolt::Root, BootError> {
     bolt::Root::open_read_only(disk, path).map_err(|error| match error {
         bolt::Error::Disk(error) if error.kind == vfs::ErrorKind::Locked => {
@@ -623,11 +626,11 @@ pub(crate) async fn create_buckets(cx: &Cx, db: &mut bolt::Db, scan: &mut Scan) 
     Ok(())
 }
 
-/// Who a new member is, and what its log begins with.
+/// The IDs of a new member, and the members that its bootstrap entries add.
 pub(crate) struct Identity {
     pub member: MemberId,
     pub cluster: ClusterId,
-    /// The members that begin the cluster together, ascending by id; none if it exists already.
+    /// The members of the initial cluster, sorted by ID; empty if the member joins an existing cluster.
     pub founders: Vec<membership::Member>,
 }
 
@@ -664,7 +667,7 @@ impl Identity {
         Ok(Self { member: own.id, cluster: membership::cluster_id(&ids), founders })
     }
 
-    /// Hard state and entries that make a new member know its cluster.
+    /// Returns the hard state and the configuration changes that add the founders.
     pub(crate) fn bootstrap(&self) -> (HardState, Vec<Entry>) {
         if self.founders.is_empty() {
             return Default::default();
@@ -679,7 +682,7 @@ pub(crate) fn load_cluster(paths: &Paths, scan: &Scan) -> Result<Cluster, BootEr
     scan.load_cluster().map_err(|error| paths.bad_backend(error))
 }
 
-/// Raft as of the WAL and what the backend has applied of it.
+/// Restores Raft from the WAL, with the backend's consistent index as the applied index.
 fn restore_raft(
     config: &BootConfig,
     paths: &Paths,
@@ -704,7 +707,7 @@ fn restore_raft(
         uncommitted_bytes_max: UNAPPLIED_BYTES_MAX,
         // A follower with a slow disk acknowledges late, and serves its clients from what is in flight. Go queues 4,096.
         inflight: raft::InflightLimits { messages: 4000, bytes: 64 << 20 },
-        // Members that start together must not all stand for election together.
+        // Members that start together need different election timeouts, to avoid split votes.
         seed: own.0 ^ config.now_ms.rotate_left(32),
         ..raft::Config::new(own)
     };
@@ -774,7 +777,7 @@ fn assemble(
     stage.catches_up_to(LogIndex(log.hard_state.commit));
     let orphaned_alarms = OrphanedAlarms::at_boot(log.snapshot.term, &log.entries, stage.applier().alarms());
     if let Some(compacted) = interrupted {
-        // Interrupted: its index part is redone as well, which changes nothing that is done already.
+        // This repeats the compaction of the key index too, which is idempotent.
         stage.resume_compaction(compacted);
     }
     let history = history::restore(&disk, paths, &log, &mut stage, config.now_ms)?;
@@ -797,5 +800,5 @@ fn assemble(
     })
 }
 
-/// What an auth store starts with.
+/// The revision of a new auth store.
 const FIRST_AUTH_REVISION: [u8; 8] = 1u64.to_be_bytes();

@@ -1,6 +1,6 @@
-//! A fenced member listens to its peers before it gives up: what they showed once may no longer be so.
+//! Before a fenced member exits, it checks with its peers whether the reason for the fence still holds.
 //!
-//! It neither votes nor acknowledges meanwhile. What it listens for depends on the finding; see [`Question`].
+//! Meanwhile it neither votes nor acknowledges entries. The evidence that it needs depends on that reason; see [`Question`].
 
 mod rollback;
 
@@ -20,9 +20,9 @@ use std::collections::BTreeMap;
 use types::MemberId;
 use vfs::Disk;
 
-/// Election timeouts after which a review without a finding ends.
+/// Election timeouts after which an inconclusive review upholds the fence.
 const REVIEW_ELECTIONS: u64 = 10;
-/// Election timeouts that a finding waits for the opposite one. A Go member without a leader speaks once in that time.
+/// Election timeouts for which a tentative outcome must stay uncontradicted. A Go member without a leader campaigns in that time.
 const HEARING_ELECTIONS: u64 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,12 +35,12 @@ pub(crate) enum Outcome {
 
 /// What would disprove the finding.
 enum Question {
-    /// It had lost an entry. Has the cluster lost it too, or has it a new leader?
+    /// The member lost an acknowledged entry. Has the cluster lost it too, or elected a new leader?
     Rollback(Rollback),
     /// Its history differed from the quorum's. Has a quorum the same digest now?
     Divergence { digest: Digest, peers: BTreeMap<MemberId, Peer> },
-    /// It is a sole voter, and a stranger led it. Is that leader gone? The member list has no peer whose promises the fence
-    /// could protect, so silence is enough.
+    /// The member is a sole voter, and a leader outside its member list contacted it. Is that leader gone? There is no other voter that the
+    /// fence could protect, so it is lifted if no leader sends anything.
     Stranger { is_heard: bool },
 }
 
@@ -56,18 +56,18 @@ pub(crate) struct FenceReview {
     began_at: Option<u64>,
     leaning: Option<(Outcome, u64)>,
     report_at: u64,
-    /// A peer says so, and none will tell this member anything more.
+    /// A peer has reported that this member was removed, so no further messages will arrive.
     is_removed: bool,
 }
 
 impl FenceReview {
-    /// `None` unless the directory has a fence that peers can disprove.
+    /// Starts a review. Returns `None` unless the directory has a fence that peers can disprove.
     pub fn begin(disk: &dyn Disk, config: &BootConfig) -> Option<Self> {
         let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
         let (fence, log) = (Fence::read(disk, &paths.data).ok()??, read_log(disk, &paths).ok()?);
         let question = match Finding::read(disk, &paths).bar {
             _ if fence.is_of_sole_voter() => Question::Stranger { is_heard: false },
-            // The peers' member lists tell about a directory that has never served; see `Fence::is_obsolete`.
+            // For a directory that has never served, the peers' member lists decide; see `Fence::is_obsolete`.
             _ if fence.members.is_empty() || fence.unpublished().is_some() => return None,
             Some(Bar::LostEntries(Some(lost))) => {
                 Question::Rollback(Rollback::new(log.own(), lost, log.last_index()))
@@ -136,7 +136,7 @@ impl FenceReview {
         self.connected.iter().map(|to| report.encode(self.info.member, *to)).collect()
     }
 
-    /// `None` while the review goes on.
+    /// Returns the outcome, or `None` while the review is in progress.
     pub fn outcome(&mut self, now: u64) -> Option<Outcome> {
         let voters: Vec<_> = self.fence.members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect();
         let leaning = match &self.question {
@@ -158,7 +158,7 @@ impl FenceReview {
     }
 }
 
-/// A quorum must have this member's digest as far as both logs go, and no peer another one.
+/// Upholds the fence if any peer's digest differs. Lifts it if a quorum has this member's digest up to the end of the shorter Raft log.
 fn compare(
     digest: &Digest,
     peers: &BTreeMap<MemberId, Peer>,

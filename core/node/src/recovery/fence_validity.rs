@@ -1,4 +1,4 @@
-//! A fence is a finding about one WAL and one member list. It is void once the directory has others.
+//! A fence applies to one WAL and one member list. It is void once either has been replaced.
 //!
 //! Go etcd and `etcdutl` ignore the file, so it outlives what an operator does with them.
 
@@ -7,9 +7,9 @@ use crate::recovery::boot::LogContent;
 use crate::recovery::lost_wal::{Fence, Finding};
 use crate::recovery::repair::members_of;
 
-/// Whether the fence says nothing about `log`. If that differs from the peers' after all, the next comparison finds it.
+/// Whether the fence no longer applies to `log`. If that still differs from the peers' history, the next comparison detects it.
 pub(crate) fn is_void(fence: &Fence, finding: &Finding, log: &LogContent) -> bool {
-    // Such a fence guards files that are being moved or rewritten.
+    // A fence without a member ID guards files that are being moved or rewritten.
     let Some(own) = fence.own else { return false };
     let is_of_other_member = own != log.own();
     // Only a leader's entries or a forced new cluster make a WAL grow, and oxetcd takes neither while it is fenced.

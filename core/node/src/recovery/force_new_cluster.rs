@@ -1,8 +1,7 @@
-//! A member alone on the data of a cluster that is lost: `--force-new-cluster`.
+//! `--force-new-cluster`: turns a member of a lost cluster into a cluster of one.
 //!
-//! Changes of the membership are written as if they had been committed, as in etcd. But where etcd gives up the entries after
-//! the last commit index that it finds in the WAL, all of them count here: what a quorum had was acknowledged, and this member
-//! may not have heard of it.
+//! As in etcd, the membership changes are appended as if they had been committed. Unlike etcd, oxetcd keeps the entries after the WAL's
+//! commit index: they may have been committed and acknowledged before this member learned of it.
 
 use crate::recovery::boot::LogContent;
 use apply::Payload;
@@ -19,8 +18,8 @@ pub(crate) fn is_go_backup(cluster: &Cluster) -> bool {
     cluster.members().flat_map(|member| &member.peer_urls).eq(["http://use-flag--force-new-cluster:2080"])
 }
 
-/// Ends the Raft log with the removal of all other members; returns what has to be appended. None if the member joined so
-/// late that its log does not name it yet: others have more than it.
+/// Appends the removal of all other members to `log`, and returns the hard state and entries to write to the WAL. Returns `None` if the
+/// member has not yet replicated its own addition.
 ///
 /// `cluster` is that of the backend, which has applied everything up to `consistent`.
 pub(crate) fn force_new_cluster(

@@ -1,4 +1,4 @@
-//! The database of another cluster, as a restore and a standby take it over.
+//! Adapts the database of another cluster, for a restore or a standby.
 
 use crate::recovery::restore::Scan;
 use backend::Bucket;
@@ -21,13 +21,13 @@ pub(crate) async fn open(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path) -> bolt::Re
     Ok((db, scan))
 }
 
-/// Puts the members of the new cluster in place of all that were.
+/// Returns a batch that replaces all current and removed members with `founders`, and the resulting cluster.
 pub(crate) fn membership_changes(
     scan: &Scan,
     founders: &[membership::Member],
 ) -> Result<(bolt::Batch, Cluster), membership::Error> {
     let mut batch = bolt::Batch::new();
-    // Old releases have fewer.
+    // Databases of old releases lack some buckets.
     Bucket::ALL.iter().for_each(|bucket| batch.ensure_bucket(bucket.name().as_bytes()));
     let members = Bucket::Members.name().as_bytes();
     scan.members.keys().for_each(|key| batch.delete(members, key.clone()));

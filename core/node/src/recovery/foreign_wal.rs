@@ -21,7 +21,7 @@ const REMEDY: &str = "start with the --wal-dir that the restore was given, or wi
 const GO_REMEDY: &str = "if Go etcd ran on these directories and was killed at its first write, the WAL is the right one: \
                          start Go etcd once more and stop it gracefully. Otherwise ";
 
-/// Rejects a WAL that does not belong to the backend of `scan`. `is_sealed` tells that oxetcd wrote the backend last.
+/// Rejects a WAL that does not belong to the backend of `scan`. `is_sealed` means that oxetcd wrote the backend last.
 pub(crate) fn check(
     disk: &dyn Disk,
     paths: &Paths,
@@ -106,7 +106,8 @@ fn is_at_bootstrap(scan: &Scan) -> bool {
         && scan.load_cluster().is_ok_and(|cluster| scan.consistent().0 <= cluster.members().len() as u64)
 }
 
-/// Whether the backend has applied another entry than `log` has committed. Only etcd 3.6 and later keep the term current.
+/// Whether the backend and `log` disagree on the term of the committed entry at the consistent index. Only etcd 3.6 and later keep the
+/// backend's term current.
 fn has_other_term(scan: &Scan, log: &LogContent) -> bool {
     scan.meta.contains_key(backend::META_STORAGE_VERSION)
         && scan.consistent().0 <= log.hard_state.commit

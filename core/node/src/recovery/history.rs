@@ -1,4 +1,5 @@
-//! The history digest at boot: that of the cluster's origin, that of the file and the WAL, or a new lineage.
+//! Restores the history digest at boot. It comes from the history file and the WAL, or from the cluster's initial state; otherwise a new
+//! lineage begins.
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::integrity::history::History;
@@ -15,7 +16,7 @@ use vfs::Disk;
 
 const REPORTED_MARKS: usize = 32;
 
-/// Gives `stage` its digest, and returns the member's comparisons.
+/// Sets the digest of `stage`, and returns the state for comparing histories with peers.
 pub(crate) fn restore(
     disk: &Arc<dyn Disk>,
     paths: &Paths,
@@ -30,7 +31,7 @@ pub(crate) fn restore(
     let boot = [log.own().0, now_ms, head.index, log.entries.len() as u64].into_iter().fold(0, mix);
     let never_ran =
         log.snapshot.term <= FIRST_TERM && log.entries.iter().all(|entry| entry.term <= FIRST_TERM);
-    // A member that was restored alone has no other origin to compare with, and is spared the read.
+    // A member that was restored alone has no peer to compare its initial state with, so that state is not hashed.
     let has_origin = never_ran && (head.index == 0 || stage.applier().cluster().members().len() > 1);
     let saved = file.load().filter(|_| !never_ran).and_then(|checkpoint| {
         let digest =
@@ -82,13 +83,13 @@ pub(crate) fn digest_of_log(disk: &dyn Disk, paths: &Paths, log: &LogContent) ->
     checkpoint.digest_at(last, (log.snapshot.index, log.snapshot.term), &log.entries)
 }
 
-/// Removes the file, because the backend may no longer follow from the entries that the digest covers.
+/// Removes the history file, because the backend may no longer follow from the entries that the digest covers.
 pub(crate) fn forget(disk: &dyn Disk, paths: &Paths) -> vfs::Result<()> {
     HistoryFile::remove(disk, &paths.member)
 }
 
-/// What two snapshots of one moment share, whichever members they are from. Go etcd 3.4 salts passwords on each member,
-/// so only the auth revision stands for them.
+/// Hashes keys, auth store and lease IDs, so that snapshots of one state hash equally on all members. Passwords are covered only by the
+/// auth revision, because Go etcd 3.4 salts them on each member.
 fn state_hash(stage: &mut ApplyStage) -> mvcc::Result<u64> {
     let mut read = mvcc::HashRead::new(stage.publish().store, 0)?;
     let keys = loop {

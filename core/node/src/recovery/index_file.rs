@@ -12,6 +12,6 @@ pub(crate) fn path(paths: &Paths) -> PathBuf {
 
 /// Makes the next boot read and verify every page.
 pub(crate) fn forget(disk: &dyn Disk, paths: &Paths) {
-    // If the file stays, a read or the scrub finds what that boot would have found.
+    // If the removal fails, a later read or the scrub still detects any corruption.
     let _ = IndexWriter::remove(disk, &path(paths));
 }

@@ -8,7 +8,7 @@ use backend::Bucket;
 use membership::Cluster;
 use types::Version;
 
-/// What a directory has to allow.
+/// The flags that a data directory must be compatible with.
 pub(crate) struct Demands {
     pub hold: Option<Version>,
     pub max_learners: usize,
@@ -20,7 +20,7 @@ impl Demands {
     }
 }
 
-/// Everything that makes a directory one that this release must not serve.
+/// Validates the buckets, the versions, the member's own membership, the snapshot index and the entries to replay.
 pub(crate) fn check(
     demands: &Demands,
     paths: &Paths,
@@ -80,8 +80,8 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootErr
             "failed to find database snapshot file (snap: snapshot file doesn't exist): backend consistent index \
              {consistent} is older than the WAL's snapshot index {snapshot}; check --wal-dir, or replace the member"
         );
-        // Unless it is another member's, it has lost writes, or was created empty in place of a lost one.
-        // A sole member stops on a sound older copy, as in etcd: its operator may have meant to go back to it.
+        // Unless the backend is another member's, it has lost writes or was recreated empty, and is repaired. A sole member rejects an
+        // intact older copy instead, as in etcd: its operator may have meant to roll back to it.
         let cluster = load_cluster(paths, scan)?;
         let repairs = consistent == 0 || cluster.member(log.own()).is_some() && cluster.members().len() > 1;
         return Err(if repairs { paths.bad_backend(reason) } else { paths.inconsistent(reason) });
@@ -89,7 +89,7 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootErr
     Ok(())
 }
 
-/// Every entry that would be applied is one that this release can apply.
+/// Checks that this release can apply every entry after the consistent index.
 fn check_entries(
     demands: &Demands,
     paths: &Paths,

@@ -17,7 +17,7 @@ use vfs::{Cx, Disk, OpenMode};
 pub(crate) struct LossRecord {
     pub own: MemberId,
     pub term: u64,
-    /// All of them, as a peer or the data directory knew them.
+    /// All members of the cluster, according to a peer or the data directory.
     pub members: Vec<Member>,
 }
 
@@ -26,7 +26,7 @@ fn path(paths: &Paths) -> PathBuf {
 }
 
 impl LossRecord {
-    /// It must be durable before the WAL that it is about can boot.
+    /// Writes and fsyncs the file. Call it before the WAL becomes bootable, or the member could vote after a crash.
     pub async fn write(&self, cx: &Cx, disk: &dyn Disk, paths: &Paths) -> vfs::Result<()> {
         let head = [self.own.to_string(), self.term.to_string()];
         let lines: Vec<String> = head.into_iter().chain(self.members.iter().map(Member::to_json)).collect();
@@ -40,14 +40,14 @@ impl LossRecord {
     pub fn read(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> vfs::Result<Option<Loss>> {
         let Some(bytes) = read_small(disk, &path(paths))? else { return Ok(None) };
         let mut lines = bytes.split(|byte| *byte == b'\n');
-        // A record that does not parse counts, and protects as much as any.
+        // A malformed file still marks the Raft log as lost.
         let own = lines.next().and_then(|line| membership::parse_member_id(line).ok()).unwrap_or(log.own());
         let term = lines.next().and_then(|line| str::from_utf8(line).ok()?.parse().ok()).unwrap_or(0);
         let loss = Loss {
             path: path(paths),
             members: lines.filter_map(|line| Member::from_json(line).ok()).collect(),
         };
-        // After a program that ignores the record has voted with this WAL, there is no promise left to keep.
+        // If a program that ignores the file has since cast a forbidden vote with this WAL, abstaining no longer protects anything.
         let HardState { term: vote_term, vote, .. } = log.hard_state;
         let is_forbidden = vote == own.0 || vote != 0 && loss.participation() == Participation::Abstains;
         Ok(Some(loss).filter(|_| own == log.own() && !(is_forbidden && vote_term > term)))

@@ -20,7 +20,7 @@ pub const REMEDY: &str = "start the member on an empty data directory with --ini
      replace the member (etcdctl member replace, or --auto-rejoin), or restore a snapshot if quorum is lost";
 
 const FENCE: &str = "fenced";
-/// A fence for another history that was lifted because the peers had been restored meanwhile.
+/// The new name of a fence for a diverged history, once it was lifted because the peers had been restored too.
 const LIFTED: &str = "fenced.lifted";
 const FENCE_BYTES_MAX: usize = 1 << 16;
 const ASIDE_PREFIX: &str = "replaced-";
@@ -62,7 +62,7 @@ impl Fence {
     /// The fence of `data_dir`, if it has one.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// The file exists but cannot be read.
     pub fn read(disk: &dyn Disk, data_dir: &Path) -> vfs::Result<Option<Self>> {
         let Some(bytes) = content(disk, &Paths::new(data_dir, None))? else { return Ok(None) };
         let mut lines = bytes.split(|byte| *byte == b'\n');
@@ -86,17 +86,17 @@ pub(crate) fn read_small(disk: &dyn Disk, path: &Path) -> vfs::Result<Option<Vec
     Ok(Some(bytes))
 }
 
-/// What a fence says between the member's ID and the member list. Each release skips the lines that it does not know.
+/// The reason for a fence, stored between the member's ID and the member list. Each release skips the lines that it does not know.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Finding {
-    /// oxetcd 0.2.0 wrote none.
+    /// Why the member must not vote; oxetcd 0.2.0 did not record it.
     pub bar: Option<Bar>,
     /// The term and index of the last entry in the Raft log; oxetcd 0.3.0 wrote none.
     pub wal_end: Option<(u64, u64)>,
 }
 
 impl Finding {
-    /// `bar`, about the log of `raft`.
+    /// Combines `bar` with the current end of the Raft log.
     pub fn new(bar: Bar, raft: &raft::Raft) -> Self {
         let last = raft.status().last;
         Self { bar: Some(bar), wal_end: raft.term_of(last).map(|term| (term.0, last.0)) }
@@ -141,7 +141,7 @@ fn is_diverged(disk: &dyn Disk, paths: &Paths) -> bool {
 }
 
 impl BootError {
-    /// Whether the WAL is lost, corrupt or rolled back, so that the member can return only under a new ID.
+    /// Whether the WAL is lost, corrupt or rolled back, so that the member must not vote with this directory.
     pub fn is_lost_wal(&self) -> bool {
         use wal::Error::{Corrupt, NoSegment, SnapshotMismatch};
         match self {
@@ -184,12 +184,12 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
 /// Durably keeps the member of `data_dir` from starting. An existing fence stays as it is.
 ///
 /// # Errors
-/// Those of the disk.
+/// Writing or fsyncing the file failed.
 pub async fn fence(cx: &Cx, disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> vfs::Result<()> {
     fence_for(cx, disk, data_dir, fence, &Finding::default()).await
 }
 
-/// [`fence`] with its reason.
+/// Like [`fence`], and records `finding` as the reason.
 pub(crate) async fn fence_for(
     cx: &Cx,
     disk: &dyn Disk,
@@ -215,7 +215,7 @@ pub(crate) async fn fence_for(
 /// Removes the fence, if any: it is void or disproved, or the member founds a new cluster.
 ///
 /// # Errors
-/// Those of the disk.
+/// Removing the file or fsyncing its directory failed.
 pub async fn unfence(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<()> {
     let dir = Paths::new(data_dir, None).member;
     if disk.exists(&dir.join(FENCE))? {
@@ -228,7 +228,7 @@ pub async fn unfence(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<(
 /// Lifts a fence that [is obsolete](Fence::is_obsolete), unless the restored peers have confirmed it. Returns whether it did.
 ///
 /// # Errors
-/// Those of the disk.
+/// Renaming or removing the file, or fsyncing its directory, failed.
 pub async fn lift_obsolete(cx: &Cx, disk: &dyn Disk, data_dir: &Path) -> vfs::Result<bool> {
     let paths = Paths::new(data_dir, None);
     if is_confirmed(disk, &paths) {
@@ -281,7 +281,7 @@ pub fn is_restored(disk: &dyn Disk, data_dir: &Path, fence: &Fence) -> bool {
 /// The fence is written first and moved last, so what a crash leaves cannot boot, and the next call continues.
 ///
 /// # Errors
-/// Those of the disk.
+/// A file operation or an fsync failed.
 pub async fn set_aside(
     cx: &Cx,
     disk: &dyn Disk,

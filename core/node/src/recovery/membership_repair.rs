@@ -1,13 +1,12 @@
-//! Who the members are, where an older release may have left the records in the database wrong.
+//! Corrects the member records that older releases of Go etcd leave wrong in the backend.
 //!
-//! Go etcd up to 3.6 starts without them, so it does not show there:
-//! * Voters and learners are those of the snapshot and the changes after it. Up to 3.5.19 the record of a promoted member stays
-//!   that of a learner, also in a database that such a member has sent to a later one.
-//! * Up to 3.5, everything else is that of snapshot file and log. Up to 3.5.19 a record that exists is never written again, so it has
-//!   no URLs for clients; up to 3.5.25 a member that is gone may still have one, and after `snapshot restore` of 3.4 those of the
-//!   old cluster have.
+//! Go etcd up to 3.6 does not boot from these records, so it does not notice:
+//! * It takes voters and learners from the snapshot and the later configuration changes. Up to 3.5.19 a promoted member stays recorded as a
+//!   learner, also in a database that is sent to a newer release.
+//! * Up to 3.5 it takes everything else from the `.snap` file and the WAL. Up to 3.5.19 it never updates a record, which therefore lacks
+//!   client URLs. Up to 3.5.25 a removed member may keep its record, and `snapshot restore` of 3.4 keeps those of the old cluster.
 //!
-//! A member that believed such records could lead alone. From 3.7 on they are what Raft starts with, and right.
+//! A member that trusted such records could elect itself without a quorum. From 3.7 on, Raft starts from the records and they are correct.
 
 use crate::member::internal::alarms::FIRST_TERM;
 use crate::recovery::boot::LogContent;
@@ -21,7 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{LogIndex, MemberId, Term, Version};
 use vfs::{Cx, Disk};
 
-/// Corrects `cluster`, as the records have it, and returns what must be written. Where nothing says better, they stand.
+/// Corrects `cluster`, which was loaded from the backend, and returns the writes that persist the corrections. A record stays unless the
+/// `.snap` file or the WAL contradicts it.
 pub(crate) fn correct(
     cluster: &mut Cluster,
     disk: &dyn Disk,
@@ -30,7 +30,7 @@ pub(crate) fn correct(
     log: &LogContent,
 ) -> Vec<Write> {
     let written_by = scan.version(&scan.meta, backend::META_STORAGE_VERSION).and_then(Result::ok);
-    // The tool of 3.4 restores the snapshot of any release, and leaves its records as they are.
+    // `etcdctl` 3.4 restores a snapshot of any release, and leaves its records unchanged.
     let is_restored_by_34 = log.snapshot.term == FIRST_TERM
         && scan.consistent().0 == log.snapshot.index
         && log.snapshot.conf_state.as_ref().is_none_or(|state| state.voters.is_empty());
@@ -44,14 +44,14 @@ pub(crate) fn correct(
     let roles = roles(log, snapshot.as_ref(), applied());
     let told = if written_by.is_none() { replay(log, snapshot.as_ref(), applied(), cluster) } else { None };
     let members: Vec<Member> = match &told {
-        // Who has joined and heard nothing yet knows the others from the records alone.
+        // A member that has joined but received no entries knows its peers only from the records.
         Some(told) if told.members().len() == 0 => return Vec::new(),
         Some(told) => told.members().map(|member| with_attributes(member.clone(), cluster)).collect(),
         None => cluster.members().cloned().collect(),
     };
     let members = members.into_iter().map(|member| {
         let is_learner = match roles.get(&member.id) {
-            // 3.6 may have lost an addition or a promotion in its snapshots, which has its record all the same.
+            // The snapshots of 3.6 may lack an addition or a promotion that the backend has recorded.
             Some(is_learner) if told.is_some() || !is_learner => *is_learner,
             _ => member.is_learner,
         };
@@ -60,7 +60,7 @@ pub(crate) fn correct(
     cluster.replace_members(members, told.iter().flat_map(Cluster::removed))
 }
 
-/// A snapshot file leaves out the name of who has not told its URLs.
+/// Fills in name and client URLs from `records`. A `.snap` file omits the name of a member that has not published its URLs.
 fn with_attributes(member: Member, records: &Cluster) -> Member {
     match records.member(member.id).filter(|_| member.client_urls.is_empty()) {
         Some(Member { name, client_urls, .. }) => {
@@ -72,15 +72,14 @@ fn with_attributes(member: Member, records: &Cluster) -> Member {
 
 /// The members after the `applied` entries, and whether each is a learner; also those whose addition was rejected.
 ///
-/// The database has this as well (`confState`), but there it may be older: `snapshot restore` and 3.4 leave it alone, and etcd
-/// goes through all changes since the snapshot again whenever it starts. What counts here although it was rejected is the promotion of a
-/// learner that had moved, up to 3.5.30.
+/// The backend's `confState` may be stale: `snapshot restore` and etcd 3.4 do not update it, and etcd replays all changes since the
+/// snapshot at each start. One rejected change takes effect here: up to 3.5.30, the promotion of a learner whose URLs had changed.
 fn roles<'a>(
     log: &LogContent,
     snapshot: Option<&Snapshot>,
     applied: impl Iterator<Item = &'a Entry>,
 ) -> BTreeMap<MemberId, bool> {
-    // 3.4 has it in the file alone.
+    // etcd 3.4 stores the configuration only in the `.snap` file.
     let starts = [log.snapshot.conf_state.as_ref(), snapshot.map(|file| &file.metadata.conf_state)];
     let start = starts.into_iter().flatten().find(|start| !start.voters.is_empty());
     let start = start.cloned().unwrap_or_default();
@@ -99,7 +98,8 @@ fn roles<'a>(
     roles
 }
 
-/// The cluster as snapshot file and log have it; none without the file. The `records` only tell which additions were rejected.
+/// Rebuilds the cluster from the `.snap` file and the WAL; `None` if that file is unusable. `records` only shows which additions were
+/// rejected.
 fn replay<'a>(
     log: &LogContent,
     snapshot: Option<&Snapshot>,
@@ -120,22 +120,22 @@ fn replay<'a>(
         {
             continue;
         }
-        // What cannot be served is no obstacle here: it was applied already, and none of it is about members.
+        // An unsupported entry does not matter here: it was applied already, and does not change the membership.
         let _ = told.take(&payload);
     }
     Some(told.cluster)
 }
 
-/// The file of the snapshot that the WAL begins at. Etcd goes on without one that a crash has spoiled.
+/// Loads the `.snap` file of the snapshot at which the WAL was opened. As in etcd, a missing or corrupt file is tolerated.
 fn snapshot_file(disk: &dyn Disk, paths: &Paths, log: &LogContent) -> Option<Snapshot> {
     let name = SnapshotName { term: Term(log.snapshot.term), index: LogIndex(log.snapshot.index) };
     snap::load(disk, &paths.snap.join(name.to_string())).ok()
 }
 
-/// Writes what [`correct`] has found; returns the members that it is about.
+/// Commits the corrections from [`correct`], and returns the IDs of the affected members.
 ///
 /// # Errors
-/// Those of the disk.
+/// The backend commit failed.
 pub(crate) async fn write(cx: &Cx, db: &mut bolt::Db, corrections: Vec<Write>) -> bolt::Result<Vec<String>> {
     let members: BTreeSet<_> =
         corrections.iter().map(|write| String::from_utf8_lossy(&write.key).into_owned()).collect();

@@ -8,7 +8,7 @@ use crate::recovery::{checksums, index_file};
 use std::sync::Arc;
 use vfs::{Cx, Disk};
 
-/// As [`open_backend`], from the index file if possible. The event tells what became of an index file.
+/// Like [`open_backend`], but uses the index file if possible. The event reports whether an existing index file was used.
 pub(super) async fn open_indexed(
     cx: &Cx,
     disk: &Arc<dyn Disk>,

@@ -1,4 +1,4 @@
-//! Where the parts of a data directory lie, and making its directories.
+//! The layout of a data directory, and the creation of its directories.
 
 use crate::recovery::boot::BootError;
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ pub(crate) struct Paths {
 }
 
 impl Paths {
-    /// `wal_dir` is that of the flag, if the WAL is elsewhere.
+    /// `wal_dir` is the value of `--wal-dir`, if set.
     pub fn new(data_dir: &Path, wal_dir: Option<&Path>) -> Self {
         let data = data_dir.to_owned();
         let member = data.join("member");
@@ -48,13 +48,12 @@ impl Paths {
         Ok(names.iter().filter_map(|name| snap::SnapshotName::parse(name)).collect())
     }
 
-    /// The directory that the WAL's lies in.
+    /// The parent of the WAL directory.
     pub fn above_wal(&self) -> &Path {
         parent(&self.wal)
     }
 
-    /// Makes each directory durable in its parent: those in `made`, and also what an earlier start may have made and not
-    /// synced.
+    /// Fsyncs the parents of the directories in `made`, and of those that an earlier start may have created without an fsync.
     pub async fn sync_dirs(&self, cx: &Cx, made: &[PathBuf]) -> vfs::Result<()> {
         let likely = [self.snap.as_path(), &self.member, &self.data, self.above_wal()].map(Path::to_path_buf);
         let parents: BTreeSet<PathBuf> = made
@@ -70,7 +69,7 @@ impl Paths {
     }
 }
 
-/// Makes `dir` and those above it; returns those that were missing.
+/// Creates `dir` and its ancestors; returns those that were missing.
 pub(crate) fn make_dirs(disk: &dyn Disk, dir: &Path) -> vfs::Result<Vec<PathBuf>> {
     let missing = missing_dirs(disk, dir)?;
     disk.create_dir_all(dir, DIR_MODE)?;
@@ -102,5 +101,5 @@ fn parent(path: &Path) -> &Path {
 }
 
 const DIR_MODE: u32 = 0o700;
-/// Marks the reason, as [`BootError`] cannot gain a variant.
+/// The prefix of a reason that means a corrupt backend. A new variant of [`BootError`] would break the public API.
 pub(crate) const BAD_BACKEND: &str = "unusable backend: ";

@@ -1,4 +1,4 @@
-//! Who a data directory belongs to, read without booting it.
+//! Reads the IDs and the member list of a data directory without booting it.
 
 use crate::recovery::boot::{open_to_read, read_log};
 use crate::recovery::lost_wal::Fence;
@@ -22,7 +22,7 @@ pub fn members(disk: &dyn Disk, data_dir: &Path) -> Vec<Member> {
     of_backend().or_else(|| Some(Fence::read(disk, data_dir).ok()??.members)).unwrap_or_default()
 }
 
-/// The IDs in the WAL, all of which it reads.
+/// Returns the cluster and member IDs from the WAL. It reads the whole WAL.
 pub fn identity(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Option<(ClusterId, MemberId)> {
     let info = read_log(disk, &Paths::new(data_dir, wal_dir)).ok()?.info();
     Some((info.cluster, info.member))
@@ -33,7 +33,7 @@ pub fn member_id(disk: &dyn Disk, data_dir: &Path, wal_dir: Option<&Path>) -> Op
     wal::newest_metadata(disk, &Paths::new(data_dir, wal_dir).wal).map(|metadata| MemberId(metadata.node_id))
 }
 
-/// As much of these small `buckets` as can be read.
+/// Scans these small `buckets`, each up to its first read error.
 pub(crate) fn scan_buckets(root: &bolt::Root, buckets: &[Bucket]) -> Scan {
     let mut scan = Scan::default();
     for name in buckets.iter().map(|bucket| bucket.name().as_bytes()) {

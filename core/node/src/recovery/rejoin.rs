@@ -67,8 +67,8 @@ impl Rejoining {
         Self { is_new: false, ..Self::of_empty(Founding::Never) }
     }
 
-    /// Whether the peers must be asked before a directory with this `fence` is opened; its review would take their silence for
-    /// consent.
+    /// Whether the peers must be asked before a directory with this `fence` is opened. Its review would lift the fence if no leader sent
+    /// anything.
     pub fn precedes_review(fence: &Fence) -> bool {
         fence.is_of_sole_voter()
     }
@@ -139,8 +139,8 @@ impl Rejoining {
     }
 }
 
-/// Whether the fenced sole voter has peers that run with other voters. Once they have removed it they send it nothing, so a
-/// review would lift the fence, and the member would serve its old data beside them.
+/// Whether the peers of a fenced sole voter list other voters. Once they have removed the member they send it nothing, so a review would
+/// lift the fence, and the member would serve its stale data as a second cluster.
 fn is_outgrown(fence: &Fence, peers: &[Peer]) -> bool {
     let is_new_voter = |member: &Member| !member.is_learner && Some(member.id) != fence.own;
     fence.is_of_sole_voter() && bootstrap::member_lists(peers).concat().iter().any(is_new_voter)

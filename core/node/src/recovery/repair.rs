@@ -1,4 +1,4 @@
-//! A member with a sound WAL and no usable backend gets a new one (decision 16).
+//! Replaces the unusable backend of a member whose WAL is intact (decision 16).
 //!
 //! It keeps its identity and votes, but acknowledges no entries and never campaigns. It tries, in order: a snapshot from
 //! any oxetcd peer, its own complete WAL, and a snapshot from a leader that knows only Raft. The bad file stays in place
@@ -54,7 +54,7 @@ pub struct Repair {
     disk: Arc<dyn Disk>,
     config: BootConfig,
     paths: Paths,
-    /// Without its entries.
+    /// The WAL's metadata, snapshot record and hard state; its entries have moved to `raft`.
     log: LogContent,
     wal: Wal,
     /// Decides terms and votes. It is in no configuration, so it cannot campaign.
@@ -66,7 +66,7 @@ pub struct Repair {
     can_rebuild: bool,
     /// The database of the WAL's newest snapshot, if a crash has interrupted its install.
     received: Option<PathBuf>,
-    /// What to undo in the backend itself.
+    /// Corruption that has touched no data, and can be undone in place.
     harmless: Option<bolt::Diagnosis>,
     tick_at: u64,
     pacing: Pacing,
@@ -209,7 +209,7 @@ impl Repair {
             outgoing.extend(self.tick(now)?);
         }
         if self.unknown.is_some() && self.sources.has_asked_all() {
-            // The peer that knew may be gone. The next boot looks again.
+            // The peer that knew the entry's outcome may be gone. The next boot checks again.
             return Ok(RepairStep::Repaired { from: None });
         }
         let is_wanted = self.can_rebuild && (self.is_alone || self.sources.has_waited());
@@ -225,7 +225,7 @@ impl Repair {
         if self.disk.list(&self.paths.snap)?.iter().any(|name| name.starts_with("tmp-received")) {
             return Ok(None);
         }
-        // A file system that does not tell counts as having room.
+        // If the free space is unknown, assume that there is enough.
         let free = self.disk.make_room(&self.paths.snap, 0).unwrap_or(u64::MAX);
         self.pacing.free_bytes =
             free.saturating_add(SnapshotReceiver::reserved_bytes(&*self.disk, &self.paths.snap));
@@ -234,7 +234,7 @@ impl Repair {
         Ok(self.sources.tick())
     }
 
-    /// Returns false if the disk is full. No failure leaves a temporary file.
+    /// Rebuilds the backend from the WAL. Returns false if the disk is full. A failed attempt removes its temporary file.
     async fn rebuild(&mut self, cx: &Cx, now: u64) -> Result<bool, BootError> {
         let path = self.paths.snap.join("db.tmp");
         let mut result = rebuild::run(cx, &self.disk, &self.config, &self.paths, &self.log, &path).await;
@@ -271,7 +271,7 @@ impl Repair {
     }
 
     async fn take_message(&mut self, cx: &Cx, message: Message) -> Result<Vec<Message>, BootError> {
-        // Only a backend that cannot be used is worth an election.
+        // A reaction may force an election, which only an unusable backend justifies.
         let reaction =
             self.sources.react(&message, self.raft.status().term).filter(|_| self.unknown.is_none());
         let message = match message.r#type() {
@@ -289,7 +289,7 @@ impl Repair {
             }
             return Err(broken(error));
         }
-        // Heartbeat responses, on which `sources` decides.
+        // Drop Raft's heartbeat responses: `sources` decides whether to respond.
         self.raft.take_messages();
         let mut outgoing = Vec::new();
         if let Some(persist) = self.raft.take_persist() {
@@ -308,7 +308,7 @@ impl Repair {
         let commit = self.raft.status().commit;
         let own_term = self.raft.term_of(commit.min(LogIndex(index))).map_or(term, |own| own.0);
         if own_term > term || own_term < term && index <= commit.0 {
-            // It is of another history than the committed entries in the WAL.
+            // The snapshot conflicts with the committed entries in the WAL, so it belongs to another history.
             let _ = self.disk.remove_file(&received);
             return Ok(false);
         }
@@ -336,7 +336,8 @@ impl Repair {
         Ok(true)
     }
 
-    /// Between the renames there is no backend, which a restart repairs like a corrupt one.
+    /// Moves a corrupt backend aside, and renames `new` into its place. A crash between the renames is safe: the next boot repairs a
+    /// missing backend like a corrupt one.
     async fn replace_backend(&self, cx: &Cx, new: &Path) -> Result<(), BootError> {
         let (disk, paths) = (&*self.disk, &self.paths);
         if self.unknown.is_none() && disk.exists(&paths.db)? {
@@ -354,7 +355,7 @@ impl Repair {
     }
 }
 
-/// The changed pages of the backend, if no data has changed in them. Any failure leaves the other sources.
+/// Diagnoses the backend. Returns `None` if the corruption has touched data or the diagnosis fails.
 fn harmless_changes(disk: &dyn Disk, paths: &Paths) -> Option<bolt::Diagnosis> {
     let file = disk.open(&paths.db, OpenMode::Read).ok()?;
     let diagnosis = bolt::diagnose(disk, &*file, &checksums::path(paths), &mut |_| {}, &mut |_, _| {});

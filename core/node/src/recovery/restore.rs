@@ -1,4 +1,4 @@
-//! Taking up what the backend file holds, in one pass over its leaves (contract C22).
+//! Rebuilds the in-memory state from the backend file, in one pass over its leaves (contract C22).
 
 use super::attachments::Attachments;
 use apply::{Alarm, Leases};
@@ -25,7 +25,7 @@ pub(crate) struct Scan {
     pub auth: BTreeMap<Bytes, Bytes>,
     users: Vec<Bytes>,
     roles: Vec<Bytes>,
-    /// The first thing that does not decode.
+    /// A description of the first malformed record.
     pub bad: Option<String>,
 }
 
@@ -108,7 +108,7 @@ impl Scan {
         Self { index: Restorer::with_workers(workers).within(memory_bytes), ..Self::default() }
     }
 
-    /// Takes one pair of the file; pairs come in order.
+    /// Adds one key-value of the file. The caller passes them in key order.
     pub fn visit(&mut self, bucket: &[u8], key: &[u8], value: &[u8]) {
         let Some(bucket) = Bucket::from_name(bucket) else { return };
         let owned = || (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
@@ -172,7 +172,7 @@ impl Scan {
         index
     }
 
-    /// Index of the last entry in the file; zero in a new one.
+    /// The consistent index, which is that of the last applied entry; zero in a new file.
     pub fn consistent(&self) -> LogIndex {
         let number = self.meta.get(backend::META_CONSISTENT_INDEX);
         LogIndex(number.and_then(|value| value.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes))

@@ -20,7 +20,7 @@ use v2store::Store;
 use vfs::{Cx, Disk};
 use wal::Wal;
 
-/// A backend that is to be started.
+/// The inputs for reconciling a backend with its WAL.
 pub(crate) struct Skew<'a> {
     pub disk: &'a dyn Disk,
     pub paths: &'a Paths,
@@ -82,8 +82,10 @@ impl Skew<'_> {
         Ok(Resolved { cluster, corrections, gap: Some(gap) })
     }
 
-    /// The WAL from a snapshot that the backend has reached, if the newest one has no `.snap` file. With that file, the
-    /// backend alone was replaced, and its operator may have meant to go back to it.
+    /// If the backend is older than the newest snapshot, rereads the WAL from a snapshot that the backend has reached.
+    ///
+    /// If the newest snapshot has its `.snap` file, this needs `--force-new-cluster`: only the backend was replaced then, and the operator
+    /// may have meant to roll back to it.
     fn read_from_older_snapshot(&self, log: &LogContent) -> Result<Option<LogContent>, BootError> {
         let (newest, consistent) = (&log.snapshot, self.scan.consistent().0);
         let name = SnapshotName { term: Term(newest.term), index: LogIndex(newest.index) };
@@ -111,7 +113,7 @@ impl Skew<'_> {
         }
     }
 
-    /// The last entry of `log` that the backend is known to have applied, if it has applied others than `log` holds.
+    /// If the backend has applied entries that `log` lacks, returns the last index that both are known to share.
     fn last_shared_index(&self, log: &LogContent) -> Option<u64> {
         let (consistent, commit) = (self.scan.consistent(), log.hard_state.commit);
         // A later leader replaced the uncommitted end. Etcd 3.4 leaves the term stale, and has no storage version.

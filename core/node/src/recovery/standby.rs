@@ -1,4 +1,4 @@
-//! The data directory of a standby: made empty, then given each base the way that a snapshot from a leader is installed.
+//! The data directory of a standby. It starts empty, and each base is installed like a snapshot from a leader.
 
 use crate::member::durability::log::record_of;
 use crate::member::io::View;
@@ -15,8 +15,8 @@ use types::{LogIndex, MemberId};
 use vfs::{Cx, Disk};
 use wal::Wal;
 
-/// How far a base lies beyond both Raft logs: the standby's, which grows while the base is prepared, and the primary's, so
-/// that none of its simple tokens looks like a login still to come.
+/// How far the index of a base is ahead of both Raft logs. The standby's log grows while the base is prepared. A simple token of the
+/// primary contains a Raft index, which must not look like a login that is not applied yet.
 const INDEX_GAP: u64 = 1 << 20;
 
 /// A database that is ready to replace the state of a standby.
@@ -26,7 +26,7 @@ pub struct Base {
     snapshot: Snapshot,
 }
 
-/// What a base needs of the standby. A view would pin its pages for as long as the base is read.
+/// The standby's state that is needed to prepare a base. It is copied, because a view would pin pages while the base is read.
 #[derive(Clone, Debug)]
 pub struct Own {
     members: Vec<membership::Member>,
@@ -35,7 +35,7 @@ pub struct Own {
 }
 
 impl Own {
-    /// That of the standby which shows `view`.
+    /// Copies it from the standby's `view`.
     pub fn of(view: &View) -> Self {
         Self {
             members: view.state.cluster.members().cloned().collect(),
@@ -45,7 +45,7 @@ impl Own {
     }
 }
 
-/// Makes the primary's database at `path`, which must hold the state `at`, that of a standby.
+/// Converts the primary's database at `path`, which must be at position `at`, into a base for this standby.
 ///
 /// # Errors
 /// [`crate::ReplayError`].
@@ -95,7 +95,8 @@ pub async fn prepare_base(
 }
 
 impl Base {
-    /// Once the WAL has the snapshot, every boot completes the installation. Before, the old state stays.
+    /// Records the base as a snapshot. After a crash, boot completes the install if the WAL has the record, and otherwise keeps the old
+    /// state.
     pub(crate) async fn install(
         self,
         cx: &Cx,
@@ -131,14 +132,14 @@ pub(crate) fn founding(config: &BootConfig, standby: &Standby) -> Result<BootCon
     Ok(BootConfig { token: format!("{}-standby-{:x}", config.token, standby.nonce), ..config.clone() })
 }
 
-/// What a new standby's database begins with.
+/// Returns the batch that marks a new database as a standby's.
 pub(crate) fn first_record(own: MemberId) -> bolt::Batch {
     let (mut batch, record) = (bolt::Batch::new(), Record::new(own, LogIndex(0), None));
     batch.put(Bucket::Meta.name().as_bytes(), Bytes::from_static(Record::KEY), record.to_bytes());
     batch
 }
 
-/// Refuses a directory whose `record` does not fit `--standby-url`: it would accept writes, or reject them, by mistake.
+/// Rejects a directory whose `record` does not match `--standby-url`: the member would wrongly accept or reject writes.
 pub(crate) fn check(
     paths: &Paths,
     record: Option<&Record>,

@@ -1,6 +1,6 @@
 //! A page of the backend that the device cannot read: btrfs, ZFS and a bad sector give EIO instead of wrong bytes.
 //!
-//! Under the mapping that is a SIGBUS, which ends the process after it has noted the offset ([`vfs::UNREADABLE_PAGE_FILE`]).
+//! A mapped read then raises SIGBUS, whose handler records the offset ([`vfs::UNREADABLE_PAGE_FILE`]) and exits.
 //! The next boot reads that place with a system call, and if the error is still there the backend is repaired.
 
 use crate::recovery::boot::BootError;
@@ -22,7 +22,7 @@ pub(crate) fn check(disk: &dyn Disk, paths: &Paths) -> Result<(), BootError> {
         Some(None) => 2..file.len()?.div_ceil(BLOCK_BYTES),
     };
     for offset in (0..2).chain(suspects).map(|block| block * BLOCK_BYTES) {
-        // One failure may be the connection to the device, and not the page.
+        // Retry once: a single failure may come from the connection to the device.
         if let Err(error) = read_block(&*file, offset).or_else(|_| read_block(&*file, offset)) {
             return Err(paths.bad_backend(format!("offset {offset} is unreadable: {error}")));
         }

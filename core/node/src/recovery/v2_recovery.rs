@@ -17,7 +17,7 @@ pub(crate) struct Recovery<'a> {
     pub disk: &'a dyn Disk,
     pub paths: &'a Paths,
     pub log: &'a LogContent,
-    /// The backend's membership, which tells the learners that were accepted up to `consistent`.
+    /// The backend's membership, which shows which learners were accepted up to `consistent`.
     pub records: &'a Cluster,
     pub consistent: LogIndex,
     /// Unix nanoseconds.

@@ -104,7 +104,7 @@ fn verify_and_seal(
     Ok(file)
 }
 
-/// Builds no key index: a running member has one in memory already.
+/// Reads and verifies the whole database. It builds no key index, because a running member has one in memory already.
 fn read(
     disk: &dyn Disk,
     db: &Path,

@@ -12,18 +12,18 @@ use types::MemberId;
 /// What the driver is to do, in this order.
 #[non_exhaustive]
 pub enum Action {
-    /// Perform it. It is none of the outputs that end a member.
+    /// Perform this output. Outputs that end a member never appear here.
     Output(Output),
     /// A member has booted: drive its writer, and its scrub if there is one.
     Booted(Box<Writer>, BootInfo),
-    /// Treat clients accordingly from now on.
+    /// Start or stop serving clients, according to this standing.
     Standing(Standing),
     /// Fetch these hashes, and report [`Completion::Hashes`].
     CompareHashes(HashRequest),
     /// Stop the writer and the scrub, drop what they have reported, and call [`Runtime::recover`](super::Runtime::recover),
     /// which blocks. Requests in flight get no response, and their outcome is unknown.
     Recover(Recovery),
-    /// Nothing follows.
+    /// The runtime has ended; this is the last action.
     End(End),
 }
 
@@ -48,7 +48,7 @@ pub enum Standing {
     /// It has not yet caught up and compared its history.
     #[default]
     Starting,
-    /// It does.
+    /// It serves clients.
     Serving,
     /// No quorum agrees with its history. Its views serve only to compare it with its peers.
     Suspended,
@@ -60,15 +60,16 @@ pub enum Standing {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum End {
-    /// As it was told to, with everything durable.
+    /// A graceful shutdown has completed, and everything is durable.
     Stopped,
     /// The member was removed from its cluster.
     Removed,
-    /// Its WAL has lost acknowledged entries, or its history differs from the quorum's; in one line. The directory is fenced.
+    /// The directory was fenced, because the WAL lost acknowledged entries or the history differs from the quorum's. Holds a one-line
+    /// reason.
     Fenced(String),
     /// The directory had a fence, and the peers gave no reason to lift it.
     StillFenced(BootError),
-    /// An I/O error, or a state that it cannot continue from; in one line.
+    /// An I/O error or another fatal error, with a one-line reason.
     Failed(String),
 }
 
@@ -76,17 +77,17 @@ pub enum End {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Completion {
-    /// Of [`Output::PerformLog`].
+    /// The result of [`Output::PerformLog`].
     Wal(vfs::Result<()>),
-    /// Of [`Action::CompareHashes`].
+    /// The result of [`Action::CompareHashes`].
     Hashes(HashResults),
-    /// The writer cannot go on; why.
+    /// The backend writer has failed for this reason.
     WriterFailed(String),
     /// A reader or the scrub has marked a file as corrupt.
     CorruptionFound,
     /// A standby's follower has read these entries of the primary, and wrapped them.
     PrimaryEntries(Vec<bytes::Bytes>),
-    /// It has prepared this base.
+    /// A standby's follower has prepared this base.
     Base(Box<crate::standby::Base>),
     /// The memory limit has changed, and with it these settings, also for later boots.
     Resized {
@@ -102,11 +103,11 @@ pub enum Completion {
 #[non_exhaustive]
 #[allow(missing_docs)]
 pub enum RuntimeEvent {
-    /// Of the running member.
+    /// An event of the running member.
     Member(Event),
     /// The backend is corrupt or missing; its repair begins.
     BackendUnusable(BootError),
-    /// Of that repair.
+    /// An event of the backend's repair.
     Repair(RepairEvent),
     /// The member has booted on the repaired backend.
     Repaired { source: RepairSource, took: Duration },
@@ -114,7 +115,7 @@ pub enum RuntimeEvent {
     V2StoreEmptied,
     /// The directory is fenced; the member asks its peers whether that finding still holds.
     ReviewsFence,
-    /// It does not, or the member can recover from it.
+    /// The fence was lifted: its finding no longer holds, or the member can recover its Raft log.
     FenceLifted,
     /// The member was bootstrapped on an empty directory, but its cluster exists already. These files were set aside, and it
     /// recovers from its peers.
@@ -125,7 +126,7 @@ pub enum RuntimeEvent {
     TakesPeersState(types::LogIndex),
     /// The supervisor's state has changed.
     Condition(crate::Condition),
-    /// The member must not be started on this directory again, and nothing prevents it.
+    /// Writing the fence failed. The member must not be started on this directory again, but nothing prevents that.
     FenceNotWritten(vfs::Error),
 }
 

@@ -66,7 +66,7 @@ impl Runtime {
             }
             State::Closing(member, Next::Repair(cause)) => {
                 let carry_over = member.into_carry_over();
-                // A restart amid the repair has to find the corruption again.
+                // Without the index file, a restart during the repair reads every page and detects the corruption again.
                 index_file::forget(&*self.disk, &paths(&self.config));
                 // `--force-new-cluster` counts only at the start of the process.
                 let config = BootConfig { forces_new_cluster: false, ..self.config.clone() };
@@ -117,8 +117,8 @@ impl Runtime {
         self.begin(booted, is_first)
     }
 
-    /// Its log begins as the cluster's does, so the leader would not send it the state that the cluster began from. An empty
-    /// log gets that as a snapshot.
+    /// Sets the member's files aside, and boots it as one that has lost its Raft log. Its bootstrap entries match the cluster's, so the
+    /// leader would not send it the cluster's initial state. With an empty Raft log it gets that state as a snapshot.
     async fn reset_founder(&mut self, cx: &Cx, member: Member) -> Result<(), BootError> {
         let members = Fence::of(&member).members;
         let carry_over = member.into_carry_over();

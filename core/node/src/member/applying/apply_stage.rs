@@ -1,4 +1,4 @@
-//! The apply stage: committed entries into the state machine, and when to cut, commit, compact and snapshot.
+//! The apply stage: applies committed entries, and schedules backend commits, compactions and snapshots.
 
 use crate::member::applying::compactions::Compactions;
 use crate::member::applying::growth::{Growth, Sizes, Wait};
@@ -24,7 +24,7 @@ struct PendingSnapshot {
     snapshot: raftpb::Snapshot,
 }
 
-/// Something that waits until the file holds everything up to an entry, durably (contract C8).
+/// An action that waits until the backend has committed all entries up to `index` (contract C8).
 struct Barrier {
     index: LogIndex,
     then: Then,
@@ -33,7 +33,7 @@ struct Barrier {
 /// What happens after a [`Barrier`].
 enum Then {
     Answer(RequestId),
-    /// The file's state is the image for another member.
+    /// Pin the committed state as the image of this snapshot for a peer.
     TakeImage(Box<raftpb::Snapshot>),
 }
 
@@ -41,15 +41,15 @@ enum Then {
 #[derive(Default)]
 struct Defragmentations {
     under_way: Vec<RequestId>,
-    /// They came later, so that their turn is the next one.
+    /// Requests for the next defragmentation, which has not started yet.
     waiting: Vec<RequestId>,
-    /// The compacted revision when the last of those came.
+    /// The compacted revision when the last waiting request arrived.
     after_revision: i64,
-    /// Whether one of those is a client's. Automatic maintenance rather fails than delays writes.
+    /// Whether a client sent one of the waiting requests. Only then may writes be delayed to keep disk space for the copy.
     is_requested: bool,
 }
 
-/// The stage.
+/// Feeds committed entries to the `Applier`, and produces the tasks of the backend writer.
 pub struct ApplyStage {
     applier: Applier,
     settings: Settings,
@@ -71,7 +71,7 @@ pub struct ApplyStage {
     /// Forces a snapshot, even at the index of the last one.
     pub(crate) is_snapshot_requested: bool,
     pub(crate) wal_budget: WalBudget,
-    /// Of the applied entries. Boot replaces it by one that peers can compare.
+    /// The history digest of the applied entries. Boot replaces the initial value with one that peers can compare.
     pub(crate) digest: Digest,
     wants_no_space_alarm: bool,
     changes: Vec<ConfChange>,
@@ -132,7 +132,7 @@ impl ApplyStage {
         }
     }
 
-    /// Takes committed entries.
+    /// Queues committed entries for apply.
     pub fn take(&mut self, entries: Vec<Entry>) {
         self.waiting.extend(entries);
     }
@@ -151,11 +151,10 @@ impl ApplyStage {
         self.applier.is_amid_entry() || !self.waiting.is_empty()
     }
 
-    /// Applies what waits, until [`ApplyStage::is_held_up`], and no more after [`STEP_OPERATIONS`]; returns the
-    /// replies.
+    /// Applies queued entries until [`ApplyStage::is_held_up`] or until it has done [`STEP_OPERATIONS`]. Returns the replies.
     ///
     /// # Errors
-    /// The member cannot go on.
+    /// An entry cannot be applied; the member must stop.
     pub fn run(&mut self, now: u64) -> apply::Result<Vec<Reply>> {
         let mut replies = Vec::with_capacity(self.waiting.len());
         let mut operations = 0;
@@ -185,7 +184,7 @@ impl ApplyStage {
             self.cut_if_due(now);
             self.snapshot_if_due(now);
             if is_resumed {
-                // Flushes and snapshots for followers could not start amid the entry: they go before the next one.
+                // Flushes and snapshots for followers could not start during this entry. Let them run before the next one.
                 if self.barriers.back().is_some_and(|barrier| barrier.index > self.applier.frozen_index()) {
                     self.cut();
                 }
@@ -202,7 +201,7 @@ impl ApplyStage {
         next.is_none_or(|next| self.applier.prepare(next, self.waiting.iter().skip(1).chain(later)))
     }
 
-    /// For what decides how the next entry is applied.
+    /// Mutable access to the state machine, for callers that decide how the next entry is applied.
     pub fn applier_mut(&mut self) -> &mut Applier {
         &mut self.applier
     }
@@ -239,8 +238,8 @@ impl ApplyStage {
         self.last_snapshot
     }
 
-    /// Whether apply takes no entries until the backend writer has made progress (contract C7). One that was begun can only be
-    /// committed as a whole.
+    /// Whether apply must wait for the backend writer (contract C7). It never waits within an entry, because the backend commits only whole
+    /// entries.
     pub fn is_held_up(&self) -> bool {
         !self.applier.is_amid_entry() && (self.is_buffer_full() || self.growth_wait().is_some())
     }
@@ -276,7 +275,7 @@ impl ApplyStage {
         self.applier.borrowed_bytes() >= self.settings.limits.bytes_hard
     }
 
-    /// Does what time asks for: cuts the buffer when its oldest change is old enough.
+    /// Starts a backend commit or a snapshot if one is due.
     pub fn tick(&mut self, now: u64) {
         if !self.applier.is_amid_entry() {
             self.cut_if_due(now);
@@ -295,7 +294,7 @@ impl ApplyStage {
 
     /// When [`ApplyStage::tick`] is due, in nanoseconds.
     pub fn wake_at(&self) -> Option<u64> {
-        // While a commit is in progress its end wakes the stage.
+        // A commit in progress needs no timer: its completion wakes the stage.
         let cut_at = self.dirty_since.filter(|_| self.commits_under_way == 0);
         let cut_at = cut_at.map(|since| since + self.settings.limits.interval_ns);
         cut_at.into_iter().chain(self.compactions.wake_at()).min()
@@ -437,7 +436,7 @@ impl ApplyStage {
         self.put_barrier(Then::Answer(id))
     }
 
-    /// Begins an image of the state as it is now, unless one is being made or an entry is not done yet.
+    /// Requests an image of the applied state for a peer's snapshot, unless one is pending or an entry is partly applied.
     pub fn begin_image(&mut self) {
         let is_under_way = self.barriers.iter().any(|barrier| matches!(barrier.then, Then::TakeImage(_)));
         if self.image.is_none() && !is_under_way && !self.applier.is_amid_entry() {
@@ -453,15 +452,15 @@ impl ApplyStage {
         self.image.take()
     }
 
-    /// Cuts the buffer after the last applied entry and lets `then` happen when that is in the file.
+    /// Freezes the write buffer, and schedules `then` for when the backend has committed the last applied entry.
     fn put_barrier(&mut self, then: Then) -> Vec<Reply> {
         self.cut_rest();
         self.barriers.push_back(Barrier { index: self.applier.applied().0, then });
         self.pass_barriers()
     }
 
-    /// Lets happen what waited for the file as it is. Each commit passes here by itself, so that an image is of the very
-    /// entry that its barrier follows.
+    /// Completes the barriers that the backend has reached. This runs after every commit, so an image is at exactly the index of its
+    /// snapshot (contract C8).
     fn pass_barriers(&mut self) -> Vec<Reply> {
         let durable = self.applier.durable_index();
         let mut replies = Vec::new();
@@ -478,7 +477,7 @@ impl ApplyStage {
         Answer { revision: self.applier.revision(), body: Default::default() }
     }
 
-    /// Whether an alarm for the quota is to be proposed.
+    /// Returns and clears the request to propose a NOSPACE alarm.
     pub fn take_no_space_alarm(&mut self) -> bool {
         std::mem::take(&mut self.wants_no_space_alarm)
     }
@@ -488,7 +487,7 @@ impl ApplyStage {
         std::mem::take(&mut self.changes)
     }
 
-    /// Cuts whatever the buffer holds, unless that is a part of an entry.
+    /// Starts a backend commit if anything was applied since the last one, unless an entry is partly applied.
     pub fn cut_rest(&mut self) {
         let has_rest =
             self.applier.buffered_operations() > 0 || self.applier.applied().0 > self.applier.frozen_index();
@@ -497,7 +496,7 @@ impl ApplyStage {
         }
     }
 
-    /// Whether all that was cut is durable.
+    /// Whether all frozen buffers are committed.
     pub fn is_settled(&self) -> bool {
         self.commits_under_way == 0
     }
@@ -526,22 +525,22 @@ impl ApplyStage {
         self.applier.set_min_lease_ttl(seconds);
     }
 
-    /// When leases end.
+    /// The lease deadlines.
     pub fn lessor(&self) -> &Arc<Lessor> {
         &self.lessor
     }
 
-    /// The tokens that stand for users.
+    /// The simple auth tokens.
     pub fn tokens(&self) -> &Arc<Tokens> {
         &self.tokens
     }
 
-    /// Takes those of the member before.
+    /// Takes over the simple tokens of the previous boot.
     pub fn replace_tokens(&mut self, tokens: Arc<Tokens>) {
         self.tokens = tokens;
     }
 
-    /// Takes over the v2 watchers of the member before.
+    /// Takes over the v2 watchers of the previous boot.
     pub fn inherit_v2(&mut self, shared: Arc<apply::v2::Shared>) {
         self.drops_v2_keys |= shared.store().has_user_data() && !self.applier.v2_store().was_used();
         self.applier.inherit_v2(shared);
@@ -559,7 +558,7 @@ impl ApplyStage {
         Ok(self.lease_keys.entry(lease).or_insert(answer).clone())
     }
 
-    /// What readers may see now.
+    /// Returns a view of the applied state for readers.
     pub fn publish(&mut self) -> apply::View {
         self.applier.publish()
     }
@@ -594,7 +593,7 @@ impl ApplyStage {
         let is_old = now >= since + limits.interval_ns;
         let is_large = self.applier.buffered_operations() >= limits.operations
             || self.applier.buffered_bytes() >= limits.bytes_soft as u64;
-        // One commit at a time is enough: what comes meanwhile becomes the next one, unless it grows too large.
+        // Changes that arrive during a commit wait for it to finish, unless the buffer is full.
         if self.commits_under_way == 0 && (is_old || is_large || self.growth_wait().is_some())
             || self.is_buffer_full()
         {
@@ -602,7 +601,7 @@ impl ApplyStage {
         }
     }
 
-    /// Starts a backend commit, even of an empty buffer. Not amid an entry.
+    /// Freezes the write buffer, even if it is empty, and queues its commit. Call it only between entries (contract C5).
     pub fn cut(&mut self) {
         self.has_hurried = self.is_in_a_hurry();
         if self.has_hurried {
@@ -642,7 +641,7 @@ impl ApplyStage {
         let cluster = self.applier.cluster();
         let conf_state: ConfState = cluster.conf_state();
         raftpb::Snapshot {
-            // A snapshot is held several times while it is saved, and 1,000 events may be far larger than the keys.
+            // Limit the v2 event history: its 1,000 events may be far larger than the keys, and saving makes several copies.
             data: Some(self.applier.v2_store().to_json_within(self.settings.limits.bytes_hard).into()),
             metadata: SnapshotMetadata { conf_state, index: index.0, term: term.0 },
         }

@@ -1,4 +1,4 @@
-//! The WAL stage: one batch at a time into the segments, and the WAL's part of a local snapshot (contract C2).
+//! The WAL stage: appends one batch at a time, saves local snapshots (contract C2), and purges old files.
 
 use crate::member::durability::reclaiming_disk::{Expendable, ReclaimingDisk};
 use crate::member::durability::wal_repair::{Finding, LogFiles};
@@ -16,7 +16,7 @@ use wal::{SegmentName, Wal};
 /// How many old files stay (`--max-wals`, `--max-snapshots`); 0 keeps all.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
-    /// Log segments.
+    /// WAL segments.
     pub wals: usize,
     /// `.snap` files.
     pub snapshots: usize,
@@ -39,7 +39,7 @@ pub enum LogTask {
     Snapshot {
         /// For the STATE record after the SNAPSHOT record: commits at least the snapshot's index.
         hard_state: HardState,
-        /// Index, term, configuration and the payload for older releases.
+        /// Index, term, configuration, and the v2 store as the payload.
         snapshot: Box<raftpb::Snapshot>,
         /// Entries up to here need not be kept.
         until: LogIndex,
@@ -57,11 +57,11 @@ pub enum LogEvent {
     Left,
     /// [`LogTask::EndRecovery`] is done.
     Recovered,
-    /// Everything is durable; the WAL may go.
+    /// Everything is durable, and the WAL can be dropped.
     Closed,
-    /// The snapshot is recorded and what it makes superfluous is released.
+    /// The snapshot is recorded, and the segments that it made unnecessary are released.
     SnapshotSaved {
-        /// What it is of.
+        /// The snapshot's index, term and configuration.
         metadata: SnapshotMetadata,
         /// Entries up to here are not kept.
         until: LogIndex,
@@ -74,19 +74,19 @@ pub enum LogEvent {
 pub enum LogStep {
     /// Perform this, then step with its result.
     Perform(Effect),
-    /// Tell Raft.
+    /// A task has finished.
     Event(LogEvent),
-    /// Step again when others had their turn.
+    /// The job has yielded: handle other work, then step again.
     Continue,
     /// Nothing to do until the next task.
     Idle,
-    /// The WAL is in doubt: stop the member.
+    /// A task failed, so the WAL's state on disk is unknown: stop the member.
     Failed(String),
 }
 
 type Done = (Box<Wal>, Result<LogEvent, String>);
 
-/// The stage. Invariant: `wal` is here exactly while no job runs.
+/// Runs WAL tasks one at a time. Invariant: `wal` is `None` exactly while a job owns it.
 pub struct LogStage {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) expendable: Arc<Expendable>,
@@ -142,7 +142,7 @@ impl LogStage {
         self.corrupt.is_some()
     }
 
-    /// The tasks that wait.
+    /// The number of queued tasks.
     pub fn queued(&self) -> usize {
         self.queue.len()
     }
@@ -157,7 +157,7 @@ impl LogStage {
         self.job.is_none() && self.queue.is_empty()
     }
 
-    /// Goes on to the next durability point or event. `resume` is the result of the fsync asked for last.
+    /// Runs until the next disk operation or event. `resume` is the result of the operation that was requested last.
     pub fn step(&mut self, resume: vfs::Result<()>) -> LogStep {
         if self.job.is_none() {
             let Some(task) = self.queue.pop_front() else { return LogStep::Idle };
@@ -238,7 +238,7 @@ impl LogStage {
     }
 }
 
-/// Makes a batch durable: first a snapshot from the leader, if there is one, which takes the place of the WAL before.
+/// Makes a batch durable. A snapshot from the leader is saved first, and supersedes the earlier entries.
 async fn save_batch(
     cx: &Cx,
     disk: &dyn Disk,
@@ -249,7 +249,8 @@ async fn save_batch(
     let raft::Persist { hard_state, snapshot, entries, completion, .. } = persist;
     let mut hard_state = hard_state;
     if let Some(snapshot) = snapshot {
-        // The database is there already. A log that can be opened at the snapshot is what makes it count.
+        // The received database is on disk already. The WAL record is the commit point: boot installs the database only if it finds that
+        // record.
         snap::save(cx, disk, snap_dir, &snapshot).await.map_err(|error| error.to_string())?;
         let saved = wal.save_snapshot(cx, hard_state.take().as_ref(), &record_of(&snapshot)).await;
         saved.map_err(|error| error.to_string())?;
@@ -274,8 +275,8 @@ struct SnapDir<'a> {
     retention: Retention,
 }
 
-/// The chain after the backend's commit: .snap file, then SNAPSHOT and STATE records, then release of what they make
-/// superfluous. Each link is durable before the next (contract C2).
+/// Saves a local snapshot that the backend has committed: writes the `.snap` file, appends the SNAPSHOT and STATE records, and purges old
+/// segments. Each step is durable before the next, so a crash never leaves a record without its data (contract C2).
 async fn save_snapshot(
     cx: &Cx,
     dir: &SnapDir<'_>,
@@ -288,8 +289,8 @@ async fn save_snapshot(
     let SnapDir { disk, files, retention } = *dir;
     let (path, record) = (&files.snap_dir, record_of(snapshot));
     let (name, previous) = (name_of(&record), files.snapshot.lock().take());
-    // Old files that cannot be removed are an annoyance, not a danger; the next snapshot tries again. The new one comes on
-    // top of those that are kept, as in etcd until its next purge.
+    // A failed purge is harmless, and the next snapshot retries it. The new file is in addition to `--max-snapshots`, as in etcd until its
+    // next purge.
     let _ = snap::purge(disk, path, retention.snapshots);
     // A repair may repeat the last snapshot, whose file a crash must not find half rewritten.
     if previous != Some(name) || snap::verify(disk, path, name).is_err() {

@@ -12,7 +12,7 @@ const ROUNDS_PER_SPACE: u64 = 3;
 const SPACE_NS_PER_RATE: u64 = 250;
 /// Intervals in one measurement.
 const WINDOW_INTERVALS: u64 = 20;
-/// Requests that need not wait for more.
+/// The number of waiting requests at which a round starts without further delay.
 const BATCH_MAX: usize = 128;
 /// Windows between two trials of the other mode; the gap doubles while spacing keeps losing.
 const TRIAL_GAP_MIN: u32 = 2;
@@ -24,19 +24,20 @@ const TRIAL_GAP_MAX: u32 = 128;
 pub(crate) enum Spacing {
     /// The whole interval.
     Fixed,
-    /// Three times as long as a round takes, once a request arrives during every other: half of them then wait for the disks anyway.
+    /// Three times the duration of a round, if at least one request arrives per two rounds. Half of the requests then wait for an fsync
+    /// anyway.
     ByRound,
     /// In proportion to the request rate. The round of a sole voter is one fsync, which costs little at a low rate.
     ByRate,
 }
 
-/// Invariant: no request waits longer than the interval, and a sequential client never waits.
+/// Decides when the next round starts. Invariant: no request waits longer than the interval, and a sequential client never waits.
 #[derive(Debug)]
 pub(crate) struct Batcher {
-    /// The longest space between rounds; 0 turns it off.
+    /// The longest time between rounds; 0 disables spacing.
     pub interval_ns: u64,
     pub spacing: Spacing,
-    /// The space that the last window has called for.
+    /// The time between rounds, computed from the last window.
     space_ns: u64,
     /// The smoothed duration of a round, once one was timed.
     round_ns: Option<u64>,
@@ -117,7 +118,7 @@ impl Batcher {
         self.round_at + self.space_ns
     }
 
-    /// The space for so many requests per second; 0 if they should not wait.
+    /// The time between rounds at `rate` requests per second; 0 if requests should not wait.
     fn space_at(&self, rate: u64) -> u64 {
         let round_ns = self.round_ns.unwrap_or(0);
         let space_ns = match self.spacing {
@@ -132,7 +133,7 @@ impl Batcher {
     }
 
     pub fn round_took(&mut self, round_ns: u64) {
-        // One stall must not count for long.
+        // Cap the sample, so that one stall does not distort the average.
         let sample =
             self.round_ns.map_or(round_ns, |known| round_ns.min(2 * known + 1000)).min(self.interval_ns);
         self.round_ns = Some((self.round_ns.unwrap_or(sample) * 7 + sample) / 8);

@@ -1,4 +1,4 @@
-//! Changes of the membership: what is checked before one is proposed, and that they go one after the other.
+//! Validates membership changes, and proposes them one at a time.
 
 use crate::member::event::Event;
 use crate::member::io::Failure;
@@ -12,17 +12,17 @@ use types::{Dialect, LogIndex, MemberId, RequestId};
 
 /// Changes that may wait for the one in progress.
 const WAITING_MAX: usize = 100;
-/// Nanoseconds after which a connection counts as one that holds.
+/// Nanoseconds after which a peer connection counts as stable.
 ///
 /// Source: etcd's server, `HealthInterval`.
 const STABLE_NS: u64 = 5_000_000_000;
 
-/// A change that is wanted.
+/// A requested change that has not been proposed yet.
 #[derive(Debug)]
 struct PendingConfChange {
     id: RequestId,
     change: Change,
-    /// When it was first looked at.
+    /// When `propose_changes` first saw it; its timeout starts then.
     since: Option<u64>,
     /// Whether an update has told all peers that the member to promote is a learner.
     is_prepared: bool,
@@ -44,9 +44,9 @@ impl ConfChanges {
         }
     }
 
-    /// Proposes the next change when the one before is applied; the checks see what that one has left.
+    /// Proposes the next change once the previous one is applied, so that it is validated against the resulting membership.
     pub fn propose_changes(&mut self, replica: &mut Replica, now: u64) {
-        // The client has timed out, and would not expect it later.
+        // Drop changes whose clients have timed out, and no longer expect them to take effect.
         for pending in &mut self.queue {
             pending.since.get_or_insert(now);
         }
@@ -142,7 +142,7 @@ fn check_change(replica: &Replica, now: u64, change: &Change) -> Result<(), Fail
     }
 }
 
-/// Whether a learner has as good as everything that the leader has: nine tenths, as in etcd.
+/// Checks that a learner's match index is at least 90% of the leader's, as in etcd.
 fn check_learner(replica: &Replica, id: MemberId) -> Result<(), Failure> {
     if replica.raft.status().role != Role::Leader {
         return Err(Failure::NotLeader);

@@ -1,4 +1,4 @@
-//! When a leader lets its commit index ride on the next append instead of sending it alone.
+//! Decides when a leader piggybacks its commit index on the next append instead of sending it separately.
 
 use crate::member::replica::Replica;
 use crate::member::timers::Timer;
@@ -18,7 +18,7 @@ pub(crate) struct CommitPacer {
 }
 
 impl CommitPacer {
-    /// An update waits for at most two batch intervals.
+    /// Flushes Raft's pending appends. A commit index update is delayed by at most two batch intervals.
     pub fn flush(&mut self, replica: &mut Replica, now: u64, interval_ns: u64) {
         if now >= self.deadline {
             self.streak = 0;

@@ -49,12 +49,12 @@ impl EarlyReads {
     }
 }
 
-/// The member's side.
+/// Computes the outlook on the Raft thread, and publishes it in `EarlyReads`.
 pub(crate) struct Lookahead {
     shared: Arc<EarlyReads>,
-    /// Of the entry that follows the applied index, which is the first value.
+    /// The applied index, and the outlook of the entries that follow it.
     current: Option<(types::LogIndex, Arc<Outlook>)>,
-    /// The entry after the covered ones is not foreseeable.
+    /// The outlook cannot grow, because the effect of the next entry is not known in advance.
     is_complete: bool,
     /// Confirmed rounds whose reads are in the offer. They stay confirmed until the entry ends.
     offered: usize,

@@ -8,9 +8,9 @@ use proto::raftpb::{EntryType, Message};
 use std::collections::VecDeque;
 use types::{MemberId, RequestId};
 
-/// Bytes that may wait.
+/// The limit on the total size of parked proposals.
 const BYTES_MAX: usize = 64 << 20;
-/// Nanoseconds after which the client has timed out; a later proposal would surprise it.
+/// Nanoseconds after which a parked proposal is dropped: its client has timed out, and no longer expects it to take effect.
 pub(crate) const AGE_NS_MAX: u64 = 5_000_000_000;
 /// Nanoseconds until a leader that could not be reached is tried again.
 const RETRY_NS: u64 = 100_000_000;
@@ -30,7 +30,7 @@ struct Proposal {
     /// The request to reply to; none for a proposal that came back undelivered.
     id: Option<RequestId>,
     data: Bytes,
-    /// When it was first looked at.
+    /// When `propose_parked` first saw it; its timeout starts then.
     since: Option<u64>,
     /// The leader that it has not reached, and when to try that one again.
     lost_to: Option<(MemberId, u64)>,
@@ -89,19 +89,18 @@ impl Proposals {
         !self.queue.is_empty()
     }
 
-    /// Keeps proposals that were passed on and have not reached a leader that takes them. Changes of the membership are
-    /// given up: the one who asked for them decides whether to ask again.
+    /// Parks forwarded proposals that no leader has accepted. They are in no Raft log, so a retry cannot apply them twice. Membership
+    /// changes are dropped: their client decides whether to retry.
     pub fn park_undelivered(&mut self, message: Message) {
         let normal = message.entries.into_iter().filter(|entry| entry.r#type() == EntryType::EntryNormal);
         for data in normal.filter_map(|entry| entry.data) {
             self.forwarded.came_back(&data);
-            // What does not fit is lost, as any message may be.
+            // If the queue is full the proposal is dropped, like any lost message.
             self.push(None, data, Some(MemberId(message.to)));
         }
     }
 
-    /// Proposes what has waited, as soon as there is a leader. A member that ends does not wait: what it cannot forward
-    /// now is given up.
+    /// Proposes the parked proposals once there is a leader. A stopping member fails those that it cannot forward at once.
     pub fn propose_parked(&mut self, replica: &mut Replica, now: u64) {
         self.next_change
             .take_if(|(_, since)| *since.get_or_insert(now) + AGE_NS_MAX <= now || replica.ignores_peers());

@@ -12,7 +12,7 @@ pub(crate) struct Publisher {
     last: (LogIndex, Term, Option<MemberId>),
     /// The last view shows the present backend file.
     has_current_file: bool,
-    /// What readers of this process saw before the boot. A repaired backend can be older.
+    /// The applied index that readers saw before this boot. A repaired backend can be older, and is not published until it catches up.
     floor: LogIndex,
     /// The v2 store that they see until then: an older one would bring back old passwords and repeat events.
     pub withheld_v2: Option<Arc<apply::v2::Shared>>,

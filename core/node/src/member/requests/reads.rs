@@ -22,7 +22,7 @@ struct Round {
     names: Vec<Bytes>,
     reads: Vec<RequestId>,
     begun_at: u64,
-    /// The commit index then.
+    /// The commit index when the round began.
     floor: LogIndex,
     asked_at: u64,
 }
@@ -48,14 +48,14 @@ pub(crate) struct Reads {
     pub batcher: Batcher,
     waiting: Vec<RequestId>,
     round: Option<Round>,
-    /// With the index that must be applied first.
+    /// The rounds that have their read index, and wait for it to be applied.
     confirmed: Vec<(LogIndex, Round)>,
     last_leader: Option<MemberId>,
 }
 
 impl Default for Reads {
     fn default() -> Self {
-        // A round without an fsync is short, so a delay has to buy more than for writes.
+        // A read round needs no fsync and is short, so batching pays off only at a higher load than for writes.
         let batcher = Batcher::new(3);
         Self { batcher, waiting: Vec::new(), round: None, confirmed: Vec::new(), last_leader: None }
     }
@@ -143,7 +143,7 @@ impl Reads {
         self.round.as_ref().filter(|round| round.names.contains(&state.context)).map(|round| round.floor)
     }
 
-    /// Takes every read that has not been let go.
+    /// Removes and returns all pending reads.
     pub fn take_all(&mut self) -> Vec<RequestId> {
         let rounds = self.round.take().into_iter().chain(self.confirmed.drain(..).map(|(_, round)| round));
         rounds.flat_map(|round| round.reads).chain(self.waiting.drain(..)).collect()

@@ -1,7 +1,7 @@
 //! The review of a fence for a lost entry.
 //!
-//! While the leader that missed the entry is in office, the fence stays: the operator may be rolling all members back in turn,
-//! and that leader would overwrite this copy. Go etcd panics for as long.
+//! The fence stays while the leader that detected the loss still leads: the operator may be rolling back all members in turn, and that
+//! leader would overwrite this copy. Go etcd panics in the same situation.
 
 use super::Outcome;
 use crate::member::integrity::history::evidence::entries_of;
@@ -46,7 +46,7 @@ impl Rollback {
             MessageType::MsgHeartbeat if message.commit > self.last_index => {
                 self.proof = Some(Outcome::Uphold)
             }
-            // It makes a Go leader repeat its append. Without a context it confirms no read.
+            // The response makes a Go leader repeat its append. It has no context, so it confirms no read.
             MessageType::MsgHeartbeat => {
                 let kind = MessageType::MsgHeartbeatResp as i32;
                 let (from, to, term) = (self.own.0, from.0, message.term);
@@ -79,13 +79,13 @@ impl Rollback {
         }
     }
 
-    /// The outcome that one message has settled.
+    /// The final outcome, if a single message has proved it.
     pub fn proof(&self) -> Option<Outcome> {
         self.proof
     }
 
-    /// The outcome unless another peer contradicts it. The leader that missed the entry must have lost it too, unless it is
-    /// no member as far as this directory knows.
+    /// The tentative outcome, which another peer may still contradict. To lift the fence, a quorum must lack the entry. So must the leader
+    /// that detected the loss, if this directory lists it as a voter.
     pub fn leaning(&self, voters: &[MemberId]) -> Option<Outcome> {
         if !self.holding.is_empty() {
             // A leader of two voters has stepped down without this member, and no other can be elected without it.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Events that wait; beyond that the oldest are dropped.
+/// The capacity of the queue; beyond it the oldest events are dropped.
 const EVENTS_MAX: usize = 16;
 
 /// See [`crate::Repair::poll_event`].
@@ -20,7 +20,7 @@ pub enum RepairEvent {
     RebuildFailed(vfs::Error),
     /// The disk filled up during the install of a received snapshot, which is requested again.
     InstallFailed(vfs::Error),
-    /// These pages had changed outside their data, and are as committed again.
+    /// These pages were corrupt outside their data, and were restored to their committed content.
     PagesRewritten { pages: Vec<u64> },
 }
 

@@ -10,7 +10,7 @@ const REMINDER_NS: u64 = 10_000_000_000;
 const BLIND_RETRY_NS: u64 = 60_000_000_000;
 
 pub(super) struct Pacing {
-    /// As of the last tick.
+    /// The free disk space at the last tick.
     pub free_bytes: u64,
     /// The size of the corrupt database, as an estimate for the new one.
     needed_bytes: u64,
@@ -22,7 +22,7 @@ pub(super) struct Pacing {
 
 struct FailedRebuild {
     retry_at: u64,
-    /// What did not suffice.
+    /// The free disk space with which the rebuild failed.
     free_bytes: u64,
 }
 
@@ -48,7 +48,7 @@ impl Pacing {
             Some(FailedRebuild { retry_at: self.backoff.retry_at(now), free_bytes: self.free_bytes });
     }
 
-    /// What the repair waits for, at intervals. A lack of room is told at once.
+    /// Returns a periodic event that says what the repair waits for. A lack of disk space is reported at once.
     pub fn reminder(&mut self, now: u64, dir: &Path, peers: usize) -> Option<RepairEvent> {
         let took = now - *self.began_at.get_or_insert(now);
         let is_full = self.lacks_room() || self.failed.is_some();

@@ -1,4 +1,4 @@
-//! A backend from a WAL that still holds every entry since the cluster began.
+//! Rebuilds the backend from a WAL that still holds every entry since the bootstrap.
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::io::Settings;

@@ -15,7 +15,7 @@ const PATIENCE_ELECTIONS: u64 = 3;
 const ROOM_ELECTIONS: u64 = 60;
 
 pub(super) struct Sources {
-    /// The connected ones.
+    /// The connected peers.
     pub peers: Vec<MemberId>,
     pub lacks_room: bool,
     /// This member's history report, if it has a digest.
@@ -24,13 +24,13 @@ pub(super) struct Sources {
     /// The index and term of the oldest usable snapshot.
     pub oldest: (LogIndex, Term),
     election_ticks: u64,
-    /// Ticks in which no snapshot was arriving: all, and those with a peer.
+    /// Ticks without a snapshot transfer in progress. `asking_ticks` counts only those with a connected peer.
     ticks: u64,
     asking_ticks: u64,
     /// Leadership transfers requested; the pause between them doubles.
     transfers: u32,
     transfer_at: u64,
-    /// The last term whose leader knew nothing of this log. Any other would repeat a rejected append for ever.
+    /// The last term whose leader had no acknowledgement from this member. Any other leader would repeat a rejected append forever.
     fresh_term: Term,
 }
 
