@@ -2,48 +2,36 @@
 //!
 //! Layer: core, above `node`. An [`Archiver`] copies a member's committed entries and base snapshots to a [`Store`]; a
 //! [`Recovery`] replays them, and a [`Follower`] does so for a standby. All block on the store, so they run on threads of their own.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `store` | the object store that holds an archive |
+//! | `format` | the names and contents of its objects |
+//! | `timelines` | what those objects say together: which histories exist, their descent and their times |
+//! | `archiving` | writing, auditing and pruning an archive |
+//! | `restore` | restoring a point, verifying an archive, listing its changes |
+//! | `standby` | following an archive continuously |
 
-mod agreement;
-mod archiver;
-mod attach;
-mod base;
-mod branches;
-mod catalog;
-mod cipher;
-mod clock;
-mod continuity;
-mod dating;
+mod archiving;
 mod deprecated;
-mod feed;
-mod follower;
-mod health;
-mod history;
-mod lineage;
-mod log_reader;
-mod name;
-mod note;
-mod origin;
-mod progress;
-mod recovery;
-mod retention;
-mod retrying;
-mod segment;
-mod select;
+mod format;
+mod restore;
+mod standby;
 mod store;
-mod succession;
+mod timelines;
 
-pub use archiver::{Archiver, Chore, Event, Host, Outcome, Settings};
-pub use catalog::{Range, Timeline, timelines};
-pub use cipher::{Encrypting, Identities, Recipients};
-pub use feed::{Feed, Status};
-pub use follower::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
-pub use health::Problem;
-pub use history::Overview;
-pub use name::{BaseName, Link, Point, SegmentName, TimelineName};
-pub use note::is_note;
-pub use progress::Progress;
-pub use recovery::{Cause, Change, Changed, Error, Recovery, Report, Restoration};
-pub use retrying::{Retrying, Waiter};
-pub use segment::{Mark, Segment};
-pub use select::Target;
+pub use archiving::feed::{Feed, Status};
+pub use archiving::health::Problem;
+pub use archiving::progress::Progress;
+pub use archiving::{Archiver, Chore, Event, Host, Outcome, Settings};
+pub use format::cipher::{Encrypting, Identities, Recipients};
+pub use format::name::{BaseName, Link, Point, SegmentName, TimelineName};
+pub use format::note::is_note;
+pub use format::segment::{Mark, Segment};
+pub use restore::{Cause, Change, Changed, Error, Recovery, Report, Restoration};
+pub use standby::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
+pub use store::retrying::{Retrying, Waiter};
 pub use store::{Store, StoreError, StoreResult};
+pub use timelines::catalog::{Range, Timeline, timelines};
+pub use timelines::history::Overview;
+pub use timelines::select::Target;

@@ -1,5 +1,7 @@
 //! Where an archive is kept.
 
+pub(crate) mod retrying;
+
 use bytes::Bytes;
 
 /// A failure of the store. The text names cause and remedy, and holds no credentials.

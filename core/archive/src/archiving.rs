@@ -1,0 +1,384 @@
+//! When a member uploads what (decision 17).
+//!
+//! Every member follows the archive, and uploads what it finds missing after a delay that is shortest for the leader.
+//! Committed entries are equal everywhere and names are never reused, so members need no agreement on who writes.
+
+pub(crate) mod attach;
+mod audit;
+mod chore;
+mod continuity;
+pub(crate) mod feed;
+pub(crate) mod health;
+mod log;
+mod log_reader;
+mod notes;
+pub(crate) mod progress;
+mod retention;
+mod retirement;
+mod succession;
+mod timeline;
+
+use crate::archiving::attach::Head;
+use crate::archiving::feed::Feed;
+use crate::archiving::health::Problem;
+use crate::archiving::log_reader::LogReader;
+use crate::archiving::progress::Progress;
+use crate::format::base::Pinned;
+use crate::format::cipher::Recipients;
+use crate::format::name::{Link, Point, SegmentName, TimelineName};
+use crate::format::note::Departure;
+use crate::format::origin::Origin;
+use crate::store::{Store, StoreError, StoreResult};
+use bytes::Bytes;
+pub use chore::{Chore, Outcome};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use types::{ClusterId, MemberId};
+use vfs::Disk;
+
+/// The longest time between two heartbeats, and between two checks by the member in charge.
+const ROUND_MAX_NS: u64 = 300_000_000_000;
+
+/// What an archiver needs from its member. The methods may block.
+pub trait Host {
+    /// Monotonic nanoseconds.
+    fn now(&self) -> u64;
+    /// Unix microseconds.
+    fn wall_us(&self) -> u64;
+    /// The newest view.
+    fn view(&self) -> Option<Arc<node::View>>;
+    /// Waits as for a linearizable read; false if that fails.
+    fn catch_up(&self) -> bool;
+    /// Waits until the database has all applied entries; false if that fails.
+    fn flush(&self) -> bool;
+    /// Reports an event to the operator.
+    fn record(&self, event: Event);
+    /// Asks the peers for their [`Feed::progress`], which saves listing the archive.
+    fn peer_progress(&self) -> Vec<Progress> {
+        Vec::new()
+    }
+    /// The peers' wall clocks minus [`Host::now`], in microseconds, as last measured.
+    fn peer_clocks(&self) -> Vec<i64> {
+        Vec::new()
+    }
+    /// Whether the v2 store has keys, which are not archived.
+    fn has_v2_keys(&self) -> bool {
+        false
+    }
+}
+
+/// What goes into the server log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Event {
+    /// No timeline could be continued, so this one begins.
+    TimelineStarted(TimelineName, Point),
+    /// This timeline holds the member's history up to the point.
+    TimelineFound(TimelineName, Point),
+    /// A base was uploaded; with its name and size.
+    BaseArchived(String, u64),
+    /// So many objects had expired and were deleted.
+    Pruned(usize),
+    /// An attempt failed and will be repeated.
+    Failed(StoreError),
+    /// An upload succeeded, or was not needed, after a failure.
+    Resumed,
+    /// Objects that this member knew have disappeared from the archive; with what is missing.
+    HistoryLost(String),
+    /// This timeline at the same URL is of another history, so a restore must choose between them.
+    OtherHistory(TimelineName),
+    /// The wall clock was stepped by so many microseconds.
+    ClockStepped(i64),
+    /// This host's clock is so many microseconds ahead of a quorum's, whose time the archive gets instead.
+    ClockOverruled(i64),
+    /// Other members encrypt this archive, and this one has no recipients.
+    Unencrypted,
+    /// Another history has continued this member's timeline after the point, so the member leaves it.
+    TimelineTaken(TimelineName, Point),
+}
+
+/// The member and its `--backup-*` flags.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The member.
+    pub member: MemberId,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its `member/snap`.
+    pub snap_dir: PathBuf,
+    /// Its space quota; 0 if none.
+    pub quota_bytes: u64,
+    /// Its minimum lease TTL.
+    pub min_lease_ttl: i64,
+    /// `--backup-max-lag`.
+    pub max_lag_ns: u64,
+    /// `--backup-base-interval`.
+    pub base_interval_ns: u64,
+    /// `--backup-retention`; 0 keeps everything.
+    pub retention_ns: u64,
+    /// A hash of `--backup-url`; 0 if unknown.
+    pub target: u64,
+    /// Whether bases are compressed.
+    pub compresses: bool,
+    /// `--backup-recipients`.
+    pub recipients: Option<Arc<dyn Recipients>>,
+}
+
+impl Settings {
+    fn member_dir(&self) -> &Path {
+        self.snap_dir.parent().unwrap_or(&self.snap_dir)
+    }
+}
+
+/// Archives one member's log, and hands out the slow work as [`Chore`]s.
+///
+/// Invariants: a segment continues the head, holds consecutive applied entries, and has ascending marks up to its last entry;
+/// a base is uploaded only once the archived log has reached it; one chore runs at a time.
+pub struct Archiver {
+    settings: Settings,
+    store: Arc<dyn Store>,
+    disk: Arc<dyn Disk>,
+    feed: Arc<Feed>,
+    log: LogReader,
+    /// The timeline being followed.
+    head: Option<Head>,
+    /// 0 for the leader; followers count from 1.
+    rank: u64,
+    /// This member wrote the newest segment.
+    is_writer: bool,
+    /// How many segments in a row it has written, and when the last.
+    streak: (u32, u64),
+    /// A listing has shown that the peers write to the same archive, and not to a copy of it.
+    trusts_peers: bool,
+    /// The timeline that it followed last, or was restored from.
+    origin: Option<Origin>,
+    /// The one that its cluster followed before that.
+    predecessor: Option<TimelineName>,
+    /// Where it left a timeline to another history, until it has noted that in its next one.
+    departure: Option<Departure>,
+    /// The newest timeline whose relation to this member's is settled.
+    checked: Option<TimelineName>,
+    notes: notes::Outbox,
+    /// It is the only voter.
+    is_alone: bool,
+    /// The hash of the voters' IDs.
+    voters: u64,
+    /// A switchover has stopped the writes, and waits for the archive.
+    is_sealed: bool,
+    /// The revision at which a switchover has handed the cluster over.
+    handed_over_at: Option<i64>,
+    /// That is archived, which ends the backup.
+    is_retired: bool,
+    /// The log has not grown since it found its timeline.
+    has_just_joined: bool,
+    /// A segment whose upload failed.
+    unsent: Option<(SegmentName, Bytes)>,
+    /// The state for the next base.
+    pinned: Option<Pinned>,
+    /// Since when no timeline fits, and the end of the one that might.
+    unattached: Option<(u64, Option<Link>)>,
+    /// An archived end after which the WAL lacks entries, as when the member was sent a snapshot.
+    dead_end: Option<Link>,
+    /// When it may start another timeline, and the pause before the one after that.
+    next_start: (u64, u64),
+    paused_until: u64,
+    check_at: u64,
+    chores: chore::Schedule,
+}
+
+impl Archiver {
+    /// To be called before clients are served: a first timeline starts from the database as it is now.
+    pub fn new(
+        settings: Settings,
+        store: Arc<dyn Store>,
+        disk: Arc<dyn Disk>,
+        feed: Arc<Feed>,
+        host: &dyn Host,
+    ) -> Self {
+        feed.set_ready();
+        let mut archiver = Self {
+            log: LogReader::new(disk.clone(), feed.clone()),
+            origin: Origin::load(&*disk, settings.member_dir(), settings.cluster, settings.member),
+            settings,
+            store,
+            disk,
+            feed,
+            head: None,
+            rank: 1,
+            is_writer: false,
+            streak: (0, 0),
+            trusts_peers: false,
+            checked: None,
+            predecessor: None,
+            departure: None,
+            notes: notes::Outbox::default(),
+            is_alone: false,
+            voters: 0,
+            is_sealed: false,
+            handed_over_at: None,
+            is_retired: false,
+            has_just_joined: false,
+            unsent: None,
+            pinned: None,
+            unattached: None,
+            dead_end: None,
+            next_start: (0, 0),
+            paused_until: 0,
+            check_at: 0,
+            chores: chore::Schedule::default(),
+        };
+        archiver.pinned = archiver.pin(host).ok();
+        archiver
+    }
+
+    /// Does what is due; to be called some fifty times per maximum lag. There is one chore at a time, until
+    /// [`Archiver::chore_done`].
+    pub fn step(&mut self, host: &dyn Host) -> Option<Chore> {
+        if self.is_retired {
+            return None;
+        }
+        self.log.bookmark();
+        let view = host.view()?;
+        self.handed_over_at = apply::seal::handed_to(&view.state.alarms).map(|_| view.state.store.revision());
+        let (rank, cluster) = (rank(&view, self.settings.member), view.state.cluster.clone());
+        self.is_sealed = apply::seal::is_sealed(&view.state.alarms);
+        drop(view);
+        self.voters = notes::hash_of(cluster.voters().map(|voter| voter.id));
+        self.is_alone = rank == 0 && cluster.voters().count() == 1;
+        self.watch_clock(cluster.members().count(), host);
+        let has_become_leader = std::mem::replace(&mut self.rank, rank) > 0 && rank == 0;
+        if host.now() < self.paused_until && !has_become_leader {
+            return None;
+        }
+        self.advance(host).unwrap_or_else(|error| {
+            (self.pinned, self.unattached, self.streak) = (None, None, (0, 0));
+            self.feed.health(|health| health.raise(Problem::Target, host.now()));
+            self.pause(host, 2);
+            self.fail(host, error);
+            // A full target has room again only after an audit.
+            self.next_audit(host)
+        })
+    }
+
+    /// Uploads the rest of the log of a member that has stopped.
+    pub fn finish(&mut self, host: &dyn Host) {
+        if self.is_retired {
+            return;
+        }
+        let mut finish = || {
+            let view = host.view().filter(|view| apply::seal::handed_to(&view.state.alarms).is_some());
+            self.handed_over_at = view.map(|view| view.state.store.revision());
+            if let Some(revision) = self.handed_over_at {
+                // Whichever member stops first must not leave the upload to another.
+                self.is_writer = true;
+                return self.retire(revision, host);
+            }
+            // First, so that a standby knows what is missing if the upload fails or the process is killed.
+            let noted = self.note_stop(host);
+            if self.feed.unarchived_since().is_some() {
+                self.archive_log(host, true)?;
+            }
+            noted.or_else(|_| self.note_stop(host))?;
+            self.say_goodbye(host)
+        };
+        if let Err(error) = finish() {
+            self.fail(host, error);
+        }
+    }
+
+    fn advance(&mut self, host: &dyn Host) -> StoreResult<Option<Chore>> {
+        if let Some(revision) = self.handed_over_at {
+            return self.retire(revision, host).map(|()| None);
+        }
+        let is_dormant =
+            self.rank > 0 && self.feed.unarchived_since().is_none() && host.now() < self.check_at;
+        if self.head.is_none() && !is_dormant {
+            self.attach(host)?;
+        }
+        if host.now() >= self.check_at {
+            self.catch_up_with_listing(host)?;
+            self.check(host)?;
+        }
+        if self.is_log_due(host) {
+            self.archive_log(host, false)?;
+        }
+        self.send_notes(host)?;
+        self.send_heartbeat(host)?;
+        self.next_chore(host)
+    }
+
+    /// The time for the archive, in Unix microseconds.
+    fn time_us(&self, host: &dyn Host) -> u64 {
+        self.feed.time_us(host.now(), host.wall_us())
+    }
+
+    /// The time between two heartbeats.
+    fn round_ns(&self) -> u64 {
+        self.tenths(120).min(ROUND_MAX_NS)
+    }
+
+    fn note_success(&self, host: &dyn Host) {
+        if self.feed.health(|health| health.clear(Problem::Target)) {
+            host.record(Event::Resumed);
+        }
+    }
+
+    fn is_failing(&self) -> bool {
+        self.feed.health(|health| health.has(Problem::Target))
+    }
+
+    fn report_loss(&mut self, host: &dyn Host, what: String) {
+        self.feed.health(|health| health.raise(Problem::HistoryLost, host.now()));
+        self.feed.count(|status| status.failures += 1);
+        host.record(Event::HistoryLost(what));
+    }
+
+    fn fail(&self, host: &dyn Host, error: StoreError) {
+        self.feed.count(|status| status.failures += 1);
+        host.record(Event::Failed(error));
+    }
+
+    /// So many tenths of the maximum lag.
+    fn tenths(&self, count: u64) -> u64 {
+        (self.settings.max_lag_ns / 10).saturating_mul(count)
+    }
+
+    fn pause(&mut self, host: &dyn Host, tenths: u64) {
+        self.paused_until = host.now().saturating_add(self.tenths(tenths));
+    }
+
+    /// How long this member leaves an entry to be batched, or to the members before it.
+    fn delay(&self) -> u64 {
+        if (self.is_sealed || self.handed_over_at.is_some()) && self.is_in_charge() {
+            return 0;
+        }
+        self.tenths(if self.rank == 0 { 6 } else { 7 + self.rank.min(2) })
+    }
+
+    fn set_head(&mut self, head: Head, host: &dyn Host) {
+        if self.head.replace(head).is_none_or(|old| old.end != head.end) {
+            self.has_just_joined = false;
+            self.feed.health(|health| health.clear(Problem::CutOff));
+            // Soon after the last change, a heartbeat shows that it was the last.
+            let quiet_ns =
+                if self.is_in_charge() { self.tenths(20).min(self.round_ns()) } else { self.round_ns() };
+            self.notes.heartbeat_at = host.now().saturating_add(quiet_ns);
+        }
+        let base = head.base.filter(|base| self.chores.trusts(*base));
+        self.feed.archived(head.end, base, host.now());
+        self.feed.set_progress(Some(Progress(Head { base, ..head })));
+    }
+
+    /// The member must find its timeline again.
+    fn detach(&mut self) {
+        (self.head, self.streak) = (None, (0, 0));
+        self.feed.set_progress(None);
+    }
+}
+
+fn rank(view: &node::View, own: MemberId) -> u64 {
+    let before =
+        view.state.cluster.members().filter(|member| member.id < own && Some(member.id) != view.leader);
+    if view.leader == Some(own) { 0 } else { 1 + before.count() as u64 }
+}

@@ -1,0 +1,155 @@
+//! The audit of an archive by a member that writes it: what is lost, what has expired, and who else writes there.
+
+use crate::archiving::retention::{self, Births, Now};
+use crate::format::base::Uploaded;
+use crate::format::name::{BaseName, Link, Point, TimelineName};
+use crate::format::note::Note;
+use crate::store::{Store, StoreResult};
+use crate::timelines::catalog::{self, Timeline};
+use crate::timelines::dating;
+use crate::timelines::history::History;
+use crate::timelines::lineage::{self, Descent, Lineage};
+use std::collections::BTreeSet;
+
+/// A cluster that still writes a timeline has said so within this time of the start of a rival.
+const NOTICE_US: u64 = 3600 * 1_000_000;
+
+pub(super) struct Audit {
+    pub now: Now,
+    pub retention_us: u64,
+    pub births: Births,
+    /// The indexes at which the last audit found the log missing or a base changed.
+    pub gaps: Option<BTreeSet<u64>>,
+}
+
+pub(super) struct Findings {
+    pub births: Births,
+    pub gaps: BTreeSet<u64>,
+    /// What has disappeared since the last audit.
+    pub lost: Option<String>,
+    /// The newest base, if the log after it has a gap.
+    pub broken_base: Option<Point>,
+    /// All timelines.
+    pub names: Vec<TimelineName>,
+    /// The older ones that this history is not known to have taken the place of, with their ends.
+    pub others: Vec<(TimelineName, Link)>,
+    pub deleted: StoreResult<usize>,
+}
+
+impl Audit {
+    pub fn run(mut self, store: &dyn Store, name: TimelineName) -> StoreResult<Findings> {
+        let mut own = History::of(store, Timeline::list(store, name)?)?;
+        if own.timeline.ranges().len() > 1 {
+            // Another member may have pruned between the listings of bases and segments.
+            own = History::of(store, Timeline::list(store, name)?)?;
+        }
+        let ends = own.timeline.ranges().into_iter().map(|range| range.last.link.index);
+        let mut gaps: BTreeSet<u64> = ends.clone().filter(|end| *end < own.end().link.index).collect();
+        let mut is_broken = ends.max().is_none_or(|end| end < own.end().link.index);
+        // The first audit of a process does not repeat an old loss that a later base has made up for.
+        let is_new = |gap: &&u64| self.gaps.as_ref().map_or(is_broken, |known| !known.contains(gap));
+        let mut lost =
+            gaps.iter().find(is_new).map(|gap| format!("log segments after entry {gap} have disappeared"));
+        if self.births.lacks_needed(&own.timeline, self.retention_us, self.now) {
+            lost = Some("base snapshots have disappeared before their expiry".into());
+        }
+        self.births.update(&own, self.now);
+        let mut kept = self.births.kept(&own, self.retention_us, self.now);
+        for (position, base) in own.timeline.bases.iter().enumerate() {
+            // Before older bases go, the one that replaces them is read once more.
+            if has_changed(store, &own, base, position > 0 && kept == Some(*base))? {
+                if gaps.insert(base.at.link.index)
+                    && self.gaps.as_ref().is_none_or(|known| !known.contains(&base.at.link.index))
+                {
+                    lost = Some(format!("{} has changed since its upload", base.path(name)));
+                }
+                is_broken |= position + 1 == own.timeline.bases.len();
+                kept = kept.filter(|kept| kept != base);
+            }
+        }
+        let broken_base = own.timeline.bases.last().map(|base| base.at).filter(|_| is_broken);
+
+        let names = catalog::names(store)?;
+        let older = names.iter().filter(|it| **it < name).map(|it| History::outline(store, *it));
+        let all = older.chain([Ok(own)]).collect::<StoreResult<Vec<_>>>()?;
+        let (lineage, newest) = (Lineage::new(&all, &[]), all.len() - 1);
+        let is_other = |it: &usize| !all[*it].timeline.bases.is_empty() && !lineage.supersedes(newest, *it);
+        let others = (0..newest).filter(is_other).map(|it| (all[it].name(), all[it].end().link)).collect();
+        let deleted = if is_broken { Ok(0) } else { self.prune(store, &all, &lineage, kept) };
+        Ok(Findings { births: self.births, gaps, lost, broken_base, names, others, deleted })
+    }
+
+    /// The last of `all` is the timeline being written. Of the others, only relatives that it has taken the place of expire.
+    fn prune(
+        &self,
+        store: &dyn Store,
+        all: &[History],
+        lineage: &Lineage,
+        kept: Option<BaseName>,
+    ) -> StoreResult<usize> {
+        let (own, newest) = (all.last().expect("it has the own timeline"), all.len() - 1);
+        let expired = retention::expired(own, kept.map_or(0, |base| base.at.link.index));
+        assert_keeps_newest_state(&own.timeline, &expired);
+        let mut deleted = delete(store, &expired)?;
+        let has_waited = self.births.newest_of_age(NOTICE_US, self.now).is_some();
+        let family = lineage::family(all, newest);
+        // Oldest first: each one's notes lead to the one before.
+        for (position, old) in all[..newest].iter().enumerate().filter(|_| kept.is_some()) {
+            let interval_us = old.notes.heartbeats().map(|beat| beat.interval_us).max().unwrap_or(0);
+            let is_silent =
+                dating::last_seen(old).saturating_add(interval_us.saturating_mul(2)) < self.now.wall_us;
+            let is_over = has_waited || is_silent || lineage.descent(newest, position) == Descent::Contains;
+            if (lineage.supersedes(newest, position) || old.is_empty())
+                && family.contains(&position)
+                && is_over
+            {
+                let whole = History { timeline: Timeline::list(store, old.name())?, ..old.clone() };
+                deleted += delete(store, &retention::expired(&whole, u64::MAX))?;
+            }
+        }
+        Ok(deleted)
+    }
+}
+
+/// Whether `base` is not as it was stored: by its size, and if `reads` also by its content.
+fn has_changed(store: &dyn Store, history: &History, base: &BaseName, reads: bool) -> StoreResult<bool> {
+    // A note does not name the history, so a clone's base may have another one with the same index and time.
+    let mut has_note = false;
+    for note in &history.notes.0 {
+        if let Note::Stored { index, time_us, size, digest } = *note
+            && (index, time_us) == (base.at.link.index, base.at.time_us)
+        {
+            let stored = Uploaded { path: base.path(history.name()), size, digest };
+            if size == base.size && (!reads || stored.is_intact(store)?) {
+                return Ok(false);
+            }
+            has_note = true;
+        }
+    }
+    Ok(has_note)
+}
+
+/// Returns the number of bases and segments.
+fn delete(store: &dyn Store, expired: &[Vec<String>; 3]) -> StoreResult<usize> {
+    let [bases, segments, notes] = expired;
+    [bases, segments]
+        .into_iter()
+        .filter(|names| !names.is_empty())
+        .try_for_each(|names| store.delete(names))?;
+    let count = bases.len() + segments.len();
+    // A member that keeps everything needs no permission to delete.
+    let tidied = if notes.is_empty() { Ok(()) } else { store.delete(notes) };
+    if count == 0 { Ok(0) } else { tidied.map(|()| count) }
+}
+
+/// Pruning never takes the newest base of the timeline being written, or the log after it.
+fn assert_keeps_newest_state(own: &Timeline, [bases, segments, _]: &[Vec<String>; 3]) {
+    let newest = own.bases.last().expect("a timeline with a restorable range has a base");
+    assert!(!bases.contains(&newest.path(own.name)), "the newest base does not expire");
+    let needed: BTreeSet<_> =
+        own.after(newest.at.link.index).iter().map(|segment| segment.path(own.name)).collect();
+    assert!(
+        !segments.iter().any(|path| needed.contains(path)),
+        "the log after the newest base does not expire"
+    );
+}

@@ -1,0 +1,358 @@
+//! Slow work that must not delay the log: base snapshots, and the audit that prunes and looks for lost segments.
+
+use super::audit::{Audit, Findings};
+use super::{Archiver, Event, Host};
+use crate::archiving::attach::{Head, Relation, relate};
+use crate::archiving::health::Problem;
+use crate::archiving::log_reader::{LogReader, Seek};
+use crate::archiving::retention::{Births, Now};
+use crate::format::base::{Encoding, Pinned, Uploaded, failed, has_room_to_spool};
+use crate::format::name::{BaseName, Link, Point, TimelineName};
+use crate::format::note::{Note, Notes};
+use crate::store::{Store, StoreError, StoreResult};
+use node::standby::Record;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use vfs::Disk;
+
+/// A base is due after this much log, or twice the database if that is more, which bounds the time of a restore.
+const LOG_BYTES_MIN: u64 = 512 << 20;
+/// By how much a small database may grow while an image is pinned.
+const GROWTH_BYTES_MIN: u64 = 256 << 20;
+/// How long a follower expects another member's upload of a base to take: 10 MB/s.
+const UPLOAD_NS_PER_BYTE: u64 = 100;
+const AUDIT_INTERVAL_NS: u64 = 3600 * 1_000_000_000;
+
+/// For so long after a clock has jumped ahead, retention goes by its earlier setting.
+const STEP_DISTRUST_NS: u64 = 24 * AUDIT_INTERVAL_NS;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Running {
+    Base,
+    Audit,
+}
+
+#[derive(Default)]
+pub(super) struct Schedule {
+    running: Option<Running>,
+    base_due_since: Option<u64>,
+    base_retry_at: u64,
+    base_failures: u32,
+    /// An upload once lost its image, so later ones go through a local copy.
+    spools: bool,
+    /// A base after which the log has a gap.
+    distrusted: Option<Point>,
+    /// A base that is not encrypted to this member's recipients.
+    of_other_key: Option<Point>,
+    /// A base whose read-back failed. Nothing is pruned until it succeeds.
+    unverified: Option<Uploaded>,
+    audit_at: u64,
+    /// What the last audit knew of this timeline: the ages of its bases, and where its log had gaps.
+    audited: Option<(TimelineName, Births, BTreeSet<u64>)>,
+    /// Timelines of other histories.
+    pub others: BTreeSet<TimelineName>,
+}
+
+impl Schedule {
+    pub fn trusts(&self, base: Point) -> bool {
+        self.distrusted.is_none_or(|distrusted| base > distrusted)
+    }
+
+    pub fn is_uploading(&self) -> bool {
+        self.running == Some(Running::Base)
+    }
+
+    pub fn audit_soon(&mut self) {
+        self.audit_at = 0;
+    }
+}
+
+/// Work for another thread.
+pub struct Chore {
+    store: Arc<dyn Store>,
+    timeline: TimelineName,
+    work: Work,
+}
+
+enum Work {
+    Base(Pinned, Encoding, Option<(Arc<dyn Disk>, PathBuf)>),
+    Audit(Audit, Option<Uploaded>),
+}
+
+/// The result of a [`Chore`].
+pub struct Outcome(TimelineName, Done);
+
+enum Done {
+    /// With the error of its read-back.
+    Base(Point, Uploaded, Option<StoreError>),
+    BaseFailed {
+        error: StoreError,
+        was_released: bool,
+    },
+    Audit(StoreResult<Findings>),
+}
+
+impl Chore {
+    /// Does the work.
+    pub fn run(self) -> Outcome {
+        let (store, timeline) = (&*self.store, self.timeline);
+        let done = match self.work {
+            Work::Base(pinned, encoding, spool) => {
+                let spool = spool.as_ref().map(|(disk, dir)| (&**disk, dir.as_path()));
+                let path = BaseName { at: pinned.at, size: 0 }.path(timeline);
+                match pinned.upload(store, &path, &encoding, spool).map(|it| (it.read_back(store), it)) {
+                    Ok((Ok(false), _)) => {
+                        let error =
+                            failed(format!("{path} did not read back as written; check the backup target"));
+                        Done::BaseFailed { error, was_released: false }
+                    }
+                    Ok((verified, uploaded)) => Done::Base(pinned.at, uploaded, verified.err()),
+                    Err(error) => Done::BaseFailed { error, was_released: pinned.is_released() },
+                }
+            }
+            Work::Audit(audit, unverified) => {
+                let verified = unverified.iter().try_for_each(|base| base.read_back(store).map(drop));
+                Done::Audit(verified.and_then(|()| audit.run(store, timeline)))
+            }
+        };
+        Outcome(timeline, done)
+    }
+}
+
+impl Archiver {
+    /// Takes the result of the last chore.
+    pub fn chore_done(&mut self, Outcome(timeline, done): Outcome, host: &dyn Host) {
+        assert!(self.chores.running.take().is_some(), "only a running chore ends");
+        let head = self.head.filter(|head| head.name == timeline);
+        match done {
+            Done::Base(at, base, unread) => {
+                (self.chores.base_failures, self.chores.audit_at) = (0, 0);
+                self.feed.count(|status| status.uploaded_bytes += base.size);
+                if let Some(head) = head {
+                    self.set_head(Head { base: Some(at), log_bytes: 0, ..head }, host);
+                    let (index, time_us) = (at.link.index, at.time_us);
+                    self.notes.add(Note::Stored { index, time_us, size: base.size, digest: base.digest });
+                    if let Some(own @ Note::Encrypts { fingerprint, .. }) = self.encryption_note() {
+                        self.notes.add(Note::Key { index: at.link.index, fingerprint });
+                        self.notes.add(own);
+                    }
+                }
+                host.record(Event::BaseArchived(base.path.clone(), base.size));
+                if let Some(error) = unread {
+                    self.chores.unverified = Some(base);
+                    self.fail(host, error);
+                }
+            }
+            Done::BaseFailed { error, was_released } => {
+                self.chores.spools |= was_released;
+                self.chores.base_failures = (self.chores.base_failures + 1).min(9);
+                self.chores.base_retry_at =
+                    host.now().saturating_add(self.tenths(1 << self.chores.base_failures));
+                self.feed.health(|health| health.raise(Problem::Base, host.now()));
+                self.fail(host, error);
+            }
+            Done::Audit(result) => {
+                self.chores.audit_at = host.now() + (self.base_interval_ns() / 2).min(AUDIT_INTERVAL_NS);
+                match result {
+                    Ok(findings) => self.audit_done(timeline, findings, head, host),
+                    Err(error) => self.fail(host, error),
+                }
+            }
+        }
+    }
+
+    fn audit_done(
+        &mut self,
+        timeline: TimelineName,
+        findings: Findings,
+        head: Option<Head>,
+        host: &dyn Host,
+    ) {
+        self.chores.unverified = None;
+        self.chores.audited = Some((timeline, findings.births, findings.gaps));
+        if let Some(what) = findings.lost {
+            self.report_loss(host, what);
+        }
+        if let Some((base, head)) = findings.broken_base.zip(head) {
+            self.chores.distrusted = Some(base);
+            self.set_head(head, host);
+        }
+        if head.is_some() {
+            self.chores.others.retain(|name| *name > timeline && findings.names.contains(name));
+            self.feed.count(|status| status.other_histories = self.chores.others.len() as u64);
+            for (name, end) in findings.others {
+                let is_comparable = name.cluster == timeline.cluster;
+                match is_comparable.then(|| relate(end, &mut self.log, &self.feed, host)) {
+                    Some(Ok(Relation::Same)) => {
+                        _ = self.notes.add(Note::Contains { timeline: name, index: end.index })
+                    }
+                    Some(Ok(Relation::Later) | Err(_)) => {}
+                    _ => self.report_other_history(name, host),
+                }
+            }
+        }
+        match findings.deleted {
+            Ok(0) => {}
+            Ok(deleted) => {
+                self.chores.base_retry_at = 0;
+                host.record(Event::Pruned(deleted));
+            }
+            Err(error) => self.fail(host, error),
+        }
+    }
+
+    /// A member whose recipients have changed takes a base. After the last member's, the new keys suffice for a restore.
+    pub(super) fn adopt_encryption(&mut self, head: Head, notes: &Notes, host: &dyn Host) {
+        let theirs = head.base.and_then(|base| notes.key_of(base.link.index));
+        match self.encryption_note() {
+            None if theirs.is_some() => host.record(Event::Unencrypted),
+            Some(own @ Note::Encrypts { fingerprint, .. })
+                if theirs != Some(fingerprint) || !notes.has(own) =>
+            {
+                self.chores.of_other_key = head.base;
+            }
+            _ => {}
+        }
+    }
+
+    fn encryption_note(&self) -> Option<Note> {
+        let fingerprint = self.settings.recipients.as_ref()?.fingerprint();
+        Some(Note::Encrypts { member: self.settings.member.0, fingerprint })
+    }
+
+    pub(super) fn next_chore(&mut self, host: &dyn Host) -> StoreResult<Option<Chore>> {
+        if self.head.is_none() || self.chores.running.is_some() {
+            return Ok(None);
+        }
+        // A new timeline's base comes first: its image is pinned.
+        if let Some(audit) = self.pinned.is_none().then(|| self.next_audit(host)).flatten() {
+            return Ok(Some(audit));
+        }
+        if self.pinned.is_none() && !self.is_base_due(host) {
+            return Ok(None);
+        }
+        let spool = self.chores.spools.then(|| (self.disk.clone(), self.settings.snap_dir.clone()));
+        let encoding =
+            Encoding { compresses: self.settings.compresses, recipients: self.settings.recipients.clone() };
+        let Some((pinned, head)) = self.prepare_base(host)?.zip(self.head) else { return Ok(None) };
+        let applied = self.feed.applied().0.0;
+        self.feed.clock(|clock| clock.dates(applied, applied));
+        self.chores.running = Some(Running::Base);
+        Ok(Some(Chore {
+            store: self.store.clone(),
+            timeline: head.name,
+            work: Work::Base(pinned, encoding, spool),
+        }))
+    }
+
+    /// An audit, if one is due. A member that finds no room for a new timeline or its base audits the one before.
+    pub(super) fn next_audit(&mut self, host: &dyn Host) -> Option<Chore> {
+        let followed = self.origin.filter(|it| it.revision == 0).map(|it| it.timeline);
+        let baseless = self.head.filter(|head| head.base.is_none()).and(self.predecessor);
+        let timeline = baseless.or(self.head.map(|head| head.name)).or(followed)?;
+        let is_troubled = self.is_failing() || self.chores.base_failures > 0;
+        let is_wanted = is_troubled || self.is_in_charge() && self.head?.base.is_some();
+        if !is_wanted || self.chores.running.is_some() || host.now() < self.chores.audit_at {
+            return None;
+        }
+        let window_ns = self.settings.retention_ns.min(STEP_DISTRUST_NS);
+        let now = Now {
+            monotonic_us: host.now() / 1000,
+            wall_us: self.time_us(host).min(self.feed.clock(|clock| clock.earliest(host.now(), window_ns))),
+            shown_us: self.time_us(host),
+            gap_max_us: self.base_interval_ns().saturating_add(self.settings.max_lag_ns) / 500,
+        };
+        let known = self.chores.audited.clone().filter(|known| known.0 == timeline);
+        let audit = Audit {
+            now,
+            retention_us: self.settings.retention_ns / 1000,
+            births: known.as_ref().map(|known| known.1.clone()).unwrap_or_default(),
+            gaps: known.map(|known| known.2),
+        };
+        self.chores.running = Some(Running::Audit);
+        Some(Chore {
+            store: self.store.clone(),
+            timeline,
+            work: Work::Audit(audit, self.chores.unverified.clone()),
+        })
+    }
+
+    pub(super) fn is_in_charge(&self) -> bool {
+        self.rank == 0 || self.is_writer
+    }
+
+    /// Nothing expires without a newer base.
+    fn base_interval_ns(&self) -> u64 {
+        let retention = Some(self.settings.retention_ns).filter(|ns| *ns > 0);
+        self.settings.base_interval_ns.min(retention.unwrap_or(u64::MAX))
+    }
+
+    fn is_base_due(&mut self, host: &dyn Host) -> bool {
+        let (Some(head), Some(view)) = (self.head, host.view()) else { return false };
+        let size = view.state.store.data().file().size_bytes();
+        let time_us = self.time_us(host);
+        let is_outdated = |base: Point| {
+            let is_old = time_us.abs_diff(base.time_us) >= self.base_interval_ns() / 1000;
+            let has_long_log = head.log_bytes >= LOG_BYTES_MIN.max(2 * size);
+            let is_unfit = !self.chores.trusts(base) || self.chores.of_other_key == Some(base);
+            head.end.link.index > base.link.index && (is_old || has_long_log) || is_unfit
+        };
+        if !head.base.is_none_or(is_outdated) {
+            (self.chores.base_due_since, self.chores.base_failures) = (None, 0);
+            self.feed.health(|health| health.clear(Problem::Base));
+            return false;
+        }
+        let since = *self.chores.base_due_since.get_or_insert(host.now());
+        let grace =
+            self.settings.max_lag_ns.saturating_add(size * UPLOAD_NS_PER_BYTE).saturating_mul(self.rank);
+        host.now() >= self.chores.base_retry_at && (self.is_in_charge() || host.now() - since >= grace)
+    }
+
+    /// Pins the database, and brings the archived log up to it.
+    fn prepare_base(&mut self, host: &dyn Host) -> StoreResult<Option<Pinned>> {
+        self.chores.base_retry_at = host.now().saturating_add(self.tenths(2));
+        let mut pinned = if let Some(pinned) = self.pinned.take() {
+            pinned
+        } else {
+            self.check(host)?;
+            let retry_at = std::mem::take(&mut self.chores.base_retry_at);
+            let is_still_due = self.is_base_due(host);
+            self.chores.base_retry_at = retry_at;
+            if !is_still_due || !host.flush() {
+                return Ok(None);
+            }
+            let pinned = self.pin(host)?;
+            self.archive_log(host, true)?;
+            pinned
+        };
+        let index = pinned.at.link.index;
+        if let Seek::Found(link) = LogReader::new(self.disk.clone(), self.feed.clone()).seek(index)? {
+            pinned.at.link = link;
+        }
+        Ok(self.head.filter(|head| head.end.link.index >= index).map(|_| pinned))
+    }
+
+    pub(super) fn pin(&self, host: &dyn Host) -> StoreResult<Pinned> {
+        let view = host.view().ok_or_else(|| failed("the database is being repaired"))?;
+        let file = view.state.store.data().file();
+        let root = &file.root;
+        let ((index, revision), size) = (node::position_of(root).map_err(failed)?, root.size_bytes());
+        // A restore cannot replay the entries that a standby has from its primary, nor its promotion.
+        if Record::of(file, self.settings.member, index).is_some_and(|record| record.promotion.is_none()) {
+            return Err(failed("the database does not have the standby's promotion yet"));
+        }
+        let free = self.disk.free_bytes(&self.settings.snap_dir).map_err(failed)?;
+        // Over its quota a cluster takes no puts, so the file hardly grows.
+        let below_quota = self.settings.quota_bytes.checked_sub(size).unwrap_or(u64::MAX);
+        let growth = GROWTH_BYTES_MIN.max(size / 2).min(below_quota / 2).min(free / 4);
+        // Otherwise every retry would grow the file further.
+        let growth = if self.chores.spools && !has_room_to_spool(size, free) { 0 } else { growth };
+        Ok(Pinned {
+            at: Point { link: Link { index: index.0, hash: 0 }, revision, time_us: self.time_us(host) },
+            size,
+            image: self.feed.pin(root.image(), size + growth),
+            feed: self.feed.clone(),
+        })
+    }
+}

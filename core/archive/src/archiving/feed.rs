@@ -1,0 +1,281 @@
+//! What the Raft thread, the archiver and the metrics share (contract C19). The lock is never held during I/O.
+
+use crate::archiving::health::{Health, Problem};
+use crate::archiving::progress::Progress;
+use crate::format::name::Point;
+use crate::format::segment::Mark;
+use crate::timelines::clock::{Clock, TOLERANCE_US};
+use bolt::Image;
+use node::{LiveWal, Member};
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use types::{LogIndex, Term};
+
+/// Beyond this, as in an outage, marks are thinned evenly.
+const MARKS_MAX: usize = 1 << 16;
+
+const FROZEN_NS: u64 = 2_000_000_000;
+
+/// The state of a member's backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The age of the oldest applied entry that is not known to be restorable, or of the oldest [`Problem`].
+    pub lag_ns: u64,
+    /// The newest revision known to be restorable, or 0.
+    pub revision: i64,
+    /// When the newest base was taken, in Unix microseconds, or 0.
+    pub base_time_us: u64,
+    /// Failed attempts.
+    pub failures: u64,
+    /// What this member has uploaded.
+    pub uploaded_bytes: u64,
+    /// The oldest problem.
+    pub problem: Option<Problem>,
+    /// Timelines at the same URL that make a restore ambiguous.
+    pub other_histories: u64,
+}
+
+/// Tells the archiver what its member has applied, and when. The entries themselves come from the WAL.
+#[derive(Default)]
+pub struct Feed(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    wal: Option<LiveWal>,
+    applied: (LogIndex, Term),
+    /// Each with its monotonic time. Some that are archived stay, as another timeline may need them.
+    marks: VecDeque<(Mark, u64)>,
+    /// The end of the archived log.
+    archived: u64,
+    /// The backup has ended, so nothing is owed to the archive.
+    has_ended: bool,
+    /// The member has replayed its WAL.
+    is_ready: bool,
+    /// When the oldest entry was applied that is archived but has no base.
+    baseless_since: Option<u64>,
+    /// The image of a base, and the database size at which it is given up.
+    pinned: Option<(Arc<Image>, u64)>,
+    status: Status,
+    health: Health,
+    clock: Clock,
+    progress: Option<Progress>,
+    /// A follower without a leader cannot tell whether the others commit entries, which it then applies late.
+    is_leaderless: bool,
+    /// Until when a follower that was cut off is taken to be catching up.
+    catches_up_until: u64,
+    /// When the process was last known to run, if its driver says so.
+    awake_at: Option<u64>,
+    /// A commit index that is not applied yet, and since when it is known.
+    backlog: Option<(LogIndex, u64)>,
+}
+
+impl State {
+    fn archived_marks(&self) -> usize {
+        self.marks.partition_point(|(mark, _)| mark.index <= self.archived)
+    }
+
+    fn unarchived_since(&self) -> Option<u64> {
+        self.marks.get(self.archived_marks()).map(|(_, at)| *at)
+    }
+
+    /// Whether what `member` has just applied may have been committed long before.
+    fn is_catching_up(&mut self, member: &Member, now: u64) -> bool {
+        let (raft, applied) = (member.status(), member.applier().applied().0);
+        self.wake(now);
+        let is_slow = self.backlog.is_some_and(|(_, since)| now.saturating_sub(since) > 1000 * TOLERANCE_US);
+        let backlog = self.backlog.filter(|(commit, _)| applied < *commit);
+        self.backlog = backlog.or((applied < raft.commit).then_some((raft.commit, now)));
+        if raft.leader.is_none() {
+            self.is_leaderless = true;
+        } else if std::mem::take(&mut self.is_leaderless) && raft.own_term_start > raft.last
+            || now < self.catches_up_until && applied < raft.commit
+        {
+            self.catches_up_until = now + 1000 * TOLERANCE_US;
+        }
+        // Nothing is committed without a sole voter, and it responds only after it has applied.
+        (now < self.catches_up_until || is_slow) && member.applier().cluster().voters().nth(1).is_some()
+    }
+
+    /// After a freeze, the member applies what the others have committed meanwhile.
+    fn wake(&mut self, now: u64) {
+        if let Some(awake_at) = &mut self.awake_at {
+            if now.saturating_sub(*awake_at) > FROZEN_NS {
+                self.catches_up_until = now + 1000 * TOLERANCE_US;
+            }
+            *awake_at = now.max(*awake_at);
+        }
+    }
+}
+
+impl Feed {
+    /// To be called after each boot.
+    pub fn booted(&self, member: &Member) {
+        self.0.lock().wal = Some(member.wal());
+    }
+
+    /// To be called before each view is published, with the monotonic and the Unix time in nanoseconds.
+    pub fn record(&self, member: &Member, now: u64, wall_ns: u64) {
+        let (applier, mut state) = (member.applier(), self.0.lock());
+        // Its backup begins with its promotion.
+        if applier.is_standby() {
+            return;
+        }
+        state.pinned.take_if(|(_, limit)| applier.file().size_bytes() > *limit);
+        let is_late = state.is_catching_up(member, now) || !state.is_ready;
+        if applier.applied().0 > state.applied.0 && !state.has_ended {
+            let before = std::mem::replace(&mut state.applied, applier.applied()).0.0;
+            let mark = Mark {
+                index: state.applied.0.0,
+                revision: applier.revision(),
+                time_us: state.clock.read(now, wall_ns / 1000, before),
+                is_late,
+            };
+            if state.marks.len() >= MARKS_MAX {
+                let archived = state.archived_marks();
+                state.marks.drain(..archived);
+                thin(&mut state.marks, now);
+            }
+            state.marks.push_back((mark, now));
+        }
+    }
+
+    /// To be called at least twice a second, by a thread that the target cannot block. A longer pause shows a frozen process.
+    pub fn pulse(&self, now: u64) {
+        let mut state = self.0.lock();
+        state.wake(now);
+        state.awake_at.get_or_insert(now);
+    }
+
+    /// The state at the monotonic time `now`; it is current also while the archiver is blocked.
+    pub fn status(&self, now: u64) -> Status {
+        let state = self.0.lock();
+        let problem = state.health.oldest(now);
+        let since = [state.baseless_since, state.unarchived_since(), problem.map(|(since, _)| since)];
+        let lag_ns = since.into_iter().flatten().min().map_or(0, |since| now.saturating_sub(since));
+        Status { lag_ns, problem: problem.map(|(_, problem)| problem), ..state.status }
+    }
+
+    /// What this member knows to be archived, for its peers.
+    pub fn progress(&self) -> Option<Progress> {
+        self.0.lock().progress
+    }
+
+    pub(crate) fn set_progress(&self, progress: Option<Progress>) {
+        self.0.lock().progress = progress;
+    }
+
+    pub(crate) fn health<T>(&self, change: impl FnOnce(&mut Health) -> T) -> T {
+        change(&mut self.0.lock().health)
+    }
+
+    pub(crate) fn clock<T>(&self, work: impl FnOnce(&mut Clock) -> T) -> T {
+        work(&mut self.0.lock().clock)
+    }
+
+    /// The time for the archive, from the monotonic and the host's wall clock.
+    pub(crate) fn time_us(&self, now: u64, wall_us: u64) -> u64 {
+        let mut state = self.0.lock();
+        let applied = state.applied.0.0;
+        state.clock.read(now, wall_us, applied)
+    }
+
+    pub(crate) fn end(&self) {
+        let mut state = self.0.lock();
+        (state.has_ended, state.baseless_since, state.health) = (true, None, Health::default());
+        state.marks.clear();
+    }
+
+    pub(crate) fn set_ready(&self) {
+        self.0.lock().is_ready = true;
+    }
+
+    pub(crate) fn count(&self, change: impl FnOnce(&mut Status)) {
+        change(&mut self.0.lock().status);
+    }
+
+    pub(crate) fn wal(&self) -> Option<LiveWal> {
+        self.0.lock().wal.clone()
+    }
+
+    pub(crate) fn applied(&self) -> (LogIndex, Term) {
+        self.0.lock().applied
+    }
+
+    /// When the oldest entry was applied that is not known to be in a segment.
+    pub(crate) fn unarchived_since(&self) -> Option<u64> {
+        self.0.lock().unarchived_since()
+    }
+
+    /// The marks of the entries after `from` up to `to`. The last entry borrows the time of the next mark if it has none.
+    pub(crate) fn marks(&self, from: u64, to: u64, now_us: u64) -> Vec<Mark> {
+        let state = self.0.lock();
+        let [first, end] =
+            [from, to].map(|index| state.marks.partition_point(|(mark, _)| mark.index <= index));
+        let mut marks: Vec<Mark> = state.marks.range(first..end).map(|(mark, _)| *mark).collect();
+        if marks.last().map_or(from, |last| last.index) < to {
+            let (time_us, is_late) =
+                state.marks.get(end).map_or((now_us, true), |(next, _)| (next.time_us, next.is_late));
+            marks.push(Mark { index: to, revision: 0, time_us, is_late });
+        }
+        marks
+    }
+
+    /// The log is archived up to `end`, and `base` is the newest base.
+    pub(crate) fn archived(&self, end: Point, base: Option<Point>, now: u64) {
+        let mut state = self.0.lock();
+        let oldest = state.baseless_since.or(state.unarchived_since());
+        state.baseless_since = base.is_none().then_some(oldest.unwrap_or(now));
+        state.archived = end.link.index;
+        let dropped = state.archived_marks().saturating_sub(MARKS_MAX / 8);
+        state.marks.drain(..dropped);
+        state.marks.iter_mut().take(1).for_each(|(first, _)| first.is_late = true);
+        state.status.revision = base.map_or(0, |_| end.revision);
+        state.status.base_time_us = base.map_or(0, |base| base.time_us);
+    }
+
+    /// Holds `image` until the database exceeds `size_max`: pinned pages are not reused, and an upload may block for long.
+    pub(crate) fn pin(&self, image: Image, size_max: u64) -> Weak<Image> {
+        Arc::downgrade(&self.0.lock().pinned.insert((Arc::new(image), size_max)).0)
+    }
+
+    /// Releases the image of a base, and with it the database file.
+    pub fn unpin(&self) {
+        let pinned = self.0.lock().pinned.take();
+        drop(pinned);
+    }
+}
+
+/// Leaves at most half: the first mark, and the last of each equal span of time. That is late if it now dates much older
+/// entries.
+fn thin(marks: &mut VecDeque<(Mark, u64)>, now: u64) {
+    let Some(first) = marks.pop_front() else { return };
+    let span = now.saturating_sub(first.1) / (MARKS_MAX as u64 / 2) + 1;
+    let spans = marks.make_contiguous().chunk_by(|a, b| a.1 / span == b.1 / span);
+    let merged = spans.filter_map(|span| {
+        let (last, at) = *span.last()?;
+        let is_late =
+            span.iter().any(|(mark, _)| mark.is_late || mark.time_us.abs_diff(last.time_us) > TOLERANCE_US);
+        Some((Mark { is_late, ..last }, at))
+    });
+    *marks = std::iter::once(first).chain(merged).collect();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thinning_keeps_old_times_as_precise_as_new_ones() {
+        let mut marks = VecDeque::new();
+        for index in 0..1_000_000 {
+            if marks.len() >= MARKS_MAX {
+                thin(&mut marks, index * 1000);
+            }
+            marks.push_back((Mark { index, revision: 1, time_us: 0, is_late: false }, index * 1000));
+        }
+        let widest = marks.make_contiguous().windows(2).map(|pair| pair[1].0.index - pair[0].0.index).max();
+        assert!(marks.len() <= MARKS_MAX && marks[0].0.index == 0 && widest < Some(200), "{widest:?}");
+    }
+}

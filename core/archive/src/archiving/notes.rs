@@ -1,0 +1,158 @@
+//! The notes that a member writes: descent, heartbeats, and the steps of its clock.
+
+use super::{Archiver, Event, Host};
+use crate::archiving::health::Problem;
+use crate::format::name::TimelineName;
+use crate::format::note::{Heartbeat, Note, Stop};
+use crate::store::StoreResult;
+use crate::timelines::clock::Correction;
+use std::collections::{BTreeSet, VecDeque};
+
+/// The notes for the timeline being followed. They go out before the next segment.
+#[derive(Default)]
+pub(super) struct Outbox {
+    pub timeline: Option<TimelineName>,
+    /// This member is starting the timeline, and has not stored its first segment.
+    pub is_unborn: bool,
+    pending: VecDeque<Note>,
+    added: BTreeSet<Note>,
+    /// As last added, without their serials.
+    corrections: Vec<Correction>,
+    pub heartbeat_at: u64,
+    /// This process's last heartbeat, which the next one replaces.
+    heartbeat: Option<String>,
+    /// The clock's steps and skew as last logged.
+    logged: (u64, bool),
+}
+
+impl Outbox {
+    pub fn switch_to(&mut self, timeline: TimelineName, notes: impl Iterator<Item = Note>) {
+        if self.timeline != Some(timeline) {
+            *self = Self { timeline: Some(timeline), logged: self.logged, ..Self::default() };
+        }
+        self.is_unborn = false;
+        for note in notes {
+            self.add(note);
+        }
+    }
+
+    /// Returns whether it is new.
+    pub fn add(&mut self, note: Note) -> bool {
+        let is_new = self.added.insert(note);
+        self.pending.extend(is_new.then_some(note));
+        is_new
+    }
+}
+
+/// Identifies a set of voters, given in ascending order.
+pub(super) fn hash_of(voters: impl Iterator<Item = types::MemberId>) -> u64 {
+    stdx::fnv::fnv1a_64(&voters.flat_map(|id| id.0.to_le_bytes()).collect::<Vec<_>>())
+}
+
+impl Archiver {
+    /// Reads the clock, so that a step is noticed also while nothing is applied.
+    pub(super) fn watch_clock(&mut self, members: usize, host: &dyn Host) {
+        let peers = host.peer_clocks();
+        self.feed.clock(|clock| clock.set_peers(&peers, members, host.now()));
+        self.time_us(host);
+        let ((steps, step_us), skew_us) = self.feed.clock(|clock| (clock.steps(), clock.skew_us()));
+        let logged = std::mem::replace(&mut self.notes.logged, (steps, skew_us != 0));
+        if skew_us != 0 && !logged.1 {
+            host.record(Event::ClockOverruled(skew_us));
+        } else if steps != logged.0 {
+            host.record(Event::ClockStepped(step_us));
+        }
+    }
+
+    pub(super) fn send_notes(&mut self, host: &dyn Host) -> StoreResult<()> {
+        let Some(timeline) = self.notes.timeline.filter(|_| self.head.is_some() || self.notes.is_unborn)
+        else {
+            return Ok(());
+        };
+        let corrections = self.feed.clock(|clock| clock.corrections());
+        let plain: Vec<_> = corrections.iter().map(|it| Correction { serial: 0, ..*it }).collect();
+        // A restore takes only the corrections of a span's highest serial, so a span is always renewed whole.
+        let is_renewed = |it: &&Correction| {
+            let is_of_span = |other: &&Correction| other.from_us == it.from_us;
+            plain.iter().filter(is_of_span).ne(self.notes.corrections.iter().filter(is_of_span))
+        };
+        let renewed: Vec<_> = corrections.iter().filter(is_renewed).map(|it| Note::Clock(*it)).collect();
+        for note in renewed.into_iter().chain(host.has_v2_keys().then_some(Note::V2)) {
+            self.notes.add(note);
+        }
+        self.notes.corrections = plain;
+        if !self.is_alone {
+            self.notes.add(Note::Archives { member: self.settings.member.0, voters: self.voters });
+        }
+        while let Some(note) = self.notes.pending.front() {
+            note.write(&*self.store, timeline)?;
+            self.notes.pending.pop_front();
+        }
+        Ok(())
+    }
+
+    /// Tells an idle archive from a dead one, and shows that the target still takes writes.
+    pub(super) fn send_heartbeat(&mut self, host: &dyn Host) -> StoreResult<()> {
+        let is_due = host.now() >= self.notes.heartbeat_at || self.is_failing();
+        if self.head.is_none() || !is_due || self.feed.unarchived_since().is_some() {
+            return Ok(());
+        }
+        let time_us = self.time_us(host);
+        // After a linearizable read the member has applied all that was committed by that time.
+        if host.catch_up() {
+            self.feed.health(|health| health.clear(Problem::CutOff));
+            self.write_heartbeat(time_us, self.round_ns(), host)
+        } else {
+            self.feed.health(|health| health.raise(Problem::CutOff, host.now()));
+            self.notes.heartbeat_at = host.now().saturating_add(self.tenths(10));
+            Ok(())
+        }
+    }
+
+    fn write_heartbeat(&mut self, time_us: u64, interval_ns: u64, host: &dyn Host) -> StoreResult<()> {
+        let Some(head) = self.head.filter(|head| head.end.link.index >= self.feed.applied().0.0) else {
+            return Ok(());
+        };
+        let (at, interval_us, member) = (head.end.link, interval_ns / 1000, self.settings.member.0);
+        let note = Note::Alive(Heartbeat { at, time_us, interval_us, member });
+        self.feed.clock(|clock| clock.dates(at.index, at.index));
+        self.send_notes(host)?;
+        note.write(&*self.store, head.name)?;
+        self.notes.heartbeat_at = host.now().saturating_add(self.round_ns());
+        let path = note.path(head.name);
+        if let Some(previous) =
+            self.notes.heartbeat.replace(path.clone()).filter(|previous| *previous != path)
+        {
+            // One that stays costs a byte, and an audit tries again.
+            drop(self.store.delete(&[previous]));
+        }
+        self.note_success(host);
+        Ok(())
+    }
+
+    /// Once all voters have written this and the log reaches it, a standby knows that it lacks nothing.
+    pub(super) fn note_stop(&self, host: &dyn Host) -> StoreResult<()> {
+        let (Some(timeline), Some(view)) = (self.notes.timeline, host.view()) else { return Ok(()) };
+        let ids: Vec<_> = view.state.cluster.voters().map(|voter| voter.id).collect();
+        let (member, index) = (self.settings.member.0, self.feed.applied().0.0);
+        let stop = Stop {
+            member,
+            index,
+            time_us: self.time_us(host),
+            voter_count: ids.len() as u64,
+            voters: hash_of(ids.iter().copied()),
+        };
+        let is_voter = ids.contains(&self.settings.member) && !self.notes.is_unborn;
+        if is_voter { Note::Stopped(stop).write(&*self.store, timeline) } else { Ok(()) }
+    }
+
+    /// The last notes of a member that has stopped.
+    pub(super) fn say_goodbye(&mut self, host: &dyn Host) -> StoreResult<()> {
+        let Some(head) = self.head else { return Ok(()) };
+        let time_us = self.time_us(host);
+        self.check_newer(head, false, host)?;
+        self.send_notes(host)?;
+        // Without this member, no other can have committed anything.
+        if self.is_alone { self.write_heartbeat(time_us, 0, host) } else { Ok(()) }
+    }
+}

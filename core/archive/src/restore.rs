@@ -1,0 +1,140 @@
+//! Reads an archive: restores a point, verifies everything, or lists the changes.
+
+mod changes;
+mod error;
+mod point;
+mod read;
+mod survey;
+mod verify;
+mod walk;
+
+pub use changes::{Change, Changed};
+pub use error::{Cause, Error};
+pub use point::Restoration;
+
+use crate::format::cipher::Identities;
+use crate::format::name::{Point, SegmentName};
+use crate::format::note::Departure;
+use crate::store::Store;
+use crate::timelines::dating;
+use crate::timelines::history::History;
+use crate::timelines::select::Target;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use vfs::Disk;
+
+/// The operator's side of a recovery.
+pub trait Report {
+    /// Bytes of a phase that are done, and its total.
+    fn progress(&mut self, phase: &'static str, done: u64, total: u64);
+    /// Something that does not stop the work.
+    fn warn(&mut self, text: &str);
+    /// Formats Unix microseconds.
+    fn time(&self, time_us: u64) -> String;
+}
+
+/// Reads an archive. Its errors are sentences for the operator.
+pub struct Recovery<'a> {
+    store: &'a dyn Store,
+    disk: Arc<dyn Disk>,
+    scratch: &'a Path,
+    report: &'a mut dyn Report,
+    identities: Option<&'a dyn Identities>,
+    checks_digest: bool,
+    branch: Option<usize>,
+    /// The segments read so far, with what is wrong with them.
+    seen: BTreeMap<SegmentName, Option<Error>>,
+}
+
+/// The outer error ends the work. The inner one names a bad object, which others may make up for.
+pub(crate) type Checked<T> = Result<Result<T, Error>, Error>;
+
+impl<'a> Recovery<'a> {
+    /// Databases are built in the file `scratch`, which the caller removes.
+    pub fn new(
+        store: &'a dyn Store,
+        disk: Arc<dyn Disk>,
+        scratch: &'a Path,
+        report: &'a mut dyn Report,
+    ) -> Self {
+        Self {
+            store,
+            disk,
+            scratch,
+            report,
+            identities: None,
+            checks_digest: true,
+            branch: None,
+            seen: BTreeMap::new(),
+        }
+    }
+
+    /// `--skip-hash-check`: accepts a base whose SHA-256 is wrong, if its pages are sound.
+    pub fn skip_hash_check(&mut self) {
+        self.checks_digest = false;
+    }
+
+    /// The keys for encrypted objects.
+    pub fn decrypt_with(&mut self, identities: &'a dyn Identities) {
+        self.identities = Some(identities);
+    }
+
+    /// Of a timeline that two histories wrote, uses only this branch. Errors name branches as `TIMELINE+BRANCH`.
+    pub fn choose_branch(&mut self, branch: usize) {
+        self.branch = Some(branch);
+    }
+
+    fn name(&self, target: Target) -> String {
+        match target {
+            Target::Latest => "the newest state".into(),
+            Target::Revision(revision) => format!("revision {revision}"),
+            Target::Time(time_us) => format!("the state at {}", self.report.time(time_us)),
+            Target::Index(index) => format!("Raft index {index}"),
+        }
+    }
+
+    fn point(&self, history: &History, point: Point) -> String {
+        let time_us = dating::corrected(history)(point.link.index, point.time_us);
+        format!("revision {} at {}", point.revision, self.report.time(time_us))
+    }
+
+    fn last_point(&self, history: &History, point: Point) -> String {
+        format!("the last reachable point is {}", self.point(history, point))
+    }
+
+    /// One line for each range that can be restored.
+    fn choices<'h>(&self, histories: impl IntoIterator<Item = &'h History>) -> String {
+        let mut lines = String::new();
+        for history in histories {
+            let (label, ranges) = (history.label(), history.timeline.ranges());
+            let origin =
+                history.notes.parents().max().map(|parent| match history.notes.departures(parent).min() {
+                    Some(Departure { index, .. }) => format!(
+                        ", begun when another cluster had continued timeline {} after Raft index {index}",
+                        parent.number
+                    ),
+                    None => format!(", begun from timeline {}", parent.number),
+                });
+            let (origin, seen) = (origin.unwrap_or_default(), self.report.time(dating::last_seen(history)));
+            let spans = ranges.iter().map(|it| {
+                format!("from {} to {}", self.point(history, it.first), self.point(history, it.last))
+            });
+            for span in spans.chain(ranges.is_empty().then(|| "no base snapshot".into())) {
+                lines += &format!("\n  timeline {label}: {span}; last seen {seen}{origin}");
+            }
+        }
+        lines
+    }
+
+    fn summary(&self, histories: &[History]) -> String {
+        let last = histories
+            .iter()
+            .rev()
+            .find_map(|history| Some((history, history.timeline.ranges().last()?.last)));
+        last.map_or_else(
+            || "no point is reachable".into(),
+            |(history, last)| self.last_point(history, last) + &self.choices(histories),
+        )
+    }
+}

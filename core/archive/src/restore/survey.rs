@@ -1,0 +1,132 @@
+//! The histories in an archive and their descent, including what only the content of segments shows.
+
+use super::{Cause, Error, Recovery};
+use crate::format::name::{Link, Point};
+use crate::format::segment::Segment;
+use crate::timelines::branches;
+use crate::timelines::catalog::Timeline;
+use crate::timelines::history::History;
+use crate::timelines::lineage::{Descent, Lineage};
+use std::collections::BTreeMap;
+
+/// The position before and after each entry.
+fn links(segment: &Segment) -> impl Iterator<Item = Link> {
+    let after = segment.entries.iter().scan(segment.from, |link, entry| {
+        *link = link.after(entry);
+        Some(*link)
+    });
+    std::iter::once(segment.from).chain(after)
+}
+
+/// A segment under another key is like one that is unreadable, until a replay needs it.
+fn unless_locked<T>(read: Result<Result<T, Error>, Error>) -> Result<Option<T>, Error> {
+    match read {
+        Err(error) if error.cause() == Cause::Key => Ok(None),
+        Ok(Err(error)) if error.cause() == Cause::Store => Err(error),
+        other => other.map(Result::ok),
+    }
+}
+
+impl Recovery<'_> {
+    /// The histories in `timelines`, oldest first.
+    pub(crate) fn histories(&mut self, timelines: &[Timeline]) -> Result<Vec<History>, Error> {
+        let mut all = Vec::new();
+        for timeline in timelines {
+            let history = History::of(self.store, timeline.clone())?;
+            let (suspects, mut read) = (branches::suspects(&history.timeline), BTreeMap::new());
+            let (boundaries, mut left) = (branches::boundaries(&history.timeline), suspects.iter());
+            while left.len() > 0 {
+                let done = suspects.len() - left.len();
+                self.report.progress("comparing overlapping segments", done as u64, suspects.len() as u64);
+                for fetched in self.fetch(timeline, &mut left) {
+                    let (name, segment) = (fetched.0, unless_locked(self.decode(timeline, fetched))?);
+                    let known =
+                        |it: Segment| links(&it).filter(|link| boundaries.contains(&link.index)).collect();
+                    read.extend(segment.map(|segment| (name, known(segment))));
+                }
+            }
+            let mut branches = branches::split(history, &read);
+            for position in 1..branches.len() {
+                let forks =
+                    branches[..position].iter().map(|older| self.exact_fork(older, &branches[position]));
+                branches[position].fork = forks.collect::<Result<Vec<_>, _>>()?.into_iter().max().flatten();
+            }
+            all.extend(branches);
+        }
+        if let Some(branch) = self.branch {
+            all.retain(|history| history.branch == branch);
+            if all.is_empty() {
+                return Err(Error::new(Cause::NotHeld, format!("the timeline has no branch {branch}")));
+            }
+        }
+        Ok(all)
+    }
+
+    /// The last state that `branch` shares with an `older` one. The split knows only the last common segment.
+    fn exact_fork(&self, older: &History, branch: &History) -> Result<Option<Point>, Error> {
+        let Some(mut fork) = branch.fork else { return Ok(None) };
+        let next = |history: &History, index: u64| {
+            let name = history.timeline.after(index).iter().find(|name| name.from_index <= index);
+            Ok::<_, Error>(
+                name.map(|name| unless_locked(self.read_one(&history.timeline, name))).transpose()?.flatten(),
+            )
+        };
+        while let (Some(theirs), Some(own)) = (next(older, fork.link.index)?, next(branch, fork.link.index)?)
+        {
+            let pairs = [&theirs, &own]
+                .map(|it| links(it).skip_while(|link| link.index <= fork.link.index).collect::<Vec<_>>());
+            let common = pairs[0].iter().zip(&pairs[1]).take_while(|(a, b)| a == b).last();
+            let Some((&link, _)) = common else { break };
+            let marks = own.marks.iter().chain(&theirs.marks).filter(|mark| mark.index <= link.index);
+            fork = Point {
+                link,
+                revision: marks.map(|mark| mark.revision).fold(fork.revision, i64::max),
+                ..fork
+            };
+        }
+        Ok(Some(fork))
+    }
+
+    /// Members that start a timeline at the same moment leave two of one history, and perhaps no note on that.
+    pub(crate) fn lineage(&self, all: &[History]) -> Result<Lineage, Error> {
+        let (noted, mut contained) = (Lineage::new(all, &[]), Vec::new());
+        let length = |it: usize| (all[it].end().link.index, !all[it].timeline.bases.is_empty(), it);
+        for (one, other) in (0..all.len()).flat_map(|one| (0..one).map(move |other| (one, other))) {
+            let (long, short) = if length(one) > length(other) { (one, other) } else { (other, one) };
+            let (names, end) = ([one, other].map(|it| all[it].name()), all[short].end().link);
+            let is_open = names[0] != names[1] && names[0].cluster == names[1].cluster;
+            if is_open
+                && noted.descent(long, short) != Descent::Contains
+                && self.holds(&all[long], end)?
+                && !self.has_left(&all[short], &all[long])?
+            {
+                contained.push((long, short));
+            }
+        }
+        Ok(Lineage::new(all, &contained))
+    }
+
+    /// Whether a member of `history` has found entries of `other` to be foreign.
+    fn has_left(&self, history: &History, other: &History) -> Result<bool, Error> {
+        for departure in history.notes.departures(other.name()) {
+            if self.holds(other, departure.foreign)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether the log of `history` passes through `link`.
+    pub(crate) fn holds(&self, History { timeline, .. }: &History, link: Link) -> Result<bool, Error> {
+        let mut covering = timeline
+            .segments
+            .iter()
+            .filter(|name| (name.from_index..=name.to.link.index).contains(&link.index));
+        match covering.next().filter(|_| link.hash != 0) {
+            Some(name) if name.to.link.index == link.index => Ok(name.to.link == link),
+            Some(name) => Ok(unless_locked(self.read_one(timeline, name))?
+                .is_some_and(|it| links(&it).any(|own| own == link))),
+            None => Ok(false),
+        }
+    }
+}

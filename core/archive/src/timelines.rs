@@ -1,0 +1,9 @@
+//! Interprets the objects of an archive: which histories it holds, which one replaced which, and when their entries were written.
+
+pub(crate) mod branches;
+pub(crate) mod catalog;
+pub(crate) mod clock;
+pub(crate) mod dating;
+pub(crate) mod history;
+pub(crate) mod lineage;
+pub(crate) mod select;

@@ -1,0 +1,128 @@
+//! Which history took the place of which. No rule here depends on a clock, except for timelines of format 1.
+
+use crate::format::note::Note;
+use crate::timelines::history::History;
+
+/// How one history relates to another, from the weakest to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Descent {
+    None,
+    /// It was copied or restored while the other went on.
+    Rivals,
+    /// It continues the other after a gap, or was restored after the other had ended.
+    Replaces,
+    /// It is the same history, and reaches at least as far.
+    Contains,
+}
+
+/// The descent of each of some histories from each other one.
+pub(crate) struct Lineage(Vec<Vec<Descent>>);
+
+impl Lineage {
+    /// `contained` has pairs of positions whose logs have shown that the first contains the second.
+    pub fn new(all: &[History], contained: &[(usize, usize)]) -> Self {
+        let row = |new: &History| all.iter().map(|old| direct(new, old)).collect();
+        let mut table: Vec<Vec<Descent>> = all.iter().map(row).collect();
+        for &(new, old) in contained {
+            (table[new][old], table[old][new]) = (Descent::Contains, Descent::None);
+        }
+        for middle in 0..all.len() {
+            for new in 0..all.len() {
+                for old in (0..all.len()).filter(|old| *old != new) {
+                    table[new][old] = table[new][old].max(table[new][middle].min(table[middle][old]));
+                }
+            }
+        }
+        Self(table)
+    }
+
+    pub fn descent(&self, new: usize, old: usize) -> Descent {
+        self.0[new][old]
+    }
+
+    pub fn supersedes(&self, new: usize, old: usize) -> bool {
+        self.0[new][old] >= Descent::Replaces && self.0[old][new] < Descent::Replaces
+    }
+
+    /// Those of `candidates` that none of the others supersedes.
+    pub fn current(&self, candidates: &[usize]) -> Vec<usize> {
+        let is_current = |old: &usize| !candidates.iter().any(|new| self.supersedes(*new, *old));
+        candidates.iter().copied().filter(is_current).collect()
+    }
+}
+
+/// The positions of the histories that share data with the one at `own`: its ancestors, and all that descends from those.
+pub(crate) fn family(all: &[History], own: usize) -> Vec<usize> {
+    let is_child = |new: &History, old: &History| {
+        let is_parent = |note: &Note| matches!(note, Note::Parent { timeline, .. } | Note::Contains { timeline, .. } if *timeline == old.name());
+        new.notes.0.iter().any(is_parent)
+            || !new.notes.has(Note::Start) && direct(new, old) >= Descent::Replaces
+    };
+    let mut family = vec![own];
+    while let Some(next) = (0..all.len()).find(|it| {
+        let is_related =
+            |known: &usize| is_child(&all[*it], &all[*known]) || is_child(&all[*known], &all[*it]);
+        !family.contains(it) && family.iter().any(is_related)
+    }) {
+        family.push(next);
+    }
+    family
+}
+
+/// Whether `new` is the same cluster's timeline after a gap.
+pub(crate) fn is_after_outage(new: &History, old: &History) -> bool {
+    let is_restored = new.notes.0.iter().any(|note| matches!(note, Note::Parent { revision: 1.., .. }));
+    let (start, end) = (new.start(), old.end());
+    new.name().cluster == old.name().cluster
+        && !is_restored
+        && start.link.index >= end.link.index
+        && start.revision >= end.revision
+}
+
+fn direct(new: &History, old: &History) -> Descent {
+    if new.name() <= old.name() {
+        return Descent::None;
+    }
+    let (end, mut ended_at) = (old.end().link.index, None::<u64>);
+    for note in &new.notes.0 {
+        match *note {
+            Note::Contains { timeline, index }
+                if timeline == old.name() && index >= end && old.branch == 0 =>
+            {
+                return Descent::Contains;
+            }
+            // The entries that the old cluster has archived since then change nothing.
+            Note::Parent { timeline, revision, .. }
+                if timeline == old.name() && old.notes.has(Note::HandedOver(revision)) =>
+            {
+                return Descent::Replaces;
+            }
+            Note::Parent { timeline, end, .. } | Note::Follows { timeline, end }
+                if timeline == old.name() =>
+            {
+                ended_at = Some(ended_at.map_or(end, |known| known.min(end)));
+            }
+            _ => {}
+        }
+    }
+    let has_seen =
+        old.notes.0.iter().any(|note| matches!(note, Note::Saw(seen) if *seen >= new.name().number));
+    match ended_at {
+        // After an outage, a member may still finish an upload to the old timeline.
+        Some(ended_at) if (end <= ended_at || is_after_outage(new, old)) && !has_seen => Descent::Replaces,
+        Some(_) => Descent::Rivals,
+        None if !new.notes.has(Note::Start) && !has_seen && follows_in_format_1(new, old) => {
+            Descent::Replaces
+        }
+        None => Descent::None,
+    }
+}
+
+/// Format 1 names no parent. A timeline of the same cluster ID that began with data after the other's end is taken as its
+/// successor; one that began empty is a new cluster.
+fn follows_in_format_1(new: &History, old: &History) -> bool {
+    let (start, end) = (new.start(), old.end());
+    let is_later = start.link.index >= end.link.index && start.revision >= end.revision;
+    let is_restored = start.revision > 1 && start.time_us > end.time_us;
+    new.name().cluster == old.name().cluster && !old.notes.has(Note::Start) && (is_later || is_restored)
+}

@@ -1,0 +1,121 @@
+//! Which history a restore means. More than one result is an ambiguity that only the operator can settle.
+
+use crate::format::name::Point;
+use crate::format::note::Note;
+use crate::timelines::dating::Place;
+use crate::timelines::history::History;
+use crate::timelines::lineage::{Descent, Lineage, is_after_outage};
+
+/// The state to restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Target {
+    /// The newest.
+    Latest,
+    /// The last that had this revision.
+    Revision(i64),
+    /// The last that was reached by this time, in Unix microseconds.
+    Time(u64),
+    /// That after this Raft index.
+    Index(u64),
+}
+
+impl Target {
+    pub(crate) fn is_at_or_after(self, point: Point) -> bool {
+        match self {
+            Self::Latest => true,
+            Self::Revision(revision) => point.revision <= revision,
+            Self::Time(time_us) => point.time_us <= time_us,
+            Self::Index(index) => point.link.index <= index,
+        }
+    }
+}
+
+/// The histories that hold different states for the newest one, a revision or an index.
+pub(crate) fn by_position(all: &[History], lineage: &Lineage, target: Target) -> Vec<usize> {
+    let holds = |history: &History| match target {
+        Target::Revision(revision) => {
+            let first = history.fork.unwrap_or(history.start());
+            // A segment's name has a lower bound, and the archive may have lost its last segments.
+            let is_open = history.reached() > history.end().link.index;
+            first.revision <= revision && (revision <= history.end().revision || is_open)
+        }
+        Target::Index(index) => {
+            let first = history.timeline.bases.first().map_or(history.start(), |base| base.at);
+            (history.fork.map_or(first.link.index, |fork| fork.link.index + 1)..=history.reached())
+                .contains(&index)
+        }
+        _ => true,
+    };
+    let mut holders: Vec<_> = (0..all.len()).filter(|it| holds(&all[*it])).collect();
+    if target == Target::Latest {
+        return lineage.current(&holders);
+    }
+    let has_base =
+        |it: usize| all[it].timeline.bases.first().is_some_and(|base| target.is_at_or_after(base.at));
+    let is_duplicate = |own: usize, other: usize| {
+        let continues = |new: usize, old: usize| match lineage.descent(new, old) {
+            Descent::Contains => true,
+            Descent::Replaces => is_after_outage(&all[new], &all[old]),
+            _ => false,
+        };
+        let is_restored = all[own].notes.0.iter().any(|note| {
+            matches!(*note, Note::Parent { timeline, revision, .. }
+                if timeline == all[other].name() && target == Target::Revision(revision))
+        });
+        continues(other, own) && (has_base(other) || !has_base(own))
+            || continues(own, other) && !has_base(own) && has_base(other)
+            || is_restored && has_base(other)
+    };
+    for own in holders.clone() {
+        if holders.iter().any(|other| *other != own && is_duplicate(own, *other)) {
+            holders.retain(|it| *it != own);
+        }
+    }
+    holders
+}
+
+/// The histories that hold different states for a time, given its place in each.
+pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> Vec<usize> {
+    let covers = |it: usize| matches!(places[it], Place::Between(..));
+    let mut left: Vec<_> = (0..all.len()).filter(|it| places[*it] != Place::Before).collect();
+    let is_usable = |it: usize| covers(it) && !all[it].timeline.bases.is_empty();
+    // Two branches, of which `other` dates the time at least as well.
+    let precedes_fork =
+        |own: usize, other: usize| match (places[own], places[other], all[own.max(other)].fork) {
+            (Place::Between(low, high), Place::Between(other_low, other_high), Some(fork)) => {
+                low.index.max(other_low.index) <= fork.link.index
+                    && high.revision == other_high.revision
+                    && high.index >= other_high.index
+            }
+            _ => false,
+        };
+    let gives_way =
+        |own: usize, other: usize| match (lineage.descent(other, own), lineage.descent(own, other)) {
+            _ if all[own].name() == all[other].name() => precedes_fork(own, other),
+            (Descent::Contains, _) => is_usable(other) || !is_usable(own),
+            (_, Descent::Contains) => is_usable(other) && !is_usable(own),
+            // If both cover the time, one of the clocks was wrong.
+            (Descent::Replaces, _) => !covers(own),
+            // A copy that had ended by then, while the original went on.
+            (_, Descent::Rivals) => !covers(own) && covers(other),
+            _ => false,
+        };
+    // Oldest first: descent is transitive, so a successor that is removed has no predecessor left.
+    for own in left.clone() {
+        if left.iter().any(|other| *other != own && gives_way(own, *other)) {
+            left.retain(|it| *it != own);
+        }
+    }
+    // A cluster that left its timeline to another was running before its next one began. The archive does not date what it
+    // changed meanwhile, so every time that may follow their last common entry is in doubt.
+    let ran_beside = |other: usize, own: usize| match places[own] {
+        Place::Between(_, high) => {
+            all[other].notes.departures(all[own].name()).any(|it| it.index < high.index)
+        }
+        _ => false,
+    };
+    let unborn = (0..all.len()).filter(|it| places[*it] == Place::Before);
+    let hidden: Vec<_> = unborn.filter(|other| left.iter().any(|own| ran_beside(*other, *own))).collect();
+    [left, hidden].concat()
+}
