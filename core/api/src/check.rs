@@ -1,4 +1,4 @@
-//! What a request must look like before anything is done with it. Source: `docs/internals/formats/grpc.md 5 to 7`.
+//! Validation of KV requests. Source: `docs/internals/formats/grpc.md 5 to 7`.
 
 use crate::error::{self, ApiError};
 use apply::TXN_LEVELS_MAX;
@@ -11,7 +11,7 @@ use std::ops::Bound;
 /// Checks a range request.
 ///
 /// # Errors
-/// No key, or a sort order or target that does not exist.
+/// `EMPTY_KEY`, or `INVALID_SORT_OPTION` for an unknown sort order or target.
 pub fn range(request: &RangeRequest) -> Result<(), ApiError> {
     if request.key.is_empty() {
         return Err(error::EMPTY_KEY);
@@ -21,11 +21,11 @@ pub fn range(request: &RangeRequest) -> Result<(), ApiError> {
     if known { Ok(()) } else { Err(error::INVALID_SORT_OPTION) }
 }
 
-/// Checks a request for a range in chunks, beside what [`range`] checks.
+/// The checks of a `RangeStream` request, in addition to those of [`range`].
 ///
 /// # Errors
-/// It asks for another order than that of the keys, or for a choice among them. As in etcd, an order that is not given
-/// counts as that of the keys whatever the target.
+/// `STREAM_SORTS` for any order but ascending by key, and `STREAM_FILTERS` for a revision filter. As in etcd, sort
+/// order `NONE` is accepted with any target.
 pub fn range_stream(request: &RangeRequest) -> Result<(), ApiError> {
     let is_natural = match request.sort_order() {
         SortOrder::None => true,
@@ -47,7 +47,7 @@ pub fn range_stream(request: &RangeRequest) -> Result<(), ApiError> {
 /// Checks a put request.
 ///
 /// # Errors
-/// No key; a value or lease although it is to be kept.
+/// `EMPTY_KEY`; `VALUE_PROVIDED` for a value with `ignore_value`; `LEASE_PROVIDED` for a lease with `ignore_lease`.
 pub fn put(request: &PutRequest) -> Result<(), ApiError> {
     if request.key.is_empty() {
         return Err(error::EMPTY_KEY);
@@ -61,7 +61,7 @@ pub fn put(request: &PutRequest) -> Result<(), ApiError> {
 /// Checks a delete request.
 ///
 /// # Errors
-/// No key.
+/// `EMPTY_KEY`.
 pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), ApiError> {
     if request.key.is_empty() { Err(error::EMPTY_KEY) } else { Ok(()) }
 }
@@ -69,8 +69,8 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), ApiError> {
 /// Checks a transaction with at most `max_ops` compares, or operations in a branch (`--max-txn-ops`).
 ///
 /// # Errors
-/// Too many of them, too many levels ([`TXN_LEVELS_MAX`]), one of them is wrong, or one branch puts a key twice or
-/// inside a range that it deletes.
+/// `TOO_MANY_OPS`, also for nesting beyond [`TXN_LEVELS_MAX`]; the error of an invalid compare or operation;
+/// `DUPLICATE_KEY` if a branch puts a key twice or inside a range that it deletes.
 pub fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), ApiError> {
     fields(request, Budget { operations: max_ops, levels: TXN_LEVELS_MAX })?;
     Writes::of(&request.success)?;
@@ -78,7 +78,7 @@ pub fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// What is left for a transaction inside others.
+/// The operations and nesting levels that remain for a nested transaction.
 #[derive(Clone, Copy)]
 struct Budget {
     operations: usize,
@@ -117,8 +117,9 @@ struct Writes<'a> {
 }
 
 impl<'a> Writes<'a> {
-    /// In the order of etcd: this list's deletes, its transactions one after the other, then its puts. So a put may not
-    /// follow a delete of its key, whereas a transaction may delete what one before it has put.
+    /// Checks for duplicate keys in etcd's order: this list's deletes, each nested transaction, then its puts. In that
+    /// order a put may not follow a delete of its key, but a nested transaction may delete a key that an earlier one
+    /// has put.
     fn of(operations: &'a [RequestOp]) -> Result<Self, ApiError> {
         let mut writes = Self::default();
         for operation in operations {
@@ -164,10 +165,10 @@ fn is_far_smaller(smaller: usize, larger: usize) -> bool {
     smaller.saturating_mul(16) < larger
 }
 
-/// Deleted keys, as ranges that neither overlap nor touch: first key inside, and where the range ends.
+/// Deleted keys, as a map from the start to the end of ranges that neither overlap nor touch.
 ///
-/// A deliberate difference from etcd, which overlooks an open-ended delete here and then loses the key in a compaction
-/// (docs/compat.md, transactions): an open end counts as what it is.
+/// An open-ended delete covers every key from its start. This differs deliberately from etcd, which overlooks such a
+/// delete here and then loses the key in a compaction (docs/compat.md, transactions).
 #[derive(Default)]
 struct Deletes<'a> {
     ranges: BTreeMap<&'a [u8], End<'a>>,

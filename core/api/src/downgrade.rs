@@ -1,4 +1,4 @@
-//! Whether a cluster may go down one level.
+//! Validation of a downgrade by one minor version.
 
 use crate::error::{self, ApiError};
 use types::Version;
@@ -6,7 +6,7 @@ use types::Version;
 /// Reads the target of a downgrade: `3.6`, or `3.6.5`, whose patch does not matter.
 ///
 /// # Errors
-/// It is no version.
+/// `DOWNGRADE_FORMAT` if `text` is not a version.
 pub fn parse_target(text: &str) -> Result<Version, ApiError> {
     let version: Version =
         text.parse().or_else(|_| format!("{text}.0").parse()).map_err(|_| error::DOWNGRADE_FORMAT)?;
@@ -16,7 +16,8 @@ pub fn parse_target(text: &str) -> Result<Version, ApiError> {
 /// Checks a downgrade to `target` of a cluster at `version`.
 ///
 /// # Errors
-/// In etcd's order: the version is not decided, the target is not the level below, a downgrade is under way.
+/// In etcd's order: the cluster version is undecided, the target is not the previous minor version, or a downgrade is
+/// in progress.
 pub fn check(target: Version, version: Option<Version>, is_under_way: bool) -> Result<(), ApiError> {
     let version = version.ok_or(error::NO_CLUSTER_VERSION)?;
     if target.one_above() != version.level() {

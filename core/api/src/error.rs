@@ -4,27 +4,27 @@
 
 use apply::Refusal;
 
-/// Codes of gRPC that are used.
+/// The gRPC status codes that the server uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Code {
     /// Cancelled by the caller.
     Cancelled = 1,
-    /// Everything that etcd lets out without a code.
+    /// An error that etcd returns without mapping it to a code.
     Unknown = 2,
     /// The request is wrong, whatever the state.
     InvalidArgument = 3,
-    /// The caller's time is up.
+    /// The client's deadline has expired.
     DeadlineExceeded = 4,
-    /// It does not exist.
+    /// The lease, member or service does not exist.
     NotFound = 5,
-    /// It is not allowed to this user.
+    /// The user lacks the permission.
     PermissionDenied = 7,
-    /// Space or size is used up.
+    /// A quota or limit is exceeded.
     ResourceExhausted = 8,
     /// The state does not allow it.
     FailedPrecondition = 9,
-    /// A revision that is gone or not there yet.
+    /// A compacted or future revision, or a TTL that is too large.
     OutOfRange = 11,
     /// Not served.
     Unimplemented = 12,
@@ -32,9 +32,9 @@ pub enum Code {
     Internal = 13,
     /// Try again later or elsewhere.
     Unavailable = 14,
-    /// Members differ.
+    /// The cluster has a CORRUPT alarm.
     DataLoss = 15,
-    /// The token is not good.
+    /// The auth token is invalid.
     Unauthenticated = 16,
 }
 
@@ -43,7 +43,7 @@ pub enum Code {
 pub struct ApiError {
     /// Its code.
     pub code: Code,
-    /// Its text, whole.
+    /// The complete status message.
     pub text: &'static str,
 }
 
@@ -80,7 +80,7 @@ errors! {
     BAD_MEMBER_URLS = InvalidArgument, "etcdserver: given member URLs are invalid";
     LEARNER_NOT_READY =
         FailedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader";
-    // etcd means FAILED_PRECONDITION, but its server lets this one out without a code.
+    // etcd defines this as FAILED_PRECONDITION, but its server returns it as UNKNOWN.
     NOT_ENOUGH_STARTED = Unknown, "etcdserver: re-configuration failed due to not enough started members";
     NOT_LEADER = FailedPrecondition, "etcdserver: not leader";
     BAD_TRANSFEREE = FailedPrecondition, "etcdserver: bad leader transferee";
@@ -88,7 +88,7 @@ errors! {
     DOWNGRADE_TARGET = InvalidArgument, "etcdserver: invalid downgrade target version";
     DOWNGRADE_UNDER_WAY = FailedPrecondition, "etcdserver: cluster has a downgrade job in progress";
     NO_CLUSTER_VERSION = FailedPrecondition, "etcdserver: cluster version not found during downgrade";
-    // Another one without a code.
+    // etcd's server maps this error to no code either.
     UNKNOWN_METHOD = Unknown, "etcdserver: unknown method";
     NOT_CAPABLE = FailedPrecondition, "etcdserver: not capable";
     CORRUPT = DataLoss, "etcdserver: corrupt cluster";
@@ -97,15 +97,15 @@ errors! {
     STOPPED = Unavailable, "etcdserver: server stopped";
     TIMEOUT = Unavailable, "etcdserver: request timed out";
     UNHEALTHY = Unavailable, "etcdserver: unhealthy cluster";
-    // etcd means RESOURCE_EXHAUSTED, but its server lets this one out without a code.
+    // etcd defines this as RESOURCE_EXHAUSTED, but its server returns it as UNKNOWN.
     TOO_MANY_REQUESTS = Unknown, "etcdserver: too many requests";
-    // The lessor's own, as etcd's server lets it out.
+    // The lessor's error, which etcd's server returns unmapped.
     NOT_PRIMARY = Unknown, "not a primary lessor";
-    // An unknown action ends the reference server; ours answers.
+    // Go etcd crashes on an unknown action; oxetcd returns this error.
     UNKNOWN_ALARM_ACTION = InvalidArgument, "etcdserver: unknown alarm action";
     UNKNOWN_HEALTH_SERVICE = NotFound, "unknown service";
 
-    // Time, members and streams.
+    // Timeouts, members and streams.
     TIMEOUT_LEADER_FAILED =
         Unavailable, "etcdserver: request timed out, possibly due to previous leader failure";
     TIMEOUT_CONNECTION_LOST = Unavailable, "etcdserver: request timed out, possibly due to connection lost";
@@ -119,7 +119,7 @@ errors! {
     WATCH_CANCELED = Cancelled, "etcdserver: watch canceled";
     REQUEST_CANCELED = Cancelled, "etcdserver: request canceled";
 
-    // Users and roles.
+    // Authentication and RBAC.
     PERMISSION_DENIED = PermissionDenied, "etcdserver: permission denied";
     INVALID_AUTH_TOKEN = Unauthenticated, "etcdserver: invalid auth token";
     OLD_AUTH_REVISION = InvalidArgument, "etcdserver: revision of auth store is old";
@@ -140,7 +140,7 @@ errors! {
     PERMISSION_NOT_GRANTED = FailedPrecondition, "etcdserver: permission is not granted to the role";
     // Not one of etcd's, whose members exit instead.
     NAME_TOO_LONG = InvalidArgument, "etcdserver: user or role name is too long; use at most 32768 bytes";
-    // These go out without a code.
+    // etcd's server maps these to no code.
     PASSWORD_NOT_WANTED = Unknown, "auth: authentication failed, password was given for no password user";
     TOKEN_NOT_SIGNED = Unknown, "auth: token signing attempted with verify-only key";
     PASSWORD_TOO_LONG = Unknown, "bcrypt: password length exceeds 72 bytes";
@@ -173,7 +173,7 @@ impl From<auth::Refusal> for ApiError {
     fn from(refusal: auth::Refusal) -> Self {
         use auth::Refusal;
         match refusal {
-            // etcd has one text for nobody and for a user without a name.
+            // etcd has the same error for a request without credentials and for an empty user name.
             Refusal::NoIdentity | Refusal::EmptyUser => EMPTY_USER,
             Refusal::OldRevision => OLD_AUTH_REVISION,
             Refusal::Denied => PERMISSION_DENIED,

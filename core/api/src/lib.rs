@@ -1,8 +1,9 @@
 //! The client API's rules: what a request must look like, how it becomes a proposal, how an outcome becomes a response.
 //!
-//! Layer: above `node`'s outcomes and `mvcc`'s errors, below the services. The only source of codes and texts that
-//! clients see ([`error`]). It performs nothing: services call [`check`], hand over [`proposal()`], and encode with
-//! [`Header`]. Order of checks of a write (contract C14): quota, fields, backlog, identity, size, propose.
+//! Layer: above `node`'s outcomes and `mvcc`'s errors, below the services. [`error`] holds etcd's status codes and
+//! messages. This crate does no I/O: services validate with [`check`], submit the result of [`proposal()`], and encode
+//! with [`Header`]. A write is checked in this order before its proposal (contract C14): quota, fields, identity, size,
+//! backlog.
 
 pub mod check;
 pub mod downgrade;

@@ -1,4 +1,4 @@
-//! From a request to the payload of a log entry.
+//! Encodes a request as the payload of a Raft entry.
 
 use crate::error::{self, ApiError};
 use apply::{Payload, decode_payload};
@@ -10,7 +10,7 @@ use proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use proto::raftpb::Entry;
 use types::RequestId;
 
-/// Requests that become log entries; the numbers are their fields in `InternalRaftRequest`.
+/// Requests that become Raft entries. Each value is the request's field number in `InternalRaftRequest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
     /// `PutRequest`
@@ -80,7 +80,7 @@ pub fn proposal(
         return Err(error::REQUEST_TOO_LARGE);
     }
     let mut out = BytesMut::with_capacity(len);
-    // In the order of their numbers, as Go writes them.
+    // Fields are in the order of their numbers, as Go encodes them.
     if request_field < HEADER_FIELD {
         put_message(request_field, request, request_len, &mut out);
         put_message(HEADER_FIELD, &header, header_len, &mut out);
@@ -93,7 +93,7 @@ pub fn proposal(
     if matches!(command, Command::AuthUserAdd | Command::AuthRoleAdd) && adds_long_name(&out) {
         return Err(error::NAME_TOO_LONG);
     }
-    // An entry that cannot be read stops the member at every start.
+    // An entry that cannot be decoded would stop the member at every start.
     debug_assert!(is_readable(&out), "a checked request can be read from the log");
     Ok(out)
 }

@@ -7,8 +7,8 @@ use prost::encoding::{DecodeContext, WireType};
 use prost::{DecodeError, Message};
 use proto::etcdserverpb::TxnRequest;
 
-/// A `TxnRequest` that reads itself as deep as the log does, which is deeper than the generated reader goes, and writes
-/// itself in a time that does not grow with its depth.
+/// A `TxnRequest` with its own codec. It decodes as many nesting levels as a Raft entry may have, which is more than
+/// the generated decoder allows, and its encoding time depends on size alone, not on depth.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TxnMessage {
     request: TxnRequest,
@@ -19,15 +19,15 @@ impl TxnMessage {
     /// The request.
     ///
     /// # Errors
-    /// [`error::TOO_MANY_OPS`] if it is nested too deep to be kept in the log: each level holds an operation, and etcd
-    /// has no other word for it.
+    /// [`error::TOO_MANY_OPS`] if it is nested too deeply for a Raft entry. Each level holds an operation, and etcd has
+    /// no error for the depth.
     pub fn request(&self) -> Result<&TxnRequest, ApiError> {
         if self.is_too_deep { Err(error::TOO_MANY_OPS) } else { Ok(&self.request) }
     }
 }
 
 impl From<TxnRequest> for TxnMessage {
-    /// One that was not nested by a client.
+    /// Wraps a transaction that the server has built, without checking its depth.
     fn from(request: TxnRequest) -> Self {
         Self { request, is_too_deep: false }
     }

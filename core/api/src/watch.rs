@@ -1,6 +1,7 @@
-//! What a request for a watcher stands for, and the words in which one is refused.
+//! Validation of a `WatchCreateRequest`, and the `cancel_reason` texts for rejecting one.
 //!
-//! A refusal does not end the stream: it is a message with a reason, and some reasons are errors as Go prints them.
+//! A rejection does not end the stream. It is a response with a `cancel_reason`, which may be a gRPC error as Go prints
+//! it.
 
 use crate::error::COMPACTED;
 use bytes::Bytes;
@@ -10,10 +11,10 @@ use proto::etcdserverpb::watch_create_request::FilterType;
 use std::fmt;
 use watch::{Refused, Spec, Wants};
 
-/// The keys that `request` names. The one empty key stands for a zero byte.
+/// The key range of `request`. An empty key means a single zero byte.
 ///
 /// # Errors
-/// The reason of the refusal: it starts before all history.
+/// The `cancel_reason` for a negative start revision.
 pub fn range(request: &WatchCreateRequest) -> Result<KeyRange, String> {
     if request.start_revision < 0 {
         return Err(COMPACTED.text.to_owned());
@@ -25,7 +26,7 @@ pub fn range(request: &WatchCreateRequest) -> Result<KeyRange, String> {
 /// The watcher of `range` that `request` asks for.
 ///
 /// # Errors
-/// The reason of the refusal: no key can be in the range.
+/// The `cancel_reason` for an empty range.
 pub fn spec(request: &WatchCreateRequest, range: KeyRange) -> Result<Spec, String> {
     if range.is_empty() {
         return Err("mvcc: watcher range is empty".to_owned());
@@ -45,14 +46,14 @@ pub fn spec(request: &WatchCreateRequest, range: KeyRange) -> Result<Spec, Strin
     })
 }
 
-/// The reason for a refusal by the hub.
+/// The `cancel_reason` for a watcher that the hub has rejected.
 pub fn refused(refused: Refused) -> String {
     match refused {
         Refused::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream".to_owned(),
     }
 }
 
-/// The reason for a refusal with an error, as Go prints it; `code` must print its name.
+/// Formats a gRPC error as Go does, for a `cancel_reason`. The `Debug` output of `code` must be its name.
 pub fn denied(code: impl fmt::Debug, text: &str) -> String {
     format!("rpc error: code = {code:?} desc = {text}")
 }

@@ -21,7 +21,7 @@ use proto::etcdserverpb::{
 };
 use std::sync::Arc;
 
-/// Handlers of requests that go into the log as they are.
+/// Defines the handlers of requests that are proposed unchanged.
 macro_rules! changes {
     ($($name:ident($request:ident) as $command:ident;)*) => {
         $(#[doc = concat!("Proposes an [`", stringify!($request), "`].")]
@@ -72,14 +72,15 @@ pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateReque
                 propose::internal(caller.host(), Command::Authenticate, &login).await?
             }
         };
-        // Otherwise the password may have changed meanwhile.
+        // If the auth store has changed meanwhile, so may the password: verify it again.
         if caller.view()?.state.auth.revision() == auth.revision() {
             return Ok(answer);
         }
     }
 }
 
-/// What an entry has of a password besides its hash. etcd 3.4 ignores the hash, and would store an empty password.
+/// The plaintext password if the entry needs it, which it does before cluster version 3.5. etcd 3.4 ignores the hash,
+/// and would store an empty password.
 fn for_etcd_3_4(host: &impl Host, password: &str) -> Result<Option<String>> {
     let dialect = types::Dialect::new(host.view()?.state.cluster.version());
     Ok(dialect.applies_as_before(5).then(|| password.to_owned()))
@@ -109,7 +110,7 @@ pub async fn user_change_password(
         let text = "etcdserver: a hashed password needs cluster version 3.5; send the password itself";
         return Err(crate::Error::new(api::Code::FailedPrecondition, text));
     }
-    // As in etcd: without a password the stored form counts that the client has made.
+    // As in etcd, the client's own hash is used only if it sends no password.
     if !password.is_empty() {
         hashed_password = caller.hash_password(password).await?;
     }
@@ -136,7 +137,7 @@ pub async fn auth_status(caller: &Caller<impl Host>, _: AuthStatusRequest) -> Re
     Ok(AuthStatusResponse { header, enabled: auth.is_enabled(), auth_revision: auth.revision() })
 }
 
-/// The roles of a user, who may ask too.
+/// The roles of a user, for root and for that user.
 pub async fn user_get(
     caller: &Caller<impl Host>,
     request: AuthUserGetRequest,

@@ -20,11 +20,11 @@ use types::{LeaseId, Version};
 pub struct Caller<H> {
     /// The receiving thread.
     pub host: Rc<H>,
-    /// What the request carries.
+    /// The request's token or certificate CN.
     pub credentials: Credentials,
-    /// Where it comes from; `None` over a unix socket.
+    /// The client's IP address; `None` over a unix socket.
     pub address: Option<IpAddr>,
-    /// What its memory and CPU time count against.
+    /// The account that is charged for the request's memory and CPU time.
     pub account: Rc<Account>,
 }
 
@@ -78,8 +78,9 @@ impl<H: Host> Caller<H> {
         if is_old { Err(error::OLD_AUTH_REVISION.into()) } else { Ok(()) }
     }
 
-    /// Some writes are rejected before their proposal ([`apply::Applier::admit`]). That must not happen for an alarm that
-    /// was disarmed, or a permission that was granted, through another member.
+    /// Waits for a read index if this member's view would reject the write before its proposal
+    /// ([`apply::Applier::admit`]). The view may be stale: a client may have disarmed the alarm, or granted the
+    /// permission, through another member.
     pub(crate) async fn catch_up_before_rejection(&self, access: Access<'_>) -> Result<()> {
         let view = self.view()?;
         let is_txn = matches!(access, Access::Txn(..));
@@ -165,7 +166,8 @@ impl<H: Host> Caller<H> {
         propose::propose(self.host(), self.next_id(), identity, command, request, is_in_progress).await
     }
 
-    /// As [`Caller::propose`], for a request that may touch many keys. Its response may be left to this thread.
+    /// As [`Caller::propose`], for a request that may touch many keys. Apply may defer building the response to this
+    /// thread (contract C21).
     pub(crate) async fn propose_deferring(
         &self,
         command: Command,

@@ -1,4 +1,4 @@
-//! Cluster: the members, and changes of them.
+//! Cluster: listing and changing the membership.
 
 use crate::promote::promote;
 use crate::{Caller, Event, Host, Result, propose, read};

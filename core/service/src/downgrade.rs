@@ -18,7 +18,7 @@ pub async fn downgrade(caller: &Caller<impl Host>, request: DowngradeRequest) ->
             caller.propose(Command::DowngradeInfoSet, &set).await?;
         }
         Ok(DowngradeAction::Cancel) => {
-            // Whatever comes of it, the answer is no error, as in etcd.
+            // As in etcd, the RPC succeeds even if the read index or the proposal fails.
             let view = read::linearizable_view(caller.host()).await;
             if view.is_ok_and(|view| view.state.cluster.downgrade_is_enabled()) {
                 let none = DowngradeInfoSetRequest::default();
@@ -35,7 +35,7 @@ pub async fn downgrade(caller: &Caller<impl Host>, request: DowngradeRequest) ->
     })
 }
 
-/// The target that `text` names, if the cluster may go there.
+/// Parses the target version, and checks that the cluster may be downgraded to it.
 async fn check(text: &str, caller: &Caller<impl Host>) -> Result<Version> {
     let target = downgrade::parse_target(text)?;
     let view = read::linearizable_view(caller.host()).await?;

@@ -40,7 +40,7 @@ pub(crate) async fn view_for(host: &impl Host, request: &RangeRequest) -> Result
     Err(error::TIMEOUT.into())
 }
 
-/// Between checks while a long entry is being applied.
+/// The shortest polling interval while a long entry is being applied.
 const POLL_OPEN: Duration = Duration::from_millis(2);
-/// Otherwise; nearly every read has its reply by then.
+/// The shortest polling interval at other times. Nearly every read has its read index by then.
 const POLL_CLOSED: Duration = Duration::from_millis(15);

@@ -24,7 +24,8 @@ pub async fn campaign(caller: &Caller<impl Host>, request: CampaignRequest) -> R
         if place.value != value {
             put(caller, &leader, value.clone()).await?;
         }
-        // etcd elects a caller whose key has gone, and the next one too (docs/compat.md).
+        // If the caller's key was deleted during the wait, it queues again. etcd elects both it and the next candidate
+        // (docs/compat.md).
         if place.is_first || place.wait_for_turn(caller).await.map_err(plain)?.is_some() {
             let header = place.header;
             place.keep();
@@ -44,7 +45,7 @@ pub async fn resign(caller: &Caller<impl Host>, request: ResignRequest) -> Resul
     let leader = request.leader.ok_or_else(no_leader_field)?;
     let delete = DeleteRangeRequest { key: leader.key.clone(), ..DeleteRangeRequest::default() };
     let response = guarded(caller, &leader, Request::RequestDeleteRange(delete)).await?;
-    // Who does not lead any more has resigned.
+    // Resigning succeeds even if the caller no longer leads.
     Ok(ResignResponse { header: response.header })
 }
 
@@ -64,14 +65,14 @@ pub async fn permit_read(caller: &Caller<impl Host>, kv: &KeyValue) -> Result<()
 
 /// Puts the leader's value, if it still leads.
 async fn put(caller: &Caller<impl Host>, leader: &LeaderKey, value: Bytes) -> Result<TxnResponse> {
-    // Without a lease the key would stay for ever, and keep everybody else from leading.
+    // Without a lease the key would never expire, and would block every other candidate.
     let lease = if leader.lease == 0 { new_lease(caller).await? } else { leader.lease };
     let put = PutRequest { key: leader.key.clone(), value, lease, ..PutRequest::default() };
     let response = guarded(caller, leader, Request::RequestPut(put)).await?;
     if response.succeeded { Ok(response) } else { Err(Error::new(Code::Unknown, "election: not leader")) }
 }
 
-/// Does `request` if the leader's key is still the one that it made.
+/// Runs `request` only if the leader's key still has its original create revision.
 async fn guarded(caller: &Caller<impl Host>, leader: &LeaderKey, request: Request) -> Result<TxnResponse> {
     let request = TxnRequest {
         compare: vec![is_of(&leader.key, leader.rev)],

@@ -6,14 +6,14 @@ use proto::etcdserverpb::{RangeRequest, TxnRequest};
 use std::time::Duration;
 use types::MemberId;
 
-/// Something that operators count or search for. No decision depends on one.
+/// An event for the metrics or the server log. No decision depends on one.
 #[derive(Clone, Copy, Debug)]
 pub enum Event<'a> {
     /// A proposal waits for its result.
     ProposalPending,
-    /// It waits no longer, also if its client cancelled.
+    /// A proposal is no longer pending: it has a result, has timed out or was cancelled.
     ProposalDone,
-    /// It had no result within the request timeout, or before its client gave up.
+    /// A proposal had no result before the request timeout, or before its client cancelled.
     ProposalTimedOut,
     /// A proposal has its result.
     Proposal {
@@ -30,7 +30,7 @@ pub enum Event<'a> {
         request: &'a RangeRequest,
         /// Whether it succeeded.
         is_ok: bool,
-        /// Including the read index.
+        /// The duration, including the wait for the read index.
         took: Duration,
     },
     /// A read-only transaction has ended.
@@ -39,17 +39,17 @@ pub enum Event<'a> {
         request: &'a TxnRequest,
         /// Whether it succeeded.
         is_ok: bool,
-        /// Including the read index.
+        /// The duration, including the wait for the read index.
         took: Duration,
     },
     /// The store was read.
     Read {
         /// Whether it succeeded.
         is_ok: bool,
-        /// Without the read index.
+        /// The duration, without the wait for the read index.
         took: Duration,
     },
-    /// So many ranges were read together, untimed.
+    /// The number of ranges that were read together without being timed.
     TxnReads(usize),
     /// A request of the client with this name was not admitted.
     Rejected(&'a str, admission::Rejection),
@@ -63,9 +63,9 @@ pub enum Event<'a> {
     LeaseRenewed,
     /// A learner was promoted, or why not.
     Promotion(Option<&'a Error>),
-    /// Hashing the backend file took so long.
+    /// The duration of hashing the backend file.
     FileHashed(Duration),
-    /// Hashing the history took so long.
+    /// The duration of hashing the history.
     HistoryHashed(Duration),
     /// A request carried an invalid token.
     InvalidToken,
@@ -73,8 +73,8 @@ pub enum Event<'a> {
     WrongPassword(&'a str),
     /// A login named a user who does not exist or has no password.
     LoginRejected(&'a str, &'a Error),
-    /// A leadership transfer to this member begins.
+    /// A leadership transfer to the given member begins.
     TransferStarted(MemberId),
-    /// That member leads, after so long.
+    /// A leadership transfer has finished: the new leader and the duration.
     TransferFinished(MemberId, Duration),
 }

@@ -1,4 +1,5 @@
-//! The memory that a write will take beyond its request, reserved before it is proposed: afterwards it cannot be rejected.
+//! Estimates the memory that a write needs beyond its request. It is reserved before the proposal, because apply cannot
+//! reject a write for lack of local memory (contract C29).
 
 use crate::metered;
 use crate::read::{Restarts, STEP_KEYS};
@@ -60,7 +61,7 @@ impl<'a> Forecast<'a> {
         }
     }
 
-    /// The depth of a checked transaction is bounded.
+    /// The recursion is bounded, because validation has limited the transaction's depth.
     fn add_txn(&mut self, txn: &'a TxnRequest) {
         self.operations += txn.compare.len() + txn.success.len() + txn.failure.len();
         for request in txn.success.iter().chain(&txn.failure).flat_map(|operation| &operation.request) {
@@ -92,7 +93,7 @@ impl<'a> Forecast<'a> {
                 return Ok(memory);
             }
         }
-        // The request is decoded already, and stays so while it waits.
+        // The decoded request holds memory during the wait, so it is charged now.
         let mut waiting = Reservation::intake(&caller.account);
         waiting.try_cover(decoded).map_err(|rejection| caller.reject(rejection))?;
         Box::pin(self.reserve_slowly(caller, access, copied_max, &mut memory, decoded)).await?;
@@ -137,7 +138,7 @@ impl<'a> Forecast<'a> {
     }
 }
 
-/// The records of single keys.
+/// The stored sizes of the single keys that a write reads.
 #[derive(Default)]
 struct KeySizes {
     returned: usize,
@@ -165,5 +166,5 @@ impl KeySizes {
     }
 }
 
-/// A decoded operation, in the handler and in apply.
+/// The estimated memory of one decoded operation, in the handler and in apply.
 const OPERATION_BYTES: usize = 512;

@@ -1,4 +1,4 @@
-//! Requests that only the leader can serve follow the leadership wherever it moves, to this member too.
+//! Routes requests that only the leader can serve to the current leader, which may be this member.
 
 use crate::wait::{timeout, unless};
 use crate::{Host, Result};
@@ -6,7 +6,7 @@ use api::error;
 use std::time::Duration;
 use types::MemberId;
 
-/// Between two attempts at the same leader, as in etcd.
+/// The pause between two attempts at the same leader, as in etcd.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Where an attempt goes.

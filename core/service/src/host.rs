@@ -1,4 +1,4 @@
-//! What the request path needs from the world: implemented by a network thread, and by the simulator.
+//! The request path's access to clock, Raft and peers. The network threads and the simulator implement it.
 
 use crate::overload::Overload;
 use crate::peer::{PeerError, PeerRequest, PeerResponse};
@@ -200,7 +200,7 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         self.unix_time().saturating_mul(1_000_000)
     }
 
-    /// With `--standby-url`, also after the promotion.
+    /// The standby state of a member with `--standby-url`, even after its promotion.
     fn standby(&self) -> Option<&node::standby::Standby> {
         None
     }

@@ -4,9 +4,9 @@ use crate::wait::{timeout, unless};
 use crate::{Error, Host, Result};
 use api::error;
 
-/// What a learner serves; of the ranges only serializable ones.
+/// The methods that a learner serves. A range must also be serializable.
 const FOR_LEARNERS: [&str; 3] = ["Status", "Range", "Snapshot"];
-/// What a suspended member serves: what finds, reports and replaces it. None of these returns its keys.
+/// The methods that a suspended member serves: those needed to diagnose and replace it. None of them returns keys.
 const WHILE_SUSPENDED: [&str; 7] =
     ["Status", "Hash", "HashKV", "Alarm", "Compact", "MemberList", "MemberRemove"];
 /// Election timeouts without a leader after which a stream that requires one ends, as in etcd.

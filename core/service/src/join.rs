@@ -72,7 +72,7 @@ pub enum Rejection {
     Incompatible {
         /// The peer and the version that it reported; `None` if no peer reported one.
         found: Option<(MemberId, Version)>,
-        /// What would do.
+        /// The cluster versions that this member supports.
         supported: RangeInclusive<Version>,
     },
     /// A member with this ID has run before: its data is lost, or elsewhere.
@@ -125,10 +125,11 @@ pub struct Place {
 /// # Errors
 /// [`Rejection`], but never [`Rejection::Bootstrapped`].
 pub async fn find_place(peers: &impl Peers, flags: &Flags<'_>) -> Result<Place, Rejection> {
-    // For this a peer makes a linearizable read. All at once, so that one that drops packets costs one timeout.
+    // A peer serves this request with a linearizable read. The requests are concurrent, so unreachable peers cost only
+    // one timeout.
     let urls = other_urls(flags);
     let downgrades = all(urls.iter().map(|url| peers.downgrade_is_enabled(url))).await;
-    // A peer that lags may list the member that was replaced at these URLs, so those that have read come first.
+    // A lagging peer may still list the member that this one replaces, so ask the peers whose read succeeded first.
     let mut urls: Vec<_> = urls.into_iter().zip(&downgrades).collect();
     urls.sort_by_key(|(_, response)| response.is_none());
     let (mut found, mut rejection) = (None, Rejection::Unreachable);
@@ -218,7 +219,7 @@ async fn name_of<'a>(
     Err(failure)
 }
 
-/// At least one peer must report a cluster version that this release can serve, and none another one.
+/// Checks that at least one peer reports a cluster version, and that this release supports every reported one.
 async fn check_versions(
     peers: &impl Peers,
     others: &[Member],

@@ -19,14 +19,14 @@ use std::pin::pin;
 use std::time::Duration;
 use types::{LeaseId, MemberId, Term};
 
-/// Between two checks of an expired lease that is being revoked.
+/// The polling interval while an expired lease is being revoked.
 const REVOCATION_POLL: Duration = Duration::from_millis(10);
 
 /// One keep-alive stream.
 #[derive(Debug, Default)]
 pub struct KeepAlive {
-    /// The peer that accepted the last offer, and this member's term then. A stream renews its leases one after the
-    /// other, so each of them must not wait for the usual path again.
+    /// The peer that accepted the last offer, and this member's term then. Later renewals try that peer first: a stream
+    /// renews its leases one at a time, so the delays of the usual path would add up.
     detour: Option<(MemberId, Term)>,
 }
 
@@ -50,7 +50,7 @@ impl KeepAlive {
 
     async fn renew_anywhere(&mut self, caller: &Caller<impl Host>, id: LeaseId) -> Result<i64> {
         let (host, term) = (caller.host(), caller.view()?.term);
-        // A sealed leader renews nothing, so the quick path has not passed a seal.
+        // The fast path in `renew` needs no such check, because a sealed leader's lessor renews nothing.
         crate::seal::admit(host).await.map_err(crate::seal::for_stream)?;
         let delay = host.settings().election_timeout / 2;
         if let Some((peer, _)) = self.detour.take().filter(|(_, since)| *since == term)
@@ -69,7 +69,7 @@ impl KeepAlive {
     }
 }
 
-/// The usual path.
+/// The usual path: renews the lease at the leader of this member's view.
 async fn renew_at_leader(caller: &Caller<impl Host>, id: LeaseId) -> Result<i64> {
     caller.permit_lease(id, Kind::Write).await?;
     let host = caller.host();
@@ -88,7 +88,8 @@ async fn renew_at_leader(caller: &Caller<impl Host>, id: LeaseId) -> Result<i64>
     .await
 }
 
-/// An empty 200 from a proxy decodes too, and must not pass for an expired lease.
+/// The TTL in a peer's response. The ID must match: an empty 200 from a proxy also decodes, and would look like an
+/// expired lease.
 fn renewed_ttl(response: PeerResponse, id: LeaseId) -> Option<i64> {
     response
         .decode::<LeaseKeepAliveResponse>()
@@ -105,13 +106,14 @@ async fn offer(caller: &Caller<impl Host>, id: LeaseId, only: Option<MemberId>) 
         // On a leader whose disk stalls the permission check waits too, and the lease must not expire meanwhile.
         host.with_lessor(|lessor| lessor.postpone(id, host.now()));
     }
-    // A learner in a stale view may lead by now.
+    // Include learners: if this view is stale, one of them may lead by now.
     let peers = view.state.cluster.members();
     let urls: Vec<(MemberId, String)> = peers
         .filter(|peer| peer.id != settings.id && only.is_none_or(|only| peer.id == only))
         .flat_map(|peer| peer.peer_urls.iter().map(|url| (peer.id, url.clone())))
         .collect();
-    // An identity that is current here counts as current there, however stale this view is.
+    // If the identity is current in this view, the leader must not reject its auth revision as old, however stale the
+    // view is.
     let is_current = !identity.user.is_empty() && identity.auth_revision >= view.state.auth.revision();
     let auth_revision = if is_current { u64::MAX } else { identity.auth_revision };
     drop(view);

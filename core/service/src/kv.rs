@@ -20,18 +20,19 @@ use std::sync::Arc;
 
 /// The result of a range.
 pub struct FoundRange {
-    /// Has the records that are not copied.
+    /// The view that holds the records which are not copied yet.
     pub view: Arc<View>,
-    /// For the header. It is ahead of the view's if the read did not wait for a long entry.
+    /// The revision for the header. It is ahead of the view's if the read did not wait for a long entry (contract C30).
     pub revision: i64,
     /// The fields after the header.
     pub answer: RangeAnswer,
-    /// Covers the response until it is sent.
+    /// The memory that is reserved for the response until it is sent.
     pub memory: Reservation,
 }
 
 impl FoundRange {
-    /// For a response that is too large to be built whole. Its header still needs [`FoundRange::revision`].
+    /// Converts a result that is too large to be built whole. The caller must still use [`FoundRange::revision`] for
+    /// the header.
     pub fn into_streamed(self, request: &RangeRequest) -> Streamed {
         let view = self.view.state.store.clone();
         let read_at = if request.revision > 0 { request.revision } else { view.revision() };
@@ -54,11 +55,11 @@ pub enum Response {
 
 /// See [`Response::Streamed`].
 pub struct Streamed {
-    /// Has the records, and the revision for the header.
+    /// The view that holds the records and gives the revision for the header.
     pub view: mvcc::View,
     /// The fields after the header.
     pub body: ResponseBody,
-    /// Covers the response until it is sent.
+    /// The memory that is reserved for the response until it is sent.
     pub memory: Reservation,
     /// Whether the request was applied, and must not be repeated.
     pub is_write: bool,
@@ -108,7 +109,8 @@ pub(crate) async fn find_whole(caller: &Caller<impl Host>, request: &RangeReques
     found
 }
 
-/// Read index, then permission, then the read, all on one view (contract C14). `began` moves to the end of the wait.
+/// Waits for the read index, then authorizes and reads in the same view (contract C14). Sets `began` to the end of the
+/// wait.
 async fn find(
     caller: &Caller<impl Host>,
     request: &RangeRequest,
@@ -153,14 +155,14 @@ async fn find(
 pub enum ReadKind {
     /// It sees every write that was acknowledged before.
     Linearizable,
-    /// This member's state will do.
+    /// It sees this member's state, which may be stale.
     Serializable,
 }
 
 /// Reads one key without authorization, as a health check.
 ///
 /// # Errors
-/// What a client would be told.
+/// The errors of a Range RPC, such as UNAVAILABLE without a leader.
 pub async fn try_read(host: &impl Host, kind: ReadKind) -> Result<()> {
     let request = RangeRequest { key: Bytes::from_static(b"\0"), limit: 1, ..RangeRequest::default() };
     let mut restarts = Restarts::default();
@@ -244,7 +246,8 @@ pub async fn stream_txn(
     write(caller, Command::Txn, message, copied_max, memory).await
 }
 
-/// [`txn`] for one that writes, in two steps. Nothing is proposed until the returned future is polled, which may outlive the RPC.
+/// Splits [`txn`] for a write into two steps: this function validates and reserves memory, and the returned future
+/// proposes when it is first polled. That future may outlive the RPC.
 pub(crate) async fn admit_txn<H: Host>(
     caller: &Caller<H>,
     message: TxnMessage,
@@ -266,7 +269,8 @@ async fn reserve_txn(
     Forecast::of_txn(request).reserve(caller, Access::Txn(request, &leases), copied_max).await
 }
 
-/// Proposes a request whose response `memory` was reserved for, and reads what apply has left out of it.
+/// Proposes a write, then reads the parts of its response that apply has deferred (contract C21). `memory` is the
+/// reservation for that response.
 async fn write(
     caller: &Caller<impl Host>,
     command: Command,
@@ -294,7 +298,7 @@ async fn read_txn(caller: &Caller<impl Host>, request: &TxnRequest, copied_max: 
     });
     let (host, mut restarts) = (caller.host(), Restarts::default());
     let mut memory = Reservation::new(&caller.account);
-    // One that only compares has no serializable range to say that an old state will do.
+    // A transaction with only compares has not opted into stale reads, so a standby or a sealed cluster rejects it.
     let needs_newest = !is_serializable || request.success.is_empty() && request.failure.is_empty();
     if needs_newest {
         crate::standby::reject(host)?;
@@ -326,7 +330,8 @@ async fn read_txn(caller: &Caller<impl Host>, request: &TxnRequest, copied_max: 
     }
 }
 
-/// Compacts the history. A physical compaction responds after its deletes; as in etcd the timeout ends with its apply.
+/// Compacts the history. A physical compaction responds after its deletes. As in etcd, the request timeout covers only
+/// the time until the entry is applied.
 pub async fn compact(caller: &Caller<impl Host>, request: &CompactionRequest) -> Result<Answer> {
     caller.permit_administration().await?;
     let is_in_progress =

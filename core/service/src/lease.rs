@@ -19,9 +19,9 @@ use types::LeaseId;
 
 /// Leases listed before yielding to other requests.
 const STEP_LEASES: usize = 1000;
-/// A lease in a list, its `LeaseStatus` and their encoding.
+/// The memory per listed lease: its list entry, its `LeaseStatus` and the encoding.
 const LISTED_LEASE_BYTES: usize = 40;
-/// A typical key, to estimate how many a lease has.
+/// The size of a typical key, for estimating how many keys a lease has.
 const LEASED_KEY_BYTES: usize = 32;
 
 /// Grants a lease, with a fresh positive ID if the request has none.
@@ -106,7 +106,8 @@ async fn find_time_to_live(
     Ok(LeaseTimeToLiveResponse { header: Some(caller.header().at(view.state.store.revision())), ..response })
 }
 
-/// A deposed leader knows neither the newest leases nor their renewals, hence the read index.
+/// Looks a lease up after a read index has confirmed the leadership. A deposed leader would miss new leases and
+/// renewals.
 async fn confirmed_time_to_live(
     host: &impl Host,
     account: Option<&Rc<Account>>,
@@ -185,7 +186,7 @@ pub(crate) async fn serve_time_to_live(host: &impl Host, body: Bytes) -> PeerRes
     }
 }
 
-/// All leases, those that expire first in front.
+/// Lists all leases in order of expiry.
 pub async fn leases(caller: &Caller<impl Host>, _: LeaseLeasesRequest) -> Result<LeaseLeasesResponse> {
     let leases = caller.with_lessor(lease::Lessor::lease_count);
     let _memory = caller.reserve(caller.account.in_transit(leases * LISTED_LEASE_BYTES)).await?;
@@ -201,7 +202,7 @@ pub async fn leases(caller: &Caller<impl Host>, _: LeaseLeasesRequest) -> Result
         }
         caller.turn(&caller.account).await;
     }
-    // As in etcd: all or none.
+    // As in etcd, the RPC fails unless the caller may read the keys of every lease.
     if caller.permit_administration().await.is_err() {
         caller.permit_any_user().await?;
         for (_, id) in &listed {

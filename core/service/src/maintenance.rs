@@ -30,7 +30,7 @@ pub async fn status(caller: &Caller<impl Host>, _: StatusRequest) -> Result<Stat
         errors.push(error::NO_LEADER.text.to_owned());
     }
     errors.extend(view.state.alarms.iter().filter(|alarm| !alarm.is_seal()).map(alarm_text));
-    // A standby has its primary's seal, and serves as before.
+    // A standby replicates its primary's seal, but is not restricted by it.
     let seal = crate::seal::reason(&view).filter(|_| !crate::standby::is_standby(caller.host()));
     errors.extend(seal.map(str::to_owned));
     if caller.overload().clients.budget().is_memory_full() {
@@ -68,7 +68,7 @@ fn alarm_text(alarm: &Alarm) -> String {
     format!("{member}{separator}{kind}")
 }
 
-/// The hash of the backend file, brought up to date before.
+/// Commits the backend, then returns the hash of its file.
 pub async fn hash(caller: &Caller<impl Host>, _: HashRequest) -> Result<HashResponse> {
     caller.permit_administration().await?;
     let began = caller.now();
@@ -107,8 +107,8 @@ pub async fn hash_kv(caller: &Caller<impl Host>, request: HashKvRequest) -> Resu
     })
 }
 
-/// The hash of the history up to `revision`, 0 being the newest. That of a recent compaction is returned as it was then,
-/// so that members can compare it at any time.
+/// The hash of the history up to `revision`, 0 being the newest. For the revision of a recent compaction it returns the
+/// hash that was computed during that compaction, so that members can still compare it.
 ///
 /// # Errors
 /// The revision is compacted or in the future, or the backend is corrupt.
@@ -203,7 +203,7 @@ pub async fn move_leader(
         }
         caller.record(Event::TransferFinished(target, caller.since(began)));
     }
-    // The answer has no header.
+    // The response has no header.
     Ok(MoveLeaderResponse::default())
 }
 

@@ -1,4 +1,4 @@
-//! Runs a client's read in its turns, and reserves memory as the read grows (contract C29).
+//! Runs a client's read in fairly scheduled steps, and reserves memory as the read grows (contract C29).
 
 use crate::read::{Restarts, STEP_KEYS, between_steps, fetch_if_stopped};
 use crate::{Caller, Host, Result};
@@ -16,7 +16,7 @@ pub(crate) trait Stepped {
 
     fn is_list(&self) -> bool;
 
-    /// Leaves more of the rest unread, if it can.
+    /// Lowers the limit on the bytes that the first pass copies, if the read supports that.
     fn copy_at_most(&mut self, _bytes: usize) {}
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Size {
 impl Size {
     /// The memory that the response takes until it is sent.
     fn cost(self, account: &Account, copied_max: usize) -> u64 {
-        // The next piece is made when the last has left, but the gateway buffers several.
+        // A piece is built only when the previous one has been sent, but the JSON gateway buffers several.
         let buffered = if account.is_translated() { self.encoded.min(TRANSLATED_BYTES) } else { 0 };
         let in_transit = if self.is_copied && self.encoded <= copied_max {
             self.encoded
@@ -87,7 +87,8 @@ pub(crate) async fn run<R: Stepped>(
     Ok(output)
 }
 
-/// As [`run`], but `memory` keeps covering the read itself, which is to be repeated.
+/// As [`run`], but as a trial for a write's forecast: discards the result, and returns the bytes that the real read
+/// will need.
 pub(crate) async fn run_trial(
     caller: &Caller<impl Host>,
     view: &View,
@@ -100,8 +101,9 @@ pub(crate) async fn run_trial(
     Ok(output.size().cost(&caller.account, copied_max).max(read.held_bytes() as u64))
 }
 
-/// As [`run`], for the response to an applied write. It may hold values that exist nowhere else, so it takes the memory and
-/// the time that it needs. The write's forecast has reserved about as much.
+/// As [`run`], for the response to an applied write. That read cannot restart, because it may hold values that exist
+/// nowhere else, so no memory or time limit stops it. The write's forecast has reserved about as much memory as it
+/// needs.
 pub(crate) async fn run_once<R: Stepped>(
     caller: &Caller<impl Host>,
     read: &mut R,
@@ -122,7 +124,8 @@ pub(crate) async fn run_once<R: Stepped>(
     Ok(output)
 }
 
-/// The read ends if it outlives `view`.
+/// Runs `read` to its end. It stops early if `cover` cannot reserve its memory, or if it holds `view` beyond the view
+/// budget.
 async fn run_steps<R: Stepped>(
     caller: &Caller<impl Host>,
     view: Option<&View>,
@@ -134,7 +137,7 @@ async fn run_steps<R: Stepped>(
     let mut budget = Budget::new(STEP_KEYS).with_bytes(FREE_BYTES).without_waiting(false);
     let is_heavy = if read.is_list() { &account.has_heavy_lists } else { &account.has_heavy_gets };
     if is_heavy.get() {
-        // Boxed like the next, so that a point read has no room for it.
+        // This wait and those below are boxed, to keep the future of a point read small.
         Box::pin(caller.quick_turn(account)).await;
     }
     loop {
@@ -156,7 +159,7 @@ async fn run_steps<R: Stepped>(
                 .map_err(Stop::Failed)?,
             None => Box::pin(caller.turn(account)).await,
         }
-        // A herd begins while there is room.
+        // Check again at each step: many concurrent reads may all have started while memory was ample.
         read.copy_at_most(caller.copied_max(copied_max));
         budget = Budget::new(STEP_KEYS).without_waiting(has_fetched);
     }
@@ -237,7 +240,7 @@ impl Measured for std::result::Result<ResponseBody, Refusal> {
     }
 }
 
-/// What the gateway takes of a response ahead of its client.
+/// The bytes of a response that the JSON gateway buffers ahead of its client.
 const TRANSLATED_BYTES: usize = 256 << 10;
 /// What a read may copy before it waits for a turn.
 const FREE_BYTES: usize = 32 << 10;

@@ -15,9 +15,9 @@ use std::time::Duration;
 /// What the threads of a member share to protect it from its clients. It outlives a snapshot install.
 #[derive(Default)]
 pub struct Overload {
-    /// Their limits, and what they hold.
+    /// The clients' limits and memory use.
     pub clients: Clients,
-    /// The hard limit of the write buffer, if large writes are to keep clear of it.
+    /// The hard limit of the write buffer, below which large writes are throttled; `None` without a memory budget.
     buffer_bytes: Option<AtomicU64>,
     pub(crate) responses: Arc<DeferredResponses>,
     pub(crate) early_reads: Arc<EarlyReads>,
@@ -41,7 +41,8 @@ impl Overload {
     }
 }
 
-/// Whether the RPC with this path keeps leases alive or tells how the member is. No limit rejects or delays it.
+/// Whether the RPC renews leases, reports status or health, or is one of oxetcd's own. Such RPCs are exempt from the
+/// rate limit, and up to `ESSENTIAL_IN_FLIGHT_MAX` per connection from the memory check.
 pub fn is_essential(path: &str) -> bool {
     matches!(path, "/etcdserverpb.Lease/LeaseKeepAlive" | "/etcdserverpb.Maintenance/Status")
         || path.starts_with("/grpc.health.v1.Health/")
@@ -125,7 +126,7 @@ impl<H: Host> Caller<H> {
             let buffer_bytes = buffer_bytes.load(Relaxed);
             self.await_window(place.insert(QueuedWrite::new(&self.account, bytes)), buffer_bytes).await;
         }
-        // A request of any size that is received can be served, if need be alone.
+        // Capped at one client's share, so that any request that was received can be served, if necessary alone.
         let copies = (REQUEST_COPIES * bytes).min(self.overload().clients.budget().share_bytes());
         Ok(RequestMemory { _copies: self.reserve(copies).await?, _message: message, _place: place })
     }
@@ -133,8 +134,9 @@ impl<H: Host> Caller<H> {
     async fn await_window(&self, write: &QueuedWrite, buffer_bytes: u64) {
         let (window, began) = (WRITE_WINDOW_BYTES.min(buffer_bytes / 8), self.now());
         poll_fn(|cx| write.poll_within(window, cx)).await;
-        // With a full write buffer apply waits for the disk, and reads wait for apply. Only the few writes in the window
-        // poll for that. If the disk hangs they are proposed after all, and time out as in etcd.
+        // If the write buffer fills up, apply waits for the disk and reads wait for apply, so wait for room first. Only
+        // the few writes in the window poll here. If the disk hangs, they are proposed after the request timeout, and
+        // time out as in etcd.
         let has_room =
             || self.published().is_none_or(|view| view.state.buffered_bytes + 2 * window < buffer_bytes);
         while !has_room() && self.since(began) < self.settings().request_timeout {
@@ -142,8 +144,8 @@ impl<H: Host> Caller<H> {
         }
     }
 
-    /// How much of a response to copy at once, if the transport can stream beyond `copied_max`. A client that holds much gets
-    /// each piece made only when it has read the last.
+    /// How many bytes of a response to copy in the first pass. This is less than `copied_max` for a client that already
+    /// holds much memory, unless `copied_max` is `usize::MAX`, which means that the response cannot be streamed.
     pub(crate) fn copied_max(&self, copied_max: usize) -> usize {
         let is_ample = copied_max == usize::MAX || self.account.may_run_ahead();
         if is_ample { copied_max } else { copied_max.min(SCARCE_COPIED_BYTES_MAX) }
@@ -157,19 +159,19 @@ pub struct RequestMemory {
     _place: Option<QueuedWrite>,
 }
 
-/// What the watchers of one stream hold.
+/// The memory reserved for the watchers of one stream.
 ///
 /// Invariant: each watcher is counted for its client, and has its memory, from its creation until its end.
 pub struct WatcherMemory {
     account: Rc<Account>,
     memory: Reservation,
     watchers: i64,
-    /// By watch ID, the keys that [`WATCHER_BYTES`] does not cover.
+    /// The bytes reserved beyond [`WATCHER_BYTES`] for long keys, by watch ID.
     long_keys: BTreeMap<i64, u64>,
 }
 
 impl WatcherMemory {
-    /// Of a stream without watchers.
+    /// An empty reservation, for a new stream.
     pub fn new(account: &Rc<Account>) -> Self {
         Self {
             account: account.clone(),
@@ -227,17 +229,18 @@ impl Drop for WatcherMemory {
     }
 }
 
-/// Of a request: the Raft entry, the WAL batch and the write buffer.
+/// How often a request is copied: into the Raft entry, the WAL batch and the write buffer.
 const REQUEST_COPIES: u64 = 3;
-/// Smaller writes are bounded by the number of unapplied entries.
+/// The size from which a write counts against the write window. Smaller ones are bounded by the limit on unapplied
+/// entries.
 const LARGE_WRITE_BYTES: u64 = 32 << 10;
-/// What one client may have proposed in large writes.
+/// The bytes of large writes that one client may have in flight.
 const WRITE_WINDOW_BYTES: u64 = 4 << 20;
 const SCARCE_COPIED_BYTES_MAX: usize = 16 << 10;
 const FULL_WAIT: Duration = Duration::from_secs(2);
 const WRITE_POLL: Duration = Duration::from_millis(1);
-/// In the hub, its stream and its group, with a short key.
+/// The memory of a watcher with a short key, in the hub, its stream and its group.
 const WATCHER_BYTES: u64 = 640;
 const SHORT_KEY_BYTES: usize = 32;
-/// Beyond this, essential RPCs are a flood themselves.
+/// The RPCs in flight on one connection beyond which even essential ones can be rejected.
 const ESSENTIAL_IN_FLIGHT_MAX: usize = 65_536;

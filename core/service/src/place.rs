@@ -1,8 +1,9 @@
 //! One caller's place in the [queue](crate::queue) of a lock or an election, and the removal of its key when it gives up.
 //!
-//! The key is named after the lease, so a retry adopts it, on any member and without a trace. If the key is the oldest, that
-//! retry holds the lock. So only a caller that was waiting deletes its key outright, once and at once, as in etcd. Any later
-//! deletion spares the oldest key, and a caller whose adopted key is deleted queues again.
+//! The key is named after the lease, so a retry of the RPC adopts it, on any member and without changing it. If the key
+//! is the oldest, that retry holds the lock, and a late deletion would break mutual exclusion. So only a caller that
+//! was waiting deletes its key unconditionally, in one immediate attempt, as in etcd. Any later deletion spares the
+//! oldest key, and a caller whose adopted key is deleted queues again.
 
 use crate::queue::{delete, is_of, new_lease, oldest, op, prefix_end, prefix_of, range, txn, txn_response};
 use crate::{Caller, Credentials, Error, Host, Result, kv};
@@ -20,15 +21,15 @@ use proto::etcdserverpb::{
 use std::pin::Pin;
 use std::time::Duration;
 
-/// A place in the queue. Dropping it gives it up, unless it is kept.
+/// A place in the queue. Dropping it starts the removal of its key, unless `keep` was called.
 pub(crate) struct Place<H: Host> {
     claim: Claim<H>,
     state: State,
     /// Its lease.
     pub lease: i64,
-    /// The revision that made the key.
+    /// The key's create revision.
     pub revision: i64,
-    /// Of the response that made or found it.
+    /// The header of the transaction that created or found the key.
     pub header: Option<ResponseHeader>,
     /// What the key holds.
     pub value: Bytes,
@@ -48,7 +49,7 @@ struct Claim<H> {
     is_private: bool,
 }
 
-/// What a caller that gives up leaves.
+/// What must be cleaned up if the caller gives up.
 enum State {
     Nothing,
     /// The transaction that writes the key is in flight.
@@ -141,7 +142,7 @@ impl<H: Host> Place<H> {
         Ok(None)
     }
 
-    /// The place stays when this is dropped.
+    /// Consumes the place and leaves its key in the store.
     pub fn keep(mut self) {
         self.state = State::Nothing;
     }
@@ -169,7 +170,7 @@ impl<H: Host> Drop for Place<H> {
 }
 
 impl<H: Host> Claim<H> {
-    /// If this fails, the key stays until its lease ends, as in etcd.
+    /// Removes the key, retrying on transient errors. If that fails, the key stays until its lease expires, as in etcd.
     async fn give_up(self, state: State, revision: i64) {
         let mut revision = match state {
             State::Nothing => return,
@@ -193,7 +194,8 @@ impl<H: Host> Claim<H> {
         }
     }
 
-    /// Deletes the key that `revision` has made, unless a retry may hold the lock by it. Finds out an unknown revision.
+    /// Deletes the key that was created at `revision`, unless it is the oldest, in which case a retry may hold the
+    /// lock. If `revision` is `None`, looks it up first.
     async fn delete_late(&self, revision: &mut Option<i64>) -> Result<()> {
         let Self { caller, prefix, key, .. } = self;
         if self.is_private {
@@ -202,7 +204,8 @@ impl<H: Host> Claim<H> {
         let deletion =
             op(Request::RequestDeleteRange(DeleteRangeRequest { key: key.clone(), ..Default::default() }));
         loop {
-            // No key is of revision -1. It is still a write, so it follows the proposal in doubt, which a read need not.
+            // No key has create revision -1, so the transaction then only looks the key up. As a write it is still
+            // ordered after the proposal whose outcome is unknown, which a read need not be.
             let own = revision.unwrap_or(-1);
             let none_is_older = Compare {
                 result: CompareResult::Greater as i32,
@@ -233,7 +236,7 @@ fn get(key: &Bytes) -> RangeRequest {
     RangeRequest { key: key.clone(), ..RangeRequest::default() }
 }
 
-/// Contract C26.
+/// Whether a write that failed with `error` may still be applied (contract C26).
 fn is_outcome_unknown(error: &Error) -> bool {
     error.message.starts_with(error::TIMEOUT.text)
 }
@@ -248,11 +251,11 @@ fn hex(lease: i64) -> String {
     format!("{sign}{:x}", lease.unsigned_abs())
 }
 
-/// A cleanup counts as an RPC of its client.
+/// The memory charged to the client during a cleanup, as for an RPC.
 const CLEANUP_BYTES: u64 = 4 << 10;
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// In request timeouts.
+/// How long a cleanup is retried, in multiples of the request timeout.
 const RETRIED_FOR_TIMEOUTS: u32 = 10;
 
 #[cfg(test)]

@@ -52,7 +52,8 @@ pub(crate) async fn promote(caller: &Caller<impl Host>, id: MemberId) -> Result<
     })
     .await;
     match result {
-        // Tools poll until this error ends, and promoting twice does no harm.
+        // Tools retry on this error. That is safe even if an earlier attempt is applied, because promoting twice does
+        // no harm.
         Err(error) if error == error::LEARNER_NOT_READY => Err(error),
         Err(error) if may_be_proposed && !was_voter && error != error::TIMEOUT => {
             // The retry was rejected, perhaps because an earlier attempt succeeded.

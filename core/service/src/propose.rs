@@ -20,7 +20,9 @@ pub async fn internal(host: &impl Host, command: Command, request: &impl Message
     propose(host, host.next_id(), Identity::default(), command, request, |_| false).await
 }
 
-/// Proposes a checked request, once. If at the timeout `is_in_progress` holds for the newest view, it waits without limit.
+/// Proposes a validated request and waits for its result. It never retries, since the write could be applied twice
+/// (contract C26). If `is_in_progress` holds for the newest view when the request timeout expires, it keeps waiting
+/// without a limit.
 pub(crate) async fn propose(
     host: &impl Host,
     id: RequestId,
@@ -40,7 +42,8 @@ pub(crate) async fn propose(
     let mut reply = pin!(host.submit(id, Submission::Propose(data)));
     let result = match timeout(host, settings.request_timeout, &mut reply).await {
         Some(result) => result,
-        // The error of a missing view would say that the request was not proposed (contract C26).
+        // Not `host.view()?`: its `no leader` error would tell the client that the write was not proposed (contract
+        // C26).
         None if host.published().is_some_and(|view| is_in_progress(&view)) => reply.await,
         None => return Err(error::TIMEOUT.into()),
     };
@@ -77,13 +80,14 @@ pub async fn change(host: &impl Host, change: Change) -> Result<()> {
     };
     match unless(reply, lost).await.ok_or(error::TIMEOUT_LEADER_FAILED)? {
         Ok(_) => Ok(()),
-        // Tools take this error for the success that it usually is.
+        // As in etcd. Tools treat `server stopped` as a successful self-removal, which it usually is.
         Err(Failure::Stopped) if removes_itself => Err(error::STOPPED.into()),
         Err(failure) => Err(write_error(failure)),
     }
 }
 
-/// Contract C26: a write that may still be applied must not look safe to retry.
+/// The client's error for a failed write. If the write may still be applied, this is a timeout, so that the client does
+/// not take it as safe to retry (contract C26).
 pub(crate) fn write_error(failure: Failure) -> Error {
     match failure {
         Failure::LeaderChanged => error::TIMEOUT_LEADER_FAILED.into(),

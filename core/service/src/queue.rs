@@ -16,10 +16,10 @@ use proto::etcdserverpb::{
 };
 use proto::mvccpb::KeyValue;
 
-/// Seconds that a place lasts whose caller brings no lease; nobody renews it.
+/// The TTL in seconds of the lease for a caller that supplies none. The server does not renew it.
 const LEASE_TTL: i64 = 60;
 
-/// Where the keys under `name` begin.
+/// The key prefix of the queue called `name`.
 pub fn prefix_of(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
@@ -42,7 +42,7 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
     [name, &[b'/' + 1]].concat().into()
 }
 
-/// Holds if the key was made at `revision`; at 0, if it is not there.
+/// A compare that holds if the key's create revision is `revision`. 0 means that the key does not exist.
 pub(crate) fn is_of(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal as i32,
@@ -79,12 +79,12 @@ pub(crate) async fn delete(caller: &Caller<impl Host>, key: Bytes) -> Result<Del
     Ok(DeleteRangeResponse { header: Some(caller.header().at(answer.revision)), ..decode(&answer.body)? })
 }
 
-/// `error` as these services let it out.
+/// Replaces the code of `error` with UNKNOWN, as etcd's Lock and Election services do.
 pub fn plain(error: Error) -> Error {
     Error { code: Code::Unknown, ..error }
 }
 
-/// The oldest pair under `prefix`, with the header of the answer.
+/// The oldest KV under `prefix`, with the response header.
 pub async fn first(
     caller: &Caller<impl Host>,
     prefix: &Bytes,

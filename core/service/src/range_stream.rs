@@ -33,14 +33,14 @@ pub async fn range_stream<E>(
     loop {
         ready().await;
         caller.fail_point("beforeRangeStreamChunk").await;
-        // The chunk may be cut at any pair, and is copied once into its message.
+        // Reserve for the chunk, which can end after any KV, and for its one copy in the message.
         let _memory = caller.reserve(limits.bytes as u64 + caller.account.in_transit(limits.bytes)).await?;
         let began = caller.now();
         let chunk = next_chunk(caller, request, &mut read, limits).await?;
         caller.record(Event::Read { is_ok: chunk.is_ok(), took: caller.since(began) });
         match chunk {
             Ok(RangeChunk::Pairs(answer)) => {
-                // As etcd adapts them.
+                // Adapt the number of keys per chunk as etcd does.
                 if answer.encoded_len() < message_bytes / 2 {
                     limits.keys = limits.keys.saturating_mul(2);
                 } else if answer.encoded_len() > 2 * message_bytes {

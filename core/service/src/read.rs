@@ -28,7 +28,8 @@ pub async fn linearizable_view(host: &impl Host) -> Result<Arc<View>> {
     }
 }
 
-/// The same, always by a read index, which also shows that the member makes progress.
+/// Waits for a read index, even on a sole voter, and returns the newest view. Success shows that the member makes
+/// progress.
 ///
 /// # Errors
 /// As [`linearizable_view`].
@@ -42,7 +43,7 @@ pub async fn confirmed_view(host: &impl Host) -> Result<Arc<View>> {
     host.view()
 }
 
-/// Submits work that is safe to repeat, again after a leader change or a snapshot install.
+/// Submits idempotent work, and retries it after a leader change or a snapshot install.
 pub(crate) async fn submit_idempotent(
     host: &impl Host,
     submission: &Submission,
@@ -50,7 +51,7 @@ pub(crate) async fn submit_idempotent(
     submit_tracked(host, submission, &Cell::default()).await
 }
 
-/// The same; `id` is that of the latest attempt.
+/// As `submit_idempotent`, and stores the request ID of each attempt in `id`.
 pub(crate) async fn submit_tracked(
     host: &impl Host,
     submission: &Submission,
@@ -141,14 +142,14 @@ pub(crate) async fn between_steps(
     host.settings().view.check(host.now().saturating_sub(began), view, &newest.state.store)
 }
 
-/// Fetches the records that the step of `budget` has stopped for; returns whether there were any.
+/// If the last step stopped at uncached pages, fetches them on another thread and returns true (contract C33).
 pub(crate) async fn fetch_if_stopped(host: &impl Host, budget: &mut mvcc::Budget) -> bool {
     let Some(fetch) = budget.take_fetch() else { return false };
     host.offload(|| fetch.run()).await;
     true
 }
 
-/// How often a read was restarted.
+/// The restart policy of one read (contract C4).
 #[derive(Debug, Default)]
 pub struct Restarts {
     has_outlived: bool,
@@ -159,7 +160,7 @@ impl Restarts {
     /// after it outlived its view, or it might never end.
     ///
     /// # Errors
-    /// How the request ends if it does not restart.
+    /// `error`, converted for the client, if the read must not restart.
     pub async fn after(&mut self, host: &impl Host, error: mvcc::Error) -> Result<()> {
         let restarts = match error {
             mvcc::Error::Overtaken => true,

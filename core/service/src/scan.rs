@@ -5,7 +5,8 @@ use admission::Account;
 use mvcc::{FileHashRead, HashAnswer, HashRead, View, ViewBudget};
 
 const STEP_RECORDS: usize = 1000;
-/// A scan that keeps its view lets the file grow by one part in so many.
+/// A scan that keeps its view may let the file grow by its size divided by this, or by the usual view budget if that is
+/// more.
 const GROWTH_DIVISOR: u64 = 4;
 
 pub(crate) trait Scan: Send + 'static {

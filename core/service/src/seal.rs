@@ -46,14 +46,16 @@ pub(crate) async fn admit(host: &impl Host) -> Result<()> {
     check(&*Box::pin(read::linearizable_view(host)).await?)
 }
 
-/// The error for a write that apply has rejected with the alarm that stores a seal.
+/// Replaces apply's CORRUPT error with the seal's own if the cluster is sealed, because a seal is stored as such an
+/// alarm.
 pub(crate) fn explain(host: &impl Host, error: Error) -> Error {
     let sealed = || check(&*host.published()?).err();
     if error == error::CORRUPT { sealed().unwrap_or(error) } else { error }
 }
 
-/// Checks a change that no alarm stops, as those of the auth store and the v2 store, after it was applied. If it followed a
-/// seal, the standby may be promoted without it, so its outcome is unknown (contract C26).
+/// Checks, after apply, a change that alarms do not block, such as one to the auth store or the v2 store. If it
+/// followed a seal, the standby may be promoted without it, so its outcome is unknown and the client gets a timeout
+/// (contract C26).
 pub(crate) fn confirm_unsealed(host: &impl Host) -> Result<()> {
     match host.published() {
         Some(view) if !is_sealed(&view.state.alarms) => Ok(()),

@@ -10,9 +10,9 @@ use api::{Code, error};
 use node::Failure;
 use node::standby::{Promotion, Standby, Status};
 
-/// What a standby serves without a base: none of these shows the state.
+/// The methods that a standby serves even before it has a base snapshot. None of them returns the primary's data.
 const ALWAYS: [&str; 6] = ["Status", "MemberList", "Authenticate", "Check", "List", "Defragment"];
-/// What it serves with one. Reads must be serializable too, and alarms can only be listed.
+/// The methods that it serves once it has a base snapshot. Reads must be serializable, and alarms can only be listed.
 const READS: [&str; 14] = [
     "Range",
     "RangeStream",
@@ -84,7 +84,7 @@ pub(crate) fn standby_of(host: &impl Host) -> Result<&Standby> {
 /// The state of a standby, also after its promotion.
 ///
 /// # Errors
-/// The caller is no user, or the member no standby. A sealed cluster says so instead.
+/// The caller is not authenticated, the cluster is sealed, or the member runs without `--standby-url`.
 pub async fn status(caller: &Caller<impl Host>) -> Result<Status> {
     caller.permit_any_user().await?;
     if !is_standby(caller.host()) {

@@ -19,7 +19,7 @@ use std::cell::Cell;
 use std::time::Duration;
 use types::MemberId;
 
-/// Between two reads of the StatefulSet while nothing is to do.
+/// The interval between reads of the StatefulSet while there is nothing to do.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a member that is not known to be surplus delays its stop without progress. It serves meanwhile, and the
@@ -33,7 +33,7 @@ pub enum Unreadable {
     /// It is deleted, or this pod may not read it.
     #[error("{0}")]
     Denied(String),
-    /// The API server has not told.
+    /// The request to the API server failed for another reason.
     #[error("{0}")]
     Failed(String),
 }
@@ -44,12 +44,12 @@ pub enum Unreadable {
 pub enum Report {
     /// It has read the StatefulSet.
     Read {
-        /// What that says.
+        /// The spec that it read.
         spec: Spec,
         /// See [`Pods::replicas_for_quorum`].
         replicas_for_quorum: Option<u32>,
     },
-    /// It could not.
+    /// It could not read the StatefulSet.
     Unreadable(Unreadable),
     /// This surplus member is no longer in the member list.
     Removed(MemberId),
@@ -76,17 +76,17 @@ pub trait Kubernetes {
     fn report(&self, report: Report);
 }
 
-/// One member's part.
+/// Reconciles the membership with the StatefulSet, on one member.
 pub struct Pod<'a, H, P, K> {
     host: &'a H,
     peers: &'a P,
     kubernetes: &'a K,
     pods: &'a Pods,
-    /// The last that was read.
+    /// The spec from the last successful read.
     spec: Cell<Option<Spec>>,
 }
 
-/// What came of one look at the StatefulSet.
+/// The result of one reconciliation step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     /// No member is surplus.
@@ -154,7 +154,8 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         }
     }
 
-    /// The leader removes members. One that is no pod of this StatefulSet does not read it, so every pod stands in.
+    /// Whether this member should remove surplus members. Normally only the leader does. A leader outside the
+    /// StatefulSet does not read it, so then every pod does.
     fn is_in_charge(&self) -> bool {
         let leader = self.members().into_iter().find(|member| Some(member.id) == self.host.leader());
         leader.is_some_and(|leader| {
@@ -175,7 +176,7 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         self.members().into_iter().find(|member| member.id == self.host.settings().id)
     }
 
-    /// A member that starts or repairs itself has no member list, and so cannot tell.
+    /// Whether `id` is known to be removed. False during a start or repair, when this member has no member list.
     fn has_left(&self, id: MemberId) -> bool {
         self.host.published().is_some_and(|view| view.state.cluster.is_removed(id))
     }
@@ -196,7 +197,8 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         }
     }
 
-    /// Whether a member seems to be surplus. This costs the cluster nothing.
+    /// Reads the StatefulSet, and returns whether the local member list has a surplus member. Sends no request to
+    /// peers.
     async fn look(&self) -> Result<bool, Outcome> {
         let spec = self.read().await?;
         let members = self.members();
@@ -205,7 +207,7 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         Ok(is_unlisted_surplus || members.iter().any(|member| self.pods.is_surplus(spec, member)))
     }
 
-    /// Takes one step.
+    /// Takes one step of a scale-down: transfers the leadership or removes one member.
     async fn shrink(&self) -> Outcome {
         match read::linearizable_view(self.host).await {
             Ok(_) => {}
@@ -217,7 +219,7 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         }
         let members = self.members();
         let healthy = self.healthy(&members).await;
-        // Last, so that it is newer than the member list: a pod that has joined since an earlier read is wanted.
+        // Read the spec after the member list. With an older spec, a pod that has just joined would look surplus.
         let spec = match self.read().await {
             Ok(spec) => spec,
             Err(outcome) => return outcome,
@@ -276,8 +278,8 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
         outcome
     }
 
-    /// Nobody dials a sole member, so its peer URL may be wrong unnoticed until the StatefulSet grows: after a change of peer
-    /// TLS, or in a copy in another namespace.
+    /// Updates a sole member's peer URLs to its pod's. No peer dials it, so a wrong URL would go unnoticed until the
+    /// StatefulSet grows. That happens after a change of peer TLS, or in a copy in another namespace.
     async fn correct_own_urls(&self) {
         let urls = self.pods.own_urls();
         let is_wrong = |own: &Member| !own.peer_urls.iter().any(|url| urls.contains(url));

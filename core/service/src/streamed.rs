@@ -106,7 +106,7 @@ impl<H: Host> Source<H> {
             (None, Records::Copied) => self.body.next_piece(None)?,
             (None, Records::Lost(reason)) => return Err(reason.take().unwrap_or(Error::Outlived)),
         };
-        // An error and no assertion: a corrupt record can have another length than the key index says.
+        // An error rather than an assertion: a corrupt record can differ in length from what the key index says.
         let left = match &piece {
             Some(piece) => self.left.checked_sub(piece.len()),
             None => Some(0).filter(|_| self.left == 0),
@@ -116,7 +116,8 @@ impl<H: Host> Source<H> {
         Ok(piece)
     }
 
-    /// After a compaction only the old view is sure to have all records. Then this keeps it, and returns the newest.
+    /// Moves to the newest view and returns `None`. If a compaction may have removed needed records from that view,
+    /// keeps the old one and returns the newest.
     fn move_to_newest_view(&mut self) -> Option<View> {
         let Records::In(view) = &mut self.records else { return None };
         let newest = self.host.published()?.state.store.clone();
@@ -144,7 +145,7 @@ impl<H: Host> Source<H> {
         Renewal::Done
     }
 
-    /// One reader may take half of what the quota left when its view was made.
+    /// Limits the file growth that one reader may cause to half of the quota that was free in its view.
     fn view_budget(&self, view: &View) -> ViewBudget {
         let settings = self.host.settings();
         let quota = u64::try_from(settings.quota.reported()).unwrap_or(u64::MAX);
@@ -152,7 +153,7 @@ impl<H: Host> Source<H> {
         ViewBudget { growth_bytes: settings.view.growth_bytes.min(room / 2), ..settings.view }
     }
 
-    /// Returns whether records are left to copy.
+    /// Copies one piece into memory; returns whether records are left to copy.
     fn copy_piece(&mut self) -> bool {
         let Records::In(view) = &self.records else { return false };
         match self.body.next_piece(Some(view)) {

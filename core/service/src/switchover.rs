@@ -138,7 +138,7 @@ fn check_members(members: &[(&membership::Member, Support)]) -> std::result::Res
 
 async fn hand_over(host: &impl Host, seal: u32, standby: u32) -> Result<()> {
     standby::reject_standby(host)?;
-    // Again: the first v2 write may have been in flight at the seal.
+    // Check for v2 data again: the first v2 write may have been in flight when the cluster was sealed.
     read::linearizable_view(host).await?;
     check_no_v2_data(host)?;
     let id = host.next_id();
@@ -147,7 +147,8 @@ async fn hand_over(host: &impl Host, seal: u32, standby: u32) -> Result<()> {
     result.map(drop).map_err(propose::write_error)
 }
 
-/// Apply keeps a seal that a handover has made final.
+/// Proposes to lift every seal. This cannot race with a handover, because apply keeps a seal that a handover has made
+/// final.
 async fn lift_seals(host: &impl Host) -> Result<()> {
     standby::reject_standby(host)?;
     let seals = seal::seals(&read::linearizable_view(host).await?.state.alarms);

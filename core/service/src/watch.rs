@@ -82,11 +82,11 @@ pub trait Responses: 'static {
 pub enum Activity<'a> {
     /// The present numbers of streams and watchers.
     Counts(Counts),
-    /// A delivery step has sent so many events, in so much time.
+    /// The number of events that a delivery step sent, and its duration.
     Delivered(u64, Duration),
-    /// A client's request took so long.
+    /// The duration of handling a create, cancel or progress request.
     Request(Duration),
-    /// Scheduling a stream's periodic progress notifications took so long.
+    /// The duration of scheduling a stream's periodic progress notifications.
     Tick(Duration),
     /// The history is unreadable, so all streams end.
     Unreadable(&'a mvcc::Error),

@@ -1,4 +1,4 @@
-//! Logins: passwords, which take long to check, and what clients show afterwards.
+//! Login settings, and bcrypt hashing and verification of passwords with bounded CPU use.
 
 use api::error;
 use aws_lc_rs::hmac;
@@ -10,24 +10,24 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Passwords that may wait to be checked; at etcd's cost that is a few seconds of one processor.
+/// The most password checks that may be queued: a few seconds of one CPU at the default bcrypt cost.
 const WAITING_MAX: usize = 128;
-/// Of them, those from one address: a client that guesses must not keep others out.
+/// The most queued checks from one address, so that a client that guesses passwords cannot lock others out.
 const WAITING_OF_ONE_MAX: usize = 64;
 
-/// How clients say who they are.
+/// How clients authenticate.
 #[derive(Clone, Debug)]
 pub struct LoginSettings {
     /// Whether a verified certificate names a user (`--client-cert-auth`).
     pub by_certificate: bool,
-    /// What a login gives.
+    /// The kind of token that a login returns (`--auth-token`).
     pub tokens: TokenKind,
-    /// How long it takes to check a password that is set from now on, as an exponent of two (`--bcrypt-cost`).
+    /// The bcrypt cost for new passwords (`--bcrypt-cost`).
     pub cost: u32,
 }
 
 impl Default for LoginSettings {
-    /// etcd's.
+    /// etcd's defaults.
     fn default() -> Self {
         Self { by_certificate: false, tokens: TokenKind::Simple, cost: 10 }
     }
@@ -44,25 +44,26 @@ pub struct Logins {
 /// The kinds of `--auth-token`.
 #[derive(Clone, Debug)]
 pub enum TokenKind {
-    /// Random ones, which every member remembers.
+    /// Random tokens, which every member keeps in memory.
     Simple,
-    /// JSON web tokens, which every member can check by itself.
+    /// JWTs, which every member can verify by itself.
     Jwt(Arc<jwt::Tokens>),
-    /// No login works; certificates do.
+    /// Logins fail; client certificates work.
     None,
 }
 
 #[derive(Debug)]
 struct Checks {
-    /// One password at a time: the other processors are for everybody else.
+    /// Allows one bcrypt verification at a time, which leaves the other CPUs to other requests.
     turn: Arc<Semaphore>,
-    /// The same for new passwords, which administrators set.
+    /// Allows the hashing of one new password at a time.
     turn_of_new: Arc<Semaphore>,
     /// Logins that wait.
     waiting: Waiting,
-    /// For each user the digest of stored and given password of the last login, so that the next one takes no time.
+    /// For each user, the HMAC of the stored hash and the password of the last successful login. A repeated login skips
+    /// bcrypt. A password change invalidates the entry, because it changes the stored hash.
     right: Mutex<HashMap<String, hmac::Tag>>,
-    /// So that the digests are useless outside this process.
+    /// The random HMAC key, which makes the cached digests useless outside this process.
     key: hmac::Key,
 }
 
@@ -84,11 +85,11 @@ impl Logins {
         self.settings.by_certificate
     }
 
-    /// Whether `password`, which a client at the address `of` has sent, is the one that is stored for `user`. The result comes from
-    /// another thread, unless the user has logged in with the same one before.
+    /// Whether `password`, sent from the address `of`, matches the `stored` hash of `user`. Runs bcrypt on another
+    /// thread, unless the user's last successful login had the same password and hash.
     ///
     /// # Errors
-    /// Too many others wait.
+    /// `too many requests` if too many checks are queued.
     pub async fn is_right(
         &self,
         user: &str,
@@ -106,7 +107,7 @@ impl Logins {
         }
         let _place = Place::take(&self.checks.waiting, (of, digest.as_ref().to_vec()))?;
         let turn = self.checks.turn.clone().acquire_owned().await.expect("it is never closed");
-        // Many may come with the same one at once.
+        // A concurrent login may have verified the same password during the wait.
         if self.has_seen(user, &digest) {
             return Ok(true);
         }
@@ -121,10 +122,10 @@ impl Logins {
         self.checks.right.lock().get(user).is_some_and(|right| right.as_ref() == digest.as_ref())
     }
 
-    /// The form in which a new password is stored; `salt` must be drawn at random.
+    /// The bcrypt hash of a new password; `salt` must be random.
     ///
     /// # Errors
-    /// It is too long.
+    /// `PASSWORD_TOO_LONG` above 72 bytes.
     pub async fn stored_form(&self, password: String, salt: [u8; 16]) -> Result<String, Error> {
         let cost = self.settings.cost;
         let turn = self.checks.turn_of_new.clone().acquire_owned().await.expect("it is never closed");
@@ -133,8 +134,8 @@ impl Logins {
     }
 }
 
-/// Runs bcrypt on a blocking thread. It goes on when the caller leaves, and keeps its permit: otherwise
-/// a client that asks and leaves would take every CPU.
+/// Runs bcrypt on a blocking thread. The work keeps its permit even if the RPC is cancelled: otherwise a client could
+/// occupy every CPU by starting and cancelling logins.
 async fn aside<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     work: impl FnOnce() -> T + Send + 'static,
@@ -146,10 +147,10 @@ async fn aside<T: Send + 'static>(
     unwind::spawn_blocking(work).await.expect("checking a password does not panic")
 }
 
-/// How many wait with the same login from one address: they take one place together.
+/// The number of waiting logins by address and digest. Identical logins count as one toward the limits.
 type Waiting = Mutex<HashMap<(Option<IpAddr>, Vec<u8>), usize>>;
 
-/// A place among those that wait.
+/// A login's entry in `Waiting`, released on drop.
 struct Place<'a> {
     waiting: &'a Waiting,
     login: (Option<IpAddr>, Vec<u8>),

@@ -36,11 +36,12 @@ pub struct Limits {
     pub view: mvcc::ViewBudget,
     /// The space quota.
     pub quota: apply::Quota,
-    /// How often watchers without events are told how far they are (`--watch-progress-notify-interval`).
+    /// The interval of progress notifications to idle watchers (`--watch-progress-notify-interval`).
     pub progress_interval: Duration,
 }
 
-/// The state outside views that threads use without the queue: lease deadlines and simple tokens.
+/// The state outside views that threads use directly, bypassing the Raft thread: lease deadlines, simple tokens and the
+/// v2 store.
 #[derive(Clone, Debug)]
 pub struct Memory {
     lessor: Arc<Lessor>,
@@ -49,7 +50,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// That of a member that is repaired before its first boot: no leases and no tokens.
+    /// The state of a member that is repaired before its first boot: no leases and no tokens.
     pub fn before_boot(carry_over: &node::CarryOver) -> Self {
         Self {
             lessor: Arc::new(Lessor::new(false)),
@@ -58,7 +59,7 @@ impl Memory {
         }
     }
 
-    /// That of `member`.
+    /// Shares the state of `member`.
     pub fn of(member: &node::Member) -> Self {
         Self {
             lessor: member.lessor().clone(),
@@ -83,19 +84,19 @@ pub struct Member {
     pub logins: Logins,
     /// The queue to the Raft thread.
     pub proposer: Proposer,
-    /// What it counts for its operators.
+    /// The counters for its metrics.
     pub stats: Stats,
     /// The v2 store, which stays the same object across snapshot installs.
     pub v2: Arc<apply::v2::Shared>,
-    /// With `--backup-url`.
+    /// The feed of the continuous backup, with `--backup-url`.
     pub backup: Option<Arc<archive::Feed>>,
-    /// With `--standby-url`, also after the promotion.
+    /// The standby state of a member with `--standby-url`, even after its promotion.
     pub standby: Option<Arc<node::standby::Standby>>,
     /// The limits of its clients, and what they hold.
     pub overload: service::overload::Overload,
     /// Which peers can apply v2 entries.
     pub v2_capabilities: service::v2::Capabilities,
-    /// With `--stateful-set`.
+    /// The pod's status, with `--stateful-set`.
     pub pod: Mutex<Option<crate::PodStatus>>,
     attachment: OnceLock<Box<dyn Any + Send + Sync>>,
     /// When the member started, and when its leader last changed, on `clock`.
@@ -106,7 +107,7 @@ pub struct Member {
     is_starting: AtomicBool,
     is_suspended: AtomicBool,
     was_quarantined: AtomicBool,
-    /// For the operator; no request depends on it.
+    /// The supervisor's state, for reporting only. No request depends on it.
     condition: Mutex<Condition>,
     leader_changed: Notify,
     ids: Mutex<RequestIds>,
@@ -115,7 +116,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// A member whose first view is not there yet. Times in its memory are of that clock.
+    /// A member that has not published a view yet. `memory` comes with the clock that its deadlines refer to.
     pub fn new(
         id: MemberId,
         cluster: ClusterId,
@@ -158,10 +159,11 @@ impl Member {
         self.memory.store(Arc::new(memory));
     }
 
-    /// Shows a new view to readers, and returns it.
+    /// Publishes a new view to readers, and returns it.
     pub fn publish(&self, view: Box<View>) -> Arc<View> {
         let view: Arc<View> = Arc::from(view);
-        // Only the Raft thread publishes. A reader that sees the new leader must see its time too.
+        // Only the Raft thread publishes, so the load and the store cannot race. The time of the change is stored
+        // first, so that a reader that sees the new leader sees it too.
         let has_other_leader = self.view.load().as_ref().and_then(|old| old.leader) != view.leader;
         if has_other_leader {
             self.leader_changed_at.store(self.now(), Ordering::Relaxed);
@@ -178,7 +180,7 @@ impl Member {
         self.standby.as_ref().is_some_and(|standby| !standby.is_promoted())
     }
 
-    /// With `--standby-url`, also after the promotion.
+    /// The status of a member with `--standby-url`, even after its promotion.
     pub fn standby_status(&self) -> Option<node::standby::Status> {
         Some(self.standby.as_ref()?.status(self.now(), os::clock::wall_ns() / 1000))
     }
@@ -188,7 +190,7 @@ impl Member {
         self.backup.as_deref().filter(|_| !self.is_standby())
     }
 
-    /// Treats clients as the runtime says.
+    /// Records whether the member may serve clients, as the runtime has decided.
     pub fn set_standing(&self, standing: Standing) {
         self.is_starting.store(standing == Standing::Starting, Ordering::SeqCst);
         self.is_suspended.store(standing == Standing::Suspended, Ordering::SeqCst);

@@ -1,4 +1,4 @@
-//! The queue of the thread that drives the member.
+//! The input queue of the Raft thread.
 
 use bytes::Bytes;
 use grpc::Ticket;
@@ -10,10 +10,10 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use types::{LeaseId, MemberId, RequestId};
 
-/// A message to the thread that drives the member.
+/// A message to the Raft thread.
 #[derive(Debug)]
 pub enum ToNode {
-    /// Propose it and complete the ticket on that net thread.
+    /// Propose an entry, and complete the ticket with its result.
     Propose {
         /// Index of the net thread.
         thread: usize,
@@ -62,11 +62,11 @@ pub enum ToNode {
         /// The request ID.
         id: RequestId,
     },
-    /// Send a net thread every view, beginning with the present one; or do not any more.
+    /// Start or stop sending each published view to a network thread, beginning with the current one.
     ShowViews {
         /// Index of the net thread.
         thread: usize,
-        /// Whether to.
+        /// True to start, false to stop.
         is_shown: bool,
     },
     /// Complete the ticket with the keys of a lease.
@@ -92,8 +92,8 @@ pub enum ToNode {
     Stop,
 }
 
-/// The queue of the thread that drives the member. One wake-up covers everything that is pushed before it runs, and a read
-/// that has to wait for other members anyway needs none.
+/// The input queue of the Raft thread. One wake-up covers all messages that are pushed before the thread runs. A read
+/// that arrives during a `ReadIndex` round needs no wake-up, because it must wait for the next round anyway.
 #[derive(Debug, Default)]
 pub struct Proposer {
     queue: Mutex<Queue>,
@@ -107,7 +107,7 @@ struct Queue {
     sleeps: bool,
     /// The task in [`Proposer::poll_ready`].
     waker: Option<Waker>,
-    /// Whether a ReadIndex round is in flight, whose response will wake it.
+    /// Whether a ReadIndex round is in flight, whose response will wake the Raft thread.
     is_asking: bool,
 }
 
@@ -161,9 +161,9 @@ impl Proposer {
         Poll::Pending
     }
 
-    /// Takes everything that waits into `taken`, sleeping at most `timeout` (`None`: for ever, zero: not at all) if
-    /// there is nothing. More reads do not end that sleep if the member `is_asking` for a read index:
-    /// these reads go with its next question. For the thread that drives the member.
+    /// Moves all queued messages into `taken`; called by the Raft thread. If the queue is empty, it first sleeps for at
+    /// most `timeout` (`None`: no limit). `is_asking` means that a `ReadIndex` round is in flight: new reads then do
+    /// not end the sleep, and join the next round.
     pub fn wait(&self, timeout: Option<Duration>, is_asking: bool, taken: &mut Vec<ToNode>) {
         let mut queue = self.queue.lock();
         if queue.is_empty() && timeout != Some(Duration::ZERO) {
@@ -177,7 +177,8 @@ impl Proposer {
         taken.append(&mut queue.messages);
     }
 
-    /// Takes out of the queue what `is_taken` is true for; the rest stays in its order. For the thread that drives the member.
+    /// Removes and returns the messages that match `is_taken`, keeping the order of the rest; called by the Raft
+    /// thread.
     pub fn take_if(&self, is_taken: impl Fn(&ToNode) -> bool) -> Vec<ToNode> {
         self.queue.lock().messages.extract_if(.., |message| is_taken(message)).collect()
     }

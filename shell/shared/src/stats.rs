@@ -1,4 +1,4 @@
-//! What a member counts for its operators, beside what its views tell.
+//! The counters and histograms for those metrics that cannot be read from a view.
 //!
 //! Each number is changed by one thread, without a lock, and read by any.
 
@@ -22,7 +22,7 @@ pub struct ScrubStats {
     pub bytes: Counter,
     /// Completed passes.
     pub passes: Counter,
-    /// Of the latest pass.
+    /// The progress of the latest pass.
     pub percent: Counter,
     /// When the last pass ended, in Unix seconds.
     pub completed_at: Counter,
@@ -35,25 +35,25 @@ pub struct Stats {
     watches: Mutex<Vec<Arc<WatchStats>>>,
     methods: Mutex<Vec<Arc<MethodStats>>>,
     connections: Mutex<Vec<Arc<grpc::Counters>>>,
-    /// Of the thread that drives the member.
+    /// Counters of the Raft thread.
     pub member: MemberStats,
-    /// Of the thread that drives the backend's writer.
+    /// Counters of the backend thread.
     pub backend: BackendStats,
-    /// Of the scrub of the database.
+    /// Progress of the scrub of the database.
     pub database_scrub: ScrubStats,
-    /// Of the scrub of the WAL and the newest `.snap` file.
+    /// Progress of the scrub of the WAL and the newest `.snap` file.
     pub wal_scrub: ScrubStats,
-    /// Of the WAL's disk.
+    /// WAL writes and fsyncs.
     pub log: Arc<LogStats>,
     /// Writes and fsyncs of the WAL and the backend that have not returned.
     pub disk: Arc<InFlight>,
-    /// Of the thread that speaks with other members.
+    /// Counters of the peer transport.
     pub peers: Arc<PeerStats>,
-    /// Of automatic maintenance.
+    /// Counters of automatic maintenance.
     pub maintenance: MaintenanceStats,
-    /// Of inner steps.
+    /// Measurements of internal steps.
     pub debugging: DebuggingStats,
-    /// Of corruption and repair.
+    /// Counters of corruption and repair.
     pub repair: RepairStats,
 }
 
@@ -85,44 +85,44 @@ pub struct MaintenanceStats {
 }
 
 impl Stats {
-    /// Those of all net threads.
+    /// The counters of each network thread.
     pub fn threads(&self) -> Vec<Arc<ThreadStats>> {
         self.threads.lock().clone()
     }
 
-    /// Those of all methods, for each net thread by itself.
+    /// The counters of each gRPC method, separately for each network thread.
     pub fn methods(&self) -> Vec<Arc<MethodStats>> {
         self.methods.lock().clone()
     }
 
-    /// Takes up the counters of methods that are served from now on, except oxetcd's own, for which etcd has no series.
+    /// Registers the counters of gRPC methods, except oxetcd's own, for which etcd has no series.
     pub fn add_methods<'a>(&self, methods: impl Iterator<Item = &'a Arc<MethodStats>>) {
         self.methods.lock().extend(methods.filter(|method| !method.path().starts_with("/oxetcd.")).cloned());
     }
 
-    /// Those of the connections of clients, for each server by itself.
+    /// The client connection counters of each gRPC server.
     pub fn connections(&self) -> Vec<Arc<grpc::Counters>> {
         self.connections.lock().clone()
     }
 
-    /// Takes up the counters of a server of clients.
+    /// Registers the connection counters of a gRPC server.
     pub fn add_connections(&self, counters: Arc<grpc::Counters>) {
         self.connections.lock().push(counters);
     }
 
-    /// Those of the watch streams of all net threads.
+    /// The watch counters of each network thread.
     pub fn watches(&self) -> Vec<Arc<WatchStats>> {
         self.watches.lock().clone()
     }
 
-    /// The watch counters of another thread.
+    /// Creates and registers the watch counters of a network thread.
     pub fn add_watches(&self) -> Arc<WatchStats> {
         let watches = Arc::new(WatchStats::default());
         self.watches.lock().push(watches.clone());
         watches
     }
 
-    /// The counters of another net thread.
+    /// Creates and registers the counters of a network thread.
     pub fn add_thread(&self) -> Arc<ThreadStats> {
         let thread = Arc::new(ThreadStats::default());
         self.threads.lock().push(thread.clone());
@@ -133,7 +133,7 @@ impl Stats {
 /// Counters of one net thread. Times are in nanoseconds.
 #[derive(Debug)]
 pub struct ThreadStats {
-    /// Calls by their kind and the version of the API that the client says it speaks.
+    /// RPCs, by kind and by the API version that the client reports.
     pub calls: Series<(CallKind, String), Counter, 32>,
     /// Requests, by whether they succeeded.
     pub requests: Series<(RequestKind, bool), Histogram, 64>,
@@ -145,17 +145,17 @@ pub struct ThreadStats {
     pub read_txns: Counter,
     /// Reads that took longer than expected.
     pub slow_reads: Counter,
-    /// Rounds for a linearizable read that got no response in time.
+    /// `ReadIndex` requests that timed out.
     pub slow_read_indexes: Counter,
-    /// Rounds for a linearizable read that failed.
+    /// `ReadIndex` requests that failed.
     pub failed_read_indexes: Counter,
     /// Proposals that wait for their outcome.
     pub pending_proposals: Counter,
-    /// Proposals that were not taken, or had no outcome in time.
+    /// Proposals that failed before apply, timed out or were cancelled.
     pub failed_proposals: Counter,
     /// Leases renewed.
     pub lease_renewals: Counter,
-    /// Times to live that were granted, in seconds.
+    /// TTLs of granted leases, in seconds.
     pub lease_ttls: Histogram,
     /// Learners promoted.
     pub promotions: Counter,
@@ -165,11 +165,11 @@ pub struct ThreadStats {
     pub watch_streams: Counter,
     /// Watchers.
     pub watchers: Counter,
-    /// Watchers that have not been told everything yet.
+    /// Unsynced watchers.
     pub watchers_behind: Counter,
     /// Events sent to watchers.
     pub watch_events: Counter,
-    /// How long snapshots were sent.
+    /// Durations of sending snapshots to clients.
     pub snapshots: Histogram,
     /// Hashes of the file.
     pub file_hashes: Histogram,
@@ -206,7 +206,7 @@ impl Default for ThreadStats {
 }
 
 impl ThreadStats {
-    /// Counts a call of a client that says it speaks `version` of the API.
+    /// Counts an RPC of a client that reports this API `version`.
     pub fn count_call(&self, kind: CallKind, version: Option<&str>) {
         let version = version.filter(|version| version.len() <= API_VERSION_BYTES_MAX).unwrap_or("unknown");
         let is_it = |(known, spoken): &(CallKind, String)| *known == kind && spoken == version;
@@ -214,7 +214,7 @@ impl ThreadStats {
         counter.into_iter().for_each(|counter| counter.add(1));
     }
 
-    /// Counts a request that took so long.
+    /// Records the duration of a request.
     pub fn count_request(&self, kind: RequestKind, has_succeeded: bool, took: Duration) {
         let label = (kind, has_succeeded);
         let histogram = self.requests.find(|known| *known == label, || (label, Histogram::new(&REQUEST_NS)));
@@ -228,7 +228,7 @@ impl ThreadStats {
         counter.into_iter().for_each(|counter| counter.add(1));
     }
 
-    /// Counts a read of the store that took so long.
+    /// Records the duration of a read of the store.
     pub fn count_read(&self, has_succeeded: bool, took: Duration) {
         let make = || (has_succeeded, Histogram::new(&APPLY_NS));
         let histogram = self.reads.find(|known| *known == has_succeeded, make);
@@ -236,14 +236,14 @@ impl ThreadStats {
     }
 }
 
-/// Counters of the thread that drives the member. Times are in nanoseconds.
+/// Counters of the Raft thread. Times are in nanoseconds.
 #[derive(Debug, Default)]
 pub struct MemberStats {
     /// Times that another leader was seen.
     pub leader_changes: Counter,
     /// Heartbeats that this member, as leader, has sent too late.
     pub late_heartbeats: Counter,
-    /// Snapshots of the leader that are being taken up: one or none.
+    /// 1 while a snapshot from the leader is being installed, else 0.
     pub snapshots_in_progress: Counter,
     /// Applied requests, by whether they succeeded.
     pub applied: Series<(apply::RequestKind, bool), Histogram, 64>,
@@ -263,7 +263,7 @@ impl MemberStats {
         counter.into_iter().for_each(|counter| counter.set(u64::from(is_active)));
     }
 
-    /// Counts requests that were applied in so long each.
+    /// Records `times` applied requests, each with the duration `each`.
     pub fn count_applied(&self, kind: apply::RequestKind, has_succeeded: bool, times: u64, each: Duration) {
         let label = (kind, has_succeeded);
         let histogram = self.applied.find(|known| *known == label, || (label, Histogram::new(&APPLY_NS)));
@@ -271,7 +271,7 @@ impl MemberStats {
     }
 }
 
-/// What the WAL costs, counted by the thread that drives the member. Times are in nanoseconds.
+/// Writes and fsyncs of the WAL and `.snap` files. Times are in nanoseconds.
 #[derive(Debug)]
 pub struct LogStats {
     /// Fsyncs.
@@ -328,7 +328,7 @@ impl Default for BackendStats {
     }
 }
 
-/// How a call goes.
+/// Whether an RPC is unary or streaming.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CallKind {
     /// One request, one response.
@@ -363,10 +363,10 @@ pub fn nanoseconds(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Longer ones are none.
+/// A longer client API version is counted as `unknown`.
 const API_VERSION_BYTES_MAX: usize = 32;
 
-// The buckets are those of etcd 3.7.5, on which dashboards rest.
+// The buckets are those of etcd 3.7.5, because dashboards depend on them.
 static REQUEST_NS: [u64; 14] = doubling(1_000_000);
 static DISK_NS: [u64; 14] = doubling(1_000_000);
 static APPLY_NS: [u64; 20] = doubling(100_000);

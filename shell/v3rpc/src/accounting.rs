@@ -125,7 +125,7 @@ impl Messages {
         Self { method, count: 0 }
     }
 
-    /// Counts one. Thousands may be buffered: returns whether it is time to let other requests run.
+    /// Counts a request, and returns whether the handler should yield now. Thousands of requests may be buffered.
     pub fn received(&mut self, caller: &Caller, key: &[u8]) -> bool {
         caller.host.account(&Sample { key, ..sample(caller, &caller.account, self.method) });
         self.count = self.count.wrapping_add(1);
@@ -135,7 +135,7 @@ impl Messages {
 
 const MESSAGES_PER_TURN: u32 = 128;
 
-/// What a request is about.
+/// The kind of access and the key under which the usage report counts a request.
 #[derive(Default)]
 pub(crate) struct Subject {
     kind: Kind,

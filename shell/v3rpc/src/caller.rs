@@ -17,7 +17,8 @@ pub(crate) fn caller_of(local: &Rc<Local>, context: &Context, account: Rc<Accoun
     let token = context.header("token").or_else(|| context.header("authorization"));
     let credentials = match (token, &context.peer.common_name) {
         (Some(value), _) => token_of(value.as_bytes()),
-        // A gateway that speaks for others has a certificate too; this header marks it (CVE-2018-16886).
+        // A gateway's own certificate must not authenticate the requests that it forwards, which have this header
+        // (CVE-2018-16886).
         (None, Some(name))
             if local.member().logins.settings.by_certificate
                 && !context.headers.contains_key("grpcgateway-accept") =>
@@ -40,8 +41,8 @@ pub(crate) fn token_of(value: &[u8]) -> Credentials {
     Credentials::Token(text.strip_prefix("Bearer ").unwrap_or(&text).into())
 }
 
-/// The JWTs that this thread has verified in the present second. Their times count in whole seconds, so a signature is
-/// checked at most once a second.
+/// The JWTs that this thread has verified in the current second. Expiry is in whole seconds, so a result holds for the
+/// rest of that second.
 #[derive(Debug, Default)]
 pub(crate) struct JwtCache {
     second: u64,
@@ -49,7 +50,7 @@ pub(crate) struct JwtCache {
 }
 
 impl JwtCache {
-    /// Whom a token stands for, if it is valid.
+    /// The identity in a JWT, if the token is valid.
     pub fn identity(&mut self, token: &str, tokens: &jwt::Tokens) -> Option<Identity> {
         let now = since_epoch();
         if self.second != now.as_secs() {
@@ -66,7 +67,7 @@ impl JwtCache {
     }
 }
 
-/// The wall clock, for tokens that say when they end.
+/// The wall clock, for the expiry of JWTs.
 pub(crate) fn since_epoch() -> Duration {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }

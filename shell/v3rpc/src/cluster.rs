@@ -1,4 +1,4 @@
-//! Cluster: the members, and changes of them.
+//! Cluster: listing and changing the membership.
 
 use crate::handlers::messages;
 use proto::etcdserverpb::{

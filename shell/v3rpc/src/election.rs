@@ -1,4 +1,4 @@
-//! Election: whoever has the oldest key under a name leads, and the key's value is what it proclaims.
+//! Election: the client with the oldest key under a name leads, and the key's value is what it proclaims.
 
 use crate::caller::Caller;
 use crate::handlers::messages;

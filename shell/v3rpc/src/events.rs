@@ -109,7 +109,7 @@ fn warn_if_slow(local: &Local, took: Duration, prefix: &str, request: impl Fn() 
     }
 }
 
-/// Why a learner was not promoted, as etcd calls it inside.
+/// etcd's metric label for the reason why a learner was not promoted.
 fn reason_of(failure: &service::Error) -> &'static str {
     let is = |error: api::ApiError| failure.message == error.text;
     if is(error::MEMBER_NOT_FOUND) {

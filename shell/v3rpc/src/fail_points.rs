@@ -15,10 +15,10 @@ pub fn install(trigger: Trigger) {
     TRIGGER.get_or_init(|| trigger);
 }
 
-/// The RPC is at `point`.
+/// Triggers the failpoint `point`, and sleeps if it says so.
 pub async fn reach(point: &'static str) {
     if let Some(delay) = delay_at(point) {
-        // Boxed, so that handlers keep no room for a timer.
+        // Boxed, so that the timer does not enlarge every handler's future.
         Box::pin(tokio::time::sleep(delay)).await;
     }
 }

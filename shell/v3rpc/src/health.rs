@@ -1,4 +1,4 @@
-//! The health service. It says that the server runs, nothing about leader or alarms, as etcd's.
+//! The gRPC health service. As in etcd, it reports only that the server runs, regardless of leader and alarms.
 
 use crate::caller::Caller;
 use crate::local::status;
@@ -17,7 +17,7 @@ pub(crate) async fn list(_: HealthListRequest, _: Caller) -> Result<HealthListRe
     Ok(HealthListResponse { statuses: [(String::new(), serving())].into() })
 }
 
-/// Tells the state once. It does not change while the server runs, and the call lasts until one side ends it.
+/// Sends the status once, since it never changes. The RPC stays open until either side ends it.
 pub(crate) async fn watch(
     mut requests: Requests<HealthCheckRequest>,
     replies: Replies,

@@ -7,33 +7,35 @@ use std::time::Duration;
 
 /// The least that a promotion adds to the revision when writes may be missing: more than a cluster makes in a week.
 pub const REVISIONS_ADDED: u64 = 1_000_000_000;
-/// More than a cluster sustains. Another standby may have been promoted, and have taken writes, since the last point.
+/// The revision bump per second of age of the standby's position: more than a cluster can write. Another standby may
+/// have been promoted and taken writes during that time.
 const REVISIONS_PER_SECOND: u64 = 100_000;
-/// How often the log may grow during a promotion. A primary that runs never lets its standby reach the end.
+/// How often the archived log may grow before a promotion stops catching up. With a running primary it would never
+/// finish.
 const GROWTHS_MAX: u32 = 3;
 /// A promotion follows a shutdown within minutes. A primary that has seemed stopped for longer has more likely been
 /// started again without the archive.
 const STOP_AGE_NS_MAX: u64 = 300_000_000_000;
 const POLL: Duration = Duration::from_millis(5);
 
-/// What the operator asks of a promotion.
+/// The options of `etcdctl standby promote`.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Wish {
-    /// Whatever the primary does.
+    /// `--force`: promote even if the primary may still be running.
     pub is_forced: bool,
     /// The operator has stopped the primary at this revision.
     pub final_revision: Option<i64>,
-    /// Instead of the default, and also if nothing is missing.
+    /// `--bump-revision`: replaces the default revision bump, and applies even if no write is missing.
     pub revisions_added: Option<u64>,
-    /// With `is_forced`: at once, without what the archive has beyond the standby's state.
+    /// `--skip-unapplied`, with `is_forced`: promote at once, without applying the rest of the archive.
     pub skips_unapplied: bool,
 }
 
 /// Promotes a standby once it has applied all that the archive lists, however long that takes. A second call changes nothing.
 ///
 /// # Errors
-/// The caller is not root, [`decide`] refuses, or an earlier promotion has made another revision bump.
+/// The caller is not root, [`decide`] rejects the promotion, or an earlier promotion used a different revision bump.
 pub async fn promote(caller: &Caller<impl Host>, wish: Wish) -> Result<Status> {
     caller.permit_administration().await?;
     let (host, standby) = (caller.host(), standby_of(caller.host())?);
@@ -108,10 +110,11 @@ async fn apply_up_to(host: &impl Host, standby: &Standby, index: u64) -> bool {
     }
 }
 
-/// The promotion that `status` allows, which `is_fresh` if the archive was listed after the operator asked.
+/// Decides whether `status` allows a promotion, and with which revision bump. `is_fresh` is whether the archive was
+/// listed after the operator's request.
 ///
 /// # Errors
-/// Why there is none, and what to do.
+/// The reason for the rejection and its remedy, as a message for the operator.
 pub fn decide(status: &Status, is_fresh: bool, wish: Wish) -> std::result::Result<Promotion, String> {
     let revision = sound_revision(status)?;
     check_final_revision_reached(wish, revision)?;
@@ -187,7 +190,8 @@ fn unapplied_revision(status: &Status, is_fresh: bool, wish: Wish) -> Option<i64
     (is_stuck && index > at.index).then_some(revision.max(at.revision))
 }
 
-/// `--force` accepts the loss of what was never archived. Leaving out what was takes a flag of its own.
+/// `--force` accepts only the loss of writes that were never archived. Skipping archived writes also needs
+/// `--skip-unapplied`.
 fn check_nothing_is_skipped(
     status: &Status,
     promotion: Promotion,

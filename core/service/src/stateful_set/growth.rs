@@ -12,7 +12,8 @@ use node::Joining;
 use types::MemberId;
 
 impl<H: Host, P: Peers, K: Kubernetes> Pod<'_, H, P, K> {
-    /// Promotes a pod that has caught up, or else adds one that waits. A pod that manages by itself is usually faster.
+    /// Promotes a learner that has caught up, or else adds a waiting pod as a learner. A pod that can use the Cluster
+    /// API usually does this sooner itself.
     pub(super) async fn grow(&self) {
         let (Some(spec), members) = (self.spec.get(), self.members()) else { return };
         // Only a sole member can correct its peer URL, so that comes first.
@@ -73,7 +74,8 @@ pub async fn find_learner(
     urls.sort_unstable();
     urls.dedup();
     for url in urls {
-        // For this the peer makes a linearizable read. One that lags could list a learner that has voted since.
+        // The peer serves this with a linearizable read, so its member list is then current. A lagging peer could list
+        // a learner that has since been promoted and has voted.
         if peers.downgrade_is_enabled(url).await.is_some()
             && let Some((cluster, members)) = peers.members(url).await
         {

@@ -85,7 +85,7 @@ impl Capabilities {
         self.0.lock().peers.iter().map(|(id, capability)| format!("{id} {}\n", capability.name())).collect()
     }
 
-    /// Takes what [`Self::encode`] returned. The peer of a malformed line stays unknown.
+    /// Restores the output of [`Self::encode`]. Malformed lines are ignored.
     pub fn load(&self, text: &str) {
         self.0.lock().peers.extend(text.lines().filter_map(|line| {
             let (id, name) = line.split_once(' ')?;

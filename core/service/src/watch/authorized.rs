@@ -15,7 +15,7 @@ use watch::{Hub, Message, Refused, Room, Spec, StreamId};
 pub(super) enum Reader {
     /// A client's user; empty if it is anonymous.
     User(String),
-    /// The member itself, which passes no event on.
+    /// The member itself. It needs no permission, because it forwards no event to a client.
     Member,
 }
 
@@ -57,7 +57,7 @@ impl AuthorizedHub {
             return Vec::new();
         }
         self.applied = *applied;
-        // Apply copies a shared auth store before it changes it.
+        // Apply copies the auth store on write, so the same pointer means the same permissions.
         let revoked =
             if Arc::ptr_eq(auth, &self.auth) { Vec::new() } else { self.replace_auth(auth.clone()) };
         if is_older {

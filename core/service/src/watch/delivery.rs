@@ -9,7 +9,8 @@ use watch::{Content, Room};
 
 /// Runs while the thread has streams, and yields between steps (contract C9).
 ///
-/// Synced watchers cost CPU time for each revision. If that is much, the task pauses, and sends the next revisions together.
+/// Each message to a watcher costs CPU time. After expensive steps the task pauses, so that several revisions share a
+/// message.
 pub(super) async fn run(host: Rc<impl WatchHost>) {
     let (host, sessions) = (&*host, host.sessions());
     let mut paused_until = 0;
@@ -70,8 +71,8 @@ fn step<H: WatchHost>(host: &H, sent: &mut Sent) -> mvcc::Result<bool> {
     has_more
 }
 
-/// How long new revisions may wait after a step. Waiting saves only the cost per message: time in which the thread was
-/// preempted, waited for the disk or read history must not be multiplied.
+/// The pause after a step that took `took`. Batching saves only the cost of sending, so the duration is capped by an
+/// estimate of that cost. Preemption, disk waits and reads of history must not lengthen the pause.
 fn pause_after(took: Duration, Sent { messages, events }: Sent) -> Duration {
     let events = u32::try_from(events).unwrap_or(u32::MAX).min(messages.saturating_mul(COUNTED_EVENTS_MAX));
     took.min(EVENT_COST_MAX * events) * PAUSE_FACTOR
@@ -81,13 +82,13 @@ fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).expect("no step takes centuries")
 }
 
-/// Per message. The events of a longer one are shared, not copied.
+/// The most events per message that count toward the pause. Those of a longer message are shared, not copied.
 const COUNTED_EVENTS_MAX: u32 = 16;
 /// The most that sending one event to one watcher is taken to cost.
 const EVENT_COST_MAX: Duration = Duration::from_micros(3);
 /// The pause after a step, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 4;
-/// However many watchers there are.
+/// The longest pause, however many watchers there are.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// The resolution of the server's timers.
 const PAUSE_MIN: Duration = Duration::from_millis(1);

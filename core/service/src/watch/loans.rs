@@ -23,7 +23,7 @@ struct Lent {
 /// One stream's claim on memory for events.
 pub(super) struct Borrower {
     pub account: Rc<Account>,
-    /// It has had a loan. Only a client that reads gets to ask for many more.
+    /// Whether the stream has had a loan before.
     has_borrowed: Cell<bool>,
     credit: RefCell<Credit>,
 }
@@ -32,7 +32,8 @@ pub(super) struct Borrower {
 enum Credit {
     #[default]
     None,
-    /// The stream was refused and holds no loan that only it can send. Its events stay in history meanwhile.
+    /// A loan was denied, and the stream waits for memory while its events stay in history. It has no queued loan, so
+    /// it cannot be waiting for memory that only it can free.
     Awaited(Pin<Box<dyn Future<Output = Reservation>>>),
     /// The next loan is granted in any case.
     Granted { _memory: Reservation },

@@ -10,7 +10,7 @@ use proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use std::rc::Rc;
 use watch::{Batch, EventReader};
 
-/// Such a revision while it waits for the stream's task. It holds no view.
+/// A large revision that waits for the stream's task to send it. It holds no view, so it pins no pages.
 pub(super) struct LongEvents {
     pub watch_id: i64,
     pub header: ResponseHeader,

@@ -26,7 +26,7 @@ pub(super) struct Outlet<R> {
     pub is_full: Cell<bool>,
     /// Why the stream must end.
     failure: RefCell<Option<Error>>,
-    /// Of the stream's task.
+    /// The waker of the stream's task.
     waker: Cell<Option<Waker>>,
 }
 

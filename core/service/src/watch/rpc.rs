@@ -24,7 +24,7 @@ use std::time::Duration;
 pub enum StreamError<E> {
     /// The member has ended it.
     Member(Error),
-    /// The transport has.
+    /// The transport has ended it.
     Transport(E),
 }
 
@@ -59,11 +59,11 @@ pub async fn serve<H: WatchHost>(
     let stream = Rc::new(Stream::open(caller, outlet).map_err(StreamError::Member)?);
     let period = spread(progress_interval, caller.next_id().0);
     let mut tick = pin!(caller.sleep(period));
-    // Requests and room take turns, so that neither starves the other.
+    // Handling requests and resuming delivery alternate, so that neither starves the other.
     let (mut is_listening, mut is_turn_of_room, mut requests) = (true, false, 0_u32);
     loop {
         let turn = {
-            // Each request gets a response, so a client that reads none is not read either.
+            // Backpressure: requests cause responses, so read the next one only when the client has room.
             let mut request = pin!(async {
                 poll_fn(|cx| client(&stream).responses.poll_ready(cx)).await;
                 next_request().await
@@ -81,7 +81,7 @@ pub async fn serve<H: WatchHost>(
             .await
         };
         is_turn_of_room = !matches!(turn, Turn::Room(_));
-        // The rest is boxed: a stream mostly waits, and keeps no room for what it seldom does.
+        // The futures below are boxed, to keep the future of an idle stream small.
         match turn {
             Turn::Request(request) => {
                 let Some(request) = request.map_err(StreamError::Transport)? else {
@@ -114,7 +114,7 @@ fn client<H: WatchHost>(stream: &Stream<H>) -> &Client<H::Responses> {
 /// Handles the stream's request with this `number`.
 async fn handle<H: WatchHost>(stream: &Stream<H>, caller: &Caller<H>, request: WatchRequest, number: u32) {
     let (began, responses) = (caller.now(), &client(stream).responses);
-    // Thousands may be buffered.
+    // Thousands of requests may be buffered, so yield to other clients regularly.
     if number.is_multiple_of(REQUESTS_PER_TURN) {
         caller.quick_turn(&caller.account).await;
     }
@@ -196,7 +196,7 @@ async fn send_waiting<H: WatchHost>(stream: &Rc<Stream<H>>) -> Result<(), Transp
     Ok(())
 }
 
-/// `period` and up to a tenth more, so that streams which began together drift apart; as in etcd.
+/// Adds up to 10% of jitter to `period`, as etcd does, so that streams which began together drift apart.
 fn spread(period: Duration, any: u64) -> Duration {
     period + period / 10 * u32::try_from(any % 100).unwrap_or(0) / 100
 }

@@ -24,7 +24,7 @@ pub struct Sessions<R> {
     is_subscribed: Cell<bool>,
     is_delivering: Cell<bool>,
     has_work: Cell<bool>,
-    /// Of the delivery task.
+    /// The waker of the delivery task.
     waker: Cell<Option<Waker>>,
 }
 
@@ -62,7 +62,7 @@ impl<R: Responses> Sessions<R> {
         self.end_all(&repairing());
     }
 
-    /// The same for a member that no quorum agrees with.
+    /// Ends the open streams of a suspended member, whose history no quorum agrees with (contract C31).
     pub fn end_for_suspension(&self) {
         self.end_all(&crate::interceptor::suspended());
     }
@@ -198,7 +198,8 @@ fn check_handover(host: &impl WatchHost, view: &View) -> Result<(), Error> {
     }
 }
 
-/// Not `no leader`, on which Go's client gives a watch up instead of resuming it.
+/// The error during a backend repair. It is not `no leader`, on which Go's client gives a watch up instead of resuming
+/// it.
 pub(super) fn repairing() -> Error {
     Error::new(Code::Unavailable, "etcdserver: the backend is being repaired")
 }

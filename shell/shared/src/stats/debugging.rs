@@ -6,7 +6,7 @@ use std::sync::Arc;
 static SHORT_NS: [u64; 14] = doubling(1_000_000);
 static PAUSE_NS: [u64; 14] = doubling(500_000);
 
-/// Of the member's and the backend's threads; each field has one writer.
+/// Measurements of the Raft and backend threads; each field has one writer.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct DebuggingStats {
@@ -37,7 +37,7 @@ impl Default for DebuggingStats {
     }
 }
 
-/// Of the watch streams of one net thread.
+/// Timings of the watch streams of one network thread.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct WatchStats {
