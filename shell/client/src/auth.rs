@@ -1,4 +1,4 @@
-//! Calls about users, roles and whether they count.
+//! The RPCs of the Auth service: users, roles, and enabling authentication.
 
 use crate::client::Client;
 use crate::error::Result;
@@ -23,17 +23,17 @@ const ROLE_GRANT_PERMISSION: Method = once("/etcdserverpb.Auth/RoleGrantPermissi
 const ROLE_REVOKE_PERMISSION: Method = once("/etcdserverpb.Auth/RoleRevokePermission");
 
 impl Client {
-    /// Switches authentication on.
+    /// Enables authentication.
     pub async fn auth_enable(&self) -> Result<pb::AuthEnableResponse> {
         self.call(ENABLE, pb::AuthEnableRequest {}).await
     }
 
-    /// Switches authentication off.
+    /// Disables authentication.
     pub async fn auth_disable(&self) -> Result<pb::AuthDisableResponse> {
         self.call(DISABLE, pb::AuthDisableRequest {}).await
     }
 
-    /// Asks whether authentication is on.
+    /// Returns whether authentication is enabled.
     pub async fn auth_status(&self) -> Result<pb::AuthStatusResponse> {
         self.call(STATUS, pb::AuthStatusRequest {}).await
     }
@@ -43,7 +43,7 @@ impl Client {
         self.call(USER_ADD, request).await
     }
 
-    /// Asks for the roles of a user.
+    /// Returns the roles of a user.
     pub async fn user_get(&self, request: pb::AuthUserGetRequest) -> Result<pb::AuthUserGetResponse> {
         self.call(USER_GET, request).await
     }
@@ -69,7 +69,7 @@ impl Client {
         self.call(USER_CHANGE_PASSWORD, request).await
     }
 
-    /// Gives a role to a user.
+    /// Grants a role to a user.
     pub async fn user_grant_role(
         &self,
         request: pb::AuthUserGrantRoleRequest,
@@ -77,7 +77,7 @@ impl Client {
         self.call(USER_GRANT_ROLE, request).await
     }
 
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     pub async fn user_revoke_role(
         &self,
         request: pb::AuthUserRevokeRoleRequest,
@@ -90,7 +90,7 @@ impl Client {
         self.call(ROLE_ADD, request).await
     }
 
-    /// Asks what a role permits.
+    /// Returns the permissions of a role.
     pub async fn role_get(&self, request: pb::AuthRoleGetRequest) -> Result<pb::AuthRoleGetResponse> {
         self.call(ROLE_GET, request).await
     }
@@ -108,7 +108,7 @@ impl Client {
         self.call(ROLE_DELETE, request).await
     }
 
-    /// Permits a role to use keys.
+    /// Grants a role a permission on a key or range.
     pub async fn role_grant_permission(
         &self,
         request: pb::AuthRoleGrantPermissionRequest,
@@ -116,7 +116,7 @@ impl Client {
         self.call(ROLE_GRANT_PERMISSION, request).await
     }
 
-    /// Takes a permission from a role.
+    /// Revokes a permission from a role.
     pub async fn role_revoke_permission(
         &self,
         request: pb::AuthRoleRevokePermissionRequest,

@@ -14,37 +14,38 @@ use std::sync::Arc;
 use std::time::Duration;
 use tls::Protocol;
 
-/// Whom to call, and within which bounds.
+/// A client's endpoints, TLS settings, credentials, timeouts and size limits.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Addresses of members; see [`Endpoint`].
     pub endpoints: Vec<String>,
-    /// What encrypts connections, made for [`tls::Protocol::Http2`]. Without it, servers at `https://` are verified by the
-    /// authorities of the system.
+    /// The TLS configuration, which must be built for [`tls::Protocol::Http2`]. Without it, `https://` servers are verified
+    /// against the system's CAs.
     pub tls: Option<Arc<tls::Client>>,
-    /// Whether connections to addresses that do not say it, such as `host:port`, have TLS too.
+    /// Whether `host:port` and `unix:` endpoints use TLS. They also do if the first endpoint is `https://` or `unixs:`.
     pub has_tls_by_default: bool,
-    /// Who calls, for servers that ask; without it, whoever the certificate names.
+    /// The password or token to authenticate with. Without it, the server may take the user from the client certificate.
     pub credentials: Option<Credentials>,
-    /// Timeout of a TCP handshake. With proxy, TLS and the server's preface an attempt gets at least 20 s, as in Go.
+    /// Timeout of a TCP handshake; zero disables it. A whole connection attempt, with proxy, TLS handshake and server preface,
+    /// gets at least 20 s, as in Go.
     pub dial_timeout: Duration,
-    /// Bound of one call, connecting included; `None` waits as long as it takes.
+    /// Timeout of a unary RPC, including connecting, logging in and retries. `None` waits indefinitely.
     pub call_timeout: Option<Duration>,
-    /// Time between pings on a connection with a call in progress; below ten seconds it acts as ten.
+    /// How long a connection with an RPC in flight may be silent before the client pings it. Values below 10 s count as 10 s.
     pub keepalive_time: Duration,
-    /// Whether connections without a call are pinged, too.
+    /// Whether connections without an RPC in flight are pinged too.
     pub keeps_idle_alive: bool,
-    /// How long an answer to a ping may take before the connection is given up.
+    /// How long the client waits for the response to a ping before it closes the connection.
     pub keepalive_timeout: Duration,
     /// Largest request in bytes.
     pub send_bytes_max: usize,
-    /// Largest answer in bytes.
+    /// Largest response message in bytes.
     pub receive_bytes_max: usize,
-    /// Is told in words of every attempt to connect, and of what came of it.
+    /// Called with a line of text when a connection attempt starts, and again with its result.
     pub report: Option<fn(&str)>,
 }
 
-/// Longer than anybody waits.
+/// The dial timeout that stands in for "no timeout".
 const NO_BOUND: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Default for Config {
@@ -93,7 +94,7 @@ const STATUS: Method = repeatable("/etcdserverpb.Maintenance/Status");
 const HASH_KV: Method = repeatable("/etcdserverpb.Maintenance/HashKV");
 
 impl Client {
-    /// Makes a client. Nothing is connected before the first call.
+    /// Creates a client. It connects on its first RPC.
     ///
     /// # Errors
     /// [`Error::NoEndpoints`], [`Error::Tls`]; [`Error::BadEndpoint`] if all endpoints are malformed.
@@ -103,7 +104,7 @@ impl Client {
             report: config.report,
             // grpc-go uses no proxy at all if the first endpoint needs none.
             uses_proxy: !targets[0].0.is_exempt_from_proxy(),
-            // As in Go's client none is no bound.
+            // As in Go's client, zero means no timeout.
             dial_timeout: if config.dial_timeout.is_zero() { NO_BOUND } else { config.dial_timeout },
             keepalive: Keepalive {
                 time: config.keepalive_time,
@@ -121,16 +122,16 @@ impl Client {
         *self.pool.diagnosis().reporter.lock() = reporter;
     }
 
-    /// The addresses that are called.
+    /// Returns the current endpoints.
     pub fn endpoints(&self) -> Vec<Arc<str>> {
         self.pool.endpoints()
     }
 
-    /// Asks for the members of the cluster and calls them from now on, in place of the endpoints so far: those that have
-    /// started and a vote. Returns their addresses if they are others than before.
+    /// Replaces the endpoints with the client URLs of the voting members that have started, like `Sync` in Go's client. Returns
+    /// the new endpoints, or `None` if they are unchanged.
     ///
     /// # Errors
-    /// Those of the call; [`Error::NoEndpoints`] if no member can be called. The endpoints are the same then.
+    /// Those of `MemberList`; [`Error::NoEndpoints`] if no such member has a client URL. The endpoints then stay unchanged.
     pub async fn follow_members(&self) -> Result<Option<Vec<String>>> {
         let members = self.member_list(pb::MemberListRequest { linearizable: true }).await?.members;
         let members = members.into_iter().filter(|member| !member.name.is_empty() && !member.is_learner);
@@ -148,7 +149,7 @@ impl Client {
         self.call(range_method(&request), request).await
     }
 
-    /// Reads a range of keys, which the server sends in parts; no message is large, however much there is.
+    /// Reads a range of keys with `RangeStream`: the server splits the result into several messages, and this merges them.
     pub async fn range_stream(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
         // A stream that requires a leader would also be ended midway by an election.
         self.call_with(repeatable("/etcdserverpb.KV/RangeStream"), framed(&request), read_merged).await
@@ -194,7 +195,7 @@ impl Client {
         self.call(MEMBER_UPDATE, request).await
     }
 
-    /// Gives a learner a vote.
+    /// Promotes a learner to a voting member.
     pub async fn member_promote(
         &self,
         request: pb::MemberPromoteRequest,
@@ -202,17 +203,17 @@ impl Client {
         self.call(MEMBER_PROMOTE, request).await
     }
 
-    /// Lets a member give back the unused space of its file.
+    /// Defragments the backend of the member that receives the RPC. To choose the member, use a client with one endpoint.
     pub async fn defragment(&self) -> Result<pb::DefragmentResponse> {
         self.call(DEFRAGMENT, pb::DefragmentRequest {}).await
     }
 
-    /// Makes another member the leader; only the leader can be asked.
+    /// Transfers leadership to another member. Only the leader accepts this RPC.
     pub async fn move_leader(&self, request: pb::MoveLeaderRequest) -> Result<pb::MoveLeaderResponse> {
         self.call(MOVE_LEADER, request).await
     }
 
-    /// Begins, ends or only checks a downgrade of the cluster.
+    /// Validates, enables or cancels a downgrade of the cluster.
     pub async fn downgrade(&self, request: pb::DowngradeRequest) -> Result<pb::DowngradeResponse> {
         self.call(DOWNGRADE, request).await
     }
@@ -222,12 +223,12 @@ impl Client {
         self.call(ALARM, request).await
     }
 
-    /// Asks a member how it is.
+    /// Returns the status of the member that receives the RPC.
     pub async fn status(&self) -> Result<pb::StatusResponse> {
         self.call(STATUS, pb::StatusRequest {}).await
     }
 
-    /// Asks a member for the hash of its keys up to a revision.
+    /// Returns one member's hash of its KV history up to a revision.
     pub async fn hash_kv(&self, request: pb::HashKvRequest) -> Result<pb::HashKvResponse> {
         self.call(HASH_KV, request).await
     }
@@ -245,7 +246,7 @@ pub(crate) fn txn_method(request: &pb::TxnRequest) -> Method {
     Method { is_repeatable: is_read_only, ..TXN.needing_leader(!is_serializable) }
 }
 
-/// The messages of a RangeStream, merged as protobuf merges messages, are one response.
+/// Merges the messages of a `RangeStream` into one response, by protobuf's merge rules.
 fn read_merged(
     mut call: Call,
     _: Arc<Health>,
@@ -259,9 +260,9 @@ fn read_merged(
     })
 }
 
-/// The endpoints with what encrypts connections to them.
+/// Parses `endpoints`, and pairs each with its TLS configuration if it uses TLS.
 fn targets(config: &Config, endpoints: &[String]) -> Result<Vec<Target>> {
-    // As in Go, a malformed endpoint is only one that cannot be reached.
+    // As in Go, a malformed endpoint does not prevent the use of the others.
     let (good, bad): (Vec<_>, Vec<_>) =
         endpoints.iter().map(|text| Endpoint::parse(text)).partition(Result::is_ok);
     let endpoints: Vec<_> = good.into_iter().flatten().collect();

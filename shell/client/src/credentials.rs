@@ -1,4 +1,4 @@
-//! Who calls: a user with a password, for which the server gives a token, or a token that somebody else has issued.
+//! Authentication: a password that the client exchanges for a token, or a token that was issued elsewhere.
 
 use crate::client::Client;
 use crate::error::{Error, Result};
@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 const AUTHENTICATE: Method = repeatable("/etcdserverpb.Auth/Authenticate").needing_leader(true);
 
-/// Bound of the tokens that one call is made with. Each change to users and roles ends those that carry their revision.
+/// How many tokens one RPC tries. It may need several, because each change to the auth store invalidates earlier JWTs.
 const TOKENS_MAX: usize = 10;
 
 const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
@@ -22,7 +22,7 @@ const OLD_REVISION: &str = "etcdserver: revision of auth store is old";
 const NO_USER: &str = "etcdserver: user name is empty";
 const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
-/// Who calls. Clones share the token: where one of them has logged in, the others need not.
+/// A user name and password, or a token. Clones share the token, so only one of them has to log in.
 #[derive(Clone)]
 pub struct Credentials {
     shared: Arc<Shared>,
@@ -43,33 +43,33 @@ enum Source {
 #[derive(Default)]
 struct Newest {
     token: Option<Token>,
-    /// How many tokens there were.
+    /// How many logins have completed. It numbers the tokens, so that a late rejection of an old token does not discard a newer one.
     count: u64,
 }
 
-/// What calls are made with.
+/// The auth token that is sent with RPCs.
 #[derive(Clone, Default)]
 struct Token {
-    /// Nothing while the server asks for no token.
+    /// `None` if authentication was disabled at login.
     value: Option<HeaderValue>,
     number: u64,
 }
 
 impl Credentials {
-    /// A user. The first call logs in, and later ones do so again when the server has forgotten the token.
+    /// Authenticates with a password. The first RPC logs in, and a later one logs in again if the server rejects the token.
     pub fn password(name: impl Into<String>, password: impl Into<String>) -> Self {
         Self::new(Source::Password { name: name.into(), password: password.into() }, None)
     }
 
-    /// A token, which is never renewed.
+    /// Authenticates with an existing token, such as a JWT. The client never renews it.
     ///
     /// # Errors
-    /// [`Error::BadToken`] if it has other than visible characters.
+    /// [`Error::BadToken`] if it is not a valid HTTP header value.
     pub fn token(token: &str) -> Result<Self> {
         Ok(Self::new(Source::Issued, Some(Token { value: Some(value_of(token)?), number: 0 })))
     }
 
-    /// The same user for another cluster, where the tokens of earlier logins mean nothing.
+    /// Returns the same credentials without the token of an earlier login, which another cluster would not accept.
     #[must_use]
     pub fn for_other_cluster(&self) -> Self {
         match &self.shared.source {
@@ -87,11 +87,11 @@ impl Credentials {
         self.shared.newest.lock().token.clone()
     }
 
-    /// Whether a call that was refused with `error` may succeed with another token than this one.
+    /// Whether an RPC that was rejected with `error` may succeed after a new login. If so, discards `token`.
     fn may_renew(&self, token: &Token, error: &Error) -> bool {
         let is_refused = error.says(INVALID_TOKEN)
             || error.says(OLD_REVISION)
-            // Authentication was switched on behind the login.
+            // Authentication was enabled after the login.
             || (token.value.is_none() && error.says(NO_USER));
         if !is_refused || matches!(self.shared.source, Source::Issued) {
             return false;
@@ -105,7 +105,7 @@ impl Credentials {
 }
 
 impl fmt::Debug for Credentials {
-    /// Without password and token.
+    /// Omits the password and the token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.shared.source {
             Source::Password { name, .. } => write!(f, "Credentials({name:?})"),
@@ -121,11 +121,11 @@ fn value_of(token: &str) -> Result<HeaderValue> {
 }
 
 impl Client {
-    /// Logs in, unless there is a token already or nobody to log in as. Calls do so by themselves; this tells a refusal of the
-    /// user from one of the call.
+    /// Logs in, unless the client already has a token or has no credentials. RPCs log in automatically; call this first to tell
+    /// a failed login from a failed RPC.
     ///
     /// # Errors
-    /// What the server says; [`Error::DeadlineExceeded`] if it takes longer than [`crate::Config::dial_timeout`].
+    /// Those of `Authenticate`; [`Error::DeadlineExceeded`] if it takes longer than [`crate::Config::dial_timeout`].
     pub async fn log_in(&self) -> Result<()> {
         let limit = self.config.dial_timeout;
         if limit.is_zero() {
@@ -137,8 +137,8 @@ impl Client {
         }
     }
 
-    /// Makes `attempt` with a token, and with new ones while the server refuses it for the token: nothing has happened then,
-    /// so that writes may be sent again too.
+    /// Runs `attempt` with the current token, and retries with a new one if the server rejects the token. This is safe for
+    /// writes too, because a request that is rejected for its token has no effect.
     pub(crate) async fn with_token<T, F>(
         &self,
         deadline: Option<Instant>,
@@ -157,7 +157,7 @@ impl Client {
             };
             let may_renew = match &self.config.credentials {
                 Some(credentials) => credentials.may_renew(&token, &error),
-                // The server knows the caller by its certificate, as of one revision of its users.
+                // The server took the user from the client certificate, and the auth store changed during the request.
                 None => error.says(OLD_REVISION),
             };
             if !may_renew || count == TOKENS_MAX {
@@ -227,7 +227,7 @@ mod tests {
         assert!(credentials.newest().is_some());
         assert!(credentials.may_renew(&token, &refusal(INVALID_TOKEN)));
         assert!(credentials.newest().is_none());
-        // Somebody else has logged in since.
+        // Another caller has logged in since.
         let next = Token { number: 8, ..token.clone() };
         credentials.shared.newest.lock().token = Some(next);
         assert!(credentials.may_renew(&token, &refusal(OLD_REVISION)));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A step that has taken less is no sign of trouble.
+/// A connection step is reported as stalled only after this long.
 const SLOW_STEP: Duration = Duration::from_millis(400);
 
 /// Receives an endpoint and the cause of its failure.
@@ -66,7 +66,7 @@ impl Diagnosis {
 pub(crate) struct ReportOnDrop<'a>(pub Option<&'a Diagnosis>);
 
 impl ReportOnDrop<'_> {
-    /// The holder has got its connection.
+    /// Suppresses the report, because the holder has got a connection.
     pub(crate) fn cancel(mut self) {
         self.0 = None;
     }

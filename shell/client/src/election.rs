@@ -12,24 +12,24 @@ use proto::mvccpb::event::EventType;
 use proto::mvccpb::{Event, KeyValue};
 use std::collections::VecDeque;
 
-/// A candidacy in an election; other clients of etcd take part by the same keys.
+/// A candidate in an election. It uses the same keys as Go's `concurrency.Election`, so both can take part in one election.
 #[derive(Debug)]
 pub struct Candidate<'a> {
     place: Place<'a>,
 }
 
 impl<'a> Candidate<'a> {
-    /// A candidate in the election of that name that does not stand yet.
+    /// Creates a candidate for the named election. It does not campaign yet.
     pub fn new(session: &'a Session, election: &[u8]) -> Self {
         Self { place: Place::new(session, election) }
     }
 
-    /// Stands with `value` and waits until elected; returns the header of the answer that showed it.
+    /// Campaigns with `value` and waits until elected. Returns the header of the response that confirmed the election.
     ///
-    /// If this is dropped while it waits, the session goes on standing until [`Candidate::resign`].
+    /// If the future is dropped, the session remains a candidate until [`Candidate::resign`].
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the session ended while it waited.
+    /// [`Error::SessionExpired`] if the session expires, or the candidate's key is deleted, before it is elected.
     pub async fn campaign(&mut self, value: &Bytes) -> Result<pb::ResponseHeader> {
         if self.place.enter(value).await? != *value {
             self.proclaim(value).await?;
@@ -37,7 +37,7 @@ impl<'a> Candidate<'a> {
         self.place.wait().await
     }
 
-    /// Changes what the leader tells everybody.
+    /// Updates the leader's value without a new election.
     ///
     /// # Errors
     /// [`Error::NotLeader`] if its key is gone.
@@ -45,7 +45,7 @@ impl<'a> Candidate<'a> {
         if self.place.set_value(value).await? { Ok(()) } else { Err(Error::NotLeader) }
     }
 
-    /// Steps down, or stops standing.
+    /// Gives up leadership, or withdraws from the campaign.
     pub async fn resign(&mut self) -> Result<()> {
         self.place.leave().await
     }
@@ -55,18 +55,18 @@ impl<'a> Candidate<'a> {
         self.place.deleted().await;
     }
 
-    /// The key that exists as long as the candidate stands or leads.
+    /// The key that exists as long as the candidate campaigns or leads.
     pub fn key(&self) -> &Bytes {
         self.place.key()
     }
 }
 
-/// Follows who leads.
+/// Watches the leader of an election.
 #[derive(Debug)]
 pub struct Observer {
     client: Client,
     prefix: Bytes,
-    /// The key of the leader that was told last, and what comes after that.
+    /// The watch on the key of the leader that was last returned.
     following: Option<Following>,
 }
 
@@ -78,15 +78,16 @@ struct Following {
 }
 
 impl Observer {
-    /// Follows the election of that name; nothing is asked yet.
+    /// Creates an observer of the named election. It sends no request yet.
     pub fn new(client: &Client, election: &[u8]) -> Self {
         Self { client: client.clone(), prefix: prefix(election), following: None }
     }
 
-    /// Waits for a leader, another one or a new value of the same one; returns its key with the header that came with it.
+    /// Returns the leader's KV and a response header. The first call waits until there is a leader; later calls wait until the
+    /// leader or its value changes.
     ///
     /// # Errors
-    /// What ends a watch. The next call begins anew, with whoever leads then.
+    /// Those of the read or the watch. The next call starts over with the current leader.
     pub async fn next(&mut self) -> Result<(pb::ResponseHeader, KeyValue)> {
         loop {
             let Some(following) = &mut self.following else {
@@ -120,7 +121,7 @@ impl Observer {
         }
     }
 
-    /// Whoever leads now, or the first to come.
+    /// Returns the current leader's KV, or waits for the first candidate.
     async fn leader(&self) -> Result<(pb::ResponseHeader, KeyValue)> {
         let response = self.client.range(by_age(&self.prefix, SortOrder::Ascend)).await?;
         let header = response.header.unwrap_or_default();
@@ -138,7 +139,7 @@ impl Observer {
             let response = watcher.next().await?;
             let put = response.events.into_iter().find(|event| event.r#type() == EventType::Put);
             if let Some(kv) = put.and_then(|event| event.kv) {
-                // The message may reach further than this event: what follows is watched from here on.
+                // The response may hold later events too. The caller must watch from this event on, or it would miss them.
                 let header =
                     pb::ResponseHeader { revision: kv.mod_revision, ..response.header.unwrap_or_default() };
                 return Ok((header, kv));
@@ -148,7 +149,7 @@ impl Observer {
 }
 
 impl Client {
-    /// Who leads in the election of that name; the answer has no key if nobody does.
+    /// Reads the leader's key in the named election. The response has no KV if there is no leader.
     pub async fn leader(&self, election: &[u8]) -> Result<pb::RangeResponse> {
         self.range(by_age(&prefix(election), SortOrder::Ascend)).await
     }

@@ -19,7 +19,7 @@ pub struct Endpoint {
     text: Arc<str>,
     /// Scheme and authority of requests.
     origin: http::Uri,
-    /// Where a connection leads.
+    /// The TCP address or Unix socket to dial.
     place: Place,
     encryption: Encryption,
 }
@@ -34,7 +34,7 @@ pub(crate) enum Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encryption {
     Never,
-    /// If the client is asked to.
+    /// Only if the client uses TLS by default.
     Optional,
     Always,
 }
@@ -45,10 +45,10 @@ impl Encryption {
     }
 }
 
-/// What grpc-go gives proxy, TLS handshake and server preface, whatever the dial timeout.
+/// The least time that grpc-go allows for the proxy, the TLS handshake and the server preface, whatever the dial timeout.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(20);
 
-/// How a connection is looked after.
+/// How connections are dialed and kept alive.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConnectionOptions {
     pub report: Option<fn(&str)>,
@@ -58,10 +58,10 @@ pub(crate) struct ConnectionOptions {
 }
 
 impl Endpoint {
-    /// Reads an address.
+    /// Parses an endpoint.
     ///
     /// # Errors
-    /// [`Error::BadEndpoint`] for what is none.
+    /// [`Error::BadEndpoint`] if `text` is malformed or has an unknown scheme.
     pub fn parse(text: &str) -> Result<Self> {
         let text = text.trim();
         let bad = || Error::BadEndpoint(text.to_owned());
@@ -85,7 +85,7 @@ impl Endpoint {
             _ => return Err(bad()),
         };
         let place = place.ok_or_else(bad)?;
-        // Scheme and authority are part of every request, and say no more.
+        // These only fill `:scheme` and `:authority` in requests. They affect neither the route nor TLS.
         let scheme = if scheme == "https" { "https" } else { "http" };
         let origin = |authority: &str| http::Uri::try_from(format!("{scheme}://{authority}"));
         let origin = match &place {
@@ -114,7 +114,7 @@ impl Endpoint {
         self.encryption
     }
 
-    /// Opens a connection, with TLS if `tls` is there. `diagnosis` learns why that hangs or fails.
+    /// Opens a connection, with TLS if `tls` is given. Records in `diagnosis` why the attempt hangs or fails.
     pub(crate) async fn connect(
         &self,
         options: ConnectionOptions,

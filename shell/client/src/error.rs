@@ -1,77 +1,77 @@
-//! What a call can fail with, and the words that etcd's own client finds for it.
+//! The client's errors, with the messages of Go's client.
 
 use proto::etcdserverpb::ResponseHeader;
 use tonic::{Code, Status};
 
-/// `Result` of a call.
+/// The result of a client operation.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Why a call has no answer.
+/// Why a client operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The time given to the call has passed; whether a write took effect is not known.
+    /// The RPC timed out. A write may or may not have taken effect.
     #[error("context deadline exceeded")]
     DeadlineExceeded,
     /// The configuration names no endpoint.
     #[error("etcdclient: no available endpoints")]
     NoEndpoints,
-    /// The endpoint is not an address.
+    /// The endpoint is malformed.
     #[error("etcdclient: bad endpoint {0:?}")]
     BadEndpoint(String),
     /// The token has characters that cannot be sent.
     #[error("etcdclient: the auth token must be printable ASCII")]
     BadToken,
-    /// No certificates to verify the server by.
+    /// TLS could not be set up, for example because there are no CA certificates.
     #[error(transparent)]
     Tls(#[from] tls::Error),
-    /// The server has refused a watch or ended it; nothing more comes.
+    /// The server rejected or canceled a watch. No more events follow.
     #[error("{}", canceled_text(*.compact_revision, .reason))]
     WatchCanceled {
-        /// The header of its last word; `None` if the watch was refused.
+        /// The header of the last response; `None` if the server rejected the watch at creation.
         header: Option<ResponseHeader>,
-        /// The revision below which history is gone, if that was the reason; otherwise 0.
+        /// The compacted revision, if a compaction canceled the watch; otherwise 0.
         compact_revision: i64,
-        /// Its words, if it found any.
+        /// The server's `cancel_reason`, which may be empty.
         reason: String,
     },
-    /// The lease of a session has ended, and with it the lock or the place among the candidates.
+    /// The session's lease has expired or its key was deleted, so it has lost its place in the lock or election.
     #[error("mutex: session is expired")]
     SessionExpired,
-    /// Somebody else leads, or nobody.
+    /// The candidate is not the leader of the election.
     #[error("election: not leader")]
     NotLeader,
-    /// A snapshot has ended without the digest that belongs behind it.
+    /// A snapshot ended without its trailing SHA-256 digest. Holds the number of bytes received.
     #[error("sha256 checksum not found [bytes: {0}]")]
     SnapshotWithoutDigest(u64),
-    /// A snapshot is not what the server has sent.
+    /// A snapshot does not match its SHA-256 digest. Holds the number of bytes received.
     #[error("snapshot is corrupt: its sha256 checksum does not match [bytes: {0}]")]
     SnapshotDamaged(u64),
-    /// The server, or the transport to it, answered with an error.
+    /// A gRPC error status, from the server or the transport.
     #[error("{}", status_text(*.code, .message))]
     Status {
-        /// Code of the status.
+        /// The gRPC status code.
         code: Code,
-        /// Its words.
+        /// The status message.
         message: String,
     },
 }
 
 impl Error {
-    /// A server that cannot be reached.
+    /// Creates an error with code `Unavailable`.
     pub(crate) fn unavailable(message: impl Into<String>) -> Self {
         Self::Status { code: Code::Unavailable, message: message.into() }
     }
 
-    /// Whether another connection, or a little time, may help.
+    /// Whether the code is `Unavailable`, so that a retry may succeed.
     pub(crate) fn is_unavailable(&self) -> bool {
         matches!(self, Self::Status { code: Code::Unavailable, .. })
     }
 
-    /// Whether the server refused a call or a watch for this reason.
+    /// Whether the server rejected an RPC or a watch with the message `text`.
     pub(crate) fn says(&self, text: &str) -> bool {
         match self {
             Self::Status { message, .. } => message == text,
-            // The reason is a whole status in words.
+            // The reason is a formatted status: `rpc error: code = ... desc = TEXT`.
             Self::WatchCanceled { reason, .. } => reason.ends_with(text),
             _ => false,
         }
@@ -92,7 +92,7 @@ impl Error {
         *code != Code::Unavailable && causes.iter().any(|cause| message.contains(cause))
     }
 
-    /// Whether the server answered with exactly this text.
+    /// Whether this is a gRPC status with exactly this message.
     pub fn is_message(&self, text: &str) -> bool {
         matches!(self, Self::Status { message, .. } if message == text)
     }
@@ -101,7 +101,7 @@ impl Error {
 impl From<Status> for Error {
     fn from(status: Status) -> Self {
         let message = status.message().to_owned();
-        // What the server says has no source; what has one is the end of the connection.
+        // A status from the server has no source. One with a source means that the connection was lost.
         let is_lost = std::error::Error::source(&status).is_some();
         match received_too_large(&message) {
             Some(message) => Self::Status { code: Code::ResourceExhausted, message },
@@ -134,7 +134,7 @@ pub fn code_name(code: Code) -> &'static str {
     }
 }
 
-/// etcd's own errors are known by their words and shown bare; any other status names its code.
+/// Formats a status as Go's client does: etcd's own errors as the message alone, any other with its code.
 fn status_text(code: Code, message: &str) -> String {
     if message.starts_with("etcdserver: ") {
         return message.to_owned();
@@ -150,7 +150,7 @@ fn canceled_text(compact_revision: i64, reason: &str) -> &str {
     }
 }
 
-/// Puts the transport's complaint about a large answer into gRPC's usual words.
+/// Translates tonic's error for an oversized response into grpc-go's message.
 fn received_too_large(message: &str) -> Option<String> {
     let rest = message.strip_prefix("Error, decoded message length too large: found ")?;
     let (found, rest) = rest.split_once(" bytes, the limit is: ")?;

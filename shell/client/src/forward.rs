@@ -1,4 +1,4 @@
-//! Calls that are made for somebody else, as proxies make them.
+//! RPCs that a proxy forwards on behalf of its clients.
 
 use crate::client::{Client, Config};
 use crate::credentials::Credentials;
@@ -11,7 +11,7 @@ use prost::{DecodeError, Message};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A message that nobody looks into: its bytes.
+/// An encoded protobuf message, which is forwarded without decoding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Raw(pub Bytes);
 
@@ -20,7 +20,7 @@ impl Message for Raw {
         buf.put_slice(&self.0);
     }
 
-    /// Only for messages that are put together from several; the bytes of one are taken whole.
+    /// Discards the field, so merging is not supported. `decode` does not call this: it keeps all bytes.
     fn merge_field(
         &mut self,
         tag: u32,
@@ -52,14 +52,14 @@ impl Client {
         Self { config: Arc::new(config), ..self.clone() }
     }
 
-    /// A client whose RPCs fail with `etcdserver: no leader` while their member has none, or never do. By default only
-    /// watches and keep-alives require a leader. It shares the connections.
+    /// Returns a client that shares the connections. If `is_required`, its RPCs fail with `etcdserver: no leader` while their
+    /// member has no leader; otherwise none of them requires one. By default only watches and keep-alives do.
     #[must_use]
     pub fn with_require_leader(&self, is_required: bool) -> Self {
         Self { requires_leader: Some(is_required), ..self.clone() }
     }
 
-    /// Makes the call `/service/method` once.
+    /// Forwards a unary RPC to `path` (`/service/method`). It is retried only if it was certainly not processed.
     pub async fn forward(&self, path: &'static str, request: Raw) -> Result<Raw> {
         self.call(once(path), request).await
     }
@@ -70,12 +70,12 @@ impl Client {
         self.call(once(path).shaped(Shape::Blocking), request).await
     }
 
-    /// Makes the call `/service/method`, which is answered by many messages.
+    /// Starts a server-streaming RPC at `path` (`/service/method`).
     pub async fn forward_download(&self, path: &'static str, request: Raw) -> Result<Answers<Raw>> {
         self.download(path, request).await
     }
 
-    /// Begins the call `/service/method`, in which both sides send many messages.
+    /// Starts a bidirectional streaming RPC at `path` (`/service/method`) with its `first` request.
     pub async fn forward_exchange(&self, path: &'static str, first: Raw) -> Result<Exchange<Raw, Raw>> {
         self.with_token(None, |token| self.exchange(path, &first, token)).await
     }

@@ -17,7 +17,7 @@ const WHOLE_BYTES_MAX: usize = 1 << 20;
 
 const PIECE_BYTES: usize = 64 << 10;
 
-/// A response of type `R` whose length is known. A large one is still arriving, and only as fast as it is taken.
+/// A response of type `R` whose length is known. A large one is still arriving, only as fast as the caller reads it.
 #[derive(Debug)]
 pub struct Incoming<R> {
     body: Body,
@@ -27,7 +27,7 @@ pub struct Incoming<R> {
 #[derive(Debug)]
 struct Body {
     length: usize,
-    /// Until it is taken.
+    /// The first piece of the message; empty once the caller has taken it.
     first: Bytes,
     /// `None` once all has arrived.
     rest: Option<Call>,
@@ -89,7 +89,7 @@ impl<R: Message + Default> Incoming<R> {
         self.body.length
     }
 
-    /// While it is still arriving, the most that is held in memory for a reader who takes it in pieces.
+    /// The most bytes that are buffered if the caller reads piece by piece; `None` once the whole response has arrived.
     pub fn buffered_bytes_max(&self) -> Option<usize> {
         self.body.rest.as_ref().map(|call| self.body.length.min(call.window_bytes + 2 * PIECE_BYTES))
     }
@@ -112,8 +112,8 @@ impl<R: Message + Default> Incoming<R> {
         decoded(message.freeze())
     }
 
-    /// The next piece of the encoded message; empty after the last. The last comes only once the RPC has ended with status OK.
-    /// If this is dropped while it waits, the message cannot be completed.
+    /// Returns the next piece of the encoded message, or empty bytes after the last. The last comes only once the RPC has ended
+    /// with status OK. Not cancel-safe: if the future is dropped, the message cannot be completed.
     pub async fn next_piece(&mut self) -> Result<Bytes> {
         if !self.body.first.is_empty() {
             return Ok(std::mem::take(&mut self.body.first));

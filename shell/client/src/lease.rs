@@ -1,4 +1,4 @@
-//! Leases: calls about them, and keeping one alive.
+//! The RPCs of the Lease service, and keep-alives.
 
 use crate::client::Client;
 use crate::error::{Error, Result};
@@ -9,31 +9,31 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tonic::Code;
 
-/// As in etcd both are called again: a grant that was lost ends by itself, and a lease is not revoked twice.
+/// Grants and revocations are retried, as in Go's client: a surplus lease expires, and a second revocation changes nothing.
 const GRANT: Method = repeatable("/etcdserverpb.Lease/LeaseGrant").needing_leader(true);
 const REVOKE: Method = repeatable("/etcdserverpb.Lease/LeaseRevoke").needing_leader(true);
 const TIME_TO_LIVE: Method = repeatable("/etcdserverpb.Lease/LeaseTimeToLive").needing_leader(true);
 const LEASES: Method = repeatable("/etcdserverpb.Lease/LeaseLeases");
 
-/// A lease is renewed when this part of its time has passed.
+/// How many times a lease is renewed within its TTL.
 const RENEWALS_PER_TTL: u32 = 3;
 /// The longest TTL that etcd grants. A longer one could overflow the clock.
 const TTL_MAX: Duration = Duration::from_secs(9_000_000_000);
-/// What the server has to answer a first renewal, beyond the time for connecting.
+/// How long a keep-alive waits for its first response, in addition to the dial timeout.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Creates a lease.
+    /// Grants a lease.
     pub async fn lease_grant(&self, request: pb::LeaseGrantRequest) -> Result<pb::LeaseGrantResponse> {
         self.call(GRANT, request).await
     }
 
-    /// Ends a lease and deletes its keys.
+    /// Revokes a lease and deletes its keys.
     pub async fn lease_revoke(&self, request: pb::LeaseRevokeRequest) -> Result<pb::LeaseRevokeResponse> {
         self.call(REVOKE, request).await
     }
 
-    /// Asks how long a lease still lives, and which keys it has.
+    /// Returns the remaining TTL of a lease and, if requested, its keys.
     pub async fn lease_time_to_live(
         &self,
         request: pb::LeaseTimeToLiveRequest,
@@ -49,7 +49,7 @@ impl Client {
     /// Renews a lease once.
     ///
     /// # Errors
-    /// `etcdserver: requested lease not found` if it has ended.
+    /// `etcdserver: requested lease not found` if it has expired or was revoked.
     pub async fn lease_renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse> {
         let mut renewals = self.renewals();
         renewals.request(id);
@@ -64,7 +64,7 @@ impl Client {
         Ok(response)
     }
 
-    /// Keeps a lease alive, for as long as [`KeepAlive::next`] is called again and again.
+    /// Keeps a lease alive for as long as the caller awaits [`KeepAlive::next`] in a loop.
     pub fn keep_alive(&self, id: i64) -> KeepAlive {
         let now = Instant::now();
         let ends_at = now + self.config.dial_timeout + FIRST_ANSWER_MAX;
@@ -72,25 +72,26 @@ impl Client {
     }
 }
 
-/// Renews a lease each time a third of its time has passed, across lost connections.
+/// Renews a lease each time a third of its TTL has passed, and reconnects as needed.
 #[derive(Debug)]
 pub struct KeepAlive {
     renewals: Renewals,
     id: i64,
     renew_at: Instant,
-    /// When the lease ends if it is not renewed, by what is known here: never later than at the server.
+    /// When the lease expires unless it is renewed. The TTL counts from the request, so this is never later than on the server.
+    /// Before the first response, it is the deadline for that response.
     ends_at: Instant,
 }
 
 impl KeepAlive {
-    /// Waits until it is time, renews the lease and returns the answer; `None` once the lease has ended, or may have ended
-    /// because nobody answered. May be dropped while it waits.
+    /// Waits until a renewal is due, renews the lease and returns the response. Returns `None` once the lease is gone, or may
+    /// have expired because no member responded. Cancel-safe.
     pub async fn next(&mut self) -> Option<pb::LeaseKeepAliveResponse> {
         if self.renewals.pending() == 0 {
             sleep_until(self.renew_at).await;
             self.renewals.request(self.id);
         }
-        // As in clientv3, no error ends a keep-alive before the lease does.
+        // As in clientv3, errors are retried until the lease expires.
         while Instant::now() < self.ends_at {
             let Ok((response, asked_at)) = timeout_at(self.ends_at, self.renewals.next()).await.ok()? else {
                 continue;

@@ -1,5 +1,4 @@
-//! The client library: a connection to a cluster, its calls, and what is made of them: watches and leases that survive
-//! lost connections, locks, elections.
+//! An async etcd v3 client: the RPCs, watches and lease keep-alives that survive lost connections, locks and elections.
 //!
 //! Layer: shell, above `proto`. Runs on any tokio runtime, a single-threaded one included.
 //!
@@ -8,8 +7,8 @@
 //! after any failure of the connection; a write only if it was certainly not processed. With [`Credentials`] it logs in
 //! first, and again when the server rejects its token.
 //!
-//! A [`Watcher`] goes on where it was when the connection is lost. A [`KeepAlive`] renews a lease, a [`Session`] does so
-//! beside other work, and a [`Lock`] or a [`Candidate`] lasts as long as its session.
+//! A [`Watcher`] resumes where it left off after a lost connection. A [`KeepAlive`] renews a lease, a [`Session`] does so in a
+//! background task, and a [`Lock`] or a [`Candidate`] lasts as long as its session.
 
 mod auth;
 mod client;

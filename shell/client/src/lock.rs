@@ -1,4 +1,4 @@
-//! Locks that the whole cluster knows.
+//! Distributed locks.
 
 use crate::error::Result;
 use crate::queue::Place;
@@ -6,33 +6,33 @@ use crate::session::Session;
 use bytes::Bytes;
 use proto::etcdserverpb::ResponseHeader;
 
-/// A lock, held by one session at a time; other clients of etcd take part by the same keys.
+/// A lock that one session holds at a time. It uses the same keys as Go's `concurrency.Mutex`, so the two exclude each other.
 ///
-/// A holder whose session expires has lost the lock without being asked: whoever guards something by it selects on
-/// [`Session::expired`], or makes its writes depend on the key of the lock.
+/// The holder loses the lock when its session expires. Code that relies on the lock should select on [`Session::expired`], or
+/// make its writes conditional on the lock's key.
 #[derive(Debug)]
 pub struct Lock<'a> {
     place: Place<'a>,
 }
 
 impl<'a> Lock<'a> {
-    /// The lock of that name, not held yet.
+    /// Creates a handle to the named lock, without acquiring it.
     pub fn new(session: &'a Session, name: &[u8]) -> Self {
         Self { place: Place::new(session, name) }
     }
 
-    /// Waits until the session holds the lock; returns the header of the answer that showed it.
+    /// Waits until the session holds the lock. Returns the header of the response that confirmed it.
     ///
-    /// If this is dropped while it waits, the session stays in the queue until [`Lock::release`].
+    /// If the future is dropped, the session stays in the queue until [`Lock::release`].
     ///
     /// # Errors
-    /// [`crate::Error::SessionExpired`] if the session ended while it waited.
+    /// [`crate::Error::SessionExpired`] if the session expires, or its key is deleted, before it gets the lock.
     pub async fn acquire(&mut self) -> Result<ResponseHeader> {
         self.place.enter(&Bytes::new()).await?;
         self.place.wait().await
     }
 
-    /// Gives the lock up, or the place in the queue for it.
+    /// Releases the lock, or leaves the queue for it.
     pub async fn release(&mut self) -> Result<()> {
         self.place.leave().await
     }

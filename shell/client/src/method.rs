@@ -6,7 +6,7 @@ pub(crate) struct Method {
     pub path: &'static str,
     /// A request may be sent again although it may have been processed.
     pub is_repeatable: bool,
-    /// No member can serve it without a leader, so another endpoint is the better choice.
+    /// A member cannot serve it without a leader, so the client tries other endpoints before it waits for an election.
     pub needs_leader: bool,
     pub shape: Shape,
 }

@@ -52,7 +52,7 @@ async fn get_page(route: &Route, io: dial::Stream, path: &str) -> io::Result<htt
     route.request_target().apply(&mut request);
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(io)).await.map_err(io::Error::other)?;
-    // It ends with `sender`, and its failure is that of the request.
+    // The task ends when `sender` is dropped. A connection error also fails the request, which reports it.
     tokio::spawn(connection);
     let (head, body) = sender.send_request(request).await.map_err(with_cause)?.into_parts();
     let body = Limited::new(body, PAGE_BYTES_MAX).collect().await.map_err(io::Error::other)?;

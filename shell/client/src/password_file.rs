@@ -1,4 +1,4 @@
-//! A password that a flag names by its file.
+//! Reads a password from the file that a flag names.
 
 use crate::Error;
 use std::io::Read as _;
@@ -17,7 +17,7 @@ impl PasswordFile {
     /// Reads `path`, which the operator gave as `--flag`.
     ///
     /// # Errors
-    /// Why it holds no password, with the flag and the remedy.
+    /// The file is unreadable or holds no valid password. The message names the flag and the path.
     pub fn read(flag: &str, path: &Path) -> Result<Self, String> {
         let (origin, mut bytes) = (format!("--{flag} {}", path.display()), Vec::new());
         std::fs::File::open(path)
@@ -32,7 +32,7 @@ impl PasswordFile {
         &self.password
     }
 
-    /// What is probably a mistake in the file.
+    /// Returns a warning if the file's content looks like a mistake.
     pub fn oddity(&self) -> Option<String> {
         oddity(&self.password).map(|oddity| format!("the password in {} {oddity}", self.origin))
     }

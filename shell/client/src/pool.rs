@@ -96,7 +96,7 @@ impl Pool {
         self.links.lock().links.iter().any(|link| link.rank(tried) < Rank::Tried)
     }
 
-    /// For a caller that is running out of time: a connection that is slow to respond counts as failed.
+    /// Marks slow connections as failed, so that they may be replaced. For a caller whose deadline is near.
     pub(crate) fn give_up_on_suspects(&self) {
         self.links.lock().links.iter().for_each(|link| link.fail_if_suspect());
     }

@@ -1,8 +1,8 @@
-//! Ranges of all keys that begin alike.
+//! Key ranges for prefix queries.
 
 use bytes::Bytes;
 
-/// The first key behind all that begin with `prefix`, as requests name the end of a range: a zero byte stands for none.
+/// Returns the `range_end` that selects all keys with `prefix`. If they have no upper bound, that is a single zero byte.
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
     match prefix.iter().rposition(|byte| *byte < 0xff) {
         Some(last) => {

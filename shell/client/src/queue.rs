@@ -1,5 +1,5 @@
-//! Queues of those who want to be the only one, as every client of etcd forms them: below `NAME/` each has a key that ends
-//! in the ID of its lease, and the one whose key is the oldest has its turn.
+//! The wait queue of locks and elections, as in Go's `concurrency` package. Each session creates the key `NAME/LEASE_ID`, and
+//! the key with the lowest create revision holds the lock or leads.
 
 use crate::client::Client;
 use crate::error::{Error, Result};
@@ -15,7 +15,7 @@ use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::mvccpb::event::EventType;
 
-/// Transactions that end in the same state when they are sent twice.
+/// For idempotent transactions, which are safe to retry.
 const TXN: Method = repeatable("/etcdserverpb.KV/Txn").needing_leader(true);
 
 const DELETION_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_secs(1);
@@ -73,7 +73,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// Waits until nobody is ahead; returns the header of the answer that showed it.
+    /// Waits until the session is first in the queue. Returns the header of the response that confirmed it.
     ///
     /// # Errors
     /// [`Error::SessionExpired`] if the session has lost its place.
@@ -89,12 +89,13 @@ impl<'a> Place<'a> {
         while let Some((key, revision)) = self.one_ahead().await? {
             wait_for_deletion(client, key, revision + 1).await?;
         }
+        // The lease may have expired during the wait, so check that the session's key still exists.
         let own = client.range(pb::RangeRequest { key: self.key.clone(), ..Default::default() }).await?;
         let is_there = own.kvs.first().is_some_and(|kv| kv.create_revision == self.create_revision);
         if is_there { Ok(own.header.unwrap_or_default()) } else { Err(Error::SessionExpired) }
     }
 
-    /// The key just ahead of the own one, and the revision at which it was seen.
+    /// Returns the key just ahead of this session's in the queue, and the revision of that read.
     async fn one_ahead(&self) -> Result<Option<(Bytes, i64)>> {
         let request = pb::RangeRequest {
             max_create_revision: self.create_revision - 1,
@@ -129,7 +130,7 @@ impl<'a> Place<'a> {
         Ok(is_there.then(|| own.header.unwrap_or_default().revision))
     }
 
-    /// Changes the value of the own key; whether that key still is the one that entered the queue.
+    /// Sets the value of the session's key. Returns false, without writing, if the key was deleted since it entered the queue.
     pub(crate) async fn set_value(&self, value: &Bytes) -> Result<bool> {
         let put = pb::PutRequest {
             key: self.key.clone(),
@@ -174,17 +175,17 @@ impl<'a> Place<'a> {
     }
 }
 
-/// `NAME/`: what all keys of a queue begin with.
+/// Returns `NAME/`, the prefix of a queue's keys.
 pub(crate) fn prefix(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
 
-/// The first key behind all that begin with `prefix`, which ends in a slash.
+/// Returns the `range_end` for `prefix`, which must end in a slash.
 pub(crate) fn prefix_end(prefix: &Bytes) -> Bytes {
     [&prefix[..prefix.len() - 1], b"0"].concat().into()
 }
 
-/// Asks for the oldest or the youngest key of a queue.
+/// Builds a request for the oldest or the newest key of a queue.
 pub(crate) fn by_age(prefix: &Bytes, order: SortOrder) -> pb::RangeRequest {
     pb::RangeRequest {
         key: prefix.clone(),
@@ -196,7 +197,7 @@ pub(crate) fn by_age(prefix: &Bytes, order: SortOrder) -> pb::RangeRequest {
     }
 }
 
-/// Waits until `key` is deleted at `revision` or later.
+/// Waits until `key` is deleted at `revision` or later. It also returns after a compaction, so the caller must read again.
 async fn wait_for_deletion(client: &Client, key: Bytes, revision: i64) -> Result<()> {
     let request = pb::WatchCreateRequest {
         key,
@@ -210,7 +211,7 @@ async fn wait_for_deletion(client: &Client, key: Bytes, revision: i64) -> Result
         Ok(())
     };
     match deleted.await {
-        // The deletion may lie in what was compacted: look again who is ahead.
+        // The delete event may have been compacted.
         Err(Error::WatchCanceled { compact_revision, .. }) if compact_revision != 0 => Ok(()),
         outcome => outcome,
     }

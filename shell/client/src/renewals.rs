@@ -1,4 +1,4 @@
-//! A LeaseKeepAlive stream that outlives its member.
+//! A `LeaseKeepAlive` stream that fails over to another member.
 
 use crate::client::Client;
 use crate::error::{Error, Result};
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// Silence after which another stream is opened. clientv3 repeats a renewal at this interval.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// How many streams may wait for their first response. The patience doubles with each.
+/// How many streams may wait for their first response. The delay before the next one doubles with each.
 const OPENING_MAX: usize = 4;
 
 type Stream = Exchange<pb::LeaseKeepAliveRequest, pb::LeaseKeepAliveResponse>;
@@ -22,7 +22,7 @@ type Stream = Exchange<pb::LeaseKeepAliveRequest, pb::LeaseKeepAliveResponse>;
 /// Renews leases on request, each request with one response.
 ///
 /// When its stream fails or falls silent, it opens another and repeats the requests that lack a response. A silent stream is
-/// kept until another one responds, so a slow cluster loses no renewal to impatience.
+/// kept until another one responds, so a late response from a slow cluster still counts.
 #[derive(Debug)]
 pub struct Renewals {
     client: Client,
@@ -62,12 +62,11 @@ impl Renewals {
         self.pending.len()
     }
 
-    /// The next response, with the time of its request: the lease lasts for its TTL from then at least. May be dropped while
-    /// it waits.
+    /// Returns the next response and the time of its request. The lease lasts at least for its TTL from that time. Cancel-safe.
     ///
     /// # Errors
-    /// What another stream would meet too, and `etcdserver: no leader` for a client [that requires one](Client::with_require_leader).
-    /// The requests stay pending, and the next call tries again.
+    /// Any error that a new stream would not fix, and `etcdserver: no leader` for a client [that requires
+    /// one](Client::with_require_leader). The requests stay pending, and the next call tries again.
     pub async fn next(&mut self) -> Result<(pb::LeaseKeepAliveResponse, Instant)> {
         loop {
             let received = tokio::select! {
@@ -124,7 +123,7 @@ impl Renewals {
     /// Takes the oldest request for lease `id`; returns its time.
     fn settle(&mut self, id: i64) -> Option<Instant> {
         let position = self.pending.iter().position(|(pending, _)| *pending == id)?;
-        // A late response on another stream could be taken for that of a newer request, and make a lease look younger.
+        // Abort the other streams: a late response on one could be matched to a newer request, and overstate the remaining TTL.
         self.opening = JoinSet::new();
         self.open_at = Instant::now() + PATIENCE;
         self.pending.remove(position).map(|(_, asked_at)| asked_at)

@@ -12,7 +12,7 @@ const LEARNER: &str = "etcdserver: rpc not supported for learner";
 pub(crate) const NO_LEADER: &str = "etcdserver: no leader";
 /// As in clientv3.
 const ATTEMPTS_MAX: usize = 100;
-/// A server that refuses this many attempts gets a pause before each further one.
+/// After this many attempts, an unprocessed request is retried only after a pause.
 const IMMEDIATE_ATTEMPTS_MAX: usize = 10;
 
 /// Why an attempt required a leader.
@@ -62,7 +62,7 @@ pub(crate) fn decide(attempt: Attempt<'_>) -> Next {
         return if attempt.number < IMMEDIATE_ATTEMPTS_MAX { Next::Retry } else { Next::RetryAfterPause };
     }
     if lacks_leader && attempt.leader == Leader::ByCaller {
-        // The caller wants to fail fast. A second opinion tells a member that is cut off from a cluster without a leader.
+        // The caller wants to fail fast. Try one more endpoint, in case only this member is partitioned from the leader.
         return if attempt.has_untried && attempt.tried == 1 { Next::Retry } else { Next::Fail };
     }
     if is_from_learner(error) {

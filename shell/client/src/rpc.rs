@@ -18,7 +18,7 @@ use tonic::Code;
 /// A future behind a pointer, so that its code is compiled once and not in every program that awaits it.
 pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Reads as much of a response as an RPC may still be retried for.
+/// Reads the response, or the start of a stream. A failure within this function can be retried; a later one cannot.
 pub(crate) type Read<T> = fn(Call, Arc<Health>) -> BoxFuture<'static, std::result::Result<T, Failure>>;
 
 impl Client {
@@ -92,7 +92,7 @@ impl Client {
                 Next::Fail => return Err(failure.error),
                 Next::Retry => {}
                 Next::RetryAfterPause => {
-                    // A member's own errors are no failure to reach it.
+                    // An `etcdserver:` error is not reported as a connection failure.
                     let cause = failure.error.to_string();
                     last.failure = (!cause.starts_with("etcdserver: ")).then_some((endpoint, cause));
                     sleep(RETRY_PAUSE).await;
@@ -133,7 +133,7 @@ async fn attempt<T>(
 ) -> std::result::Result<T, Failure> {
     let Pick { connection, slot, health, .. } = pick;
     let mut call = Call::start(connection, slot, request)?;
-    // Blocking RPCs and downloads such as Observe are silent until they have something to say.
+    // Blocking RPCs and streams such as Observe may be silent for long, so their delay says nothing about the member's health.
     if matches!(method.shape, Shape::Short | Shape::Paced | Shape::Exchange) {
         health.observe(call.accepted(), request.timeout).await?;
     }

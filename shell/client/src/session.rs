@@ -1,4 +1,4 @@
-//! A lease that is kept alive beside other work: what locks and candidacies hang on.
+//! A lease that is kept alive in the background, for locks and elections.
 
 use crate::client::Client;
 use crate::error::Result;
@@ -8,14 +8,14 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-/// A lease that a task of the runtime keeps alive. Whatever is tied to it ends with it: at [`Session::close`] at once,
-/// otherwise when its time has run out.
+/// A lease that a background task keeps alive. [`Session::close`] revokes it and so deletes its keys. If the session is dropped
+/// instead, the lease expires after its TTL.
 #[derive(Debug)]
 pub struct Session {
     client: Client,
     lease: i64,
     ttl: Duration,
-    /// Its sender is gone when the lease cannot be relied on any more.
+    /// Closed once the lease has expired or may have expired.
     alive: watch::Receiver<()>,
     keeper: JoinHandle<()>,
 }
@@ -44,17 +44,17 @@ impl Session {
         self.lease
     }
 
-    /// Waits until the lease has ended, or may have ended because the cluster could not be reached.
+    /// Waits until the lease has expired or was revoked, or may have expired because the cluster was unreachable.
     pub async fn expired(&self) {
         let mut alive = self.alive.clone();
         while alive.changed().await.is_ok() {}
     }
 
-    /// Ends the lease, and with it all keys that have it.
+    /// Revokes the lease, which deletes its keys.
     pub async fn close(self) -> Result<()> {
         self.keeper.abort();
         let revoked = self.client.lease_revoke(pb::LeaseRevokeRequest { id: self.lease });
-        // After that time the lease has ended by itself.
+        // Without renewals the lease expires after its TTL anyway.
         match timeout(self.ttl, revoked).await {
             Ok(outcome) => outcome.map(drop),
             Err(_) => Ok(()),

@@ -10,10 +10,10 @@ const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
 
 /// The length of a digest.
 const DIGEST_BYTES: usize = 32;
-/// The database is a multiple of this long; the file with its digest is not.
+/// The database's size is a multiple of this, so the remainder shows whether a digest follows it.
 const SECTOR_BYTES: u64 = 512;
 
-/// A snapshot on its way: the database file in parts, and behind it the SHA-256 digest of it.
+/// A snapshot download: the database file in parts, followed by its SHA-256 digest.
 pub struct Snapshot {
     answers: Answers<pb::SnapshotResponse>,
     check: Check,
@@ -28,10 +28,10 @@ impl Client {
 }
 
 impl Snapshot {
-    /// The next part, in its `blob`; `None` behind the last, when all of it is verified.
+    /// Returns the next response, whose `blob` is the next part. Returns `None` after the last, once the digest is verified.
     ///
     /// # Errors
-    /// [`Error::SnapshotWithoutDigest`] and [`Error::SnapshotDamaged`]: what came before must not be used.
+    /// Those of the RPC, [`Error::SnapshotWithoutDigest`] and [`Error::SnapshotDamaged`]. Discard the parts received so far.
     pub async fn next(&mut self) -> Result<Option<pb::SnapshotResponse>> {
         let part = self.answers.receive().await?;
         match &part {
@@ -41,13 +41,13 @@ impl Snapshot {
         Ok(part)
     }
 
-    /// How much has come, the digest included.
+    /// The number of bytes received so far, including the digest.
     pub fn received_bytes(&self) -> u64 {
         self.check.length
     }
 }
 
-/// The digest of everything but its last bytes, which should be that digest.
+/// Hashes a stream except for its last 32 bytes, which must equal the hash.
 struct Check {
     hasher: Context,
     /// The last bytes, at most as many as a digest has.

@@ -10,7 +10,7 @@ const PROMOTE: Method = repeatable("/oxetcd.Standby/Promote");
 const SWITCHOVER: Method = repeatable("/oxetcd.Standby/Switchover");
 
 impl Client {
-    /// Asks a standby how far it is.
+    /// Returns the replication status of a standby, as JSON.
     ///
     /// # Errors
     /// [`crate::Code::FailedPrecondition`] from an ordinary member, and [`crate::Code::Unimplemented`] from Go etcd.
@@ -18,10 +18,10 @@ impl Client {
         self.call(STATUS, ()).await
     }
 
-    /// Makes a standby an ordinary cluster. It may be repeated. While auth is enabled, the caller needs the root role.
+    /// Promotes a standby to an ordinary cluster. It is safe to retry. While auth is enabled, the caller needs the root role.
     ///
     /// # Errors
-    /// As [`Client::standby_status`], and [`crate::Code::FailedPrecondition`] with the reason for a refusal.
+    /// As [`Client::standby_status`], and [`crate::Code::FailedPrecondition`] with the reason if the promotion is rejected.
     pub async fn standby_promote(&self, request: Bytes) -> Result<Bytes> {
         self.call(PROMOTE, request).await
     }
@@ -29,8 +29,8 @@ impl Client {
     /// Sends one step of a switchover to a primary or a standby. Its messages are the JSON of the crate `switchover`.
     ///
     /// # Errors
-    /// [`crate::Code::FailedPrecondition`] with the reason for a refusal, and [`crate::Code::Unimplemented`] from Go etcd
-    /// and from oxetcd before 0.4.0.
+    /// [`crate::Code::FailedPrecondition`] with the reason if the step is rejected, and [`crate::Code::Unimplemented`] from Go
+    /// etcd and from oxetcd before 0.4.0.
     pub async fn standby_switchover(&self, request: Bytes) -> Result<Bytes> {
         self.call(SWITCHOVER, request).await
     }

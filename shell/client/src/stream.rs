@@ -12,7 +12,7 @@ use prost::Message;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// An RPC in which both sides send many messages.
+/// A bidirectional streaming RPC with requests `Q` and responses `R`.
 #[derive(Debug)]
 pub struct Exchange<Q, R> {
     sender: Sender<Q>,
@@ -60,7 +60,7 @@ impl Client {
         Ok(Exchange { sender, answers: Answers { opened, of: PhantomData } })
     }
 
-    /// Asks once for many messages. It needs no leader: a member's data can be saved even if there will never be one again.
+    /// Starts a server-streaming RPC. By default it needs no leader, so that a snapshot can be saved after quorum is lost.
     pub(crate) async fn download<Q: Message, R>(&self, path: &'static str, message: Q) -> Result<Answers<R>> {
         let (method, frame) = (repeatable(path).shaped(Shape::Download), framed(&message));
         let opened =
@@ -104,10 +104,10 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
         self.answers
     }
 
-    /// The next message. May be dropped while it waits: nothing is lost then.
+    /// Returns the next response. Cancel-safe: dropping the future loses no message.
     ///
     /// # Errors
-    /// Why the RPC has ended, also if it ended with status OK.
+    /// The status that ended the RPC, or `Unavailable` if the server ended it with status OK.
     pub async fn receive(&mut self) -> Result<R> {
         self.answers.receive().await?.ok_or_else(|| Error::unavailable("the server closed the stream"))
     }
@@ -121,10 +121,10 @@ impl<Q: Message> Sender<Q> {
 }
 
 impl<R: Message + Default> Answers<R> {
-    /// The next message; `None` after the last. May be dropped while it waits.
+    /// Returns the next response, or `None` after the last. Cancel-safe.
     ///
     /// # Errors
-    /// Why the RPC has ended early.
+    /// The error status that ended the RPC, or `Internal` for a response that cannot be decoded.
     pub async fn receive(&mut self) -> Result<Option<R>> {
         match self.opened.call.message().await {
             Ok(message) => message.map(decoded).transpose(),

@@ -1,4 +1,4 @@
-//! The members of a cluster, and which of them work.
+//! The members of a cluster, and which of them are healthy.
 
 use crate::{Client, Code, Config, Error, Result};
 use proto::etcdserverpb as pb;

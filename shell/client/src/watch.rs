@@ -11,19 +11,19 @@ use tokio::time::sleep;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// What to do when the member that is asked has no leader.
+/// What a watch does when its member has no leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WithoutLeader {
     /// The watch fails with `etcdserver: no leader`.
     Fail,
-    /// Another member is asked, or the same one again, until there is a leader.
+    /// The client retries, on this member or another, until there is a leader.
     Retry,
 }
 
 /// A watch of one key or range. Dropping it ends the watch.
 ///
-/// It survives lost connections: it goes on behind the last event that it gave out, so that no event comes twice and
-/// none is missing. It ends when the history it needs is compacted, or when the server refuses it.
+/// After a lost connection it resumes after the last event that it returned, so no event is repeated or missed. It fails when
+/// the revisions that it needs are compacted, or when the server rejects it.
 #[derive(Debug)]
 pub struct Watcher {
     client: Client,
@@ -33,11 +33,11 @@ pub struct Watcher {
 }
 
 impl Client {
-    /// Watches keys; see [`Watcher`]. When it returns the server has taken the watch: with no start revision given, every
-    /// change made from then on is seen.
+    /// Watches keys; see [`Watcher`]. Returns once the server has created the watch. Without a start revision, the watcher sees
+    /// every change from then on.
     ///
     /// # Errors
-    /// [`Error::WatchCanceled`] if the server refuses the watch.
+    /// [`Error::WatchCanceled`] if the server rejects the watch.
     pub async fn watch(
         &self,
         request: pb::WatchCreateRequest,
@@ -53,10 +53,10 @@ impl Client {
 }
 
 impl Watcher {
-    /// The next message: events, or a revision up to which there are no more. May be dropped while it waits.
+    /// Returns the next response: events or a progress notification. Cancel-safe.
     ///
     /// # Errors
-    /// [`Error::WatchCanceled`] and whatever else a new connection cannot mend. The watch is over then.
+    /// [`Error::WatchCanceled`], or any other error that reconnecting would not fix. The watch is then over.
     pub async fn next(&mut self) -> Result<pb::WatchResponse> {
         loop {
             let Some(stream) = &mut self.stream else {
@@ -74,7 +74,7 @@ impl Watcher {
         }
     }
 
-    /// Asks for a message that tells how far the watch has come. None may come while events are on their way.
+    /// Requests a progress notification. None may come while the watch is catching up or reconnecting.
     pub async fn request_progress(&self) {
         if let Some(stream) = &self.stream {
             let request = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
@@ -82,7 +82,7 @@ impl Watcher {
         }
     }
 
-    /// Opens a stream and creates the watch in it; none is there afterwards if that has to be tried again.
+    /// Opens a stream and creates the watch on it. After a transient error, returns `Ok` with `self.stream` unset.
     async fn open(&mut self) -> Result<()> {
         let request = RequestUnion::CreateRequest(self.progress.request.clone());
         let request = pb::WatchRequest { request_union: Some(request) };
@@ -108,7 +108,7 @@ impl Watcher {
         }
     }
 
-    /// Waits a little if another stream may do better; otherwise `error` is the end.
+    /// Drops the stream. Returns `error` if it is permanent, and otherwise pauses before the retry.
     async fn lose(&mut self, error: Error) -> Result<()> {
         self.stream = None;
         let fails_fast = self.without_leader == WithoutLeader::Fail && error.is_message(NO_LEADER);
@@ -121,26 +121,26 @@ impl Watcher {
     }
 }
 
-/// How far a watch has come.
+/// The state from which a watch resumes.
 #[derive(Debug)]
 struct Progress {
-    /// What to ask for after a lost connection; its start revision is behind everything that was given out.
+    /// The request to send after a lost connection. Its start revision is after every event that was returned.
     request: pb::WatchCreateRequest,
-    /// The first parts of a message that comes in several.
+    /// The fragments received so far of a fragmented response, merged.
     fragments: Option<pb::WatchResponse>,
 }
 
 impl Progress {
-    /// Takes the answer to the request for the watch.
+    /// Handles the response to the create request.
     fn begin(&mut self, created: pb::WatchResponse) {
         self.fragments = None;
-        // The watch begins behind this revision; whoever asks later must ask for the same.
+        // The watch starts after the header's revision. Record that, so that a reconnect misses no events.
         if self.request.start_revision == 0 {
             self.request.start_revision = created.header.unwrap_or_default().revision + 1;
         }
     }
 
-    /// Takes a message; returns it if it is whole.
+    /// Handles a response. Returns it once all its fragments have arrived.
     fn take(&mut self, response: pb::WatchResponse) -> Result<Option<pb::WatchResponse>> {
         if response.canceled {
             return Err(canceled(response));
@@ -160,7 +160,7 @@ impl Progress {
             Some(event) => event.kv.as_ref().map_or(0, |kv| kv.mod_revision),
             None => response.header.unwrap_or_default().revision,
         };
-        // A watch of the future hears of revisions that it has not reached.
+        // A watch from a future revision can get progress notifications for earlier ones, which must not move it back.
         self.request.start_revision = self.request.start_revision.max(reached + 1);
         Ok(Some(response))
     }

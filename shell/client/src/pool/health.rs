@@ -1,5 +1,5 @@
-//! Whether the member behind a connection is worth asking. It may accept requests and yet be cut off from its peers, paused,
-//! stuck on its disk, or a learner.
+//! The health of the member at the other end of a connection. It may accept requests and yet be partitioned from its peers,
+//! paused, stuck on its disk, or a learner.
 
 use crate::retry::shows_trouble;
 use crate::transport::{Call, Connection, Request, Slot, framed};
@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 /// A response that takes longer, beyond twice the time to connect, makes its member suspect. A wrong suspicion costs one probe.
 const SLOW: Duration = Duration::from_millis(200);
-/// A caller who gives up after this long has met a failure, and has not merely changed its mind.
+/// An RPC that its caller cancels after this long without a response counts as a failure of the member.
 const ABANDONED: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const PROBE_RESPONSE_BYTES_MAX: usize = 1 << 16;
@@ -60,7 +60,7 @@ impl Health {
         state.condition = state.condition.max(condition);
     }
 
-    /// Awaits `response`, which the member should send promptly, and notes if it does not. The caller waits for `limit`.
+    /// Awaits `response`, and marks the member as slow if it is late. `limit` is the caller's remaining timeout.
     pub(crate) async fn observe<T>(&self, response: impl Future<Output = T>, limit: Option<Duration>) -> T {
         let mut response = pin!(response);
         let mut unanswered = Unanswered { health: Some(self), since: Instant::now() };
@@ -76,7 +76,7 @@ impl Health {
         output
     }
 
-    /// Asks a suspect member for a linearizable read, which needs what a write needs: a vote, a leader and progress of apply.
+    /// Probes a suspect member with a linearizable read. Like a write, that needs a voting member that has a leader and applies entries.
     pub(super) fn probe_if_due(self: &Arc<Self>, connection: &Connection, pause: Duration) {
         let (mut state, now) = (self.state.lock(), Instant::now());
         if state.condition == Condition::Good || state.probed_at.is_some_and(|at| now < at + pause) {
@@ -95,7 +95,7 @@ impl Health {
     }
 }
 
-/// The probe is anonymous. A member that rejects it for that has shown that it has a leader.
+/// Returns whether the member is healthy. The probe has no token; an auth error still shows that the member has a leader.
 async fn probe(connection: Connection) -> bool {
     let read = pb::RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
     let request = Request {
@@ -107,7 +107,7 @@ async fn probe(connection: Connection) -> bool {
 }
 
 struct Unanswered<'a> {
-    /// Until there is a response.
+    /// `None` once the response has arrived.
     health: Option<&'a Health>,
     since: Instant,
 }

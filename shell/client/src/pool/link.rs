@@ -17,7 +17,7 @@ const DIAL_GRACE: Duration = Duration::from_millis(250);
 /// A connection that works is kept at least this long.
 const AGE_MIN: Duration = Duration::from_secs(1);
 
-/// An address with what encrypts connections to it.
+/// An endpoint, and its TLS configuration if it uses TLS.
 pub(crate) type Target = (Endpoint, Option<Arc<tls::Client>>);
 
 /// What the dials of a client share.
@@ -79,7 +79,7 @@ impl Link {
         self.target.0.text()
     }
 
-    /// The state without what has ended. A dial ends without a result if its runtime is shut down.
+    /// Locks the state, and removes a closed connection or a finished dial. A dial leaves no result if its runtime is shut down.
     fn state(&self) -> parking_lot::MutexGuard<'_, State> {
         let mut state = self.state.lock();
         let ended = state.current.take_if(|current| !current.connection.takes_requests());
@@ -113,8 +113,8 @@ impl Link {
         }
     }
 
-    /// Dials if there is no connection, or if `replaces_failed` and its member has failed an RPC. That one stays in use until
-    /// the new one is there.
+    /// Dials if there is no connection, or if `replaces_failed` and its member has failed an RPC. The old connection stays in
+    /// use until the new one is established.
     pub fn dial_if_due(self: &Arc<Self>, dialer: &Arc<Dialer>, pause: Duration, replaces_failed: bool) {
         let mut state = self.state();
         let is_needed = state.current.as_ref().is_none_or(|current| {

@@ -33,7 +33,7 @@ pub(crate) struct Request {
     pub receive_bytes_max: usize,
 }
 
-/// An attempt in flight. Dropping it cancels it. Its methods may be dropped while they wait.
+/// An attempt in flight. Dropping it cancels the RPC. Waiting for the next message or piece is cancel-safe.
 #[derive(Debug)]
 pub(crate) struct Call {
     requests: Arc<Mutex<SendStream<Bytes>>>,
@@ -72,7 +72,7 @@ impl Request {
     }
 
     fn head(&self, origin: &http::Uri) -> http::Result<http::Request<()>> {
-        /// The server counts requests by this.
+        /// A label of the server's request metrics.
         static API_VERSION: LazyLock<String> = LazyLock::new(|| types::ETCD_VERSION.to_string());
         let mut uri = origin.clone().into_parts();
         uri.path_and_query = Some(PathAndQuery::from_static(self.path));
@@ -96,7 +96,7 @@ impl Request {
 
 const USER_AGENT: &str = concat!("oxetcd-client/", env!("CARGO_PKG_VERSION"));
 
-/// At most eight digits and a unit, rounded up.
+/// Formats a `grpc-timeout` header: at most eight digits and a unit, rounded up.
 fn timeout_text(timeout: Duration) -> String {
     const VALUE_MAX: u128 = 99_999_999;
     let units = [('u', 1_000), ('m', 1_000_000), ('S', 1_000_000_000), ('H', 3_600_000_000_000)];
@@ -125,7 +125,7 @@ impl Call {
         })
     }
 
-    /// Call it once, for a bidirectional RPC.
+    /// Returns the sending half of a bidirectional RPC. Call it only once.
     pub(crate) fn request_stream(&self) -> RequestStream {
         RequestStream { stream: self.requests.clone(), turn: tokio::sync::Mutex::default() }
     }

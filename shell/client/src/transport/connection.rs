@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Any smaller window ends honest connections: `h2` charges unread small frames against it.
+/// The largest possible window. `h2` charges unread small frames against it, so a smaller one could close a healthy connection.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 /// The stream window bounds the memory of a stream that the caller does not read. grpc-go's grows to 16 MiB.
 const STREAM_WINDOW_BYTES_MIN: u32 = 1 << 20;
@@ -23,7 +23,7 @@ const HEADER_BYTES_MAX: u32 = 4 << 20;
 /// grpc-go pings no more often than this, whatever is asked for. Servers disconnect clients that do.
 const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
 
-/// When to ping a silent server, and when to give it up.
+/// When to ping a silent server, and how long to wait for its response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Keepalive {
     pub time: Duration,

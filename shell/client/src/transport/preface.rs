@@ -1,5 +1,5 @@
-//! Whether a new connection leads to a gRPC server. A server that starts is connected before it serves, and with TLS 1.3 one
-//! rejects a certificate after the client's handshake is done, so only its first bytes tell.
+//! Checks that a new connection leads to a gRPC server. Only the server's first bytes show that: a starting server accepts
+//! connections before it serves, and with TLS 1.3 a server rejects a client certificate after the client's handshake is done.
 //!
 //! The prefaces are exchanged before the HTTP/2 library starts, because its windows are fixed from then on and should
 //! depend on how long the exchange took.
