@@ -1,4 +1,4 @@
-//! A member as a part of another program, with pages and services of that program beside etcd's.
+//! A member embedded in an application, which can add its own HTTP handlers and gRPC services.
 
 use crate::configure::from_config::options;
 use crate::configure::settings::Settings;
@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A member that is to be started.
+/// Configures and starts an embedded member.
 ///
 /// ```no_run
 /// # fn main() -> Result<(), embed::StartError> {
@@ -32,7 +32,7 @@ pub struct Builder {
 /// Adds methods to the services of each network thread.
 type Extension = Arc<dyn Fn(&mut Services) + Send + Sync>;
 
-/// What goes beyond etcd: gRPC services of the program that a member is part of, and oxetcd-only flags.
+/// Additions to etcd: the application's gRPC services, and the settings of oxetcd-only flags.
 #[derive(Clone, Default)]
 pub struct Extensions {
     services: Vec<Extension>,
@@ -58,8 +58,8 @@ impl fmt::Debug for Extensions {
 }
 
 impl Builder {
-    /// A member with etcd's flags, written as on its command line. The environment is not looked at, and what etcd's log
-    /// would say about the flags goes to `tracing`.
+    /// Parses `etcd` command-line flags, without the program name. `ETCD_*` environment variables are ignored, and warnings
+    /// about the flags go to `tracing`.
     ///
     /// # Errors
     /// [`StartError::Flags`] if etcd would not start with them.
@@ -83,8 +83,8 @@ impl Builder {
         }
     }
 
-    /// Adds a page to the client listeners, at `path` or, if that ends with a slash, for everything below it. It is made on
-    /// a network thread of the member and must not block.
+    /// Adds an HTTP handler for `path` to the client listeners. A path that ends with a slash matches everything below it. The
+    /// handler runs on a network thread of the member and must not block.
     pub fn page<F>(mut self, path: &str, page: impl Fn(HttpRequest) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = HttpResponse> + 'static,
@@ -93,13 +93,13 @@ impl Builder {
         self
     }
 
-    /// Adds gRPC methods to the client listeners: `register` is called for each network thread. They too must not block.
+    /// Adds gRPC methods to the client listeners. `register` is called on each network thread. The handlers run there and must not block.
     pub fn services(mut self, register: impl Fn(&mut Services) + Send + Sync + 'static) -> Self {
         self.extensions.services.push(Arc::new(register));
         self
     }
 
-    /// Starts the member and waits until clients may come.
+    /// Starts the member and blocks until it serves clients, which needs a quorum of its cluster.
     ///
     /// # Errors
     /// [`StartError`]. Nothing of the member is left running then.
@@ -140,25 +140,26 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// The TCP addresses that clients are served on; a port that was given as 0 is the one that was found.
+    /// The TCP addresses of the client listeners. Port 0 is replaced by the port that was assigned.
     pub fn client_addresses(&self) -> &[SocketAddr] {
         self.running.client_addresses()
     }
 
-    /// The member, for its identity, its views and its stop.
+    /// The low-level handle, which gives the member's IDs and state, and can shut it down from another thread.
     pub fn running(&self) -> &Running {
         &self.running
     }
 
-    /// Blocks until the member ends: by an I/O error, a panic, its removal or [`Running::shut_down`]. To restart it, drop
-    /// this handle and start another with the same flags.
+    /// Blocks until the member stops because of an I/O error, a panic, its removal or [`Running::shut_down`]. To restart it,
+    /// drop this handle and start another with the same flags.
     pub fn wait(&self) -> Ended {
         self.running.wait_ended()
     }
 
-    /// Shuts the member down gracefully: RPCs in flight get their responses, and everything is durable when this returns.
+    /// Shuts the member down gracefully, and blocks until it has stopped. RPCs in flight get 5 s plus two election timeouts to
+    /// finish. If the result is `Ended::Stopped`, the WAL and the backend are durable.
     ///
-    /// With `--stateful-set`, a surplus member first waits for its removal, without a time limit.
+    /// With `--stateful-set`, a member whose pod is being scaled away first waits for its removal, without a timeout.
     pub fn stop(mut self) -> Ended {
         self.end()
     }

@@ -1,7 +1,7 @@
-//! Fail points: named places at which a test has the program end, sleep or fail (docs/internals/failpoints.md).
+//! Fail points: named places at which a test makes the program exit, sleep or fail (docs/internals/failpoints.md).
 //!
-//! They lie where this crate acts for the member, so the deterministic half knows nothing of them. Without the feature
-//! `failpoints` every function here is empty.
+//! They are in the code that performs the member's I/O, so the deterministic core knows nothing of them. Without the feature
+//! `failpoints` every function here does nothing.
 
 mod control;
 mod raft_loop;
@@ -23,10 +23,10 @@ use std::time::Duration;
 use terms::{Act, Terms};
 use vfs::Disk;
 
-/// Whether the program has them at all.
+/// Whether fail points are compiled in.
 const ARE_BUILT: bool = cfg!(feature = "failpoints");
 
-/// All of them, by the names that etcd gives to the same places.
+/// All fail points, under Go etcd's names.
 const NAMES: [&str; 37] = [
     "afterCommit",
     "afterWritebackBuf",
@@ -68,17 +68,17 @@ const NAMES: [&str; 37] = [
     "walBeforeSync",
 ];
 
-/// What is to happen at the points that are set.
+/// The terms of the enabled fail points.
 static SET: Mutex<BTreeMap<&str, Terms>> = Mutex::new(BTreeMap::new());
-/// Held while a request about them is answered: who sets a point to `panic` is told so before the program ends.
+/// Held while a control request is served, so that a test that sets `panic` gets its response before the process exits.
 static ANSWERING: Mutex<()> = Mutex::new(());
 
-/// The program is at `point`.
+/// Triggers the fail point `point`, if it is enabled.
 pub(crate) fn reach(point: &'static str) {
     let _only_of_use_to_some = value_at(point);
 }
 
-/// The same where `return` has a meaning; its value.
+/// Triggers `point`, and returns the value of its `return` action, if any.
 pub(crate) fn value_at(point: &'static str) -> Option<String> {
     perform(point, next_act(point)?)
 }
@@ -120,7 +120,7 @@ fn perform(point: &str, act: Act) -> Option<String> {
         Act::Panic => {
             let _answered = ANSWERING.lock();
             let _closed = writeln!(std::io::stderr(), "fail point: exiting at {point}");
-            // As a panic ends a program of Go. Ours would only end its thread.
+            // Exit with the code of a Go panic. A Rust panic would only unwind this thread.
             std::process::exit(2);
         }
     }
@@ -136,7 +136,7 @@ pub(crate) fn saves_snapshot(disk: &dyn Disk, path: &Path) {
     }
 }
 
-/// These messages are about to leave.
+/// Triggers the fail points that precede sending `messages`.
 pub(crate) fn sends(messages: &[Message]) {
     if !ARE_BUILT {
         return;
@@ -147,7 +147,7 @@ pub(crate) fn sends(messages: &[Message]) {
     reach(if messages.iter().any(is_of_leader) { "raftBeforeLeaderSend" } else { "raftBeforeFollowerSend" });
 }
 
-/// Readers are about to see `view` in place of the one before.
+/// Triggers the fail points that precede publishing `view`.
 pub(crate) fn shows(member: &Arc<Member>, view: &View) {
     if !ARE_BUILT {
         return;
@@ -167,7 +167,7 @@ pub(crate) fn shows(member: &Arc<Member>, view: &View) {
     }
 }
 
-/// Whether what has come from another member gets lost here.
+/// Whether `input` is a heartbeat that `raftDropHeartbeat` drops.
 pub(crate) fn loses(input: &Input) -> bool {
     ARE_BUILT
         && matches!(input, Input::Message(message) if message.r#type() == MessageType::MsgHeartbeat)

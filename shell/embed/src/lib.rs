@@ -1,6 +1,6 @@
 //! One running member in this process: assembles core and shell, drives them, stops them.
 //!
-//! Programs that want a member as a part of themselves begin with [`Builder`].
+//! To embed a member in an application, start with [`Builder`].
 //!
 //! Layer: the top of the shell's library part. [`start`] binds the listeners, boots the data directory and starts the
 //! threads; [`Running`] awaits readiness and shuts down gracefully.

@@ -1,4 +1,4 @@
-//! The `etcd` program: flags, log, start, signals, stop. `main` calls [`run`] and does nothing else.
+//! The `etcd` program: flags, logging, startup, signals and shutdown. `main` calls [`run`] and does nothing else.
 
 use crate::bootstrap::rejoin::is_of_removed_member;
 use crate::bootstrap::removal;
@@ -42,10 +42,10 @@ pub fn run(args: &[String], env: &[(String, String)], build: Build) -> i32 {
     }
 }
 
-/// Reads a configuration file in any encoding that Go takes, for [`config::parse`].
+/// Reads a configuration file in any encoding that Go etcd accepts, for [`config::parse`].
 ///
 /// # Errors
-/// Why it cannot be read, without the path.
+/// The file is unreadable, too large or badly encoded. The message omits the path.
 pub fn read_config_file(path: &str) -> Result<String, String> {
     const MIB_MAX: u64 = 16;
     let mut bytes = Vec::new();
@@ -59,7 +59,7 @@ pub fn read_config_file(path: &str) -> Result<String, String> {
 
 fn print(stdout: &str, stderr: &str) -> i32 {
     eprint!("{stderr}");
-    // A closed pipe is the reader's business.
+    // A reader that closes the pipe early is not an error.
     let _ = std::io::stdout().write_all(stdout.as_bytes());
     0
 }
@@ -142,7 +142,7 @@ fn serve(
     let ended = running.wait_ended();
     if ended == Ended::Removed && config.settings.bool("auto-rejoin-removed") {
         removal::record(&config.data_path());
-        // One that never served was removed before this start, and may rejoin at once.
+        // A member that never served clients was removed before this start, so it exits and may rejoin at once.
         if running.has_served() {
             if STOP_SIGNAL.get().is_none() {
                 idle_until_signalled(config, &running);
@@ -153,7 +153,7 @@ fn serve(
     finish(config, log, &ended)
 }
 
-/// Logs how the member has ended, and returns the exit code.
+/// Logs why the member stopped, and returns the exit code.
 fn finish(config: &Config, log: &Log, ended: &Ended) -> i32 {
     if let Ended::Failed(reason) = ended {
         log.write(
@@ -178,7 +178,7 @@ fn finish(config: &Config, log: &Log, ended: &Ended) -> i32 {
     }
 }
 
-/// Members and clients elsewhere could not use the default, `localhost`.
+/// Advertises this host's address in place of the default `localhost`, which remote peers and clients could not use.
 fn advertise_own_address(config: &mut Config) {
     match os::own_address() {
         Ok(host) => {
@@ -209,7 +209,7 @@ fn begin(
     crate::report::startup_log::starting(config, build);
     data_dir::look_at(&config.data_dir);
     let mut options = options(config)?;
-    // What is allocated before is not in the profile of memory, and this program's own allocator can be told.
+    // Start heap profiling before boot, because the profile omits earlier allocations.
     if options.site.has_profiles && !os::heap::start() {
         tracing::debug!("heap profiling is unavailable");
     }
@@ -256,7 +256,7 @@ fn begin(
     RUNNING.get_or_init(|| running.clone());
     match running.wait_ready() {
         Ok(()) => {}
-        // It was told to stop before clients could come; that is no failure.
+        // A shutdown before the member was ready is not a failure.
         Err(StartError::Stopped) => return Ok(Some(running)),
         Err(StartError::Removed) => {
             notify_ready();
@@ -284,9 +284,10 @@ fn idle_until_signalled(config: &Config, running: &Running) {
     }
 }
 
-/// A removed member notifies too, as in Go: systemd counts an exit before that as a failure, whatever the exit code.
+/// Tells systemd that the member is ready. A removed member does so too, as in Go: systemd counts an earlier exit as a failure,
+/// whatever the exit code.
 fn notify_ready() {
-    // The service manager may not listen; a member that runs is worth more than one that says so.
+    // A failed notification is no reason to stop a working member.
     if let Err(error) = os::notify::ready() {
         tracing::warn!(error = %error, "failed to notify init daemon");
     }
@@ -330,12 +331,11 @@ static RUNNING: OnceLock<Arc<Running>> = OnceLock::new();
 /// The signal that stops the program.
 static STOP_SIGNAL: OnceLock<Signal> = OnceLock::new();
 
-/// Repeats of the first signal within this time are the same wish: `timeout` and service managers signal the process and
-/// then its group.
+/// Signals within this time of the first count as duplicates: `timeout` and service managers signal the process and then its group.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);
 
-/// Starts the thread that waits for signals. The first one shuts the member down gracefully; a later second one ends the
-/// program at once, a deliberate difference from etcd, which ignores it (docs/compat.md, stopping).
+/// Starts the thread that waits for signals. The first one shuts the member down gracefully. A later one makes the process exit
+/// at once, whereas Go etcd ignores it (docs/compat.md).
 fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -> std::io::Result<()> {
     let config = config.clone();
     let watch = move || {
@@ -343,7 +343,7 @@ fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -
         STOP_SIGNAL.get_or_init(|| first);
         tracing::info!(signal = first.name(), "received signal; shutting down");
         let Some(running) = RUNNING.get() else {
-            // Nothing was acknowledged to anyone yet.
+            // No client has been served yet, and whatever was acknowledged to a peer is durable (contract C3).
             log.flush();
             os::signals::end_by(first)
         };

@@ -36,55 +36,55 @@ use types::RequestIds;
 use unwind::Scope;
 use v3rpc::{Local, ToNet};
 
-/// Why a member does not start.
+/// Why a member failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// etcd would not start with such flags; why.
+    /// The flags, or the files that they name, are invalid.
     #[error("{0}")]
     Flags(String),
-    /// An address cannot be listened on.
+    /// A listener could not be set up.
     #[error("listen tcp {address}: bind: {reason}")]
     Listen {
         /// The address.
         address: String,
-        /// What the system said, as Go's programs print it.
+        /// The cause. An OS error is worded as in Go.
         reason: String,
     },
-    /// The members of a cluster that exists already.
+    /// Discovery or joining the cluster failed.
     #[error(transparent)]
     Join(#[from] joining::JoinError),
-    /// The data directory.
+    /// The data directory could not be opened or created.
     #[error(transparent)]
     Boot(#[from] node::BootError),
-    /// Threads.
+    /// A thread could not be started, or another system resource was unavailable.
     #[error("cannot start a thread: {0}")]
     Thread(#[from] io::Error),
-    /// The network.
+    /// The network threads could not start or serve a listener.
     #[error(transparent)]
     Net(#[from] grpc::Error),
-    /// The member ended before it was ready.
+    /// A fatal error or a panic occurred before the member served clients.
     #[error("{0}")]
     Failed(String),
-    /// The other members say that it was removed from the cluster.
+    /// The member was removed from the cluster.
     #[error("the member has been permanently removed from the cluster")]
     Removed,
-    /// It was stopped before it was ready.
+    /// The member was shut down before it was ready.
     #[error("server stopped")]
     Stopped,
 }
 
-/// How a member ended.
+/// Why a member stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// In order, with everything durable.
+    /// It shut down gracefully, and the WAL and the backend are durable.
     Stopped,
-    /// Because of a WAL or backend error, or a panic; with the reason.
+    /// It hit a fatal error, such as a WAL or backend error or a panic. Holds the reason.
     Failed(String),
-    /// Because it was removed from its cluster; its data directory is of no use any more.
+    /// It was removed from its cluster, and cannot run again under its ID.
     Removed,
 }
 
-/// A member that runs. May be shared: one thread waits for its end while another stops it.
+/// The low-level handle of a running member. Threads may share it, so that one waits for the member while another shuts it down.
 pub struct Running {
     member: Arc<Member>,
     info: BootInfo,
@@ -102,18 +102,18 @@ pub struct Running {
     peers: NetPool,
     pending: Mutex<Option<Pending>>,
     backup: Arc<Mutex<Option<Backup>>>,
-    /// Whether clients are sent away as soon as the member is removed. In etcd their writes hang until it exits, a second later.
+    /// Whether client connections are closed as soon as the member is removed. In Go etcd their writes hang until it exits, a second later.
     sheds_clients: bool,
-    /// With `--stateful-set`.
+    /// The task that follows the StatefulSet, with `--stateful-set`.
     pod: Mutex<Option<stateful_set::Task>>,
-    /// Sends what is left when it is dropped.
+    /// The trace exporter. Dropping it flushes the remaining spans.
     spans: Mutex<Option<spans::Exporter>>,
 }
 
 /// What is needed to serve clients once the member is ready.
 struct Pending {
     listeners: Vec<Listener>,
-    /// For HTTP alone.
+    /// The listeners of `--listen-client-http-urls`.
     http_listeners: Vec<Listener>,
     limits: grpc::Limits,
     site: Arc<Site>,
@@ -126,7 +126,8 @@ struct Pending {
     standby: Option<OpenedStandby>,
 }
 
-/// Listens, boots, and starts the threads. Clients are served from [`Running::serve_clients`] on.
+/// Binds the listeners, opens the data directory and starts the threads. To serve clients, call `Running::wait_ready` and then
+/// [`Running::serve_clients`].
 ///
 /// # Errors
 /// [`StartError`]; the data directory is unchanged if an address is taken or the directory is rejected.
@@ -152,7 +153,7 @@ fn assemble(mut options: Options) -> Result<Running, StartError> {
         options.boot.initial_cluster = discovery.find(&options.boot.name, &options.advertise_peer_urls)?;
     }
     crate::bootstrap::url_discovery::complete(&mut options)?;
-    // Before anything listens: members that begin together would wait for each other's responses.
+    // Query the peers before binding. A bound port does not respond yet, so members that start together would wait for each other.
     let introduction = joining::introduce(&options)?;
     let tls = options.security.clients.as_ref();
     let budget = descriptors::Budget::new(os::process::fd_limit());
@@ -260,7 +261,7 @@ fn open_archives(options: &mut Options) -> Result<(Option<OpenedBackup>, Option<
     Ok((backup, standby))
 }
 
-/// What the threads share of the member that `runtime` has opened.
+/// Creates the state that the member's threads share.
 fn new_member(options: &Options, runtime: &node::Runtime) -> io::Result<Member> {
     let (info, memory) = (runtime.info(), lifecycle::memory(runtime));
     let ids = RequestIds::for_clients(info.member, os::clock::wall_ms());
@@ -288,7 +289,7 @@ fn await_fence_review(notices: &Receiver<Notice>) -> Result<(), StartError> {
     }
 }
 
-/// Has the first network thread perform the runtime's comparisons of hashes.
+/// Starts the task that fetches KV hashes for the runtime, on the first network thread, and returns its mailbox.
 fn compare_hashes(net: &NetPool) -> Mailbox<node::HashRequest> {
     let (requests, received) = mailbox();
     net.run_on(0, move || drop(unwind::spawn_local(crate::tasks::history::serve(local(), received))));
@@ -327,25 +328,27 @@ fn site(site: etcdhttp::SiteSettings, settings: &Settings, member: &Member) -> A
 }
 
 impl Running {
-    /// What was found at the start.
+    /// The member and cluster IDs, and the state of the data directory at boot.
     pub fn info(&self) -> &BootInfo {
         &self.info
     }
 
-    /// The member, for views and requests.
+    /// The state that the member's threads share: its current view, its request queue and its metrics.
     pub fn member(&self) -> &Arc<Member> {
         &self.member
     }
 
-    /// The TCP addresses of the client listeners, ports that were given as 0 found out.
+    /// The TCP addresses of the client listeners. Port 0 is replaced by the port that was assigned.
     pub fn client_addresses(&self) -> &[SocketAddr] {
         &self.client_addresses
     }
 
-    /// Waits until the member has caught up, agrees with its peers' history, and knows itself and its cluster's version.
+    /// Blocks until the member has caught up, agrees with its peers' history, has published its attributes and knows the
+    /// cluster version. Call it only once.
     ///
     /// # Errors
-    /// [`StartError::Failed`], [`StartError::Stopped`] if it ends before; [`Running::wait_ended`] sees that too.
+    /// [`StartError::Failed`], [`StartError::Stopped`] or `StartError::Removed` if the member stops first.
+    /// [`Running::wait_ended`] then returns the same reason.
     pub fn wait_ready(&self) -> Result<(), StartError> {
         let notice = self.notices.lock().iter().find(|notice| !matches!(notice, Notice::Leaving));
         let ended = match notice {
@@ -361,7 +364,7 @@ impl Running {
         }
     }
 
-    /// Serves clients from now on.
+    /// Runs the initial corruption check if it is enabled, starts the background tasks, and starts serving clients. Later calls do nothing.
     ///
     /// # Errors
     /// [`StartError::Net`]; [`StartError::Failed`] after a failed corruption check or a panic.
@@ -400,10 +403,11 @@ impl Running {
             pending.standby.map(|standby| standby.start(&self.member)).transpose()?;
             writers.start()
         };
+        // This precedes serving, so that `--root-password-file` enables auth before the first request, except on a standby.
         self.scope.catch(start).map_err(StartError::Failed)??;
         let mut servers = Vec::new();
         if !pending.http_listeners.is_empty() {
-            // The gateway calls the methods that are served with it.
+            // HTTP-only listeners need the gRPC services too, because the gateway calls them.
             let limits = grpc::Limits { protocols: Protocols::HttpOnly, ..pending.limits.clone() };
             servers.push(self.net.serve(pending.http_listeners, limits, services.clone())?);
         }
@@ -430,7 +434,7 @@ impl Running {
         self.pending.lock().is_none()
     }
 
-    /// Waits until each has run the commands sent so far, or has ended.
+    /// Waits until each network thread has run the commands sent so far, or has exited.
     fn wait_for_net_threads(&self) {
         let (pending, all_dropped) = channel::<()>();
         for (thread, pending) in vec![pending; self.net.threads()].into_iter().enumerate() {
@@ -439,13 +443,14 @@ impl Running {
         let _disconnected = all_dropped.recv();
     }
 
-    /// Only once: a successor may use the same paths.
+    /// Removes the Unix socket files, but only once: a member that starts later may reuse the paths.
     fn remove_socket_files(&self) {
         self.socket_files.lock().drain(..).for_each(|file| file.remove());
     }
 
-    /// Shuts down gracefully: clients first, whose RPCs in flight get up to `grace`, then WAL and backend. Returns once the
-    /// clients are gone; [`Running::wait_ended`] sees the end. With `--stateful-set`, a scale-down is completed before all that.
+    /// Shuts down gracefully: gives RPCs in flight up to `grace`, then tells the member to close its WAL and backend. Returns
+    /// once the client connections are closed; [`Running::wait_ended`] waits for the rest. With `--stateful-set`, it first
+    /// completes a scale-down.
     pub fn shut_down(&self, grace: Duration) {
         let pod = self.pod.lock().take();
         pod.into_iter().for_each(stateful_set::Task::prepare_to_stop);
@@ -457,13 +462,13 @@ impl Running {
 
     fn close_clients(&self, grace: Duration) {
         let clients = std::mem::take(&mut *self.clients.lock());
-        // All are told before any is waited for.
+        // Start draining all servers before waiting for any, so that they share one grace period.
         let ending: Vec<Draining> = clients.iter().map(|server| server.shutdown(grace)).collect();
         self.member.v2.watchers().close();
         ending.into_iter().for_each(Draining::wait);
     }
 
-    /// Frees the ports of a member that has ended, and stops its dialing of peers.
+    /// Frees the ports of a member that has stopped, and stops dialing its peers.
     pub(crate) fn disconnect(&self) {
         self.remove_socket_files();
         drop(self.pending.lock().take());
@@ -471,8 +476,8 @@ impl Running {
         self.peers.stop();
     }
 
-    /// Waits for the end of the member, asked for or not. After a panic its ports and file locks are free when this
-    /// returns. It may be called repeatedly.
+    /// Blocks until the member has stopped, and returns why. After a panic its ports and file locks are free when this returns.
+    /// It may be called repeatedly.
     pub fn wait_ended(&self) -> Ended {
         let mut known = self.ended.lock();
         let mut ended = loop {
@@ -601,7 +606,7 @@ pub(crate) fn http_only() -> grpc::Limits {
     grpc::Limits { protocols: Protocols::HttpOnly, ..grpc::Limits::default() }
 }
 
-/// Upper bounds of the buckets that calls are counted in, in nanoseconds: those of the usual middleware of grpc-go.
+/// The bucket bounds of the RPC latency histogram, in nanoseconds, as in grpc-go's Prometheus middleware.
 static CALL_BOUNDS_NS: [u64; 11] = [
     5_000_000,
     10_000_000,
@@ -616,9 +621,9 @@ static CALL_BOUNDS_NS: [u64; 11] = [
     10_000_000_000,
 ];
 
-/// Lets the responses to the writes before a removal leave.
+/// How long a removed member drains its clients, so that earlier writes still get their responses.
 const REMOVAL_GRACE: Duration = Duration::from_millis(100);
 /// Longer than any connection lives.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
-/// What a message may be longer than the largest proposal, as in etcd.
+/// How much larger than `--max-request-bytes` a gRPC message may be, as in etcd.
 const MESSAGE_OVERHEAD_BYTES: usize = 512 << 10;

@@ -1,4 +1,4 @@
-//! Background work beside the member.
+//! A member's background tasks.
 
 pub(crate) mod backup;
 pub(crate) mod corruption;

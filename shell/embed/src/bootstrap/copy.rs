@@ -26,7 +26,7 @@ const REMEDY: &str = "to make a cluster of its own from a copy, use etcdutl snap
 /// Returns once the member may contact the peers that its directory names.
 ///
 /// # Errors
-/// The directory is a copy, and its original runs.
+/// The directory is a copy of a running member's, or the peers cannot reach this pod at its recorded peer URL.
 pub(super) fn check(options: &Options) -> Result<(), StartError> {
     let (disk, boot, advertised) = (RealDisk::new(), &options.boot, &options.advertise_peer_urls);
     if joining::is_new(boot) {
@@ -38,7 +38,7 @@ pub(super) fn check(options: &Options) -> Result<(), StartError> {
         return Ok(());
     }
     let identity = node::recorded::identity(&disk, &boot.data_dir, boot.wal_dir.as_deref());
-    // Boot explains an unreadable WAL, and a member that was removed.
+    // Boot reports an unreadable WAL or a removed member.
     let Some((cluster, id)) = identity else { return Ok(()) };
     let Some(own) = members.iter().find(|member| member.id == id) else { return Ok(()) };
     let (probe, recorded) = (Probe::start(options)?, own.peer_urls.join(","));
@@ -87,8 +87,8 @@ pub(super) fn check(options: &Options) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Whether the volume has got to the wrong pod of its StatefulSet. The members would take that pod for another, and a
-/// scale-down would remove the wrong one.
+/// Whether the volume belongs to another pod of the StatefulSet. The members would mistake this pod for that one, and a
+/// scale-down would remove the wrong member.
 fn is_of_other_pod(options: &Options, members: &[Member]) -> bool {
     let (Some(set), boot) = (&options.extensions.settings.stateful_set, &options.boot) else { return false };
     let id = node::recorded::member_id(&RealDisk::new(), &boot.data_dir, boot.wal_dir.as_deref());
@@ -107,7 +107,7 @@ fn observe(
     let urls_of =
         |is_own| members.iter().filter(move |it| (it.id == id) == is_own).flat_map(|it| &it.peer_urls);
     let list_at = async |url: &String| client.members(url).await.ok().filter(|(found, _)| *found == cluster);
-    // At once, so that an address that drops packets costs one timeout.
+    // The requests run concurrently, so that an address that drops packets costs only one timeout.
     let look_at = async |url: &String| {
         let (_, list) = tokio::join!(client.ping(url, &probe.query), list_at(url));
         let is_original = list.is_some() && !client.is_other_member(url, cluster, id).await;
@@ -126,7 +126,7 @@ fn observe(
     let is_recorded_at_pod = pods.map(|pods| pods.ordinal_at(&recorded) == Some(pods.own()));
     let mut is_removed = false;
     if let Some(pods) = pods.filter(|_| is_recorded_at_pod == Some(true)) {
-        // With this pod's scheme and port, which the recorded URLs lack.
+        // Dial the other pods with this pod's scheme and port, which differ from those in the recorded URLs.
         let ordinals =
             members.iter().filter(|it| it.id != id).filter_map(|it| pods.ordinal_at(&it.peer_urls));
         let urls: Vec<_> = ordinals.map(|ordinal| pods.url(ordinal)).collect();
@@ -153,7 +153,7 @@ fn observe(
     }))
 }
 
-/// Holds the peer ports until it is dropped, and notices a request with a query that only this process knows.
+/// Detects whether a peer URL leads to this process: it listens on the peer ports, until dropped, for a request with a random query.
 struct Probe {
     query: String,
     was_reached: Arc<AtomicBool>,

@@ -1,7 +1,7 @@
 //! How the members of a new cluster find each other through another etcd (`--discovery-endpoints`).
 //!
-//! Source: etcd's `v3discovery`. Somebody has written how many members there are to be to `_config/size`; each member registers
-//! below `members`, and the first ones to do so are the cluster.
+//! Source: etcd's `v3discovery`. The operator writes the cluster size to `_config/size`. Each member registers under `members`,
+//! and the first ones to do so form the cluster.
 
 use crate::bootstrap::joining::JoinError;
 use client::Client;
@@ -13,12 +13,12 @@ use tokio::runtime::{Builder, LocalOptions};
 /// Between two polls of the registered members.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Where a new member finds the others.
+/// The settings of v3 discovery, in which the members of a new cluster find each other through another etcd.
 #[derive(Clone, Debug)]
 pub struct Discovery {
-    /// The etcd that is asked.
+    /// The client configuration for the discovery service.
     pub service: client::Config,
-    /// The name of the cluster there (`--discovery-token`).
+    /// The cluster's name in the discovery service (`--discovery-token`).
     pub token: String,
 }
 
@@ -26,11 +26,10 @@ pub struct Discovery {
 type Members = Vec<(String, Vec<String>)>;
 
 impl Discovery {
-    /// Registers the member `name` with its peer `urls`, and waits until all are there.
+    /// Registers the member `name` with its peer `urls`, and waits until all members have registered.
     ///
     /// # Errors
-    /// [`JoinError::Discovery`] for a cluster that was not announced, or that is full. A service that does not respond is
-    /// asked again.
+    /// [`JoinError::Discovery`] if the size key is missing or invalid, or the cluster is full. Failed requests are retried indefinitely.
     pub(crate) fn find(&self, name: &str, urls: &[String]) -> Result<Members, JoinError> {
         let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
         runtime.block_on(async {
@@ -76,7 +75,7 @@ impl Discovery {
         let size = cluster_size(&size.value).ok_or_else(|| refused("discovery: size key is bad"))?;
         let prefix = self.members_key().into_bytes();
         let mut end = prefix.clone();
-        // The key ends in a letter.
+        // The prefix ends in a letter, so this cannot overflow.
         end.last_mut().into_iter().for_each(|last| *last += 1);
         let Some(mut found) = get(client, prefix, end).await else { return Ok(None) };
         found.kvs.sort_by_key(|pair| pair.create_revision);
@@ -99,13 +98,13 @@ impl Discovery {
     }
 }
 
-/// How many members there are to be, from its key.
+/// Parses the value of the size key.
 fn cluster_size(value: &[u8]) -> Option<usize> {
     str::from_utf8(value).ok()?.parse().ok().filter(|size| *size > 0)
 }
 
 enum Look {
-    /// So many of so many.
+    /// The number of registered members, and the cluster size.
     Waiting(usize, usize),
     Complete(Members),
 }
@@ -120,7 +119,7 @@ async fn get(client: &Client, key: Vec<u8>, range_end: Vec<u8>) -> Option<RangeR
 mod tests {
     use super::*;
 
-    /// A size of -1 made etcd's members wait for ever or end (audit of 2020).
+    /// A size of -1 made Go etcd hang or crash (security audit of 2020).
     #[test]
     fn a_cluster_has_at_least_one_member() {
         assert_eq!(cluster_size(b"3"), Some(3));

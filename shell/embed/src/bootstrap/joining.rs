@@ -14,38 +14,39 @@ use std::time::Duration;
 use tokio::runtime::{Builder, LocalOptions};
 use types::{ClusterId, MemberId, Version};
 
-/// Why a new member cannot take its place; in the words of etcd.
+/// Why a new member cannot join or bootstrap its cluster. The messages are Go etcd's.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// What the peers say does not fit the flags.
+    /// The check against the peers failed, for example because their member list or version does not match.
     #[error(transparent)]
     Rejected(Rejection),
-    /// The members of a new cluster do not find each other.
+    /// Discovery failed.
     #[error("{0}")]
     Discovery(String),
-    /// The system gives no network.
+    /// The async runtime for querying the peers could not be created.
     #[error("cannot query peers: {0}")]
     Runtime(#[from] io::Error),
 }
 
-/// What the others say.
+/// What a new member has learned from its peers before it boots.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Introduction {
-    /// The member's place in a cluster that exists.
+    /// The cluster ID and this member's ID, if it joins an existing cluster.
     pub joining: Option<Joining>,
-    /// All others, with their peer URLs.
+    /// The other members, with their peer URLs.
     pub members: Vec<(MemberId, Vec<String>)>,
     /// See [`node::Features::returns_to`].
     pub returns_to: Option<Vec<Member>>,
 }
 
-/// Whether the member has no data yet. What is wrong with its directory is told when that is opened.
+/// Whether the member has no WAL yet. An unreadable directory counts as not new, so that boot reports the error.
 pub(crate) fn is_new(boot: &BootConfig) -> bool {
     let log_dir = boot.wal_dir.clone().unwrap_or_else(|| boot.data_dir.join("member").join("wal"));
     !wal::exists(&RealDisk::new(), &log_dir).unwrap_or(true)
 }
 
-/// Asks the other members of `--initial-cluster`, if this one is new and there are any.
+/// Queries the peers in `--initial-cluster` if this member is new: for its ID if it joins, and otherwise to check that it has
+/// not been bootstrapped already.
 ///
 /// # Errors
 /// [`JoinError`].
@@ -126,7 +127,7 @@ fn rejected(rejection: Rejection) -> JoinError {
 /// The peers, over their peer ports.
 pub(crate) struct HttpPeers {
     client: Rc<Client>,
-    /// The peers of a new cluster are not expected to be up yet.
+    /// False where the peers need not be up yet, as in a new cluster.
     logs_failures: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Whom a member with `--auto-rejoin` asks for its cluster.
+//! The peers that a member with `--auto-rejoin` polls to find its cluster.
 
 use crate::bootstrap::waiting;
 use crate::stateful_set::Search;
@@ -6,7 +6,7 @@ use crate::{Options, StartError};
 use membership::bootstrap::{Peer, Status, Waiting};
 use std::time::{Duration, Instant};
 
-/// How long the siblings of a pod are remembered, which spares the API server.
+/// How long the list of sibling pods is cached, to spare the API server.
 const SIBLINGS_FOR: Duration = Duration::from_secs(2);
 
 /// The other members of `--initial-cluster`, and with `--stateful-set` the other pods.
@@ -22,7 +22,7 @@ impl<'a> Others<'a> {
         Self { options, members: Self::listed(options), search: Search::default(), found: None }
     }
 
-    /// Those of `--initial-cluster`.
+    /// Returns the names and peer URLs of the other members in `--initial-cluster`.
     pub fn listed(options: &Options) -> Vec<(String, Vec<String>)> {
         let all = options.extensions.settings.listed.iter();
         all.filter(|(name, _)| *name != options.boot.name).cloned().collect()
@@ -34,7 +34,7 @@ impl<'a> Others<'a> {
         Ok(self.members.is_empty())
     }
 
-    /// Asks each. Also returns why the silent ones did not respond.
+    /// Polls the status of each peer. Also returns the errors of those that did not respond.
     pub fn poll(&mut self, timeout: Duration) -> Result<(Vec<Peer>, Vec<String>), StartError> {
         self.find_siblings()?;
         let (mut peers, failures) = waiting::poll(self.options, &self.members, timeout)?;
@@ -44,7 +44,7 @@ impl<'a> Others<'a> {
         Ok((peers, failures))
     }
 
-    /// What a member that waits for these peers tells its operator.
+    /// Returns the message that tells the operator why this member waits for the peers in `names`.
     pub fn explain_wait(&self, names: &str, peers: &[Peer]) -> String {
         let is_waiting = |peer: &Peer| matches!(peer.status, Status::Waiting(_));
         let knows_cluster = |peer: &Peer| peer.status == Status::Waiting(Waiting::ToRejoin);

@@ -1,4 +1,4 @@
-//! The start of a member with `--auto-rejoin` or `--initial-restore-url`, up to a data directory that it may open.
+//! What precedes boot: the checks for a copied or fenced directory, `--auto-rejoin` and `--initial-restore-url`.
 
 use crate::bootstrap::joining::{self, Introduction};
 use crate::bootstrap::others::Others;
@@ -18,7 +18,7 @@ use tokio::runtime::{Builder, LocalOptions};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Of the first poll, and of later ones, which must reach every peer however far away.
+/// The timeouts of the first poll and of later ones. Later polls must reach even the most distant peer.
 const POLL_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5)];
 const KEEPS_RESTORED: &str =
     "rejoining would discard a restored snapshot; restore the other members too, or empty the data directory";
@@ -27,7 +27,7 @@ const KEEPS_RESTORED: &str =
 #[derive(Clone)]
 pub(crate) struct Rejoin(pub(super) Arc<Config>);
 
-/// Starts the member with `assemble`, under a new ID if it needs one and may get it.
+/// Starts the member with `assemble`. With `--auto-rejoin`, a member without a usable WAL first obtains a new ID.
 pub(crate) fn start(
     mut options: Options,
     assemble: fn(Options) -> Result<Running, StartError>,
@@ -49,7 +49,7 @@ pub(crate) fn start(
     let Some(rejoin) = options.extensions.settings.rejoin.clone() else {
         return start_alone(options, assemble);
     };
-    // A wrong path must show now, not on the day of a disk failure.
+    // Load the credentials now, so that a wrong path fails this start and not the recovery from a disk failure.
     rejoin.client_config().map_err(StartError::Flags)?;
     if options.extensions.settings.stateful_set.is_none() && Others::listed(&options).is_empty() {
         tracing::warn!("--auto-rejoin cannot replace this member: --initial-cluster names no other");
@@ -88,7 +88,7 @@ pub(crate) fn start(
     }
 }
 
-/// [`BootError`] is exhaustive, and has no variant for this.
+/// Whether boot failed because the member was removed. [`BootError`] is exhaustive and has no variant for that, so this matches the text.
 pub(crate) fn is_of_removed_member(error: &BootError) -> bool {
     matches!(error, BootError::Refused { reason, .. } if reason.contains("permanently removed"))
 }
@@ -134,7 +134,7 @@ impl Role {
             Self::Learner(introduction) => Some(introduction),
             Self::Founder => {
                 tracing::info!("no pod has data; founding a cluster, which the others will join");
-                // The volumes of an earlier cluster may return, and must not take this one for theirs.
+                // A random token gives a new cluster ID, so that returning volumes of an earlier cluster cannot join this one.
                 let mut nonce = [0; 8];
                 os::entropy::fill(&mut nonce)?;
                 options.boot.token += &format!("-{:016x}", u64::from_be_bytes(nonce));
@@ -189,7 +189,7 @@ impl Rejoin {
         }
     }
 
-    /// Waits until the member may open its directory.
+    /// Polls the peers until it is clear how the member must boot. Restores a backup or obtains a new ID if that is needed.
     fn prepare(&self, options: &Options, mut rejoining: Rejoining) -> Result<Role, StartError> {
         let mut server = WaitingServer::start(options, rejoining.waiting())?;
         let (mut others, listed) = (Others::of(options), self.listed(&self.0.name).unwrap_or_default());
@@ -240,13 +240,14 @@ impl Rejoin {
             };
             let setback = match attempt {
                 Ok(introduction) => {
+                    // A crash from here until boot is safe: the next start finds the learner that has never started, and takes its ID.
                     set_aside(options)?;
                     return Ok(Role::Learner(introduction));
                 }
                 Err(setback) => setback,
             };
             let error = self.explain(&setback);
-            // The leader adds a pod that waits, without its credentials.
+            // A pod needs no credentials: if it keeps waiting, the leader adds it.
             if !is_pod && matches!(&setback, Setback::Rpc(error) if error.is_access_denied()) {
                 return Err(StartError::Flags(format!("cannot rejoin: {error}")));
             }
@@ -258,10 +259,10 @@ impl Rejoin {
     }
 }
 
-/// Whether the `known` members are where this one, at `urls`, expects its cluster.
+/// Whether the `known` members belong to the cluster that this member, with the peer URLs `urls`, is configured for.
 fn is_own_cluster(options: &Options, urls: &[String], known: &[Member]) -> Result<bool, StartError> {
     let set = options.extensions.settings.stateful_set.as_ref();
-    // With the scheme: a sole member has to correct its peer URL before it gets a second one.
+    // The scheme must match too: a sole member has to correct its peer URL before a second member joins.
     let is_pod = |member: &Member| set.is_some_and(|set| set.pods.has_url_of(member));
     Ok(known.is_empty()
         || known.iter().any(|member| member.peer_urls == urls || is_pod(member))

@@ -15,7 +15,7 @@ use types::{ClusterId, MemberId};
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why an attempt did not get through.
+/// Why an attempt to rejoin failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Setback {
     #[error("no voter responds at the peer URLs of --initial-cluster")]
@@ -34,7 +34,8 @@ pub(super) enum Setback {
 }
 
 impl Rejoin {
-    /// Removes the old ID, if there is one, and returns that of a new learner.
+    /// Removes this member's old ID, if any, adds it as a learner, and returns the new identity. Each step is derived from a
+    /// fresh member list, so it is safe to call again after an RPC with an unknown outcome.
     pub(super) async fn become_learner(
         &self,
         urls: &[String],
@@ -83,7 +84,7 @@ impl Rejoin {
         }
     }
 
-    /// Promotes `member`, which is ready, if it is a learner.
+    /// Promotes this member if it is a learner, and retries until it is a voter. Call it once the member is ready.
     pub async fn promote(self, member: Arc<shared::Member>, id: MemberId) {
         loop {
             let known = member.view().map(|view| view.state.cluster.members().cloned().collect::<Vec<_>>());
@@ -121,7 +122,7 @@ impl Rejoin {
         Ok(Client::new(client::Config { endpoints, ..self.client_config().map_err(Setback::Flags)? })?)
     }
 
-    /// Reads the files on each call, so that rotated secrets take effect.
+    /// Builds the client configuration. It reads the files on each call, so that rotated secrets take effect.
     pub(super) fn client_config(&self) -> Result<client::Config, String> {
         let text = |flag| self.0.settings.text(flag);
         let failed = |error: tls::Error| format!("TLS flags of --auto-rejoin: {error}");

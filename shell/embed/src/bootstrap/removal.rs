@@ -1,4 +1,4 @@
-//! `--auto-rejoin-removed`: the file `member/removed` carries the news of a removal to the next start.
+//! `--auto-rejoin-removed`: the marker file `member/removed` tells the next start that the member was removed.
 //!
 //! A member often learns of its removal from a peer, before it has applied that entry. A peer's member list would not do as
 //! evidence: the peer may lag, or belong to another cluster.
@@ -19,7 +19,7 @@ fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("member").join("removed")
 }
 
-/// If this fails, the next start learns of the removal again.
+/// Creates the marker file. It needs no fsync: without the file, the next start learns of the removal again.
 pub(crate) fn record(data_dir: &Path) {
     if let Err(error) = File::create(path(data_dir)) {
         tracing::warn!(%error, "failed to record this member's removal");
@@ -30,7 +30,7 @@ pub(super) fn is_recorded(data_dir: &Path) -> bool {
     path(data_dir).exists()
 }
 
-/// For a member that founds a new cluster.
+/// Durably deletes the marker file, for a member that forces a new cluster.
 pub(super) fn forget(data_dir: &Path) -> io::Result<()> {
     if is_recorded(data_dir) {
         fs::remove_file(path(data_dir))?;

@@ -46,7 +46,7 @@ impl Restore {
         }
         tracing::info!("restoring a backup as a new cluster");
         remove_staging(data_dir);
-        // The `etcdutl` of a server that was killed may still be writing to its own.
+        // Use a fresh directory: the `etcdutl` of a killed server may still be writing to the previous one.
         let staging = data_dir.join(format!("{STAGING_PREFIX}{}", os::clock::wall_ms()));
         let outcome = self.restore_into(&staging, options).and_then(|()| {
             fs::rename(staging.join("member"), &member)?;
@@ -100,7 +100,7 @@ impl Restore {
         Err(io::Error::other(self.in_server_terms(failure, options)))
     }
 
-    /// The remedies of `etcdutl` name its own flags, which the operator of a server has not typed.
+    /// Rewrites an error of `etcdutl` so that its remedy fits the server's flags.
     fn in_server_terms(&self, failure: String, options: &Options) -> String {
         if !failure.contains("has no SHA-256") {
             return OPTIONS.iter().fold(failure, |text, name| {

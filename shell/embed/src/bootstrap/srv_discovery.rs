@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 /// The members in the form of `--initial-cluster`.
 ///
 /// # Errors
-/// In words: there are no records that can be used, or this member is not among them.
+/// There are no usable SRV records, or this member is not among them.
 pub(crate) fn find(config: &Config) -> Result<String, String> {
     let members = records(config)?;
     if !members.iter().any(|member| member.starts_with(&format!("{}=", config.name))) {
@@ -90,7 +90,7 @@ fn is_of(url: &Url, scheme: &str) -> bool {
     url.as_str().split_once("://").is_some_and(|(own, _)| own == scheme)
 }
 
-/// The preferred address of `host:port`, which is an address already or a name.
+/// Resolves `host:port` to its preferred socket address.
 fn address(text: &str) -> Result<SocketAddr, String> {
     dial::blocking::socket_address(text).map_err(|error| error.to_string())
 }

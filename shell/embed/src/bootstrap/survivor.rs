@@ -7,7 +7,7 @@ use membership::bootstrap::{Status, is_quorum_lost};
 use os::RealDisk;
 use std::time::{Duration, Instant};
 
-/// The DNS records of pods appear late.
+/// How long unreachable peers are polled, because the DNS records of pods appear late.
 const POLL_FOR: Duration = Duration::from_secs(30);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -24,7 +24,7 @@ pub(super) fn must_continue_alone(options: &Options) -> Result<bool, StartError>
     let (start, mut others) = (Instant::now(), Others::of(options));
     loop {
         let (peers, failures) = others.poll(POLL_TIMEOUT)?;
-        // First without the member's own list, which takes a walk of the database.
+        // Check without the recorded voters first, because reading them walks the whole backend.
         if is_quorum_lost(&[], &peers) && is_quorum_lost(&voters(options)?, &peers) {
             let lost = peers.iter().filter(|peer| matches!(peer.status, Status::Waiting(_)));
             tracing::warn!(

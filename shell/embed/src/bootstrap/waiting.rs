@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, LocalOptions};
 /// An unchanged reason is logged this often.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Asks each of `members`, which are names with peer URLs. Also returns why the silent ones did not respond.
+/// Polls the status of `members`, which are names with peer URLs. Also returns the errors of those that did not respond.
 pub(super) fn poll(
     options: &Options,
     members: &[(String, Vec<String>)],
@@ -45,7 +45,7 @@ struct State {
     reason: String,
 }
 
-/// Holds the peer and metrics ports until it is dropped.
+/// Responds on the peer and metrics ports while the member waits. Dropping it frees the ports.
 pub(super) struct WaitingServer {
     state: Arc<Mutex<State>>,
     logged: Option<Instant>,
@@ -71,7 +71,7 @@ impl WaitingServer {
         Ok(server)
     }
 
-    /// For a member that has its data. The peer port stays closed, or the peers would take it for empty.
+    /// Serves only the metrics ports, for a member that has data. A response on the peer port would tell the peers that it has none.
     pub fn for_probes(options: &Options) -> Result<Self, StartError> {
         let mut options = options.clone();
         options.peer_addresses.clear();
@@ -92,12 +92,12 @@ impl WaitingServer {
         Ok(())
     }
 
-    /// Changes what the peers are told.
+    /// Sets the state that is reported to peers.
     pub fn set_waiting(&self, waiting: Waiting) {
         self.state.lock().waiting = waiting;
     }
 
-    /// Changes what the probes are told. Returns whether it is time to log it.
+    /// Sets the reason that is reported to health probes. Returns whether the caller should log it now.
     pub fn set_reason(&mut self, reason: &str) -> bool {
         let is_new = std::mem::replace(&mut self.state.lock().reason, reason.to_owned()) != reason;
         let is_due = is_new || self.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL);

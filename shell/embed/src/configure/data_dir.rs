@@ -1,4 +1,4 @@
-//! What is odd about an existing data directory, without being a reason not to start.
+//! Warnings about an existing data directory. None of them prevents the start.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -16,9 +16,9 @@ pub(crate) fn look_at(directory: &str) {
     }
 }
 
-/// The names of what no member makes, in order.
+/// Returns the sorted names of the unexpected entries in `directory`.
 fn strangers(directory: &Path) -> Vec<String> {
-    // A directory that cannot be read is an error of the start.
+    // Boot reports a directory that cannot be read.
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
     let mut strangers: Vec<_> = names.filter(|name| !OWN.contains(&name.as_str())).collect();
@@ -29,7 +29,7 @@ fn strangers(directory: &Path) -> Vec<String> {
 /// The data, certificates of `--auto-tls`, and what the root of an ext4 volume has.
 const OWN: [&str; 3] = ["member", "fixtures", "lost+found"];
 
-/// What is wrong with the permissions of `directory`, in etcd's words.
+/// Returns Go etcd's warning if the mode of `directory` is not 0700.
 fn permission(directory: &Path) -> Option<String> {
     let mode = std::fs::metadata(directory).ok()?.permissions().mode() & 0o777;
     let letters: String =

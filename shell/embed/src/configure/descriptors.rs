@@ -3,11 +3,11 @@
 use grpc::{ConnectionLimit, Reserve};
 use std::time::Duration;
 
-/// What clients leave to the member. Source: etcd's `embed`, `reservedInternalFDNum`.
+/// The file descriptors that client connections may not use. Source: etcd's `embed`, `reservedInternalFDNum`.
 const NOT_FOR_CLIENTS: u64 = 150;
 
-/// One limit for all listeners of a kind, so that a leak on one kind locks out no other. Together they exceed what there
-/// is; the reserves cover a leak on several at once.
+/// One connection limit for each kind of listener, so that a leak on one kind locks out no other. Their sum exceeds the
+/// process's limit; the reserves cover a leak on several kinds at once.
 pub(crate) struct Budget {
     pub clients: ConnectionLimit,
     pub metrics: ConnectionLimit,
@@ -25,7 +25,7 @@ impl Budget {
     }
 }
 
-/// Each client of a v2 proxy also takes a connection to a member.
+/// Returns the connection limit of a v2 proxy. It is halved, because each client also takes a connection to a member.
 pub(crate) fn v2_proxy_clients(descriptors: u64) -> ConnectionLimit {
     ConnectionLimit::new(
         (descriptors.saturating_sub(NOT_FOR_CLIENTS) / 2).max(descriptors / 4),
@@ -33,7 +33,7 @@ pub(crate) fn v2_proxy_clients(descriptors: u64) -> ConnectionLimit {
     )
 }
 
-/// Between two checks, which cost time when there are many; as in etcd.
+/// The interval between checks, as in etcd. Counting many descriptors is slow.
 const PAUSE: Duration = Duration::from_secs(600);
 
 /// Warns when few file descriptors are left: without any, no new connection is accepted.

@@ -16,10 +16,11 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The options that `config` stands for. Host names are resolved, and only for a member without data.
+/// Builds the options from parsed flags. It loads the TLS and JWT files, and creates the certificates of auto-TLS. The hosts of
+/// the initial cluster are resolved only for a member without data.
 ///
 /// # Errors
-/// In words: an address that cannot be listened on, or an initial cluster that does not fit.
+/// A message for the operator, for example about an invalid listen URL, an unusable TLS file or an inconsistent initial cluster.
 pub fn options(config: &Config) -> Result<Options, String> {
     let boot = boot_config(config)?;
     let (security, to_peers) = Security::new(config)?;
@@ -80,7 +81,7 @@ pub fn options(config: &Config) -> Result<Options, String> {
     })
 }
 
-/// The first of the member's peer addresses that others can reach, if it is to call them from there.
+/// The source address for peer connections with the gate `SetMemberLocalAddr`: the first advertised IP that is not loopback.
 fn source(config: &Config) -> Option<IpAddr> {
     let is_asked = config.settings.gates().is_on("SetMemberLocalAddr");
     let hosts = config.initial_advertise_peer_urls.iter().filter_map(Url::host_port);
@@ -88,7 +89,7 @@ fn source(config: &Config) -> Option<IpAddr> {
     addresses.find(|address| is_asked && !address.is_loopback())
 }
 
-/// The collector of traces, if there is to be one.
+/// The options of distributed tracing, if it is enabled.
 fn tracing(config: &Config) -> Option<spans::Options> {
     let settings = &config.settings;
     settings.bool("enable-distributed-tracing").then(|| spans::Options {
@@ -99,7 +100,7 @@ fn tracing(config: &Config) -> Option<spans::Options> {
     })
 }
 
-/// How clients say who they are (`--auth-token`, `--bcrypt-cost`, `--client-cert-auth`).
+/// How clients authenticate (`--auth-token`, `--bcrypt-cost`, `--client-cert-auth`).
 fn logins(config: &Config) -> Result<LoginSettings, String> {
     let text = config.settings.text("auth-token");
     let (kind, options) = text.split_once(',').unwrap_or((text, ""));
@@ -146,7 +147,7 @@ fn site(config: &Config) -> SiteSettings {
     }
 }
 
-/// The etcd that knows the others, if one is named.
+/// The settings of v3 discovery; `None` without `--discovery-endpoints`.
 fn discovery(config: &Config) -> Result<Option<Discovery>, String> {
     let settings = &config.settings;
     let (endpoints, span) =
@@ -207,14 +208,14 @@ fn discovery_user(user: &str, password: &str) -> Option<client::Credentials> {
     (!name.is_empty()).then(|| client::Credentials::password(name, password))
 }
 
-/// Both must be given for a ping, and the interval is at least 1 s, as in etcd.
+/// The keepalive interval and timeout. As in etcd, zero for either disables pings, and the interval is at least 1 s.
 fn keepalive(config: &Config) -> Option<(Duration, Duration)> {
     let span = |flag| config.settings.duration(flag).as_duration();
     let (interval, timeout) = (span("grpc-keepalive-interval"), span("grpc-keepalive-timeout"));
     (!interval.is_zero() && !timeout.is_zero()).then_some((interval.max(Duration::from_secs(1)), timeout))
 }
 
-/// Zero means the default, as in etcd.
+/// The duration above which a unary RPC is logged as slow. Zero means the default, as in etcd.
 fn slow_call(config: &Config) -> Duration {
     let given = config.settings.duration("warning-unary-request-duration").as_duration();
     if given.is_zero() { Duration::from_millis(300) } else { given }
@@ -238,7 +239,7 @@ fn quota_flag(config: &Config) -> i64 {
     }
 }
 
-/// As in etcd: ten minutes if nothing is said, 100 ms at least.
+/// The interval of watch progress notifications. As in etcd, it is ten minutes by default and at least 100 ms.
 fn progress_interval(config: &Config) -> Duration {
     match config.settings.duration("watch-progress-notify-interval").as_duration() {
         Duration::ZERO => Duration::from_secs(600),
@@ -332,7 +333,7 @@ fn boot_config(config: &Config) -> Result<BootConfig, String> {
     })
 }
 
-/// 0 seconds mean the usual life, as in etcd.
+/// The TTL of simple tokens. Zero means the default, as in etcd.
 fn token_life_ns(config: &Config) -> u64 {
     match config.settings.uint("auth-token-ttl") {
         0 => node::Policy::default().token_life_ns,

@@ -16,14 +16,14 @@ pub enum Address {
     Tcp(SocketAddr),
     /// A unix socket; an existing file of that name is replaced.
     Unix(PathBuf),
-    /// TCP with TLS. With [`Address::Tcp`] of the same address beside it, clients choose.
+    /// TCP with TLS. If the same address is also listed as [`Address::Tcp`], the port accepts both TLS and plain text.
     TcpTls(SocketAddr),
     /// A unix socket with TLS.
     UnixTls(PathBuf),
 }
 
 impl Address {
-    /// The same place, with TLS if this is without, and the reverse.
+    /// Returns the same address with TLS toggled.
     pub(crate) fn twin(&self) -> Self {
         match self.clone() {
             Self::Tcp(address) => Self::TcpTls(address),
@@ -41,58 +41,57 @@ impl Address {
 /// Everything that [`crate::start`] needs, checked by the caller.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The data directory and what is known about the member.
+    /// The data directory, the member's name and initial cluster, and the Raft and storage settings.
     pub boot: node::BootConfig,
     /// Where other members reach this one (`--initial-advertise-peer-urls`).
     pub advertise_peer_urls: Vec<String>,
-    /// How the members of a new cluster find each other, if that is not said in [`node::BootConfig::initial_cluster`], which
-    /// has this one alone then.
+    /// v3 discovery. If set, [`node::BootConfig::initial_cluster`] lists only this member, and discovery finds the others.
     pub discovery: Option<Discovery>,
-    /// `--initial-cluster-state existing`: a new member asks the others who it is.
+    /// `--initial-cluster-state existing`: a new member gets its ID and the cluster's from its peers.
     pub joins_existing: bool,
     /// Client listeners.
     pub client_addresses: Vec<Address>,
-    /// Listeners for clients that speak HTTP (`--listen-client-http-urls`); the others serve gRPC only if there are any.
+    /// HTTP-only client listeners (`--listen-client-http-urls`). If there are any, `client_addresses` serve only gRPC.
     pub client_http_addresses: Vec<Address>,
-    /// Listeners for metrics and health alone.
+    /// Listeners that serve only metrics and health checks (`--listen-metrics-urls`).
     pub monitoring_addresses: Vec<Address>,
     /// Peer listeners.
     pub peer_addresses: Vec<Address>,
-    /// For listeners with TLS.
+    /// The TLS configuration of the listeners.
     pub security: Security,
-    /// `--socket-reuse-port` and `--socket-reuse-address`.
+    /// Whether listeners set `SO_REUSEPORT` (`--socket-reuse-port`).
     pub reuse_port: bool,
-    /// What requests are checked against.
+    /// Request size limits, timeouts and the backend quota.
     pub limits: shared::Limits,
-    /// When streams with other members are given up (`--raft-read-timeout`, `--raft-write-timeout`).
+    /// The timeouts of peer streams (`--raft-read-timeout`, `--raft-write-timeout`).
     pub peer_timeouts: rafthttp::PeerTimeouts,
-    /// How clients say who they are.
+    /// How clients authenticate: the token type, the bcrypt cost and client certificates.
     pub logins: shared::LoginSettings,
-    /// Who may use the client listeners, and what they tell.
+    /// The HTTP settings of the client listeners: CORS, allowed hosts, the gRPC gateway, debug pages and custom handlers.
     pub site: etcdhttp::SiteSettings,
     /// Further gRPC services, and oxetcd-only flags.
     pub extensions: Extensions,
-    /// Silence after which a client is asked whether it is there (`--grpc-keepalive-interval`), and how long its response may
-    /// take (`--grpc-keepalive-timeout`); none never asks.
+    /// How long a client may be silent before it is pinged (`--grpc-keepalive-interval`), and the timeout of that ping
+    /// (`--grpc-keepalive-timeout`). `None` disables pings.
     pub keepalive: Option<(Duration, Duration)>,
-    /// Least time between pings of a client (`--grpc-keepalive-min-time`).
+    /// The minimum interval between a client's pings (`--grpc-keepalive-min-time`).
     pub ping_interval_min: Duration,
-    /// Whether calls are timed (`--metrics=extensive`).
+    /// Whether RPC latency histograms are recorded (`--metrics=extensive`).
     pub times_calls: bool,
-    /// Who is told of calls (`--enable-distributed-tracing`).
+    /// Where RPC traces are exported (`--enable-distributed-tracing`); `None` disables tracing.
     pub tracing: Option<spans::Options>,
     /// Streams that one connection may have open (`--max-concurrent-streams`).
     pub concurrent_streams_max: u32,
-    /// Looks for corruption.
+    /// Which corruption checks run.
     pub corruption_checks: CorruptionChecks,
-    /// Bytes that a defragmentation at the start must give back (`--bootstrap-defrag-threshold-megabytes`); 0: none is made.
+    /// The member defragments at startup if that frees at least this many bytes (`--bootstrap-defrag-threshold-megabytes`). 0 disables it.
     pub defragments_from: u64,
     /// Pause between two batches of a compaction (`--compaction-sleep-interval`).
     pub compaction_pause: Duration,
-    /// Threads that serve the network.
+    /// The number of threads that serve clients (`--network-threads`).
     pub net_threads: NonZeroUsize,
-    /// `--unsafe-no-fsync`.
+    /// Disables fsync, so a power failure can lose acknowledged writes (`--unsafe-no-fsync`).
     pub never_sync: bool,
-    /// Keep the pages of the database in memory once they were read.
+    /// Whether backend pages are locked in memory once they have been read (`--memory-mlock`).
     pub locks_pages: bool,
 }

@@ -5,7 +5,7 @@ use config::Config;
 use service::overload::Overload;
 use shared::Member;
 
-/// `None` is no limit.
+/// The memory budget, lease limit and rate limits of clients. `None` means no limit.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClientLimits {
     /// The memory limit that the defaults derive from.
@@ -61,7 +61,7 @@ impl ClientLimits {
         Overload::new(clients, buffer)
     }
 
-    /// Follows a new memory limit with all that derives from it. `buffer` has the limits that the member booted with.
+    /// Applies a new memory limit to the budget and buffers that derive from it. `buffer` has the limits that the member booted with.
     pub fn resize(&mut self, memory_bytes: u64, member: &Member, buffer: backend::Limits) {
         tracing::info!(
             "from-bytes" = self.memory_bytes,
@@ -104,7 +104,7 @@ impl ClientLimits {
         }
     }
 
-    /// A backend commit holds its buffer a second time, as pages.
+    /// Returns the write buffer's limits. They are a small part of the budget, because a commit holds the buffer again as pages.
     pub fn buffer_limits(&self) -> backend::Limits {
         let default = backend::Limits::default();
         let part =

@@ -1,4 +1,4 @@
-//! What the flags of certificates amount to.
+//! Builds the TLS configuration from the flags.
 
 use config::{Config, Scheme, Url};
 use log::Json;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tls::{Allowed, ClientAuthentication, Identity, Parameters, Role, Trust, self_signed};
 
-/// How listeners encrypt.
+/// The TLS configuration of a member's listeners.
 #[derive(Clone, Debug, Default)]
 pub struct Security {
     /// For listeners that serve clients, or metrics.
@@ -16,11 +16,11 @@ pub struct Security {
 }
 
 impl Security {
-    /// Reads the files that `config` names, and makes those of `--auto-tls` and `--peer-auto-tls`. With it comes what
-    /// connects to other members, if the flags say anything about it.
+    /// Loads the TLS files that `config` names, and creates those of `--auto-tls` and `--peer-auto-tls`. Also returns the TLS
+    /// client for dialing peers, if peer TLS is configured.
     ///
     /// # Errors
-    /// In words: files that cannot be used, flags that do not go together.
+    /// A file is unusable, or flags conflict.
     pub(crate) fn new(config: &Config) -> Result<(Self, Option<Arc<tls::Client>>), String> {
         Flags::clients(config).check_conflicts()?;
         Flags::peers(config).check_conflicts()?;
@@ -97,13 +97,13 @@ impl ProxySecurity {
     }
 }
 
-/// The flags about either clients or other members.
+/// The TLS flags for either clients or peers.
 struct Flags<'a> {
     config: &'a Config,
     role: Role,
     certificate: &'a str,
     key: &'a str,
-    /// The pair for connections of our own, perhaps empty.
+    /// The client certificate and key for outgoing connections; may be empty.
     own_certificate: &'a str,
     own_key: &'a str,
     authorities: &'a str,
@@ -116,9 +116,9 @@ struct Flags<'a> {
     automatic_directory: &'static str,
 }
 
-/// What they name.
+/// The TLS options for incoming and outgoing connections.
 struct Files {
-    /// Nothing if no listener needs it.
+    /// `None` without a TLS listener or a certificate.
     server: Option<tls::ServerOptions>,
     client: tls::ClientOptions,
 }
@@ -162,7 +162,7 @@ impl<'a> Flags<'a> {
         }
     }
 
-    /// What the flags name, for listeners on `urls`; `None` if they name nothing.
+    /// Builds the TLS options for listeners on `urls`; `None` if the flags configure no TLS.
     fn files(&self, urls: impl Iterator<Item = &'a Url> + Clone) -> Result<Option<Files>, tls::Error> {
         let settings = &self.config.settings;
         let parameters = Parameters::new(
@@ -229,7 +229,7 @@ impl<'a> Flags<'a> {
             },
             allowed: allowed.clone(),
             parameters: parameters.clone(),
-            // Asked for `h2`, Go's members agree and then do not speak it.
+            // No ALPN: Go etcd's peer port would negotiate `h2` and then not speak it.
             protocol: None,
         };
         let server = identity.filter(|_| is_needed).map(|identity| tls::ServerOptions {

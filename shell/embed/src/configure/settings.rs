@@ -11,7 +11,7 @@ use node::{CatchUpLimits, Features, ScrubPace};
 
 #[derive(Clone, Default)]
 pub(crate) struct Settings {
-    /// What the runtime is given.
+    /// The settings for `node::Runtime`.
     pub features: Features,
     /// The names and peer URLs in `--initial-cluster`, if it parses. `BootConfig` has them only for an empty directory.
     pub listed: Vec<(String, Vec<String>)>,
@@ -100,7 +100,7 @@ impl Settings {
 fn catch_up_limits(config: &Config) -> Option<CatchUpLimits> {
     let mut limits = CatchUpLimits::default();
     limits.bytes_max = config.settings.uint("catch-up-max-bytes");
-    // An operator who has lowered etcd's default wants a short log.
+    // An operator who has lowered `--snapshot-catchup-entries` wants a short Raft log.
     let is_wanted = config.snapshot_catchup_entries >= 5000 || config.settings.is_given("catch-up-max-bytes");
     (is_wanted && limits.bytes_max > 0).then_some(limits)
 }

@@ -44,13 +44,14 @@ impl BackendQueue {
         let _outdated = self.newest_file.lock().replace(file);
     }
 
-    /// Ends the thread once the step in progress is done; tasks that wait are dropped.
+    /// Stops the thread after the step in progress. Queued tasks are dropped, as in a crash: the next boot replays the WAL.
     pub(crate) fn stop(&self) {
         self.state.lock().stops = true;
         self.wakeup.notify_one();
     }
 
-    /// Takes what waits; sleeps for at most `timeout` (`None`: for ever) if there is nothing. False: stop.
+    /// Submits the queued tasks to `writer`. If there are none, it first waits up to `timeout` (`None`: indefinitely). Returns
+    /// false if the thread must stop.
     fn wait(&self, timeout: Option<Duration>, writer: &mut Writer, times: &mut Times<'_>) -> bool {
         let mut state = self.state.lock();
         if state.tasks.is_empty() && !state.stops {
@@ -68,7 +69,7 @@ impl BackendQueue {
     }
 }
 
-/// Starts the thread. `pause` is the rest between two batches of a compaction.
+/// Starts the thread. It sleeps for `pause` between two batches of a compaction.
 pub(crate) fn spawn(
     mut writer: Writer,
     queue: Arc<BackendQueue>,
@@ -101,7 +102,7 @@ pub(crate) fn spawn(
                     times.ended(&event);
                     member.stats.debugging.pinned_states.set(writer.pinned_states().unwrap_or(1) as u64);
                     member.proposer.push(ToNode::Backend(node::BackendEvent(event)));
-                    // Commits go between the parts of long work, also when that does not rest.
+                    // Take new tasks after each event, so that commits run between compaction batches even without a pause.
                     queue.wait(Some(Duration::ZERO), &mut writer, &mut times)
                 }
                 WriterStep::Pause => {
@@ -125,7 +126,7 @@ pub(crate) fn spawn(
     })
 }
 
-/// When the writer's work began, for operators, and its fail points, for tests.
+/// Times the writer's tasks for metrics and the server log, and triggers its fail points.
 struct Times<'a> {
     points: WriterPoints,
     stats: &'a BackendStats,
@@ -135,9 +136,9 @@ struct Times<'a> {
     on_disk: Duration,
     /// When the step in progress began.
     step: Instant,
-    /// When defragmentations were asked for that have not ended.
+    /// When each unfinished defragmentation was submitted.
     defragmentations: VecDeque<Instant>,
-    /// The same of compactions.
+    /// When each unfinished compaction was submitted.
     compactions: VecDeque<Instant>,
 }
 
@@ -155,7 +156,7 @@ impl<'a> Times<'a> {
         }
     }
 
-    /// A task was taken.
+    /// Records that `task` is submitted to the writer.
     fn taken(&mut self, task: &Task) {
         self.points.taken(task);
         match task {
@@ -169,13 +170,13 @@ impl<'a> Times<'a> {
         self.count_open();
     }
 
-    /// The writer goes on after it had nothing to do.
+    /// Restarts the step's timers, so that they exclude the wait for tasks.
     fn work_begins(&mut self) {
         self.on_disk = Duration::ZERO;
         self.step = Instant::now();
     }
 
-    /// A step has led to `event`, and the next one begins.
+    /// Records the step that produced `event`, and starts timing the next one.
     fn ended(&mut self, event: &Event) {
         let step = nanoseconds(self.step.elapsed());
         let mut took = Duration::ZERO;

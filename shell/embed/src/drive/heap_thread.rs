@@ -1,8 +1,8 @@
 //! Follows the memory limit, keeps the budget within what the process has left, and returns freed memory to the kernel while
 //! its memory grows.
 //!
-//! The allocator keeps freed pages for ten seconds, and for each thread. Under a load of large requests that is as much again
-//! as the memory budget.
+//! The allocator keeps freed pages for ten seconds, separately for each thread. Under a load of large requests, those pages can
+//! add up to the size of the memory budget.
 
 use crate::Options;
 use shared::Member;
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::Wake;
 use std::time::{Duration, Instant};
 
-/// Of all members of the process, which has one heap.
+/// Wakes the heap threads of all members in the process, because they share one heap.
 static SIGNALS: Mutex<Vec<Weak<Signal>>> = Mutex::new(Vec::new());
 static RECEIVED_BYTES: AtomicU64 = AtomicU64::new(0);
 static OWNS_PROCESS: AtomicBool = AtomicBool::new(false);
@@ -22,7 +22,7 @@ pub(crate) fn own_process() {
     OWNS_PROCESS.store(true, Relaxed);
 }
 
-/// Starts the thread, which only polls the limit while little is reserved, and ends with the member.
+/// Starts the thread, which exits with the member. It wakes when memory use grows, and periodically to poll the limit.
 pub(crate) fn spawn(member: &Arc<Member>, options: &Options) -> std::io::Result<()> {
     let (clients, member) = (&member.overload.clients, Arc::downgrade(member));
     if clients.budget().bytes().is_none() {
@@ -84,13 +84,13 @@ pub(crate) fn spawn(member: &Arc<Member>, options: &Options) -> std::io::Result<
     unwind::spawn_thread("heap", follow).map(drop)
 }
 
-/// What a compaction or a hash will take. A full member must still be able to run them.
+/// The memory that a compaction or a hash needs. A member whose memory is full must still be able to run them.
 fn compaction_bytes(member: &Weak<Member>) -> u64 {
     let view = member.upgrade().and_then(|member| member.view());
     view.map_or(0, |view| (view.state.store.index().len() * size_of::<types::Revision>()) as u64)
 }
 
-/// Counts proposals and entries from a peer. Memory grows by them although no client holds any.
+/// Counts the bytes of proposals and of entries from peers, and wakes the heap threads. They take memory that no client has reserved.
 pub(crate) fn note_received(input: &node::Input) {
     let bytes = match input {
         node::Input::Propose { data, .. } => data.len(),
@@ -105,7 +105,7 @@ pub(crate) fn note_received(input: &node::Input) {
     }
 }
 
-/// Runs a boot or a snapshot install, which frees several times the memory that it keeps.
+/// Runs `work` while another thread purges the heap. A boot or a snapshot install frees several times the memory that it keeps.
 pub(crate) fn while_purging<T>(work: impl FnOnce() -> T) -> T {
     let (_running, ended) = sync_channel::<()>(0);
     let purge = move || {
@@ -119,7 +119,7 @@ pub(crate) fn while_purging<T>(work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Purges if the memory has grown by `slack_bytes` since it was at `floor`. Returns what it is then.
+/// Purges the heap if anonymous memory exceeds `floor` by more than `slack_bytes`. Returns the anonymous memory afterwards.
 fn purge_above(floor: &mut u64, slack_bytes: u64) -> u64 {
     let anonymous = os::memory::anonymous_bytes();
     *floor = anonymous.min(*floor);
@@ -140,8 +140,9 @@ impl Wake for Signal {
 }
 
 const SIGNAL_BYTES: u64 = 256 << 10;
-/// Between two checks.
+/// The minimum interval between two checks.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Between two checks without growth, and two of the limit. A write to a full member waits longer.
+/// The interval between checks while memory does not grow, and between polls of the limit. A write to a member whose memory is
+/// full waits longer than this.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
-/// After a pass more writes are likely, and a crash should find few that are not summarized.
+/// The pause after recent work. More writes are likely then, and a crash should leave few of them outside the index file.
 const ACTIVE_PAUSE: Duration = Duration::from_millis(100);
 const ERROR_PAUSE: Duration = Duration::from_secs(60);
 

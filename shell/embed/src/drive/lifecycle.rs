@@ -1,4 +1,4 @@
-//! What surrounds each boot of the runtime: the threads of its writer, its scrub and its index file.
+//! Opens the runtime, and starts and stops the threads of each boot: the backend's writer, the scrub and the index file's writer.
 
 use crate::bootstrap::joining::Introduction;
 use crate::configure::options::Options;
@@ -110,7 +110,7 @@ struct WriterThread {
 impl Drop for WriterThread {
     fn drop(&mut self) {
         self.queue.stop();
-        // Its own panic was reported to the scope.
+        // A panic of that thread has already been reported to the scope.
         drop(self.thread.take().map(JoinHandle::join));
     }
 }

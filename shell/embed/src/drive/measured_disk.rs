@@ -21,7 +21,7 @@ pub(crate) struct MeasuredDisk {
 }
 
 impl MeasuredDisk {
-    /// `disk`, counted in `stats`.
+    /// Wraps `disk`, and records its timings in `stats`.
     pub fn new(disk: Arc<dyn Disk>, stats: Arc<LogStats>) -> Self {
         Self {
             disk,
@@ -42,7 +42,7 @@ impl MeasuredDisk {
     }
 }
 
-/// What a file belongs to.
+/// The kind of a timed file: a WAL segment or a `.snap` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Part {
     Log,
@@ -50,7 +50,7 @@ enum Part {
 }
 
 impl Part {
-    /// What `path` belongs to, if that is timed. A segment of the WAL is made under the name `N.tmp`.
+    /// Returns the kind of `path`, or `None` if it is not timed. A WAL segment is created under the name `N.tmp`.
     fn of(path: &Path) -> Option<Self> {
         match path.extension()?.to_str()? {
             "wal" | "tmp" => Some(Self::Log),

@@ -17,11 +17,11 @@ use types::{MemberId, Version};
 use v3rpc::Local;
 use vfs::Disk;
 
-/// How often a leader asks the others for their releases, as in etcd.
+/// How often a leader polls its peers' versions, as in etcd.
 const RELEASES_PAUSE: Duration = Duration::from_secs(4);
-/// The same before the cluster has a version.
+/// How often every member polls them until the cluster version is decided.
 const UNSETTLED_PAUSE: Duration = Duration::from_millis(200);
-/// How long a change of who leads may go unnoticed.
+/// How often the polling task checks whether this member has become the leader.
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
 thread_local! {
@@ -36,19 +36,19 @@ pub(crate) fn transport() -> Rc<Transport> {
     TRANSPORT.with_borrow(Clone::clone).expect("it is there before anything is served")
 }
 
-/// Tells `node` the releases that its peers have named; only on the Raft thread.
+/// Passes the releases that peers have reported to `node`. Call it only on the Raft thread.
 pub(crate) fn tell_releases(node: &mut node::Member) {
     RELEASES.with_borrow(|releases| node.set_peer_releases(releases.as_slice()));
 }
 
-/// The thread with everything about other members.
+/// The Raft thread, and the mailbox of its peer transport.
 pub(crate) struct Peers {
     pub pool: NetPool,
     pub orders: Mailbox<ToPeers>,
 }
 
 impl Peers {
-    /// Starts the thread, which knows `acquaintances` from the start on.
+    /// Starts the thread. `acquaintances` are the peers that the transport must know before the Raft log names them.
     ///
     /// # Errors
     /// [`StartError::Net`].
@@ -97,7 +97,7 @@ impl Peers {
         Ok(Self { pool, orders })
     }
 
-    /// Answers other members on `listeners`; `local` is the thread's access to the member.
+    /// Serves peer requests on `listeners`; `local` is the thread's access to the member.
     ///
     /// # Errors
     /// [`StartError::Net`].
@@ -141,7 +141,7 @@ async fn answer(mut request: HttpRequest, connection: Rc<HttpConnection>, local:
     }
 }
 
-/// Asks the others for their releases as long as the cluster has no version, and later while this member leads.
+/// Polls the peers' versions until the cluster version is decided, and after that while this member leads.
 async fn watch_releases(transport: Rc<Transport>, member: Arc<Member>) {
     let mut asked_at: Option<tokio::time::Instant> = None;
     let mut is_settled = false;
@@ -171,7 +171,7 @@ async fn watch_releases(transport: Rc<Transport>, member: Arc<Member>) {
             }
         };
         let (lowest, is_complete) = lowest_release_with(transport.client(), urls, failed).await;
-        // Peers that reject this member, or cannot be reached from here, may still reach it.
+        // If no peer responded, use the versions that peers have sent with their own requests.
         let lowest = lowest.or_else(|| transport.lowest_caller());
         if let Some(lowest) = lowest {
             member.proposer.push(ToNode::FromPeers(Input::Releases { lowest, is_complete }, None));

@@ -32,25 +32,25 @@ use tokio::time::Sleep;
 use types::RequestId;
 use v3rpc::ToNet;
 
-/// What the thread tells the one that started it.
+/// A lifecycle event that the Raft or WAL thread sends to `Running`.
 #[derive(Debug)]
 pub(crate) enum Notice {
-    /// Clients may come.
+    /// The member is ready to serve clients.
     Ready,
-    /// The fence that the directory had at the start is lifted, or it stays.
+    /// The result of reviewing a fenced data directory: `Ok` if the fence was lifted.
     Fence(Result<(), BootError>),
-    /// It has applied its own removal, and ends soon.
+    /// The member has applied its own removal, and will stop soon.
     Leaving,
-    /// It has ended.
+    /// The member has stopped.
     Ended(Ended),
 }
 
-/// What the thread works with, besides the member itself.
+/// The configuration and channels of the Raft loop, which outlast each boot.
 pub(crate) struct Driver {
     pub config: BootConfig,
     pub workers: WorkerSettings,
     pub member: Arc<Member>,
-    /// For a repair, which does not run on the Raft thread.
+    /// Sends to peers during a repair, which does not run on the Raft thread.
     pub peers: Mailbox<ToPeers>,
     pub mailboxes: Vec<Mailbox<ToNet>>,
     pub notices: Sender<Notice>,
@@ -69,7 +69,7 @@ pub(crate) struct RaftLoop {
     /// The members as the transport knows them.
     cluster: Option<Arc<Cluster>>,
     wake_at: Option<u64>,
-    /// Net threads with watchers.
+    /// For each network thread, whether it has watchers and so needs every view.
     shows_views: Vec<bool>,
     /// A view that these threads have not been sent yet: it goes with the replies, so that they are woken once.
     unshown: Option<Arc<View>>,
@@ -77,10 +77,10 @@ pub(crate) struct RaftLoop {
     pub install: SnapshotInstall,
 }
 
-/// Why the Raft thread gives the runtime back.
+/// Why the Raft thread returns the runtime to the WAL thread.
 pub(crate) enum Pause {
     Ended(Ended),
-    /// It has blocking work to do before its next boot.
+    /// The runtime has blocking work to do before its next boot, such as a snapshot install or a repair.
     Recover,
 }
 
@@ -102,9 +102,9 @@ impl RaftLoop {
         }
     }
 
-    /// Drops what belongs to a boot whose threads have stopped.
+    /// Fails the pending requests and drops the backend events of a boot whose threads have stopped (contract C6).
     pub fn forget_boot(&mut self, runtime: &mut Runtime) {
-        // Whether they were done is not known here any more.
+        // The outcome of pending writes is unknown. Their clients get a timeout error, which is not retryable (contract C26).
         self.refuse_all(&Failure::LeaderChanged);
         self.wake_at = None;
         self.apply_metrics.renew();
@@ -137,7 +137,7 @@ impl RaftLoop {
                     Action::Output(Output::Backend(task)) => workers.backend().push(task),
                     Action::Output(output) => self.perform(output, runtime, wal, &mut began).await?,
                     Action::Standing(standing) => self.set_standing(standing),
-                    // That thread is gone only when the member ends.
+                    // The receiving thread is gone only if the member is stopping.
                     Action::CompareHashes(request) => drop(self.driver.hashes.push(request)),
                     Action::Recover(_) => return Ok(Pause::Recover),
                     Action::End(end) => return Ok(Pause::Ended(ended(end))),
@@ -156,7 +156,7 @@ impl RaftLoop {
         }
     }
 
-    /// Performs an output of the pass that `began` then, and notes when the next one does.
+    /// Performs one output. `began` is the start of the current pass, for apply timings; this resets it when a new pass starts.
     async fn perform(
         &mut self,
         output: Output,
@@ -169,7 +169,7 @@ impl RaftLoop {
                 self.show_view();
                 let is_alone = node_of(runtime).raft().progress().len() == 1;
                 if wal.submit(target, is_alone) {
-                    // What queued meanwhile goes into the next batch.
+                    // The fsync ran inline. Collect the requests that arrived meanwhile for the next batch.
                     run_other_tasks().await;
                     self.take_messages(runtime)?;
                     *began = Instant::now();
@@ -199,6 +199,7 @@ impl RaftLoop {
             }
             Output::Replies(replies) => self.deliver(replies),
             Output::ReadsReady(ids) => self.let_read(ids),
+            // Sending during an fsync is safe: core holds back each message that depends on it (contract C3).
             Output::Send(messages) => {
                 fail_points::sends(&messages);
                 let interval = Duration::from_nanos(self.driver.config.timing.tick_ns);
@@ -207,7 +208,7 @@ impl RaftLoop {
                 transport().obey(ToPeers::Send(messages));
                 // The sockets are written before apply or a WAL write can delay them.
                 run_other_tasks().await;
-                // As in etcd also when there is nothing to save: a leader that sleeps there has to fall silent.
+                // As in etcd, this point is reached even with nothing to save, so that a sleep here stops a leader's heartbeats.
                 reach("raftBeforeSave");
             }
             Output::SendSnapshot(snapshot) => transport().obey(ToPeers::Snapshot(snapshot)),
@@ -222,7 +223,7 @@ impl RaftLoop {
                 {
                     self.apply_metrics.paused(began.elapsed());
                 }
-                // Other tasks run between two parts of long work, and Raft ticks after their messages.
+                // Yield between two steps of long work, and handle the peers' messages before Raft ticks (contract C13).
                 self.show_view();
                 tokio::task::yield_now().await;
                 self.take_messages(runtime)?;
@@ -236,7 +237,7 @@ impl RaftLoop {
         Ok(())
     }
 
-    /// Logs what happened in the pass that `began` then.
+    /// Logs the runtime's pending events. `began` is the start of the pass that produced them.
     pub fn log_events(&mut self, runtime: &mut Runtime, began: Instant) {
         while let Some(event) = runtime.poll_event() {
             let Driver { member, config, notices, .. } = &self.driver;
@@ -271,7 +272,7 @@ impl RaftLoop {
         self.unshown = Some(view).filter(|_| self.shows_views.contains(&true));
     }
 
-    /// Sends a view that waits for replies to go with.
+    /// Sends the pending view to the network threads now, without waiting for replies to batch it with.
     fn show_view(&mut self) {
         if self.unshown.is_some() {
             self.deliver(Vec::new());
@@ -283,7 +284,7 @@ impl RaftLoop {
         // A queue that is never empty must not keep the sockets waiting.
         run_other_tasks().await;
         let now = os::clock::monotonic_ns();
-        // That time may have come since the member last read the clock, and it will not ask again.
+        // The wake-up may have become due since the member last read the clock, and the member requests it only once.
         if self.wake_at.take_if(|at| *at <= now).is_some() {
             return;
         }
@@ -303,13 +304,14 @@ impl RaftLoop {
         .await;
     }
 
-    /// Hands over what waits in the queue.
+    /// Passes the queued inputs to the runtime without waiting. Fails if another thread has failed.
     fn take_messages(&mut self, runtime: &mut Runtime) -> Result<(), String> {
         peers::tell_releases(node_of(runtime));
         self.take_inputs(Duration::ZERO, runtime).map_or(Ok(()), Err)
     }
 
-    /// Passes on the queue, after waiting up to `timeout` if it is empty. Returns the panic of another thread.
+    /// Passes the queued inputs to the runtime, after waiting up to `timeout` if there are none. Returns the panic or fatal
+    /// error of another thread, if one was queued.
     pub fn take_inputs(&mut self, timeout: Duration, runtime: &mut Runtime) -> Option<String> {
         let Self { driver, waiting, taken, completions, shows_views, .. } = self;
         driver.member.proposer.wait(Some(timeout), false, taken);
@@ -339,7 +341,7 @@ impl RaftLoop {
                 ToNode::ShowViews { thread, is_shown } => {
                     shows_views[thread] = is_shown;
                     if let Some(view) = driver.member.view().filter(|_| is_shown) {
-                        // A net thread is gone only when the member ends.
+                        // A network thread is gone only if the member is stopping.
                         let _ = driver.mailboxes[thread].push(ToNet::View(view));
                     }
                     continue;
@@ -372,7 +374,8 @@ impl RaftLoop {
         failure
     }
 
-    /// Completes waiting handlers: one batch and one wake-up for each net thread (contract C12).
+    /// Completes waiting handlers: one batch and one wake-up for each network thread (contract C12). The pending view goes
+    /// first, so watchers get it before the responses are sent (contract C5).
     pub fn deliver(&mut self, replies: Vec<Reply>) {
         let view = self.unshown.take();
         let first = |shows: &bool| view.clone().filter(|_| *shows).map(ToNet::View).into_iter().collect();
@@ -384,7 +387,7 @@ impl RaftLoop {
             }
         }
         for (mailbox, batch) in self.driver.mailboxes.iter().zip(batches) {
-            // A net thread is gone only when the member ends.
+            // A network thread is gone only if the member is stopping.
             let _ = mailbox.push_batch(batch);
         }
     }

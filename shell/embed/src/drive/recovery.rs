@@ -45,7 +45,7 @@ pub(crate) fn until_booted(
                 _ => unreachable!("only a running member asks for more"),
             }
         }
-        // The only failure that comes this way is a panic.
+        // Another thread has panicked or hit a fatal error.
         if let Some(panic) =
             raft_loop.take_inputs(Duration::from_nanos(wake_at.saturating_sub(monotonic_ns())), &mut runtime)
         {
@@ -54,7 +54,7 @@ pub(crate) fn until_booted(
     }
 }
 
-/// How the library's callers are told of an end.
+/// Converts the runtime's reason for stopping to the public type.
 pub(crate) fn ended(end: End) -> Ended {
     match end {
         End::Stopped => Ended::Stopped,

@@ -12,7 +12,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 pub(crate) struct TimedThread(Option<(Sender<()>, JoinHandle<()>)>);
 
 impl TimedThread {
-    /// `work` gets a function that pauses, and that returns false when the thread is to end.
+    /// Starts a thread that runs `work`. Its argument sleeps for a given time, and returns false once the thread must exit.
     pub fn spawn(
         name: &str,
         work: impl FnOnce(&dyn Fn(Duration) -> bool) + Send + 'static,
@@ -29,7 +29,7 @@ impl Drop for TimedThread {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.0.take() {
             drop(stop);
-            // Its own panic was reported to the scope.
+            // A panic of that thread has already been reported to the scope.
             drop(thread.join());
         }
     }

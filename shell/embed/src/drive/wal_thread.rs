@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use unwind::Scope;
 use vfs::{Disk, Effect};
 
-/// Above this the two thread hops of an fsync do not matter.
+/// A sole member fsyncs inline while its disk is faster than this. On a slower disk, two thread switches are negligible.
 const FAST_FSYNC: Duration = Duration::from_millis(2);
 
 /// Starts the thread, and its task on the thread of `raft`.
@@ -49,6 +49,7 @@ fn supervise(driver: Driver, runtime: Runtime, loans: &Mailbox<Loan>) -> Ended {
             Ok((runtime, workers)) => lend(Boot { raft_loop, workers, runtime, pause: None }, loans),
             Err(ended) => break ended,
         };
+        // Join the backend's writer before a recovery replaces its file or the runtime closes it (contract C6).
         drop(boot.workers);
         (raft_loop, runtime) = (boot.raft_loop, boot.runtime);
         match boot.pause {
@@ -64,7 +65,8 @@ fn supervise(driver: Driver, runtime: Runtime, loans: &Mailbox<Loan>) -> Ended {
     ended
 }
 
-/// Has the Raft thread run `boot` to its end.
+/// Lends `boot` to the Raft thread, and performs its fsyncs until it comes back. The fsyncs and the return share one queue, so
+/// no fsync is in flight when this returns.
 fn lend(boot: Boot, loans: &Mailbox<Loan>) -> Boot {
     let Driver { member, workers, .. } = &boot.raft_loop.driver;
     let disk = Arc::new(WalDisk { disk: workers.disk.clone(), member: member.clone(), is_fast: true.into() });
@@ -85,7 +87,7 @@ fn lend(boot: Boot, loans: &Mailbox<Loan>) -> Boot {
 /// A member from one boot to its `pause`.
 struct Boot {
     raft_loop: RaftLoop,
-    /// Dropped before the runtime.
+    /// Declared before `runtime`, so that the backend's writer stops while the WAL is still locked.
     workers: Workers,
     runtime: Runtime,
     pause: Option<Pause>,
@@ -128,8 +130,8 @@ pub(crate) struct WalQueue {
 }
 
 impl WalQueue {
-    /// Has `effect` performed, and its result queued for the member. Returns whether that has happened already: a member
-    /// that `is_alone` has no heartbeats to delay, and fsyncs inline while its disk is fast.
+    /// Performs `effect` or sends it to the WAL thread; either way its result is queued for the member. Returns whether it ran
+    /// inline: a member that `is_alone` has no heartbeats to delay, and fsyncs inline while its disk is fast (contract C12).
     pub fn submit(&self, effect: Effect, is_alone: bool) -> bool {
         let is_inline = is_alone && self.disk.is_fast.load(Ordering::Relaxed);
         if is_inline {
@@ -151,7 +153,7 @@ impl WalDisk {
     fn perform(&self, effect: Effect) {
         let (began, is_fsync) = (Instant::now(), matches!(effect, Effect::SyncData(_)));
         let result = effect.perform(&*self.disk);
-        // It holds the file open, and with it a lock that the job may take again.
+        // Drop the effect before reporting completion: it keeps the file open, and with it a lock that the job may take again.
         drop(effect);
         let took = began.elapsed();
         self.is_fast.store(took < FAST_FSYNC, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! How tests set fail points: variables of the environment, and HTTP as gofail speaks it.
+//! How tests set fail points: gofail's environment variables and HTTP API.
 
 use super::{ANSWERING, ARE_BUILT, NAMES, SET, terms::Terms};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -10,10 +10,10 @@ const REQUEST_BYTES_MAX: u64 = 64 << 10;
 /// How long a client may take to send it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sets what `GOFAIL_FAILPOINTS` says (`POINT=TERMS;...`), and takes requests at the address in `GOFAIL_HTTP`.
+/// Sets the points in `GOFAIL_FAILPOINTS` (`POINT=TERMS;...`), and serves the HTTP API at the address in `GOFAIL_HTTP`.
 ///
 /// # Errors
-/// In words, if one of them is of no use.
+/// A variable is malformed, or the address cannot be bound.
 pub(crate) fn start(env: &[(String, String)]) -> Result<(), String> {
     if !ARE_BUILT {
         return Ok(());
@@ -31,7 +31,7 @@ pub(crate) fn start(env: &[(String, String)]) -> Result<(), String> {
     unwind::spawn_thread("failpoints", serve).map(drop).map_err(failed)
 }
 
-/// Sets several points: `POINT=TERMS;POINT=TERMS`. Unknown ones are passed over, as by gofail.
+/// Sets several points: `POINT=TERMS;POINT=TERMS`. Unknown ones are ignored, as in gofail.
 fn set_all(text: &str) -> Result<(), String> {
     for part in text.split(';').filter(|part| !part.is_empty()) {
         let (name, terms) = part.split_once('=').ok_or_else(|| format!("bad failpoint {part:?}"))?;
@@ -49,7 +49,7 @@ fn set(name: &str, terms: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// A status and what is said with it.
+/// An HTTP status and the response body.
 type Answer = (&'static str, String);
 
 fn serve(stream: TcpStream) -> std::io::Result<()> {

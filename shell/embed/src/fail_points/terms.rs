@@ -7,18 +7,18 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Act {
     Nothing,
-    /// The place takes this value, if it can take one.
+    /// Returns this value to the code at the point, which may ignore it.
     Return(String),
     Sleep(Duration),
     Print,
-    /// The program ends.
+    /// The process exits.
     Panic,
 }
 
 /// When a term applies.
 #[derive(Clone, Debug, PartialEq)]
 enum Limit {
-    /// So many times more.
+    /// This many more times.
     Times(u64),
     Percent(f64),
 }
@@ -49,21 +49,21 @@ struct Term {
 /// The terms of one point: the first that applies is what happens.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Terms {
-    /// As they were given.
+    /// The terms as the test wrote them.
     pub text: String,
-    /// How often one has applied.
+    /// How many times a term has applied.
     pub count: u64,
     terms: Vec<Term>,
 }
 
 impl Terms {
-    /// Reads `text`; nothing if it is malformed.
+    /// Parses `text`; `None` if it is malformed.
     pub fn parse(text: &str) -> Option<Self> {
         let terms = text.split("->").map(parse_term).collect::<Option<_>>()?;
         Some(Self { text: text.to_owned(), count: 0, terms })
     }
 
-    /// What happens this time.
+    /// Returns the action of the first term that applies, and counts it.
     pub fn next(&mut self) -> Option<Act> {
         for term in &mut self.terms {
             if term.limits.iter_mut().all(Limit::allows) {

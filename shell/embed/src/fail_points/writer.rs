@@ -12,14 +12,14 @@ pub(crate) struct WriterPoints {
     commits: usize,
     /// A commit, or a batch of a compaction, has asked for its first fsync.
     is_committing: bool,
-    /// A compaction was taken, and its first batch has not come to its first fsync.
+    /// A compaction was submitted, and has not reached its first fsync.
     compaction_begins: bool,
-    /// The same of a defragmentation.
+    /// A defragmentation was submitted, and has not performed an effect on its temporary file.
     copy_begins: bool,
 }
 
 impl WriterPoints {
-    /// A task was taken.
+    /// Records that `task` is submitted to the writer.
     pub fn taken(&mut self, task: &Task) {
         match task {
             Task::Commit(_) => self.commits += 1,
@@ -28,10 +28,10 @@ impl WriterPoints {
         }
     }
 
-    /// `effect` is about to be performed.
+    /// Triggers the fail points that precede `effect`.
     ///
     /// # Errors
-    /// The one that it has to fail with.
+    /// The error that a fail point injects.
     pub fn before(&mut self, effect: &Effect) -> vfs::Result<()> {
         if !ARE_BUILT {
             return Ok(());
@@ -67,7 +67,7 @@ impl WriterPoints {
         reach("compactBeforeSetFinishedCompact");
     }
 
-    /// A step has led to `event`.
+    /// Triggers the fail points that follow `event`.
     pub fn ended(&mut self, event: &Event) {
         match event {
             Event::Committed { .. } => {

@@ -1,4 +1,4 @@
-//! What each new view adds to the counters that operators read.
+//! Updates the apply, leader and alarm metrics from each new view.
 
 use apply::{Alarm, Counts, RequestKind};
 use node::View;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use types::MemberId;
 
-/// What the views before have told.
+/// The values of the previous view, to compute differences from.
 #[derive(Debug, Default)]
 pub(crate) struct ApplyMetrics {
     counts: Counts,
@@ -19,7 +19,7 @@ pub(crate) struct ApplyMetrics {
 }
 
 impl ApplyMetrics {
-    /// The member has booted again, and counts from zero.
+    /// Resets the baseline after a new boot, whose counts start from zero.
     pub fn renew(&mut self) {
         self.counts = Counts::default();
         self.unshown = Duration::ZERO;
@@ -30,12 +30,12 @@ impl ApplyMetrics {
         self.unshown += took;
     }
 
-    /// Counts what is new in `view`, which took `took`. Requests that were applied together have an equal share of it, as the
-    /// clock is not read between them. If the batch was slow, its costliest request is logged.
+    /// Records what is new in `view`; `took` is the time spent applying it. The requests of a batch share that time equally,
+    /// because the clock is not read between them. If the batch was slow, its costliest request is logged.
     pub fn look(&mut self, view: &View, took: Duration, node: &mut node::Member, member: &Member) {
         let (slow, stats) = (member.limits.slow_read, &member.stats.member);
         let (took, costliest) = (took + std::mem::take(&mut self.unshown), node.take_costliest_entry());
-        // Also when the one that was lost leads again.
+        // Regaining the same leader after having none also counts as a change.
         if view.leader != self.leader {
             self.leader = view.leader;
             stats.leader_changes.add(u64::from(view.leader.is_some()));

@@ -1,4 +1,4 @@
-//! Server log lines for changes of the replicated state, in the words of etcd.
+//! Go etcd's log lines for changes of the membership, the cluster version and alarms.
 
 use crate::report::node_log::level;
 use apply::{Alarm, View};
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{ClusterId, MemberId, Version};
 
-/// The state as the last line left it.
+/// The state that was last logged.
 pub(crate) struct Changes {
     own: MemberId,
     id: ClusterId,

@@ -4,7 +4,7 @@ use config::GoDuration;
 use node::{HistoryKept, Note};
 use std::time::Duration;
 
-/// Writes the line of `note`; `kept` is what compactions of the member's own keep.
+/// Logs `note`. `kept` is the retention of auto-compaction, if that is enabled.
 pub(crate) fn write(note: Note, kept: Option<HistoryKept>) {
     match (note, kept) {
         (Note::SnapshotSaved(index), _) => {

@@ -1,19 +1,19 @@
-//! Heartbeats of a leader that come too late: its followers may take it for lost.
+//! Detects a leader's late heartbeats, which may make its followers start an election.
 
 use proto::raftpb::{Message, MessageType};
 use shared::stats::MemberStats;
 use std::time::{Duration, Instant};
 
-/// When the last heartbeats left.
+/// The term and time of the last heartbeats that were sent.
 #[derive(Debug, Default)]
 pub(crate) struct Heartbeats(Option<(u64, Instant)>);
 
 impl Heartbeats {
-    /// Looks at `messages` that leave `now`, and counts and tells of heartbeats that are more than one `interval` late.
+    /// Logs and counts the heartbeats among `messages`, which are sent at `now`, if they are more than one `interval` late.
     pub fn look(&mut self, messages: &[Message], now: Instant, interval: Duration, stats: &MemberStats) {
         let is_heartbeat = |message: &&Message| message.r#type() == MessageType::MsgHeartbeat;
         let Some(term) = messages.iter().find(is_heartbeat).map(|heartbeat| heartbeat.term) else { return };
-        // Who has just been elected is not late.
+        // The first heartbeat of a term is never late.
         let last = self.0.replace((term, now)).filter(|(before, _)| *before == term);
         let since = last.map_or(Duration::ZERO, |(_, last)| now - last);
         let Some(exceeded) = since.checked_sub(2 * interval).filter(|exceeded| !exceeded.is_zero()) else {

@@ -4,7 +4,7 @@ use node::Event;
 use shared::Member;
 use tracing::{info, warn};
 
-/// Returns the event if it is about something else.
+/// Logs a maintenance event. Returns any other event to the caller.
 pub(crate) fn write(event: Event, member: &Member) -> Option<Event> {
     let (quota, stats) = (member.limits.quota.reported(), &member.stats.maintenance);
     match event {

@@ -13,7 +13,7 @@ use types::MemberId;
 
 static FAILED_REQUESTS: Sampler = Sampler::new();
 
-/// Logs or counts an event that came from a pass of the member which `took` so long.
+/// Logs or counts `event`. `took` is the duration of the pass that produced it.
 pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &BootConfig) {
     let Some(event) = maintenance_log::write(event, member) else { return };
     let (own, stats) = (member.id, &member.stats.debugging);
@@ -104,7 +104,7 @@ pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &Boot
     }
 }
 
-/// What shortens this member's restart, or a peer's.
+/// Logs the events of the index file and of Raft log retention, and forwards the rest.
 fn write_restart_event(own: MemberId, event: Event) {
     match event {
         Event::IndexFileUsed(used) => info!(
@@ -278,7 +278,7 @@ pub(crate) fn level(version: types::Version) -> String {
     format!("{}.{}", version.major, version.minor)
 }
 
-/// etcd logs an error before it translates it for the client.
+/// Returns the error text that Go etcd logs, which can differ from the text that it sends to the client.
 fn internal_text(refusal: Refusal) -> String {
     let text = text_of(Failure::Refused(refusal));
     match refusal {

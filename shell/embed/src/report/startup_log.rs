@@ -53,7 +53,7 @@ pub(crate) fn starting(config: &Config, build: Build) {
     log_quota(config);
 }
 
-/// Negative if it is disabled.
+/// The backend quota in bytes; negative if it is disabled.
 fn quota(config: &Config) -> i64 {
     apply::Quota::from_flag(config.settings.int("quota-backend-bytes")).reported()
 }

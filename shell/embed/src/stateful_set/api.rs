@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Short, because a NetworkPolicy drops the packets, and a stop waits for this.
+/// Short, because a NetworkPolicy may drop the packets, and a shutdown waits for this request.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// More than the API server accepts for one object.
@@ -59,7 +59,7 @@ pub(super) async fn read(token_dir: &Path, name: &str) -> Result<Spec, Unreadabl
     }
 }
 
-/// The URL that the kubelet gives to every container.
+/// The API server's URL, from the variables that the kubelet sets in every container.
 fn server() -> Result<String, Unreadable> {
     match (std::env::var("KUBERNETES_SERVICE_HOST"), std::env::var("KUBERNETES_SERVICE_PORT")) {
         (Ok(host), Ok(port)) if host.contains(':') => Ok(format!("https://[{host}]:{port}")),

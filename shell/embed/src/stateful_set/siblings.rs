@@ -1,4 +1,4 @@
-//! Finds the pods that one without data has to ask; see [`membership::stateful_set::Pods::siblings`].
+//! Finds the pods that a pod without data must poll; see [`membership::stateful_set::Pods::siblings`].
 
 use super::StatefulSet;
 use futures_util::future::join_all;
@@ -16,7 +16,7 @@ pub(crate) struct Search {
 }
 
 impl StatefulSet {
-    /// `listed` are the other members of `--initial-cluster`. It blocks.
+    /// Queries the API server and DNS for the other pods, and blocks meanwhile. `listed` are the other members of `--initial-cluster`.
     pub fn search(&self, listed: &[(String, Vec<String>)]) -> io::Result<Search> {
         let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
         let (spec, absent) = runtime.block_on(async { tokio::join!(self.read(), self.absent()) });
@@ -24,7 +24,8 @@ impl StatefulSet {
         Ok(Search { siblings, blindness: spec.err().filter(|_| absent.is_none()) })
     }
 
-    /// The pods that are not behind the headless Service. A denial only counts once this pod's own record is there.
+    /// Returns the ordinals of the pods that have no DNS record in the headless Service. Returns `None` while this pod's own
+    /// record is missing, because a negative response then proves nothing.
     async fn absent(&self) -> Option<Vec<u32>> {
         let (resolver, pods) = (dial::Resolver::system(), &self.pods);
         // An absolute name keeps the search domains, whose servers may be down, out of the result.

@@ -73,8 +73,9 @@ impl Shell {
         change(self.member.pod.lock().get_or_insert_default());
     }
 
-    /// All pods have the same TLS flags. If these do not work with each other, the first pod of a rollout still gets along with
-    /// the old ones, and the second would cost the quorum. So a pod is not ready until it has connected to itself.
+    /// Keeps the pod unready until it has connected to its own peer URL. All pods have the same TLS flags. If pods with the new
+    /// flags cannot connect to each other, the first pod of a rollout may still work with the old ones, and the second would
+    /// cost the quorum.
     async fn dial_itself(&self) {
         let (client, url) = (
             rafthttp::Client::new(self.member.limits.dialing.clone()),

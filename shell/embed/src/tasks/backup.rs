@@ -138,7 +138,8 @@ pub(crate) struct Backup {
 }
 
 impl Backup {
-    /// After the member has stopped. A thread that the target blocks is left behind; it holds no file of the member.
+    /// Waits for the last uploads, after the member has stopped. A thread that is blocked on the target is detached; it holds
+    /// no file of the member.
     pub fn finish(self) {
         drop((self.stop, self.serving));
         shutdown::wait(&self.stages, &*self.store, &self.feed);

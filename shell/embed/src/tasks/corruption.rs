@@ -12,7 +12,7 @@ use v3rpc::Local;
 /// Which corruption checks run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CorruptionChecks {
-    /// One before clients are served, by a member that has data (gate `InitialCorruptCheck`).
+    /// Whether a restarted member compares its hash with its peers' before it serves clients (gate `InitialCorruptCheck`).
     pub at_start: bool,
     /// Time between two comparisons of all data (`--corrupt-check-time`).
     pub of_data: Option<Duration>,
@@ -23,7 +23,7 @@ pub struct CorruptionChecks {
 /// Compares with the other members before clients are served.
 ///
 /// # Errors
-/// Another member has a different history, in the words of etcd.
+/// A peer has a different hash, or the local hash could not be computed. The messages are Go etcd's.
 pub(crate) async fn check_at_start(local: &Local) -> Result<(), String> {
     let own = local.member().id;
     let timeout = GoDuration::from(local.member().limits.request_timeout);

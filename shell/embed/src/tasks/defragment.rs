@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use v3rpc::Local;
 
-/// Defragments once if that gives back at least `threshold_bytes`; 0 never does.
+/// Defragments once if that frees at least `threshold_bytes`. 0 disables it.
 pub(crate) fn at_start(local: &Rc<Local>, threshold_bytes: u64) {
     let Ok(view) = local.view() else { return };
     if threshold_bytes == 0 {

@@ -14,14 +14,14 @@ const SLOW: Duration = Duration::from_secs(5);
 /// A peer gets this long for its hash, plus the time in which a slow disk reads the database.
 const PEER_TIMEOUT: Duration = Duration::from_secs(30);
 const SLOW_DISK_BYTES_PER_SECOND: u64 = 20 << 20;
-/// It also gets this many times as long as this member has needed.
+/// After the local hash is done, a peer gets at least this many times as long as that took.
 const PEER_SLOWNESS_MAX: u32 = 10;
-/// The least that the other peers get once the member has the hashes that it needs.
+/// The minimum wait for the remaining peers once the member has the hashes that it needs.
 const STRAGGLER_GRACE: Duration = Duration::from_millis(500);
 
 /// Performs the requests one after the other, for as long as the member runs.
 pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<HashRequest>) {
-    // Later rounds repeat for as long as the peers disagree.
+    // Only the first round counts as startup progress: later ones repeat for as long as the peers disagree.
     let mut is_progress = true;
     while let Some(batch) = requests.next_batch().await {
         for request in batch {
@@ -45,7 +45,7 @@ pub(crate) async fn serve(local: Rc<Local>, mut requests: grpc::MailboxReceiver<
 
 /// What a peer has responded.
 enum Response {
-    /// With whether it made a linearizable read before.
+    /// The hash, and whether the peer made a linearizable read before it.
     Hash(PeerHash, bool),
     /// It cannot hash that revision, or does not know the request.
     Rejected,
@@ -89,10 +89,10 @@ async fn fetch(local: &Local, request: &HashRequest, is_progress: bool) -> HashR
     request.results(own.flatten(), hashes).with_caught_up(caught_up).with_unreachable(unreachable)
 }
 
-/// It has no timeout of its own for the hash.
+/// Requests a peer's hash. The caller enforces the timeout.
 async fn ask(local: &Local, peer: &membership::Member, request: &HashRequest) -> Response {
     let mut is_caught_up = false;
-    // Since etcd 3.5 this is the one route of the peer port that makes such a read.
+    // Make the peer catch up. Since etcd 3.5, this is the only route of the peer port that makes a linearizable read.
     for url in peer.peer_urls.iter().filter(|_| request.is_thorough) {
         is_caught_up = is_caught_up || local.client().downgrade_is_enabled(url).await.is_ok();
     }

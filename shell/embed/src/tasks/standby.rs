@@ -1,4 +1,4 @@
-//! `--standby-url`: the thread that drives the follower, and what a member begins only once it is promoted.
+//! `--standby-url`: the thread that follows the primary's backup, and the wait for a promotion.
 
 use archive::{Follower, FollowerEvent, FollowerHost, FollowerSettings};
 use node::standby::Standby;
@@ -73,7 +73,7 @@ pub(crate) struct OpenedStandby {
 }
 
 impl OpenedStandby {
-    /// A thread that the target blocks outlives the member, but then writes no file of it.
+    /// Starts the follower's thread. If it is blocked on the target, it outlives the member, but then writes none of the member's files.
     pub fn start(self, member: &Arc<Member>) -> io::Result<()> {
         let Self { flags: StandbyFlags { target, settings, .. }, store, standby } = self;
         if standby.is_promoted() {
@@ -93,7 +93,7 @@ impl OpenedStandby {
     }
 }
 
-/// Returns true once the member is no standby, and false if it has ended first.
+/// Blocks until the standby is promoted. Returns false if the member stops first.
 pub(crate) fn await_promotion(standby: &Standby) -> bool {
     while !standby.is_over() {
         std::thread::sleep(PAUSES[1]);

@@ -1,4 +1,4 @@
-//! What a member begins once it may write: root's account and the continuous backup. A standby waits for its promotion.
+//! The tasks that need a writable member: creating the root user, and the continuous backup. A standby starts them on promotion.
 
 use crate::running::{StartError, local};
 use crate::tasks::backup::{Backup, OpenedBackup};
@@ -30,7 +30,7 @@ impl NetThread {
     }
 
     fn run(&self, work: impl FnOnce(Rc<Local>) + Send + 'static) {
-        // That thread is gone only when the member ends.
+        // The network thread is gone only if the member is stopping.
         drop(self.0.push(Box::new(work)));
     }
 
@@ -53,12 +53,12 @@ pub(crate) struct Writers {
     pub net: NetThread,
     pub root_password: Option<client::PasswordFile>,
     pub opened: Option<OpenedBackup>,
-    /// Where the running backup goes.
+    /// Receives the running backup, so that shutdown can wait for it.
     pub backup: Arc<Mutex<Option<Backup>>>,
 }
 
 impl Writers {
-    /// Begins now, or on a thread that waits for the promotion.
+    /// Starts the tasks now or, on a standby, on a thread that waits for the promotion.
     pub fn start(self) -> Result<(), StartError> {
         let Some(standby) = self.member.standby.clone().filter(|_| self.member.is_standby()) else {
             return self.begin();

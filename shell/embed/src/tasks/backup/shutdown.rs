@@ -60,7 +60,7 @@ pub(super) fn upload_the_rest(
     outcomes.iter().for_each(drop);
 }
 
-/// Waits until [`upload_the_rest`] is done or the target has stalled, and logs what the archive has then.
+/// Waits until [`upload_the_rest`] is done or the target has stalled, and logs whether the backup has all writes.
 pub(super) fn wait(stages: &Receiver<Stage>, store: &dyn Store, feed: &Feed) {
     let is_done = wait_while_progressing(stages, store, feed);
     feed.unpin();
