@@ -1,4 +1,4 @@
-//! The state that entries change, and the order in which it becomes visible.
+//! The replicated state machine: applies committed entries, and produces views and backend commits.
 
 use crate::alarm::{Alarm, AlarmKind};
 use crate::alarm_gate::Enforcement;
@@ -35,13 +35,12 @@ pub struct Options {
     pub own: MemberId,
     /// The space quota.
     pub quota: Quota,
-    /// Smallest time to live that a lease is granted, in seconds. From local timing flags, so members may differ
-    /// (contract C23), as they do in etcd.
+    /// The minimum lease TTL, in seconds. It derives from local timing flags, so members may differ, as in etcd (contract C23).
     pub min_lease_ttl: i64,
     /// Most learners that a cluster may have (`--max-learners`).
     pub max_learners: usize,
-    /// The last entry in the log when this member began, with its term. Nobody waits for answers to what was in it; another
-    /// leader may have put something new in its place, in a later term.
+    /// The index and term of the last entry in the Raft log at boot. No local client waits for an entry up to there, unless a leader of a
+    /// later term has replaced it.
     pub log_end: (LogIndex, Term),
 }
 
@@ -69,11 +68,11 @@ pub struct Restored {
     pub file: FileState,
 }
 
-/// What the rest of the member must do because of an entry.
+/// Work that an applied entry requires from the rest of the member.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// A compaction at this revision was accepted: freeze, then run its index part and its deletes. The reply to
-    /// `waits` is sent when its deletes are done.
+    /// A compaction was accepted: freeze the write buffer, compact the key index, then delete the records from the backend. The reply to
+    /// `waits` is sent after the deletes.
     Compact {
         /// The revision compacted at.
         revision: i64,
@@ -84,28 +83,28 @@ pub enum Effect {
     },
     /// The quota was exceeded: propose a NOSPACE alarm for this member.
     RaiseNoSpace,
-    /// A change of the configuration was applied, or refused: then its member is 0. Consensus is to be told.
+    /// A configuration change must be reported to Raft. Its `node_id` is 0 if apply rejected it.
     ConfApplied(ConfChange),
-    /// A lease begins.
+    /// A lease was granted.
     LeaseGranted(Lease),
-    /// A lease is gone, with its keys.
+    /// A lease was revoked, and its keys deleted.
     LeaseRevoked(LeaseId),
-    /// A lease was to be revoked, which was refused.
+    /// The revocation of a lease was rejected.
     LeaseKept(LeaseId),
-    /// It was noted how much of a lease's time is left.
+    /// The remaining TTL of a lease was checkpointed.
     LeaseCheckpointed(Lease),
     /// A user has logged in.
     TokenGiven {
-        /// What the token that it shows from now on begins with.
+        /// The prefix of the user's new simple token.
         letters: String,
-        /// Who it is.
+        /// The user's name.
         user: String,
     },
-    /// Tokens that were given hold no longer.
+    /// These simple tokens were invalidated.
     TokensTaken(TokensOf),
 }
 
-/// What readers see: one immutable whole (contract C5).
+/// An immutable snapshot of the applied state, for readers (contract C5).
 #[derive(Clone)]
 pub struct View {
     /// The keys.
@@ -114,15 +113,15 @@ pub struct View {
     pub cluster: Arc<Cluster>,
     /// Active alarms.
     pub alarms: Arc<BTreeSet<Alarm>>,
-    /// Who may read.
+    /// Users, roles and permissions.
     pub auth: Arc<Auth>,
     /// The storage version, if the backend has one.
     pub storage_version: Option<Version>,
     /// The last entry applied.
     pub applied: LogIndex,
-    /// Bytes that wait in buffers.
+    /// Bytes in write buffers that the backend has not committed.
     pub buffered_bytes: u64,
-    /// What was done so far.
+    /// Operation counters, for metrics.
     pub counts: Counts,
 }
 
@@ -145,11 +144,11 @@ pub struct Applier {
     frozen_bytes: usize,
     file: FileState,
     durable: LogIndex,
-    /// The last entry that is done, with its term.
+    /// The index and term of the last fully applied entry.
     pub(crate) applied: (LogIndex, Term),
-    /// The last entry that was begun, likewise.
+    /// The index and term of the last entry that apply has started.
     pub(crate) begun: (LogIndex, Term),
-    /// What is left of that entry.
+    /// The remaining work of that entry, if it is applied in steps.
     pub(crate) in_progress: Option<Box<InProgress>>,
     /// See [`Applier::take_effort`].
     pub(crate) effort: usize,
@@ -159,7 +158,7 @@ pub struct Applier {
     pub(crate) cluster_changed: bool,
     /// See [`Applier::ignore_unknown_members`].
     pub(crate) ignores_unknown_members: bool,
-    /// Whether somebody may wait for the answer to the present entry.
+    /// Whether a local client may be waiting for the response to the current entry.
     pub(crate) is_asked: bool,
     pub(crate) deferral: Deferral,
     pub(crate) v2: crate::v2::State,
@@ -171,7 +170,7 @@ pub struct Applier {
 }
 
 impl Applier {
-    /// Takes up the restored state.
+    /// Creates the state machine from the state that boot has restored.
     pub fn new(options: Options, restored: Restored) -> Self {
         let Restored { store, leases, alarms, auth, cluster, .. } = restored;
         let Restored { storage_version, applied, last_v2, last_above, file, .. } = restored;
@@ -216,11 +215,11 @@ impl Applier {
         applier
     }
 
-    /// Applies a committed entry, whose index follows the last one's; returns the reply for whoever asked. One that
-    /// reads or writes very much is only begun: see [`Applier::is_amid_entry`].
+    /// Applies the next committed entry, and returns the reply for its client. A very large entry is only started; see
+    /// [`Applier::is_amid_entry`].
     ///
     /// # Errors
-    /// The member cannot go on; nothing of the entry may become durable.
+    /// The entry is unknown or malformed, or the backend cannot be read. The member must stop without committing any part of the entry.
     ///
     /// # Panics
     /// If the index does not follow, or the entry before is not done.
@@ -302,9 +301,8 @@ impl Applier {
         Answer { revision: self.store.revision(), body: body.into() }
     }
 
-    /// The answer to something that was applied although it may not have fitted: the caller is told so and an alarm
-    /// is asked for. The check looks at the local file, so members may answer differently; the state is the same
-    /// (contract C23).
+    /// Returns the response to an applied write. If the write exceeded the quota, returns `NoSpace` instead and requests an alarm. The
+    /// quota check uses the local file, so members may respond differently, but their state is the same (contract C23).
     pub(crate) fn answer_if_fits(
         &mut self,
         fits: bool,
@@ -317,13 +315,13 @@ impl Applier {
         Err(Refusal::NoSpace)
     }
 
-    /// Only the file counts, as in etcd (contract C7). An alarm of a standby's own would reject writes that the primary has
-    /// applied.
+    /// Whether `cost` more bytes fit into the quota. Only the file counts, as in etcd (contract C7). A standby is exempt, because its own
+    /// alarm would reject writes that the primary has applied.
     pub(crate) fn fits(&self, cost: u64) -> bool {
         self.options.quota.allows(self.file.size_bytes(), cost) || self.is_standby()
     }
 
-    /// Bytes that wait in buffers.
+    /// Bytes in write buffers that the backend has not committed.
     pub fn buffered_bytes(&self) -> u64 {
         (self.buffer.bytes() + self.frozen_bytes) as u64
     }
@@ -368,7 +366,7 @@ impl Applier {
         self.options.min_lease_ttl
     }
 
-    /// For a replay of entries that were applied under other timing flags.
+    /// Sets the minimum lease TTL, to replay entries that were applied under other timing flags.
     pub fn set_min_lease_ttl(&mut self, seconds: i64) {
         self.options.min_lease_ttl = seconds;
     }
@@ -404,7 +402,7 @@ impl Applier {
         self.alarms.contains(&Alarm { member: self.options.own.0, kind })
     }
 
-    /// The last entry that the file holds durably.
+    /// The consistent index of the backend's last commit.
     pub fn durable_index(&self) -> LogIndex {
         self.durable
     }
@@ -414,34 +412,35 @@ impl Applier {
         &self.file
     }
 
-    /// The last entry that was cut into a frozen buffer, or that the file held at the start.
+    /// The last entry in a frozen buffer, or the consistent index if all frozen buffers are committed.
     pub fn frozen_index(&self) -> LogIndex {
         self.frozen.back().map_or(self.durable, |frozen| frozen.consistent.index)
     }
 
-    /// The forms that the cluster understands.
+    /// The encodings that the current cluster version allows.
     pub fn dialect(&self) -> Dialect {
         Dialect::new(self.cluster.version())
     }
 
-    /// The entry that a snapshot must put behind it because releases of this cluster version do not read it: the last
-    /// v2 request, from cluster version 3.6 on (etcd 3.7 panics on them; `docs/internals/formats/wal.md 10`), and after a
-    /// downgrade the versions from before.
+    /// The last entry that releases of the current cluster version cannot replay, so that a snapshot must cover it. From cluster
+    /// version 3.6 on these are v2 requests (etcd 3.7 panics on them; `docs/internals/formats/wal.md 10`). After a downgrade they include
+    /// the entries that set a higher version.
     pub fn last_unreadable(&self) -> Option<LogIndex> {
         let is_decided = self.cluster.version().is_some();
         let last_v2 = self.last_v2.filter(|_| is_decided && !self.dialect().proposes_v2_requests());
         last_v2.max(self.last_above).max(self.v2.last_aligned)
     }
 
-    /// What the entries since the last call want done.
+    /// Takes the effects of the entries applied since the last call.
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
 
-    /// Cuts the buffer behind the last applied entry; the result becomes one bolt transaction. Readers go on seeing it.
+    /// Freezes the write buffer after the last applied entry; readers still see its data. The result is committed in one transaction with
+    /// its consistent index, so a replay after a crash applies no entry twice (contract C5).
     ///
     /// # Panics
-    /// Amid an entry: a transaction never holds a part of one.
+    /// If an entry is partly applied: a backend commit holds only whole entries.
     pub fn freeze(&mut self) -> Arc<Frozen> {
         assert!(!self.is_amid_entry(), "an entry is frozen as a whole");
         if self.is_standby() {
@@ -479,7 +478,7 @@ impl Applier {
         self.set_file(file);
     }
 
-    /// The file was made anew, with the same in it.
+    /// Switches to the defragmented `file`, which has the same content.
     pub fn file_replaced(&mut self, file: FileState) {
         self.set_file(file);
     }
@@ -495,7 +494,7 @@ impl Applier {
         self.data = Arc::new(Data::new(self.file.clone(), segments));
     }
 
-    /// What readers may see now. To be published once per batch of whole entries.
+    /// Returns a view of the applied state for readers. Call it once per batch of entries.
     pub fn publish(&mut self) -> View {
         if std::mem::take(&mut self.cluster_changed) {
             self.published_cluster = None;

@@ -1,7 +1,6 @@
-//! Looks at entries before they are applied: whether this release can serve what they say.
+//! Checks whether this release can apply entries, without applying them.
 //!
-//! A start inspects everything that it would apply before it changes anything in the directory, so that a directory is
-//! either served or left as it was.
+//! Boot inspects all entries to replay before it writes anything, so a rejected data directory stays unchanged.
 
 use crate::cluster::apply_change;
 use crate::entry::Payload;
@@ -11,22 +10,22 @@ use proto::etcdserverpb::InternalRaftRequest;
 use proto::raftpb::ConfChange;
 use types::{MemberId, Version};
 
-/// Follows the entries of a log from the state in the backend on, as far as they concern the cluster.
+/// A dry run of the entries after the consistent index, which tracks only membership and cluster version.
 #[derive(Clone, Debug)]
 pub struct Inspection {
-    /// Members and version as the backend has them; moved on by each payload.
+    /// Members and cluster version: initially the backend's, then updated by each payload.
     pub cluster: Cluster,
-    /// The highest cluster version that may be served, and why not a higher one, as in "held at".
+    /// The highest cluster version that may be served, and its description for errors, such as "the held version".
     pub version_max: (Version, &'static str),
     /// Most learners that a cluster may have (`--max-learners`).
     pub max_learners: usize,
 }
 
 impl Inspection {
-    /// Takes the next payload.
+    /// Checks the next payload, and applies it to `cluster`.
     ///
     /// # Errors
-    /// In words that follow "log entry N is": why it cannot be served.
+    /// Why the entry cannot be applied, as a phrase that completes "WAL entry N is".
     pub fn take(&mut self, payload: &Payload) -> Result<(), String> {
         match payload {
             Payload::Empty => Ok(()),
@@ -48,7 +47,7 @@ impl Inspection {
 
     fn conf_change(&mut self, change: &ConfChange) -> Result<(), String> {
         if change.node_id == 0 {
-            // Refused when it was applied first.
+            // A `node_id` of 0 marks a change that was rejected when it was first applied.
             return Ok(());
         }
         let change = Change::from_conf_change(change)
@@ -104,7 +103,7 @@ fn is_known(request: &InternalRaftRequest) -> bool {
         || changes_nothing(request)
 }
 
-/// Requests that change nothing and are answered, if at all, by the member that proposed them.
+/// Whether the request is read-only. Only the member that proposed it responds, if any.
 pub(crate) fn changes_nothing(request: &InternalRaftRequest) -> bool {
     request.range.is_some()
         || request.auth_status.is_some()

@@ -18,14 +18,15 @@ use vfs::{Cx, Disk, Effect, File, Job, Step};
 /// How often a commit that waits for the space of a replaced file checks for it.
 const ROOM_POLL: Duration = Duration::from_millis(10);
 
-/// A task for the writer. Commits go first, in their order; the others one after the other.
+/// A task for the writer. Commits run in order and have priority; compactions and defragmentations run one at a time.
 #[derive(Debug)]
 pub enum Task {
-    /// Make a frozen buffer part of the file.
+    /// Commit a frozen buffer.
     Commit(Arc<Frozen>),
-    /// Delete what a compaction made unreachable. Submit it behind the commit of its own entry (contract C6).
+    /// Delete the records that a compaction made unreachable. Submit it after the commit of its own entry, so that boot can resume it after
+    /// a crash (contract C6).
     Compact(Compaction),
-    /// Make the file anew without its free pages.
+    /// Rewrite the file without its free pages.
     Defragment(Defragmentation),
 }
 
@@ -45,7 +46,7 @@ pub struct Compaction {
 
 /// What the writer has finished.
 pub enum Event {
-    /// The buffer whose last entry is `index` is durable in `root`.
+    /// The buffer whose last entry is `index` is durable in `file`.
     Committed {
         /// The new state of the file.
         file: FileState,
@@ -72,14 +73,14 @@ pub enum Event {
         /// The hash, if one was wanted.
         hash: Option<CompactionHash>,
     },
-    /// The file was made anew.
+    /// A defragmentation has replaced the file.
     Defragmented {
-        /// The state of the new file; that of the old one stays readable for whoever has it.
+        /// The state of the new file. Existing readers can still use the old one.
         file: FileState,
     },
-    /// The file could not be made anew, and is as it was.
+    /// A defragmentation failed, and left the file unchanged.
     NotDefragmented {
-        /// Why.
+        /// The cause.
         error: Error,
     },
 }
@@ -90,11 +91,11 @@ pub enum WriterStep {
     Perform(Effect),
     /// Tell apply, then step again.
     Event(Event),
-    /// A compaction or a defragmentation rests: step again after [`Writer::pause`], or at once after a submit.
+    /// The writer pauses between two steps: step again after [`Writer::pause`], or at once after a submit.
     Pause,
     /// Nothing to do until the next submit.
     Idle,
-    /// The file is in doubt. Stop the member; never step again.
+    /// A task failed, so the file's state on disk is unknown. Stop the member, and do not step again.
     Failed(Error),
 }
 
@@ -135,7 +136,7 @@ impl Progress {
     }
 }
 
-/// What goes on in steps while there is nothing to commit.
+/// Background work that runs in steps between commits.
 enum Chore {
     Compact(Progress),
     /// The copy is none before the first step.
@@ -148,7 +149,7 @@ enum Work {
     Copy { how: Defragmentation, copy: Option<Box<Copy>>, step_bytes: usize },
 }
 
-/// What there is to tell, and what is left of a chore.
+/// The result of a job: an event to report, any remaining background work, and any file that was replaced.
 struct Done {
     event: Option<Event>,
     rest: Option<Chore>,
@@ -161,7 +162,7 @@ impl Done {
     }
 }
 
-/// The writer machine (contract C1: it waits only at the syncs that [`Writer::step`] returns).
+/// The backend writer, a state machine. It waits only for the disk operations that [`Writer::step`] returns (contract C1).
 pub struct Writer {
     disk: Arc<dyn Disk>,
     db: Option<bolt::Db>,
@@ -232,7 +233,7 @@ impl Writer {
         }
     }
 
-    /// Goes on to the next durability point, event or rest. `resume` is the result of the sync asked for last.
+    /// Runs until the next disk operation, event or pause. `resume` is the result of the operation that was requested last.
     pub fn step(&mut self, resume: vfs::Result<()>) -> WriterStep {
         let mut resume = resume;
         loop {
@@ -261,7 +262,8 @@ impl Writer {
 
     fn next_work(&mut self, rests: bool) -> Option<Work> {
         let is_copying = matches!(self.chores.front(), Some(Chore::Defragment(_, Some(_))));
-        // Counted first: its space may return between that and the look at the disk.
+        // Read this before the free space. In the other order, a file released in between would be forgotten while its space still seems
+        // used.
         let is_released = self.replaced.as_ref().is_some_and(|file| file.strong_count() == 0);
         // Two files share the disk. If a commit might not fit besides them, it waits until one is gone, as in etcd.
         if (is_copying || self.replaced.is_some()) && self.next_commit_lacks_room() {
@@ -288,7 +290,7 @@ impl Writer {
         Some(match self.chores.pop_front()? {
             Chore::Compact(progress) => Work::Batch(progress),
             Chore::Defragment(how, copy) => {
-                // Twice what has come since the last step, so that the end comes nearer whatever the load.
+                // Copy twice as much as was committed since the last step, so that the copy finishes under any write load.
                 let committed = std::mem::take(&mut self.committed_bytes);
                 let wanted = if copy.is_some() { committed.saturating_mul(2) } else { 0 };
                 let step_bytes = how.step_bytes.max(wanted);
@@ -314,13 +316,13 @@ impl Writer {
         }));
     }
 
-    /// What a job that has ended leads to, if anybody is to be told.
+    /// Requeues the remaining work of a finished job, and returns its event or failure, if any.
     fn finish(&mut self, result: Result<Done>) -> Option<WriterStep> {
         match result {
             Ok(Done { event, rest, replaced }) => {
                 self.replaced = replaced.or(self.replaced.take());
                 if let Some(rest) = rest {
-                    // Somebody waits for a defragmentation.
+                    // Do not pause while a defragmentation is queued behind this work.
                     self.rests = !self.chores.iter().any(|chore| matches!(chore, Chore::Defragment(..)));
                     self.chores.push_front(rest);
                 }
@@ -345,7 +347,7 @@ async fn copy_step(
     copy.step(cx, db, step_bytes, Some(Spare { disk: &**disk, bytes: how.step_bytes as u64 / 4 })).await
 }
 
-/// Puts a new file that is whole in the place of `db`.
+/// Handles the result of a defragmentation step. A finished copy replaces `db`.
 fn take_copied(
     db: &mut bolt::Db,
     disk: &dyn Disk,
@@ -376,7 +378,8 @@ async fn commit(db: &mut bolt::Db, cx: &Cx, frozen: &Frozen) -> Result<Done> {
     Ok(Done::whole(Event::Committed { file: FileState::of(db), index: frozen.consistent.index }))
 }
 
-/// Looks at up to `batch_limit` records and deletes those that are not kept; the last batch also says "finished".
+/// Examines up to `batch_limit` records, and deletes those that are not kept. The last batch writes `finishedCompactRev` in the same
+/// transaction, so boot repeats any compaction that did not get that far.
 async fn compact_batch(db: &mut bolt::Db, cx: &Cx, mut progress: Progress) -> Result<Done> {
     let name = Bucket::Key.name().as_bytes();
     let root = db.root();

@@ -1,4 +1,4 @@
-//! The writer of a file.
+//! Opens a bbolt file for writing, and commits transactions to it.
 
 use crate::append::{Appended, Appendix};
 use crate::batch::{Batch, BucketBatch};
@@ -26,7 +26,7 @@ use std::path::Path;
 use std::sync::Arc;
 use vfs::{Cx, Disk, File, LockKind, OpenMode};
 
-/// Is called with bucket, key and value of each pair.
+/// A callback that receives the bucket, key and value of each KV.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8], &[u8]) + Send + 'a;
 
 /// How to create a file that is missing or empty.
@@ -54,7 +54,7 @@ impl Options {
     }
 }
 
-/// Figures of the newest committed state.
+/// Statistics of the newest committed state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stats {
     /// The newest transaction.
@@ -74,31 +74,31 @@ pub struct Stats {
 /// The one writer of a file (contract C6).
 ///
 /// * The file is locked against other writers, by other programs too.
-/// * Between commits `root` is the state of the valid meta with the highest transaction, which is durable but for what
-///   an earlier process left (`must_settle`).
-/// * A commit writes only pages of `space`, and the meta page that `root` is not in.
+/// * Between commits, `root` is the state of the valid meta page with the highest transaction ID. It is durable, except while `must_settle`
+///   is set or after `commit_unsynced`.
+/// * A commit writes only free pages and the meta page that `root` does not use, so a crash cannot corrupt `root`.
 /// * After a failed commit the object stays unusable: what reached the disk is not known.
 pub struct Db {
     root: Root,
-    /// The newest one is that of `root`.
+    /// Both meta pages; the newer one belongs to `root`.
     metas: MetaPages,
     checksum_file: Option<ChecksumFile>,
     rebuild: Option<Rebuild>,
     index_use: Option<IndexUse>,
-    /// Earlier states that may still be read, in order. Looked through by the next commit.
+    /// Earlier states that readers may still pin, oldest first. Each commit drops those without readers.
     older: Vec<(TxId, Arc<State>)>,
     space: Space,
-    /// A stored list of free pages, not yet given back.
+    /// The first page and page count of a freelist stored in the file. The next commit frees those pages.
     stored_freelist: Option<(PageId, u64)>,
     file_bytes: u64,
-    /// The file was found, not created: what an earlier process wrote to it may be in the caches only.
+    /// The file existed and has not been fsynced yet: the last writes of an earlier process may be only in the page cache.
     must_settle: bool,
     is_broken: bool,
 }
 
 impl Drop for Db {
     fn drop(&mut self) {
-        // Who still reads a state of the file needs no lock, and must not keep the next one from opening it.
+        // Readers may keep the file open. They need no lock, and must not keep the next writer from opening it.
         self.root.state().file.unlock();
     }
 }
@@ -138,7 +138,7 @@ impl Db {
     /// [`Error::Corrupt`] and [`Error::Unsupported`] for what the file holds. Nothing was written then.
     ///
     /// # Panics
-    /// If the page size of `options` is not one.
+    /// If the page size in `options` is invalid.
     pub async fn open(
         cx: &Cx,
         disk: &Arc<dyn Disk>,
@@ -178,7 +178,7 @@ impl Db {
     /// As [`Db::open_checksummed`] for a file that exists, but does not read the leaves that the file `index` summarizes. Those
     /// are verified when they are read later.
     ///
-    /// Returns `None` if anything is amiss. `loader` must then be dropped, and [`Db::open_checksummed`] decides.
+    /// Returns `None` on any error or mismatch. The caller must then drop `loader`, and fall back to [`Db::open_checksummed`].
     pub async fn open_indexed(
         cx: &Cx,
         disk: &Arc<dyn Disk>,
@@ -191,19 +191,19 @@ impl Db {
         Self::load(cx, file, false, Checksummed::InFile(disk, checksums, Some(index)), loader).await.ok()
     }
 
-    /// What the index file has saved, after [`Db::open_indexed`].
+    /// How much reading the index file saved, after [`Db::open_indexed`].
     pub fn index_use(&self) -> Option<IndexUse> {
         self.index_use
     }
 
-    /// Makes a file without buckets in place of whatever has the name `path`, and locks it. Nothing is durable before the
-    /// first commit, and the name only when the caller has synced the directory.
+    /// Creates and locks a database without buckets, truncating any file at `path`. Its content is durable after the first commit, and its
+    /// name once the caller has fsynced the directory.
     ///
     /// # Errors
     /// [`Error::Disk`].
     ///
     /// # Panics
-    /// If the page size of `options` is not one.
+    /// If the page size in `options` is invalid.
     pub async fn create(cx: &Cx, disk: &Arc<dyn Disk>, path: &Path, options: Options) -> Result<Self> {
         Self::create_as(cx, disk, path, options, Checksummed::No).await
     }
@@ -301,16 +301,16 @@ impl Db {
         })
     }
 
-    /// Gives the file the name `to`, in place of the one that has it. The lock goes with the file. Durable when the caller
-    /// has synced the directory; until then a crash may bring back either file.
+    /// Renames the file to `to`, replacing any file there, and keeps its lock. The caller must fsync the directory; until then a crash may
+    /// leave either file.
     ///
     /// # Errors
-    /// [`Error::Disk`]; nothing has happened then.
+    /// [`Error::Disk`]. The file was not renamed then, although `Db::path` may already return `to`.
     pub async fn rename(&mut self, cx: &Cx, to: &Path) -> Result<()> {
         let State { pages, file, meta, buckets } = &**self.root.state();
         let from = file.path().to_owned();
         file.set_path(to);
-        // Errors under a mapping name the file as it was called when it was mapped.
+        // Map the file again, because a mapping reports errors under the path that the file had when it was mapped.
         let pages = Pages { view: file.view()?, path: to.into(), ..pages.clone() };
         let state = State { pages, file: file.clone(), meta: *meta, buckets: buckets.clone() };
         cx.rename(&from, to).await?;
@@ -328,7 +328,7 @@ impl Db {
         self.root.clone()
     }
 
-    /// Figures of the newest committed state.
+    /// Statistics of the newest committed state.
     pub fn stats(&self) -> Stats {
         Stats {
             txid: self.root.txid(),
@@ -340,8 +340,8 @@ impl Db {
         }
     }
 
-    /// Makes the state that was found durable: an earlier process may have left the last of it in the caches, and until
-    /// they are written a power loss takes it back. Does nothing when that is done. The first commit begins with it.
+    /// Fsyncs a file that already existed, and its directory: an earlier process may have left its last commit only in the page cache.
+    /// Later calls do nothing. The first commit calls it before it reuses any pages.
     ///
     /// # Errors
     /// [`Error::Disk`], and [`Error::Unusable`] from then on.
@@ -412,8 +412,8 @@ impl Db {
 
     /// Commits `batch` as one transaction and returns the new state, durable. Writes nothing if there is no change.
     ///
-    /// Order (contract C1): pages, sync, meta, sync. A crash before the second sync is done leaves the old state or the
-    /// new one.
+    /// It writes the pages, fsyncs, writes the meta page, and fsyncs again (contract C1). No page of the old state is overwritten, and the
+    /// meta page refers only to durable pages, so a crash leaves either the old state or the new one.
     ///
     /// # Errors
     /// [`Error::PairSize`] and [`Error::NoSuchBucket`] for what the batch asks for: nothing happened then. After any
@@ -428,8 +428,8 @@ impl Db {
         self.commit_with(cx, batch, None, Durability::None).await
     }
 
-    /// As [`Db::commit`], with any number of further `pairs` of `bucket` in bounded memory. They ascend from above a put in
-    /// `batch` that is above all stored keys.
+    /// Like [`Db::commit`], and also appends any number of `pairs` to `bucket` in bounded memory. `batch` must put a key above all stored
+    /// keys of that bucket, and the keys of `pairs` must ascend from there.
     ///
     /// # Errors
     /// As [`Db::commit`], but the file is also unusable after an error about `pairs`.
@@ -484,7 +484,7 @@ impl Db {
         Ok(self.root())
     }
 
-    /// Ends a commit whose pages have its `durability`.
+    /// Completes a commit by writing its meta page. The caller has written the other pages, and fsynced them if `durability` requires it.
     async fn write_meta(
         &mut self,
         cx: &Cx,
@@ -533,7 +533,7 @@ impl Db {
         Ok(buckets)
     }
 
-    /// Builds the pages of a commit in memory, but for the leaves of `appendix`, which it writes.
+    /// Builds the pages of a commit in memory. Only the leaves of `appendix` are written to the file at once.
     fn plan(
         &mut self,
         changed: BTreeMap<Bytes, BucketBatch>,
@@ -598,14 +598,14 @@ impl Db {
         self.older.len().max(1)
     }
 
-    /// The transactions whose states are read or may be, ascending, the newest one included.
+    /// The IDs of the transactions that readers pin, and of the newest one, in ascending order.
     fn pins(&mut self) -> Vec<TxId> {
-        // Nobody else has a state that can be had exclusively, and whoever had it has read it before we write.
+        // `Arc::get_mut` succeeds only if no reader is left, and orders their last reads before the reuse of the pages.
         self.older.retain_mut(|(_, state)| Arc::get_mut(state).is_none());
         self.older.iter().map(|(txid, _)| *txid).chain([self.root.txid()]).collect()
     }
 
-    /// Makes the file long enough for `meta`, with room ahead, as the reference does it.
+    /// Extends the file to hold the pages of `meta` plus some spare room, as bbolt does.
     fn grow(&mut self, file: &dyn File, meta: &Meta) -> Result<()> {
         let page_size = u64::from(meta.page_size);
         let needed = (meta.high_water.0 + 1) * page_size;
@@ -653,8 +653,8 @@ async fn create_if_new(cx: &Cx, file: &Arc<dyn File>, page_size: u32) -> Result<
 
 /// The transaction after `txid`, whose meta lies at page `slot`.
 ///
-/// The meta of a transaction goes to the page of its parity. A snapshot's file has its newest meta at page 0 whatever
-/// the parity: one transaction is left out then, so that a commit never overwrites the meta it builds on.
+/// A transaction's meta page is page `txid % 2`. A snapshot file has its newest meta at page 0 regardless, so one ID may be skipped: a
+/// commit must never overwrite the meta page that it builds on.
 fn next_txid(txid: TxId, slot: PageId) -> TxId {
     let next = txid.0 + 1;
     TxId(if next % 2 == slot.0 { next + 1 } else { next })

@@ -1,4 +1,4 @@
-//! A range read in chunks, each of which leaves before the next is made.
+//! Reads a range in chunks, for `RangeStream`. Each chunk is sent before the next is built.
 
 use crate::Result;
 use crate::answer::{Pairs, Place, RangeAnswer};
@@ -12,13 +12,13 @@ use proto::etcdserverpb::RangeRequest;
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-/// A read of all pairs of a range at one revision, in the order of their keys and chunk by chunk. Between two steps it
-/// holds no view, so it may last as long as its client likes; only a compaction ends it.
+/// A chunked read of a range at one revision, in key order. It holds no view between steps, so a slow client pins no pages. A compaction
+/// beyond its revision fails it.
 pub struct RangeChunks {
     request: RangeRequest,
     scan: Scan,
     revision: i64,
-    /// A compaction that passes by is an error: the request named its revision, or has seen pairs of it.
+    /// Whether the read cannot restart after a compaction: the request named its revision, or a chunk was already returned.
     is_explicit: bool,
     /// Pairs that the answer may have.
     limit: usize,
@@ -40,7 +40,7 @@ pub struct RangeChunks {
 pub struct ChunkLimits {
     /// Pairs in it, at least one.
     pub keys: usize,
-    /// Bytes at which it ends, beside the pair that crosses the line.
+    /// The size in bytes at which a chunk ends. Its last KV may exceed it.
     pub bytes: usize,
 }
 
@@ -49,7 +49,7 @@ pub struct ChunkLimits {
 pub enum RangeChunk {
     /// Pairs only; more follow.
     Pairs(RangeAnswer),
-    /// The last pairs, with what the whole answer says beside them.
+    /// The last KVs, with `count` and `more` of the whole response.
     Last(RangeAnswer),
 }
 
@@ -76,12 +76,13 @@ impl RangeChunks {
         })
     }
 
-    /// Goes on until `budget` is spent, on the newest `view`. Returns a chunk once it is complete; nothing may be asked
-    /// for behind the last one.
+    /// Continues on the newest `view` until `budget` is spent, and returns a chunk once it is complete. Do not call it after the last
+    /// chunk.
     ///
     /// # Errors
-    /// [`crate::Error::Compacted`] when a compaction has passed by, [`crate::Error::Overtaken`] if it did so before the first chunk of
-    /// a read that named no revision; [`crate::Error::Backend`] for the file.
+    /// [`crate::Error::Compacted`] if a compaction has passed the revision; [`crate::Error::Overtaken`] instead before the first chunk of a
+    /// read that named no revision. `Error::Outlived` if `view` is older than the revision. [`crate::Error::Backend`] if a record cannot be
+    /// read.
     pub fn advance(
         &mut self,
         view: &View,
@@ -92,7 +93,7 @@ impl RangeChunks {
         if view.revision < self.revision {
             return Err(crate::Error::Outlived);
         }
-        // Whatever is deleted later, this view still has it.
+        // If this check passes, the view has all records at the revision: later compactions do not change its pages.
         view.check_not_compacted(self.revision, self.is_explicit)?;
         while !budget.is_spent() {
             if self.ahead.is_none() && !self.scan.is_done() {

@@ -1,4 +1,4 @@
-//! Reading a range in bounded steps, straight into the bytes of the answer.
+//! Reads a range in bounded steps, directly into the encoded response.
 
 use crate::answer::{Pairs, Place, RangeAnswer, Unread};
 use crate::budget::Budget;
@@ -14,14 +14,14 @@ use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::mvccpb::KeyValue;
 use std::ops::ControlFlow;
 
-/// How the answer is ordered and cut.
+/// How sorting and the limit are applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Plan {
-    /// Key order, cut while reading.
+    /// Key order; the limit is applied during the scan.
     Natural,
-    /// Cut first in key order, then sorted (an order of NONE with another target than KEY).
+    /// The limit is applied in key order, then the KVs are sorted (sort order NONE with a target other than KEY).
     CutThenSort,
-    /// Everything is read, filtered and sorted, then cut.
+    /// The whole range is read, filtered and sorted, then the limit is applied.
     Whole,
 }
 
@@ -44,7 +44,7 @@ pub struct RangeRead {
     /// Bytes that are copied before the rest is packed or left unread.
     copied_max: usize,
     count: usize,
-    /// Pairs that the answer is cut from.
+    /// KVs that have passed the filters so far, before the limit is applied.
     matched: usize,
     /// Pairs that a long read will gather, known before it allocates for them; 0 if they were not counted.
     expected: usize,
@@ -79,7 +79,7 @@ enum Phase {
 }
 
 impl RangeRead {
-    /// Starts the read that `request` asks for on `view`; `request` is checked already (key, sort values).
+    /// Starts the read of `request` on `view`. The caller has validated the request's key and sort options.
     ///
     /// # Errors
     /// [`Error::FutureRevision`], [`Error::Compacted`].
@@ -111,8 +111,8 @@ impl RangeRead {
         })
     }
 
-    /// The same read, which copies about `copied_max` bytes and leaves the rest of the answer to be made piece by piece
-    /// ([`RangeAnswer::next_piece`]): what is kept for it does not grow with the length of keys and values.
+    /// Makes the read copy only about `copied_max` bytes. The rest of the response is produced in pieces ([`RangeAnswer::next_piece`]), so
+    /// that its values are not held in memory (contract C21).
     #[must_use]
     pub fn deferring(self, copied_max: usize) -> Self {
         Self { copied_max, ..self }
@@ -123,14 +123,14 @@ impl RangeRead {
         self.copied_max = self.copied_max.min(copied_max);
     }
 
-    /// The same read amid the transaction of its revision, after `changes` of its changes.
+    /// Makes the read see only the first `changes` changes of the transaction at its revision.
     #[must_use]
     pub fn amid_txn(mut self, changes: i64) -> Self {
         self.scan.stop_after(changes);
         self
     }
 
-    /// The same read, with its pairs as the `prev_kvs` of a `DeleteRangeResponse`.
+    /// Makes the read encode its KVs as the `prev_kvs` of a `DeleteRangeResponse`.
     #[must_use]
     pub fn as_deleted(mut self) -> Self {
         self.pairs.are_deleted = true;
@@ -142,7 +142,7 @@ impl RangeRead {
         !self.request.range_end.is_empty()
     }
 
-    /// About the most memory that it has taken so far, or will take in its next step.
+    /// An estimate of the read's peak memory use, including its next step.
     pub fn held_bytes(&self) -> usize {
         let is_sorted = self.request.sort_target() != SortTarget::Key;
         let per_pair = match (is_sorted, self.request.keys_only) {
@@ -166,7 +166,8 @@ impl RangeRead {
     /// Goes on until `budget` is spent. Returns the answer at the end.
     ///
     /// # Errors
-    /// [`Error::Compacted`] or [`Error::Overtaken`] when a compaction passes by; [`Error::Backend`] for the file.
+    /// [`Error::Compacted`] or [`Error::Overtaken`] if a compaction has passed the read's revision; [`Error::Backend`] if a record cannot
+    /// be read.
     ///
     /// # Panics
     /// If it has ended, with an answer or an error.
@@ -208,7 +209,7 @@ impl RangeRead {
 
     /// Gathers keys until there are enough, then only counts.
     fn read_index(&mut self, budget: &mut Budget) -> Result<Phase> {
-        // Behind the limit of a natural order nothing is left to know but the number.
+        // In key order, the keys beyond the limit only need to be counted.
         let has_all = self.plan == Plan::Natural && self.limit > 0 && self.matched > self.limit;
         let (seen, copied) = if self.request.count_only || has_all {
             let (seen, count) = self.scan.count(&self.view.index, budget.keys());
@@ -253,7 +254,7 @@ impl RangeRead {
             && self.best_max().is_none()
     }
 
-    /// The limit, if only so many pairs have to be kept to sort by a number. Each waiter of a lock reads that way.
+    /// The limit, if the read sorts by version or revision and need keep only that many KVs. Lock waiters send such requests.
     fn best_max(&self) -> Option<usize> {
         let is_by_number = !matches!(self.request.sort_target(), SortTarget::Key | SortTarget::Value);
         (self.plan == Plan::Whole && is_by_number && (1..=BEST_MAX).contains(&self.limit))
@@ -397,7 +398,7 @@ impl RangeRead {
             let (key, found) =
                 &self.found[if is_backward { self.found.len() - 1 - position } else { position }];
             let (mut lease, mut bytes) = (0, key.len());
-            // etcd 3.7 answers keys_only from the index, which has no lease, unless it sorts by value.
+            // etcd 3.7 serves keys_only from the index, which has no lease, unless it sorts by value.
             if self.request.sort_target() == SortTarget::Value {
                 let value = self.view.data.value(found.modified)?;
                 bytes += value.len();
@@ -488,7 +489,7 @@ fn plan(request: &RangeRequest) -> Plan {
     }
 }
 
-/// Bytes of values that one step of a read handles, beside the value that crosses the line.
+/// Bytes of values after which a step of a read ends. The last value may exceed the limit.
 pub const STEP_BYTES_MAX: usize = 256 << 10;
 /// A read that has gathered this many pairs counts the rest, instead of growing by reallocation.
 const COUNTED_FROM: usize = 4096;

@@ -1,4 +1,4 @@
-//! Writing: one transaction of apply, at one revision.
+//! Write transactions of the MVCC store. All changes of a transaction share one main revision.
 
 use crate::answer::RangeAnswer;
 use crate::budget::Budget;
@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::Revision;
 
-/// The store as its one writer, apply, holds it.
+/// The writable MVCC store. Apply owns it, and is its only writer.
 pub struct Store {
     index: Arc<Index>,
     compacted: Arc<CompactRevision>,
@@ -24,14 +24,14 @@ pub struct Store {
     counts: Counts,
 }
 
-/// What a store did since it was opened, for whoever watches a member.
+/// Operation counters since the store was opened, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Pairs written.
     pub puts: u64,
-    /// Ranges deleted, whatever was there.
+    /// Range deletions, including those that matched no key.
     pub deletes: u64,
-    /// Ranges read by transactions that write, what was there before a change included.
+    /// Ranges read by write transactions, including reads of previous KVs.
     pub ranges: u64,
     /// Transactions of several operations.
     pub txns: u64,
@@ -52,7 +52,7 @@ pub struct Put {
     pub keeps_value: bool,
     /// Keep the present lease.
     pub keeps_lease: bool,
-    /// Return the pair that was there.
+    /// Return the previous KV.
     pub wants_previous: bool,
 }
 
@@ -61,14 +61,14 @@ pub struct Put {
 pub struct PutDone {
     /// The lease that the key has now.
     pub lease: i64,
-    /// The encoded pair that was there, if asked for.
+    /// The encoded previous KV, if requested.
     pub previous: Option<Bytes>,
 }
 
 /// A key that was deleted, and its encoded pair if asked for.
 pub type Deleted = (Bytes, Option<Bytes>);
 
-/// Keys looked at in one step of a deletion that does all of them at once.
+/// Keys scanned per index step of `WriteTxn::delete_range`.
 const DELETE_STEP_KEYS: usize = 1024;
 
 /// The first tombstones of a transaction copy their keys, unless those are long. The others refer to the index, which costs a
@@ -76,7 +76,7 @@ const DELETE_STEP_KEYS: usize = 1024;
 const COPIED_TOMBSTONES_MAX: i64 = 64;
 const COPIED_KEY_BYTES_MAX: usize = 4 << 10;
 
-/// What a record counts as until it is read, if the index does not know its length.
+/// The assumed size of a record whose length the index does not know.
 const UNKNOWN_RECORD_BYTES: usize = 256 << 10;
 
 impl Store {
@@ -107,12 +107,12 @@ impl Store {
         &self.index
     }
 
-    /// What was done so far.
+    /// The operation counters.
     pub fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// What readers may see now, over `data`.
+    /// Returns a view at the current revision that reads its records from `data`.
     pub fn view(&self, data: Arc<Data>) -> View {
         View {
             revision: self.revision,
@@ -159,8 +159,8 @@ impl Store {
         self.resume(PausedTxn::default(), buffer, data)
     }
 
-    /// Goes on with a transaction, as [`Store::write`]. Nothing else may have been written meanwhile, nor may the buffer
-    /// have been frozen.
+    /// Like [`Store::write`], but resumes a paused transaction. Since the pause, nothing else may have been written, and the buffer must
+    /// not have been frozen.
     pub fn resume<'a>(
         &'a mut self,
         paused: PausedTxn,
@@ -171,7 +171,7 @@ impl Store {
     }
 }
 
-/// What a transaction has done so far, when others have their turn before its end. They see nothing of it.
+/// The progress of a transaction that has yielded. Readers see none of its changes, because the store's revision has not risen yet.
 #[derive(Debug, Default)]
 pub struct PausedTxn {
     /// Records written, each with a sub revision of its own.
@@ -186,8 +186,9 @@ impl PausedTxn {
     }
 }
 
-/// A transaction of apply. All its changes have one main revision; it cannot fail half-way by a *result*, so validate
-/// before the first change. What it wrote becomes visible to readers only when apply publishes the new revision.
+/// A write transaction. All its changes share one main revision, and become visible when apply publishes that revision.
+///
+/// There is no rollback, so the caller must check everything that can reject the request before the first change (contract C23).
 pub struct WriteTxn<'a> {
     store: &'a mut Store,
     buffer: &'a mut Buffer,
@@ -298,7 +299,7 @@ impl WriteTxn<'_> {
         Ok(deleted)
     }
 
-    /// Begins to delete the live keys of `range`, for [`WriteTxn::delete_some`] to go on with.
+    /// Starts to delete the live keys of `range`; [`WriteTxn::delete_some`] continues with the returned scan.
     pub fn begin_delete(&mut self, range: KeyRange, wants_previous: bool) -> Scan {
         self.count_read(wants_previous);
         self.done.operations += 1;
@@ -306,10 +307,10 @@ impl WriteTxn<'_> {
         Scan::new(range, self.revision())
     }
 
-    /// Deletes what is alive of the next `keys_max` keys of `scan`; returns and fails as [`WriteTxn::delete_range`].
+    /// Deletes the live keys among the next `keys_max` keys of `scan`, and returns them like [`WriteTxn::delete_range`].
     ///
     /// # Errors
-    /// See there.
+    /// As `WriteTxn::delete_range`.
     pub fn delete_some(
         &mut self,
         scan: &mut Scan,
@@ -368,7 +369,7 @@ impl WriteTxn<'_> {
     /// Reads a range as the transaction sees it; a revision of 0 sees its own writes.
     ///
     /// # Errors
-    /// As a read; the caller has checked the revision before the first change.
+    /// As `RangeRead::new` and `RangeRead::advance`. The caller must have validated the revision before the first change.
     pub fn range(&mut self, request: &RangeRequest) -> Result<RangeAnswer> {
         self.begin_range(request.clone())?.run()
     }
@@ -382,8 +383,7 @@ impl WriteTxn<'_> {
         RangeRead::new(self.view(), request)
     }
 
-    /// Counts what was read before the first change, to compare and to check. As in etcd that is a transaction of its
-    /// own.
+    /// Counts the reads for compares and validation that precede the first change. As in etcd, they count as a separate transaction.
     pub fn count_reads_before(&mut self, reads: u64) {
         self.store.counts.ranges += reads;
         self.store.counts.txns += u64::from(reads > 1);
@@ -394,7 +394,7 @@ impl WriteTxn<'_> {
         self.store.counts.ranges += u64::from(is_one);
     }
 
-    /// Lets others have their turn before the rest.
+    /// Suspends the transaction so that other work can run; `Store::resume` continues it.
     pub fn pause(self) -> PausedTxn {
         self.done
     }

@@ -8,7 +8,7 @@ use proto::mvccpb::KeyValue;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
-/// The revision compacted at, -1 before the first compaction. Raised by apply, read by everyone (contract C4).
+/// The compacted revision, or -1 before the first compaction. Apply raises it, and readers check it (contract C4).
 #[derive(Debug)]
 pub struct CompactRevision(AtomicI64);
 
@@ -18,19 +18,19 @@ impl CompactRevision {
         Self(AtomicI64::new(revision))
     }
 
-    /// The current one.
+    /// The current compacted revision.
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Acquire)
     }
 
-    /// Raises it; the index may drop what is below only afterwards.
+    /// Raises the compacted revision. This must precede the compaction of the index, so that a reader that misses a key notices.
     pub(crate) fn raise(&self, revision: i64) {
         assert!(revision > self.get(), "a compaction only goes forward");
         self.0.store(revision, Ordering::Release);
     }
 }
 
-/// Asks that the index is not compacted above a revision while a [`View::held`] lives.
+/// Delays the compaction of the index beyond a revision while the view from [`View::held`] exists.
 #[derive(Debug)]
 pub struct CompactionHold {
     revision: i64,
@@ -49,10 +49,10 @@ impl CompactionHold {
             && self.compacted.upgrade().is_some_and(|compacted| compacted.get() < revision)
     }
 
-    /// Lets a compaction at `revision` go on: if it would overtake any read of the view, all of them fail.
+    /// Overrides the hold for a compaction at `revision`. If the hold was delaying it, all reads of the view fail from now on.
     pub fn overrule(&self, revision: i64) {
         if let Some(compacted) = self.compacted.upgrade().filter(|_| self.delays(revision)) {
-            // Not to `revision`: a read amid its transaction needs the one before.
+            // Raising it only to `revision` would not fail a read within the transaction at that revision, which needs the previous one.
             compacted.raise(i64::MAX);
         }
     }
@@ -68,17 +68,17 @@ pub struct View {
     pub(crate) data: Arc<Data>,
 }
 
-/// How long a view may be read: as long as it lives, pages that it reaches are not used again (contract C4).
+/// Limits how long a read may hold a view, because a view keeps its pages from being reused (contract C4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ViewBudget {
-    /// Nanoseconds.
+    /// The maximum age, in nanoseconds.
     pub age_ns: u64,
     /// Bytes that the file may grow by meanwhile.
     pub growth_bytes: u64,
 }
 
 impl Default for ViewBudget {
-    /// Longer than any request waits, and a fifth of a good disk's space for a large store.
+    /// 30 seconds, which is longer than the default request timeout, and 256 MiB.
     fn default() -> Self {
         Self { age_ns: 30_000_000_000, growth_bytes: 256 << 20 }
     }
@@ -88,7 +88,7 @@ impl ViewBudget {
     /// Checks a view that has been read for `age_ns`; `newest` is the newest one.
     ///
     /// # Errors
-    /// [`Error::Outlived`] if it is to be given up.
+    /// [`Error::Outlived`] if the view has exceeded either limit.
     pub fn check(&self, age_ns: u64, view: &View, newest: &View) -> Result<()> {
         let size = |view: &View| view.data.file().size_bytes();
         let growth = size(newest).saturating_sub(size(view));
@@ -113,7 +113,7 @@ impl View {
         Arc::ptr_eq(&self.compacted, &other.compacted)
     }
 
-    /// The view's records are whole from this revision on, whatever is compacted later: what was below it may be deleted.
+    /// The revision from which the view has all records, regardless of later compactions.
     pub fn history_from(&self) -> i64 {
         self.history_from
     }
@@ -150,7 +150,8 @@ impl View {
         if requested < self.compact_revision() { Err(Error::Compacted) } else { Ok(requested) }
     }
 
-    /// To be called after reading the index at `revision`: whether what was read can be trusted (contract C4).
+    /// Checks that no compaction has passed `revision`. Call it *after* reading the index: the compacted revision rises before the index
+    /// drops anything, so success proves that the read was complete (contract C4).
     ///
     /// # Errors
     /// [`Error::Compacted`] if a compaction has overtaken a read that named its revision, [`Error::Overtaken`] if it

@@ -1,4 +1,4 @@
-//! The state machine: what goes in, what comes out, and the rules of terms.
+//! The Raft state machine: its inputs, its outputs, and the handling of terms.
 
 use crate::config::{Completion, Config, DiskRead, Error, Persist, ReadState, Restored, Role, Status};
 use crate::event::{Event, EventKind};
@@ -16,17 +16,17 @@ use std::collections::VecDeque;
 use stdx::prng::Prng;
 use types::{LogIndex, MemberId, Term};
 
-/// Messages that may wait for a hung disk; more are lost, as any message may be.
+/// The most messages that may wait for an fsync. Further ones are dropped, which Raft tolerates.
 const HELD_MESSAGES_MAX: usize = 4096;
 
-/// Consensus of one member.
+/// The Raft state machine of one member.
 ///
 /// Inputs are [`Raft::tick`], [`Raft::step`], the proposals and reads, and the reports of what was done with the
 /// outputs. Outputs are taken: [`Raft::take_messages`], [`Raft::take_persist`], [`Raft::take_committed`],
 /// [`Raft::take_reads`], [`Raft::take_disk_read`]. Taking one never changes another.
 ///
-/// Invariants: `term` never falls; `vote` changes within a term only from nobody to somebody; the term of the last
-/// entry is at most `term`; a leader is `leader` itself and has a progress unless it was removed.
+/// Invariants: `term` never decreases; `vote` is set at most once per term; the term of the last entry is at most `term`; a leader has its
+/// own ID in `leader`, and tracks its own progress unless it was removed.
 #[derive(Debug)]
 pub struct Raft {
     pub(crate) id: u64,
@@ -34,12 +34,12 @@ pub struct Raft {
     pub(crate) term: u64,
     pub(crate) vote: u64,
     pub(crate) role: Role,
-    /// 0: unknown.
+    /// The leader's ID, or 0 if it is unknown.
     pub(crate) leader: u64,
     pub(crate) log: Log,
     pub(crate) tracker: Tracker,
     pub(crate) own_term_start: u64,
-    /// The member that leadership is being handed to; 0: none.
+    /// The target of a leadership transfer in progress, or 0.
     pub(crate) transferee: u64,
     /// A configuration change may be proposed only when everything up to here is applied.
     pub(crate) pending_conf_index: u64,
@@ -59,7 +59,7 @@ pub struct Raft {
     /// Committed entries that were read back from disk, to be taken.
     committed_from_disk: Vec<Entry>,
     pub(crate) apply_waits_for_disk: bool,
-    /// The first entry of the read under way.
+    /// The first index of the WAL read in flight.
     disk_read_from: Option<u64>,
     pub(crate) events: VecDeque<Event>,
     /// The leader as of the last [`EventKind::LeaderChanged`].
@@ -70,7 +70,7 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// Takes up the restored state as a follower.
+    /// Starts as a follower from the restored state.
     ///
     /// # Errors
     /// [`Error::BrokenLog`] if the parts do not fit together, [`Error::Configuration`] if the configuration is joint.
@@ -126,7 +126,7 @@ impl Raft {
         Ok(raft)
     }
 
-    /// Where consensus stands.
+    /// The current term, role, leader and indexes.
     pub fn status(&self) -> Status {
         let commit = self.log.committed();
         Status {
@@ -151,19 +151,19 @@ impl Raft {
         self.tracker.conf_state()
     }
 
-    /// Whether this member alone decides.
+    /// Whether this member is the only voter and takes part fully, so that it forms a quorum alone.
     pub fn is_sole_voter(&self) -> bool {
         self.tracker.has_sole_voter()
             && self.tracker.is_voter(self.id)
             && self.participation == Participation::Full
     }
 
-    /// The hard state as of now; what of it is durable is the log stage's business.
+    /// The current hard state, which may not be durable yet.
     fn hard_state(&self) -> HardState {
         HardState { term: self.term, vote: self.vote, commit: self.log.committed() }
     }
 
-    /// The term of the entry at `index`, if the log has it or ends its compacted part with it.
+    /// The term of the entry at `index`, if it is in the Raft log or is the last compacted entry.
     pub fn term_of(&self, index: LogIndex) -> Option<Term> {
         self.log.term(index.0).map(Term)
     }
@@ -178,18 +178,18 @@ impl Raft {
         self.log.cached_entries()
     }
 
-    /// The hard state for a record in the log that does not come from a [`Persist`]: term and vote as handed out last,
-    /// and a commit index that the log reaches with what was handed out. The one as of now may be ahead of both.
+    /// A hard state that is safe to write to the WAL outside a [`Persist`]. It has the term and vote of the last `Persist`, and a commit
+    /// index within the entries handed to the WAL. The current hard state may be ahead of both.
     pub fn hard_state_of_log(&self) -> HardState {
         if self.log.has_incoming_snapshot() {
-            // What leads there is not in the log yet.
+            // The commit index refers to a snapshot that is not in the WAL yet.
             return self.taken_hard_state;
         }
         let commit = self.log.committed().min(self.log.durable()).max(self.taken_hard_state.commit);
         HardState { commit, ..self.taken_hard_state }
     }
 
-    /// One unit of time has passed.
+    /// Advances the election and heartbeat timers by one tick.
     pub fn tick(&mut self) {
         self.election_elapsed += 1;
         if self.role == Role::Leader {
@@ -210,8 +210,8 @@ impl Raft {
         if is_local(kind) {
             return Err(Error::Malformed("local message type received from a peer"));
         }
-        // A proposal or a read may come back to who passed it on, and the one who is to lead is the sender of that wish.
-        // But what this member has made durable, or does as a leader, it knows itself.
+        // A forwarded proposal or read may return to its sender, and `MsgTransferLeader` names the transferee in `from`. No other message
+        // from the network may claim to come from this member.
         let may_be_own = has_no_term(kind) || kind == MessageType::MsgTransferLeader;
         if !may_be_own && (message.from == self.id || message.from == 0) {
             return Err(Error::Malformed("not from another member"));
@@ -219,7 +219,7 @@ impl Raft {
         self.dispatch(kind, message)
     }
 
-    /// Takes a message from another member, or an answer to itself that rests on what is durable now.
+    /// Handles a peer's message, or this member's own vote or acknowledgement once that is durable.
     fn dispatch(&mut self, kind: MessageType, message: Message) -> Result<(), Error> {
         if is_response(kind) && self.tracker.progress(message.from).is_none() {
             return Err(Error::UnknownMember(MemberId(message.from)));
@@ -231,7 +231,7 @@ impl Raft {
         if is_vote && self.abstains() || kind == MessageType::MsgPreVote && self.is_electing() {
             return Ok(());
         }
-        // A message without a term is local or passed on, and is not about terms.
+        // A message without a term is local or forwarded, and skips the term checks.
         if message.term > self.term {
             if !self.take_up_term(kind, &message) {
                 return Ok(());
@@ -251,7 +251,7 @@ impl Raft {
         }
     }
 
-    /// Follows the newer term of a message; false if the message is to be ignored.
+    /// Handles a message with a higher term, usually by becoming a follower. Returns false if the message must be ignored.
     fn take_up_term(&mut self, kind: MessageType, message: &Message) -> bool {
         let is_request = matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
         if is_request && self.is_lease_valid() && !Self::is_from_transfer(message) {
@@ -259,7 +259,7 @@ impl Raft {
             self.record(EventKind::VoteIgnored { request: message.into(), remaining_ticks });
             return false;
         }
-        // A pre-vote asks about a term that nobody is in yet, and so does its grant.
+        // A pre-vote request and its grant carry a future term, which must not be adopted.
         let is_about_future =
             kind == MessageType::MsgPreVote || kind == MessageType::MsgPreVoteResp && !message.reject;
         if !is_about_future {
@@ -270,7 +270,7 @@ impl Raft {
         true
     }
 
-    /// Whether a leader was heard from so lately that nobody else needs a vote.
+    /// Whether the leader lease holds: a leader was heard from within the election timeout, so vote requests are ignored.
     fn is_lease_valid(&self) -> bool {
         self.config.checks_quorum && self.leader != 0 && self.election_elapsed < self.config.election_ticks
     }
@@ -291,8 +291,8 @@ impl Raft {
         }
     }
 
-    /// Proposes a request. A follower passes it on to its leader. It is committed when it comes out of
-    /// [`Raft::take_committed`]; it may be lost without a trace.
+    /// Proposes a request; a follower forwards it to the leader. It is committed once [`Raft::take_committed`] returns it, and may be lost
+    /// silently before that.
     ///
     /// # Errors
     /// [`Error::NoLeader`] or [`Error::TooMuchUncommitted`].
@@ -337,7 +337,7 @@ impl Raft {
         }
     }
 
-    /// Asks for an index to read at; it comes out of [`Raft::take_reads`] with `context`, or never.
+    /// Requests a read index. [`Raft::take_reads`] returns it with `context`, unless the request is lost.
     pub fn read_index(&mut self, context: Bytes) {
         let entry = Entry { data: Some(context), ..Entry::default() };
         match self.role {
@@ -360,7 +360,7 @@ impl Raft {
         }
     }
 
-    /// Hands the leadership to a member, once it has everything; given up after an election timeout.
+    /// Transfers the leadership to `to` once that member has caught up. The transfer is aborted after an election timeout.
     pub fn transfer_leader(&mut self, to: MemberId) {
         match self.role {
             Role::Leader => self.begin_transfer(to.0),
@@ -369,34 +369,34 @@ impl Raft {
         }
     }
 
-    /// Makes a follower forget who leads, without standing for election: whoever has strong reason to believe that the leader
-    /// is gone gives another member its vote at once. It goes on to follow whoever it hears from.
+    /// Makes a follower forget its leader without campaigning, so that it can grant votes at once. Call it when the leader is known to be
+    /// gone. The next message from a leader makes it follow again.
     pub fn forget_leader(&mut self) {
         if self.role == Role::Follower {
             self.leader = 0;
         }
     }
 
-    /// Tells that messages to a member are being lost.
+    /// Reports that messages to a member are being lost.
     pub fn report_unreachable(&mut self, id: MemberId) {
         if self.role == Role::Leader {
             self.peer_unreachable(id.0);
         }
     }
 
-    /// Tells how the delivery of a snapshot to a member ended.
+    /// Reports whether a snapshot was delivered to a member.
     pub fn report_snapshot(&mut self, id: MemberId, is_delivered: bool) {
         if self.role == Role::Leader {
             self.snapshot_ended(id.0, is_delivered);
         }
     }
 
-    /// Takes the messages that may leave at once, in order.
+    /// Takes the messages that need not wait for an fsync, in order.
     pub fn take_messages(&mut self) -> Vec<Message> {
         std::mem::take(&mut self.messages)
     }
 
-    /// Takes the indices that reads may look at.
+    /// Takes the confirmed read indexes.
     pub fn take_reads(&mut self) -> Vec<ReadState> {
         std::mem::take(&mut self.read_states)
     }
@@ -413,7 +413,7 @@ impl Raft {
         (self.term, self.vote) != (self.taken_hard_state.term, self.taken_hard_state.vote)
     }
 
-    /// Takes what is new to persist. Several may be under way; they are to become durable in order.
+    /// Takes the next batch to persist. Several batches may be in flight, and must become durable in order.
     pub fn take_persist(&mut self) -> Option<Persist> {
         let hard_state = self.hard_state();
         let is_new = hard_state != self.taken_hard_state;
@@ -442,11 +442,10 @@ impl Raft {
         })
     }
 
-    /// Takes the report that a [`Persist`] is durable; returns the messages for others that waited for it.
+    /// Reports that a [`Persist`] is durable, and returns the messages to peers that waited for it.
     ///
-    /// Entries are taken for durable only if the term is still that of the `Persist`, and the log still holds the
-    /// last of them (contract C3): in between they may have been replaced by others of the same index. A new term
-    /// makes a new `Persist`, whose report covers them.
+    /// Its entries count as durable only if the term is unchanged and the Raft log still has the last of them (contract C3): a new leader
+    /// may have replaced them meanwhile. A new term causes another `Persist`, whose completion covers them.
     ///
     /// # Errors
     /// A fatal error, as from [`Raft::step`].
@@ -475,8 +474,8 @@ impl Raft {
         Ok(outgoing)
     }
 
-    /// Takes the next committed entries, each once; unless pipelined, they are durable here. At most
-    /// [`Config::applying_bytes_max`] are on the way before [`Raft::applied`].
+    /// Takes the next committed entries, each once. Without pipelining, only locally durable entries are returned. At most
+    /// [`Config::applying_bytes_max`] are handed out and not yet reported to [`Raft::applied`].
     pub fn take_committed(&mut self) -> Vec<Entry> {
         if !self.committed_from_disk.is_empty() {
             return std::mem::take(&mut self.committed_from_disk);
@@ -490,8 +489,7 @@ impl Raft {
         }
     }
 
-    /// Takes the report that committed entries up to `index` are applied, their configuration changes by
-    /// [`Raft::apply_conf_change`] before.
+    /// Reports that the entries up to `index` are applied. Call [`Raft::apply_conf_change`] for their configuration changes first.
     pub fn applied(&mut self, index: LogIndex) {
         let payload = self.log.applied_to(index.0);
         self.uncommitted_bytes = self.uncommitted_bytes.saturating_sub(payload);
@@ -510,14 +508,14 @@ impl Raft {
         Ok(self.tracker.conf_state())
     }
 
-    /// Tells that followers can be given a snapshot, and that entries up to `until` are not needed in the log.
+    /// Records `snapshot` as available for followers, and drops the entries up to `until` from the Raft log.
     pub fn compact(&mut self, snapshot: Snapshot, until: LogIndex) {
         self.log.compact(snapshot, until.0);
-        // Who waited for entries from the disk may have waited for these.
+        // A follower that waits for a WAL read may need entries that were just dropped.
         self.send_instead_of_compacted();
     }
 
-    /// Takes a wish for entries that were evicted; the next one comes after [`Raft::entries_read`].
+    /// Takes a request to read evicted entries back from the WAL. There is no further request until [`Raft::entries_read`].
     pub fn take_disk_read(&mut self) -> Option<DiskRead> {
         if self.disk_read_from.is_some() {
             return None;
@@ -532,7 +530,7 @@ impl Raft {
         Some(DiskRead { from: LogIndex(from), until: LogIndex(until), bytes_max, terms })
     }
 
-    /// Takes the entries of a [`DiskRead`]; none if they are not on disk any more: who waits for them gets a snapshot.
+    /// Delivers the result of a [`DiskRead`]. Empty `entries` means that they were purged, so waiting followers get a snapshot.
     ///
     /// # Errors
     /// [`Error::BrokenLog`] if entries that are not applied yet are gone.
@@ -542,7 +540,7 @@ impl Raft {
         let count = entries.iter().take_while(|entry| self.log.matches(EntryId::of(entry))).count();
         let is_gone = entries.is_empty();
         let entries = &entries[..count];
-        // Apply may have begun to wait behind a read for another member, and then has one of its own.
+        // If this read was for a follower and starts elsewhere, apply keeps waiting for a read of its own.
         let index = self.log.applying() + 1;
         if self.apply_waits_for_disk && from == index {
             self.apply_waits_for_disk = false;
@@ -557,7 +555,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Queues a message: at once, or behind what it rests on.
+    /// Queues a message. Votes and acknowledgements are held until the state that they depend on is durable (contract C3).
     pub(crate) fn send(&mut self, mut message: Message) {
         let kind = message.r#type();
         if message.from == 0 {
@@ -571,8 +569,8 @@ impl Raft {
         if self.abstains() {
             self.withhold_promises(&mut message);
         }
-        // A candidate could otherwise win a term that a crash makes it forget, and win it again with other entries. And a
-        // member whose disk hangs must not disturb elections.
+        // With pipelining, vote requests are held too. Otherwise a candidate could win a term, forget it in a crash, and win it again with
+        // other entries. It also keeps a member with a hung disk from disrupting elections.
         let is_held =
             self.pipeline.is_some() && matches!(kind, MessageType::MsgVote | MessageType::MsgPreVote);
         if !waits_for_disk(kind) && !is_held {
@@ -599,7 +597,7 @@ impl Raft {
         }
     }
 
-    /// Ends what belongs to the term or role before.
+    /// Enters `term`, and clears the state of the previous term or role.
     pub(crate) fn reset(&mut self, term: u64) {
         if self.term != term {
             self.term = term;
@@ -624,7 +622,7 @@ impl Raft {
     /// Drops from memory what is on disk and not needed soon.
     pub(crate) fn evict(&mut self) {
         let bytes_max = self.config.cache_bytes_max;
-        // Nobody needs to catch up from a member without others.
+        // A member without peers need not cache entries for followers.
         let is_alone = self.tracker.members().len() <= 1 && bytes_max != u64::MAX;
         let until = if is_alone { self.log.applying() } else { 0 };
         self.log.evict(bytes_max, until);
@@ -633,7 +631,7 @@ impl Raft {
         }
     }
 
-    /// The last entry that neither apply nor a follower of this member is still to get.
+    /// The last entry that is applied and, on a leader, replicated to all followers.
     fn last_unneeded(&self) -> u64 {
         let followers = self.tracker.members().iter().filter(|_| self.role == Role::Leader);
         followers.map(|progress| progress.matched).fold(self.log.applied(), u64::min)
@@ -651,12 +649,12 @@ fn snapshot_of(id: EntryId, conf_state: &ConfState) -> Snapshot {
 
 /// For comparisons with another implementation.
 impl Raft {
-    /// Ticks without a leader after which this member stands for election; drawn anew whenever the role changes.
+    /// The randomized election timeout in ticks. It is drawn again whenever the term or role changes.
     pub fn election_timeout(&self) -> u64 {
         self.election_timeout
     }
 
-    /// Numbers inside, by the names of Go's library: what must be equal after every step.
+    /// The internal state under the names of Go's Raft library, which tests compare after every step.
     pub fn describe(&self) -> crate::describe::Description<'_> {
         crate::describe::Description(self)
     }

@@ -81,7 +81,8 @@ impl Header {
 pub(crate) enum Cause {
     Flip,
     TornWrite,
-    /// It was the only set bit in its part of a sector, so both leave the same bytes. Restoring it is right for both.
+    /// The bit was the only one set in its part of a sector, so a flip and a torn write leave the same bytes. Restoring it is right for
+    /// both.
     Either,
 }
 

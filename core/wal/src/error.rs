@@ -1,4 +1,4 @@
-//! What the log can fail with.
+//! The errors of the WAL.
 
 use std::path::PathBuf;
 use types::LogIndex;
@@ -32,7 +32,7 @@ pub enum Error {
         /// Where reading was to start.
         index: LogIndex,
     },
-    /// The bytes are not a log, or not the one they claim to be.
+    /// A segment is corrupt, or belongs to another WAL.
     #[error("read WAL {} at offset {offset}: expected {expected}, found {found}; the WAL is corrupt: replace the member (etcdctl member replace), or restore a snapshot if quorum is lost", path.display())]
     Corrupt {
         /// The segment.

@@ -1,12 +1,12 @@
-//! The length word in front of every record, and the padding behind it.
+//! The length word before every record, and the padding after it.
 
 /// Bytes of the length word, and the alignment of every frame.
 pub(crate) const WORD_LEN: usize = 8;
 
-/// Disks write sectors of this size or a multiple whole or not at all, in bytes.
+/// The sector size in bytes. Disks write a sector atomically.
 pub(crate) const SECTOR_LEN: u64 = 512;
 
-/// What a length word says.
+/// A decoded length word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Length {
     /// Bytes of the record.

@@ -1,8 +1,7 @@
 //! The write-ahead log: etcd's segments, byte for byte.
 //!
-//! Layer: above `proto`, `types` and `vfs`. What consensus must not lose goes through here: entries, hard states
-//! and the snapshots they start from. It never decides what to write, and never retries: after one failed or
-//! uncertain write or sync every later call fails ([`Error::Poisoned`]).
+//! Layer: above `proto`, `types` and `vfs`. It stores Raft's durable state: entries, hard states and snapshot records. It never decides
+//! what to write, and never retries: after a failed write or fsync, every later write fails ([`Error::Poisoned`]).
 //!
 //! **Format** (etcd 3.4 to 3.7, `docs/internals/formats/wal.md 1 to 3`): segments `<sequence>-<index>.wal`, each a run of
 //! frames. A frame is a length word, a [`proto::walpb::Record`] and padding to eight bytes; `frame` and `record`

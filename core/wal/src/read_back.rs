@@ -63,21 +63,21 @@ impl Overwrites {
     }
 }
 
-/// Where a read has ended. What follows the last entry was written behind it, whatever was overwritten since.
+/// The position at which a read ended. A later read can resume there: the WAL is append-only, so later entries always follow it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
-    /// Behind the last entry that was read.
+    /// The index after the last entry that was read.
     next: LogIndex,
     segment: SegmentName,
     offset: u64,
     crc: u32,
 }
 
-/// Reads the entries that `wanted` names from the log in `dir`, which nobody writes to meanwhile. There are fewer if
-/// the log has fewer, and none if its first part is gone.
+/// Reads the `wanted` entries from the WAL in `dir`, which must not be written meanwhile. Returns fewer if the WAL ends earlier, and none
+/// if the first was purged.
 ///
-/// `places` are where the last reads of this log have ended; one that goes on at or after one of them need not search a whole
-/// segment for its first entry. The end of this one is added.
+/// `places` holds the positions at which recent reads ended, and receives that of this read. Resuming at one avoids scanning a whole
+/// segment for the first entry.
 ///
 /// # Errors
 /// [`crate::Error::Corrupt`], [`crate::Error::Disk`], or [`crate::Error::NoSegment`] if the first entry is in none.

@@ -12,7 +12,7 @@ use proto::walpb;
 /// A record whose CRC is right.
 pub(crate) struct Record<'a> {
     pub(crate) kind: Kind,
-    /// Its own memory, of about its own size: an entry may be kept for long.
+    /// A separate allocation, so that a long-lived entry does not keep the read buffer alive.
     pub(crate) data: Bytes,
     segment: &'a Segment,
     /// Where its frame starts.
@@ -35,11 +35,11 @@ impl Record<'_> {
 /// Where and how the records end.
 #[derive(Clone, Debug)]
 pub(crate) struct End {
-    /// Behind the last whole frame, in the last segment.
+    /// The offset after the last complete frame of the last segment.
     pub(crate) offset: u64,
     /// The running CRC there.
     pub(crate) crc: u32,
-    /// Why what follows is a frame that a crash cut short; `None` for a clean end.
+    /// What is wrong with the torn frame that follows; `None` for a clean end.
     pub(crate) torn: Option<String>,
     /// Bytes of the last segment that were corrected while reading, by offset; see [`Cause::Either`].
     pub(crate) restored: Vec<(u64, u8)>,
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Goes on in the first segment at a place of [`Reader::place`].
+    /// Seeks within the first segment to a position from [`Reader::place`].
     pub(crate) fn go_to(&mut self, offset: u64, crc: u32) {
         (self.offset, self.crc, self.has_head) = (offset, crc, true);
     }
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
         self.allows_torn_write = false;
     }
 
-    /// Behind the last record: segment, offset and running CRC.
+    /// The position after the last record: segment, offset and running CRC.
     pub(crate) fn place(&self) -> (SegmentName, u64, u32) {
         (self.segment.name, self.offset, self.crc)
     }
@@ -176,7 +176,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Whether a crash can have come while what lies here was written: only the last segment is written to.
+    /// Whether a torn write is possible here: only in the last segment, after its head.
     fn may_be_torn(&self) -> bool {
         self.later.is_empty() && self.has_head && self.allows_torn_write
     }
@@ -222,7 +222,7 @@ impl<'a> Reader<'a> {
         Ok(Frame::Whole(length))
     }
 
-    /// Decodes and checks the frame of that length, and moves behind it; the end if a crash tore it.
+    /// Decodes and verifies the next frame, and advances past it. Returns the end if the frame is torn.
     fn decode(&mut self, length: Length) -> Result<Next<'a>> {
         let body_offset = self.offset + WORD_LEN as u64;
         self.load(body_offset, length.body())?;

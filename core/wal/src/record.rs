@@ -11,7 +11,7 @@ use proto::{raftpb, walpb};
 pub(crate) enum Kind {
     /// Identity of member and cluster, the same bytes in every segment.
     Metadata = 1,
-    /// One entry of the replicated log.
+    /// One entry of the Raft log.
     Entry = 2,
     /// Term, vote and commit index.
     State = 3,
@@ -35,7 +35,7 @@ impl Kind {
     }
 }
 
-/// Frames on their way to one write, and the running CRC behind the last of them.
+/// The encoded frames for the next write, and the running CRC after the last of them.
 ///
 /// This is the hot path of every write request: an entry's payload is copied once, from the proposal into this
 /// buffer, and the buffer is reused.

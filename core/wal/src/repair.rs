@@ -1,4 +1,4 @@
-//! Keeps what a crash left of the last frame, before it is dropped.
+//! Saves a copy of a segment before its torn tail is dropped.
 
 use crate::error::Result;
 use crate::segment::Segment;

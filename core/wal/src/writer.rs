@@ -1,4 +1,4 @@
-//! The log as it is written.
+//! Creates, opens, appends to and purges the WAL.
 
 use crate::error::{Error, Result};
 use crate::read_back::{Overwrites, Place, Wanted, read_back};
@@ -22,7 +22,7 @@ pub const DEFAULT_SEGMENT_SIZE_BYTES: u64 = 64_000_000;
 /// Settings of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Space reserved for a segment, and the length from which on the next one is begun.
+    /// The space preallocated for a segment, and the size at which the next one is started.
     pub segment_size_bytes: u64,
 }
 
@@ -36,8 +36,9 @@ impl Default for Options {
 ///
 /// Invariants:
 /// * `segments` is never empty, in order; all are locked by this process, the last one is written to.
-/// * The last segment holds whole frames up to `offset`, and zeros behind it; `batch` goes on from their CRC.
-/// * `is_in_doubt` from before the first write of a call until all it asked for is done.
+/// * The last segment holds whole frames up to `offset`, and zeros after it; `batch` continues their CRC.
+/// * `is_in_doubt` is set before an operation writes, and cleared when it succeeds. A failure therefore poisons the WAL: a retried fsync
+///   could report success although data was lost.
 pub struct Wal {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -54,17 +55,16 @@ pub struct Wal {
     /// How much of the last segment is durable.
     synced: Synced,
     is_in_doubt: bool,
-    /// Where the last read has ended.
+    /// Where the recent calls of `read_back` ended.
     read_to: std::collections::VecDeque<Place>,
     overwrites: Overwrites,
 }
 
 impl Wal {
-    /// Makes a log in `dir`, which must not hold one. Its parent must exist, and be durable.
+    /// Creates a WAL in `dir`, which must not contain one. The parent of `dir` must exist durably.
     ///
-    /// `dir` may exist, as a mount point or with other files, which stay. The first segment gets its name when it is
-    /// durable, so a crash leaves the log whole or not at all.
-    /// `metadata` is written as its encoding.
+    /// `dir` may exist, as a mount point or with other files, which are kept. The first segment is renamed into place after its fsync, so a
+    /// crash leaves a complete WAL or none.
     ///
     /// # Errors
     /// [`Error::AlreadyExists`], [`Error::Disk`].
@@ -78,8 +78,8 @@ impl Wal {
         Self::create_with(cx, disk, dir, metadata, None, &[], options).await
     }
 
-    /// Makes a log as [`Wal::create`] does, with its first entries and hard state in it from the beginning: no crash
-    /// can leave a log that has an identity but no members.
+    /// Like [`Wal::create`], and writes the first entries and hard state in the same atomic step. A crash therefore cannot leave a WAL with
+    /// a member ID but without its bootstrap entries.
     ///
     /// # Errors
     /// As [`Wal::create`].
@@ -126,10 +126,10 @@ impl Wal {
         })
     }
 
-    /// Opens the log in `dir` from the snapshot `at` on, takes its locks, and returns it with what it holds.
+    /// Locks and opens the WAL in `dir` from the snapshot `at` on, and returns it with its content.
     ///
-    /// A frame cut short by a crash at the very end is dropped (see [`crate::TornTail`]). When this returns, all of
-    /// the log is durable, also what an earlier process wrote and did not sync.
+    /// A torn last frame is dropped (see [`crate::TornTail`]). On return the whole WAL is durable, including what an earlier process wrote
+    /// without an fsync.
     ///
     /// # Errors
     /// [`Error::InUse`], [`Error::NoSegment`], [`Error::SnapshotMismatch`], [`Error::Corrupt`]: nothing was changed.
@@ -144,7 +144,7 @@ impl Wal {
         Self::open_keeping(cx, disk, dir, at, options, true).await
     }
 
-    /// As [`Wal::open`], with its errors, for a caller that has read the entries already: they lack their data.
+    /// Like [`Wal::open`], with the same errors, but returns the entries without their data, for a caller that has read them already.
     pub async fn reopen(
         cx: &Cx,
         disk: &Arc<dyn Disk>,
@@ -174,7 +174,7 @@ impl Wal {
             torn.copy = Some(keep_broken_copy(cx, &**disk, tail).await?);
         }
         erase_tail(cx, tail, &end, options).await?;
-        // A process killed between a rename and its sync leaves names that a power loss would take away again.
+        // An earlier process may have been killed between a rename and the directory's fsync, so a power loss could still undo the rename.
         cx.sync_dir(dir).await?;
         sync_parent(cx, dir).await?;
         for unfinished in ["0.tmp", "1.tmp"] {
@@ -202,16 +202,16 @@ impl Wal {
         Ok((wal, replay))
     }
 
-    /// The index of the last entry or snapshot written, whichever came last or is higher; 0 in a new log.
+    /// The index of the last entry written, or of a later snapshot record if that is higher; 0 in a new WAL.
     pub fn last_index(&self) -> LogIndex {
         self.last_index
     }
 
-    /// Writes entries, then the hard state, and syncs iff there are entries, or term or vote changed. An empty hard
-    /// state is not written.
+    /// Appends `entries`, then the hard state unless it is empty. Fsyncs if there are entries or if term or vote changed (contract C3). A
+    /// new commit index alone needs no fsync, because Raft can learn it again.
     ///
-    /// The entries are consecutive and may start at any index up to the one behind the last: from there on they
-    /// replace what was written before. Goes on in a new segment when this one is full.
+    /// The entries must be consecutive, and start at or before the last index plus one. They replace any earlier entries from their first
+    /// index on. A full segment is followed by a new one.
     ///
     /// # Errors
     /// [`Error::Disk`], and from then on [`Error::Poisoned`]: the member must stop.
@@ -238,11 +238,12 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes a snapshot that the log can be opened at, then the hard state, in one write, and syncs. A power loss may leave
-    /// the first part of it: a snapshot does not count before the commit index covers it, but a commit index that the
-    /// log does not lead to would leave a member that cannot start (contract C2, step 4).
+    /// Appends a snapshot record and then the hard state in one write, and fsyncs.
     ///
-    /// `None` if the last saved hard state covers the snapshot already.
+    /// A power loss may keep only a prefix of the write, so the order matters (contract C2, step 4). Boot ignores a snapshot record that no
+    /// commit index covers, but could not start with a commit index beyond the end of the WAL.
+    ///
+    /// `hard_state` may be `None` if the saved commit index already covers the snapshot.
     ///
     /// # Errors
     /// As [`Wal::save`].
@@ -275,7 +276,7 @@ impl Wal {
         read_back(cx, &*self.disk, &self.dir, wanted, &self.overwrites, &mut self.read_to).await
     }
 
-    /// Makes everything written durable, also a commit index that [`Wal::save`] did not wait for. Before a clean stop.
+    /// Fsyncs everything written, including a commit index that [`Wal::save`] did not fsync. Used for a graceful shutdown.
     ///
     /// # Errors
     /// As [`Wal::save`].
@@ -321,7 +322,7 @@ impl Wal {
                 Err(error) => return Err(error),
             }
             self.disk.remove_file(&self.dir.join(name.to_string()))?;
-            // One by one: a crash must not leave an older segment without the one behind it.
+            // Fsync after each removal, so that a crash cannot leave a gap between segments.
             cx.sync_dir(&self.dir).await?;
             removed.push(name.to_string());
         }
@@ -430,8 +431,9 @@ impl Wal {
         self.synced = Synced { segment, offset: self.offset, crc, last_index: self.last_index };
     }
 
-    /// Ends this segment and goes on in a new one, which becomes part of the log only when its head is durable.
-    /// With a `snapshot` of the last entry, the WAL can be opened there from the new segment alone.
+    /// Finishes the current segment and starts a new one. The old one is fsynced first, and the new one is renamed into place only after
+    /// its own fsync, so only the end of the last segment can be torn. With a `snapshot` of the last entry, the WAL can be opened there
+    /// from the new segment alone.
     async fn cut(&mut self, cx: &Cx, snapshot: Option<&walpb::Snapshot>) -> Result<()> {
         let first_index = snapshot.map_or(self.last_index.next(), |snapshot| LogIndex(snapshot.index));
         let name = SegmentName { sequence: self.tail().name.sequence + 1, first_index };
@@ -439,7 +441,7 @@ impl Wal {
         let file = match self.reserve(&unfinished) {
             Ok(file) => file,
             Err(error) if error.kind == ErrorKind::NoSpace => {
-                // Nothing of the log was touched, and this segment may still have room: try again further on.
+                // The WAL is unchanged, and appends to this segment may still succeed. Retry once it has grown further.
                 remove_if_present(&*self.disk, &unfinished)?;
                 self.cut_at = self.offset + self.options.segment_size_bytes / CUT_RETRIES_PER_SEGMENT;
                 return Ok(());
@@ -462,7 +464,7 @@ impl Wal {
         drop(file);
         cx.rename(&unfinished, &self.dir.join(name.to_string())).await?;
         cx.sync_dir(&self.dir).await?;
-        // Opened anew, so that messages show its final name.
+        // Reopen the file, so that error messages show its final name.
         self.segments.push(Segment::open_to_write(cx, &*self.disk, &self.dir, name).await?);
         self.offset = self.batch.bytes().len() as u64;
         self.note_synced();
@@ -491,7 +493,7 @@ impl std::fmt::Debug for Wal {
     }
 }
 
-/// While the disk is too full for another segment, the next attempts, per segment's worth of growth.
+/// How often a full disk makes `cut` retry while the current segment grows by one segment size.
 const CUT_RETRIES_PER_SEGMENT: u64 = 16;
 
 /// Encodes entries, then the hard state if there is one, and returns the last index now.
@@ -552,7 +554,7 @@ async fn create_first_segment(
 
 async fn sync_parent(cx: &Cx, dir: &Path) -> vfs::Result<()> {
     match cx.sync_dir(parent(dir)).await {
-        // Then it was the operator who made `dir`.
+        // An unreadable parent means that the operator created `dir`.
         Err(error) if error.kind == ErrorKind::PermissionDenied => Ok(()),
         synced => synced,
     }

@@ -1,4 +1,4 @@
-//! What goes into a member and what comes out of it.
+//! The inputs, outputs and settings of a member.
 
 use crate::member::internal::auto_compaction::HistoryKept;
 use apply::{Answer, Refusal};
@@ -10,9 +10,10 @@ use std::sync::Arc;
 use types::{LeaseId, LogIndex, MemberId, RequestId, Term, Version};
 use vfs::Effect;
 
-/// What a member is told. Time is not among it: it comes with [`crate::Member::poll_output`], and the ticks of
-/// Raft are made from it, at most one per poll (contract C13). So the driver passes all messages
-/// that have arrived before it polls.
+/// An input to a member.
+///
+/// Time is not an input: [`crate::Member::poll_output`] takes it, and makes at most one Raft tick per poll (contract C13). The driver must
+/// therefore pass all received messages before it polls.
 #[derive(Debug)]
 pub enum Input {
     /// The time of an [`Output::WakeAt`] has come.
@@ -26,60 +27,57 @@ pub enum Input {
     },
     /// Change the membership.
     ProposeChange {
-        /// Its ID, as of any proposal.
+        /// The request ID.
         id: RequestId,
-        /// The change; what is wrong with it shows when it is applied.
+        /// The change. Most of its validation happens at apply.
         change: Box<Change>,
     },
-    /// Tell when a linearizable read may use the newest view.
+    /// Request a read index. `Output::ReadsReady` reports when the linearizable read may use the newest view.
     ReadIndex(RequestId),
-    /// Which keys are attached to a lease, as of what is applied here. The body of the response holds them as
-    /// `LeaseTimeToLiveResponse` does.
+    /// List the keys attached to a lease, in the locally applied state. The reply's body is an encoded `LeaseTimeToLiveResponse`.
     LeaseKeys {
         /// The request ID.
         id: RequestId,
         /// The lease.
         lease: LeaseId,
     },
-    /// Answer when the newest view shows a file that holds everything applied so far, durably.
+    /// Commit everything applied so far to the backend, and reply once the newest view has that commit.
     Flush(RequestId),
     /// Defragment the backend, after the compactions that were accepted before.
     Defragment(RequestId),
     /// A message from another member.
     Message(Box<Message>),
-    /// A snapshot from the leader. The database that belongs to it is in the directory of snapshots already, durable,
-    /// under the name of its index ([`snap::database_name`]).
+    /// A snapshot from the leader. Its database must already be durable in the `snap` directory, named by [`snap::database_name`].
     Snapshot(Box<Message>),
     /// How the delivery of an [`Output::SendSnapshot`] ended.
     SnapshotSent {
         /// The receiver.
         to: MemberId,
-        /// Whether it has all of it.
+        /// Whether the receiver got the whole snapshot.
         is_delivered: bool,
     },
-    /// Proposals that were passed on to the leader, and have certainly not reached it.
+    /// Forwarded proposals that have certainly not reached the leader, and can be retried safely.
     Undelivered(Box<Message>),
     /// Messages to a member are being lost.
     Unreachable(MemberId),
-    /// The process of this member has ended: no connection with it is left, and nothing listens where it did. Told again
-    /// every now and then as long as that is so.
+    /// This peer's process has exited: its connections are closed, and nothing listens on its address. Repeated while that holds.
     Gone(MemberId),
-    /// Who is connected now, with the time since when, in nanoseconds of the clock of [`crate::Member::poll_output`].
+    /// The connected peers and when each connected, in nanoseconds of the clock of [`crate::Member::poll_output`].
     Connections(Vec<(MemberId, u64)>),
     /// Another member rejects this one because it was removed from the cluster.
     Removed,
-    /// Hand the leadership over.
+    /// Transfer the leadership to this member.
     TransferLeader(MemberId),
-    /// The lowest release among the other members, as they say themselves.
+    /// The lowest version that the peers report.
     Releases {
         /// The lowest minor version among the peers that respond.
         lowest: Version,
-        /// Whether all have answered: only then is the cluster version raised to it.
+        /// Whether all peers have responded. Only then is the cluster version raised.
         is_complete: bool,
     },
     /// The result of [`Output::PerformLog`].
     LogPerformed(vfs::Result<()>),
-    /// The backend's writer has finished something.
+    /// An event of the backend writer.
     Backend(BackendEvent),
     /// Finish what is in progress, make it durable, and stop.
     Stop,
@@ -100,35 +98,35 @@ impl std::fmt::Debug for BackendEvent {
     }
 }
 
-/// What a member wants done, in this order.
+/// An action for the driver, which must perform outputs in order.
 #[derive(Debug)]
 pub enum Output {
-    /// Perform it and report [`Input::LogPerformed`].
+    /// Perform this disk operation for the WAL, and report [`Input::LogPerformed`].
     PerformLog(Effect),
-    /// Hand it to the writer.
+    /// Submit this task to the backend writer.
     Backend(Task),
     /// Send these to the members they are addressed to, in this order. They may be lost.
     Send(Vec<Message>),
     /// Send this snapshot, and report [`Input::SnapshotSent`].
     SendSnapshot(Box<OutgoingSnapshot>),
-    /// Show this to readers, before any reply after it (contract C5).
+    /// Publish this view to readers before sending any later reply (contract C5).
     Publish(Box<View>),
-    /// Answer these requests.
+    /// Respond to these requests.
     Replies(Vec<Reply>),
     /// These reads may use the newest view.
     ReadsReady(Vec<RequestId>),
     /// Something for the server log.
     Note(Note),
-    /// The member knows itself and its cluster's version: clients may come. Once.
+    /// The member may open its client URLs. Returned at most once per boot.
     Ready,
     /// Send [`Input::Wake`] at this time, in nanoseconds of the caller's clock.
     WakeAt(u64),
-    /// Work is left that was put off so that others have their turn: send [`Input::Wake`] soon.
+    /// The member has yielded with work left: send [`Input::Wake`] soon.
     Continue,
-    /// A snapshot from the leader is recorded, and takes the place of everything here: drop the member and its writer,
-    /// and boot the directory again (decision 7). Requests in progress have no response. Nothing follows.
+    /// A snapshot, a standby's base or a repair must replace the backend: drop the member and its writer, and boot again (decision 7).
+    /// Requests in flight get no response. This is the last output.
     Restart,
-    /// The member cannot go on; the reason, one line. Nothing may be sent or written any more.
+    /// A fatal error, with a one-line reason. Nothing more may be sent or written.
     Halt(String),
     /// Everything is durable; the member has ended.
     Stopped,
@@ -141,11 +139,11 @@ pub enum Output {
 pub enum Note {
     /// A snapshot of the state at this entry is in the WAL.
     SnapshotSaved(LogIndex),
-    /// All that a compaction at this revision deletes is deleted.
+    /// The backend has finished the compaction at this revision.
     Compacted(i64, Option<CompactionHash>),
-    /// It compacts at this revision, unasked.
+    /// An auto-compaction at this revision has started.
     CompactionBegins(i64),
-    /// That has ended.
+    /// An auto-compaction has finished or failed.
     CompactionEnded {
         /// At which revision.
         revision: i64,
@@ -158,7 +156,7 @@ pub enum Note {
 
 /// A snapshot for another member.
 pub struct OutgoingSnapshot {
-    /// The message, with index, term, members and the payload for older releases.
+    /// The `MsgSnap`, with index, term, configuration and the v2 store.
     pub message: Message,
     /// The state of the database at that index; its image goes with the message (contract C8).
     pub file: FileState,
@@ -171,22 +169,22 @@ impl std::fmt::Debug for OutgoingSnapshot {
     }
 }
 
-/// Why a request has no response.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// A result, equal on all members.
+    /// The state machine rejected the request, as it does on every member.
     Refused(Refusal),
     /// There is no leader.
     NoLeader,
     /// The leader changed or a snapshot was installed. The outcome is unknown: a read may be repeated, a write must not.
     LeaderChanged,
-    /// Too much waits already.
+    /// The backlog of proposals is too long.
     TooManyRequests,
     /// The member is stopping.
     Stopped,
-    /// The defragmentation failed and left the file as it was; why.
+    /// The defragmentation failed for this reason, and left the file unchanged.
     NotDefragmented(Arc<str>),
-    /// Only the leader can tell.
+    /// Only the leader can serve the request.
     NotLeader,
     /// The learner to promote lacks too much of the Raft log.
     LearnerNotReady,
@@ -212,7 +210,7 @@ pub struct Reply {
     pub result: Result<Answer, Failure>,
 }
 
-/// What readers see: the state machine's view and where Raft stands. Immutable (contract C5).
+/// What readers see: the state machine's view and Raft's status. Immutable (contract C5).
 #[derive(Clone)]
 pub struct View {
     /// The state.
@@ -225,8 +223,8 @@ pub struct View {
     pub commit: LogIndex,
     /// This member receives the Raft log but does not vote.
     pub is_learner: bool,
-    /// A linearizable read may use this view without asking anyone: this member is the sole voter, leads, and has
-    /// applied an entry of its own term. Whatever was acknowledged to anyone was published here before.
+    /// Whether a linearizable read may use this view without ReadIndex: this member is the sole voter, leads, and has applied an entry of
+    /// its term. That is safe because it publishes every write before it acknowledges it (contract C5).
     pub serves_linearizable: bool,
     /// The hashes of the last compactions since the start, oldest first.
     pub compaction_hashes: Arc<[CompactionHash]>,
@@ -248,39 +246,39 @@ pub struct Settings {
     pub name: String,
     /// The URLs it tells clients (`--advertise-client-urls`).
     pub client_urls: Vec<String>,
-    /// The version to hold the cluster at (`--hold-cluster-version`); otherwise it is raised to our own level.
+    /// The version to hold the cluster at (`--hold-cluster-version`); otherwise it is raised to this release's minor version.
     pub hold: Option<Version>,
     /// When to send heartbeats and to stand for election.
     pub timing: Timing,
     /// Entries between two snapshots (`--snapshot-count`).
     pub snapshot_count: u64,
-    /// Entries before a snapshot that stay in the Raft log, so that slow members need none.
+    /// How many entries before a snapshot stay in the Raft log, so that slow followers can catch up without a snapshot.
     pub catch_up_entries: u64,
-    /// When the buffer is cut.
+    /// When the write buffer is frozen and committed.
     pub limits: Limits,
-    /// Records looked at in one compaction transaction.
+    /// Records examined in one compaction transaction.
     pub compaction_batch_limit: usize,
     /// How the backend is defragmented.
     pub defragmentation: Defragmentation,
-    /// What the member sees to by itself.
+    /// Settings of the member's automatic work.
     pub policy: Policy,
 }
 
-/// What a member watches over without being asked.
+/// Settings of a member's automatic checks and maintenance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     /// Reject changes of the membership that could cost the quorum (`--strict-reconfig-check`).
     pub checks_reconfiguration: bool,
     /// What auto-compaction keeps; `None`: it is off.
     pub auto_compaction: Option<HistoryKept>,
-    /// Whether long leases keep their age when the leader changes (gate `LeaseCheckpoint`).
+    /// Whether long leases keep their remaining TTL across a leader change (feature gate `LeaseCheckpoint`).
     pub checkpoints_leases: bool,
-    /// Nanoseconds after which a login ends that was not used (`--auth-token-ttl`).
+    /// Nanoseconds after which an unused simple token expires (`--auth-token-ttl`).
     pub token_life_ns: u64,
 }
 
 impl Default for Policy {
-    /// etcd's.
+    /// etcd's defaults.
     fn default() -> Self {
         Self {
             checks_reconfiguration: true,
@@ -301,14 +299,14 @@ impl Settings {
     }
 }
 
-/// The clock of Raft.
+/// Raft's heartbeat and election settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// Nanoseconds of one tick, which is the time between two heartbeats (`--heartbeat-interval`).
     pub tick_ns: u64,
-    /// Ticks without a leader before an election (`--election-timeout`), at most doubled by chance.
+    /// The election timeout in ticks (`--election-timeout`). Raft randomizes it up to twice this value.
     pub election_ticks: u64,
-    /// Whether to ask before standing for election (`--pre-vote`).
+    /// Whether a pre-vote precedes each election (`--pre-vote`).
     pub has_pre_vote: bool,
     /// Whether most of the first wait for an election is skipped (`--initial-election-tick-advance`).
     pub skips_first_wait: bool,
@@ -322,7 +320,7 @@ impl Timing {
 }
 
 impl Default for Timing {
-    /// etcd's: heartbeats every 100 ms, elections after a second.
+    /// etcd's defaults: a heartbeat interval of 100 ms and an election timeout of one second.
     fn default() -> Self {
         Self { tick_ns: 100_000_000, election_ticks: 10, has_pre_vote: true, skips_first_wait: true }
     }

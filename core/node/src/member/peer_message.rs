@@ -15,7 +15,7 @@ const STATUS: &[u8] = b"oxetcd-status-1";
 const RESET_PROGRESS: &[u8] = b"oxetcd-reset-1";
 const REPAIR: &[u8] = b"oxetcd-repair";
 const CHALLENGE: &[u8] = b"oxetcd-challenge";
-/// Longer ones are dropped unread.
+/// Longer payloads are dropped without being decoded.
 const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Clone, Debug, PartialEq)]

@@ -14,7 +14,7 @@ const SILENT_ELECTIONS: u64 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Link {
     Down,
-    /// Neither end tells.
+    /// Neither member has announced its connections.
     Unknown,
     Up,
 }
@@ -52,7 +52,7 @@ struct Peer {
     applied: Option<LogIndex>,
 }
 
-/// An entry lasts as long as the connection: the next process may be Go etcd.
+/// The connected peers. Announcements are forgotten when a connection closes, because the peer may restart as Go etcd.
 #[derive(Debug, Default)]
 pub(crate) struct Peers(BTreeMap<MemberId, Peer>);
 

@@ -1,4 +1,4 @@
-//! The state that every job of a member works on: Raft, the state machine, the supervisor and the timers.
+//! The state that all parts of a member share: Raft, the state machine, the supervisor and the timers.
 
 use crate::member::applying::apply_stage::ApplyStage;
 use crate::member::event::Events;
@@ -66,7 +66,7 @@ impl Replica {
         self.supervisor.state().ending().is_some()
     }
 
-    /// Ends the member, which cannot go on for this `reason`.
+    /// Stops the member with a fatal error.
     pub fn halt(&mut self, reason: String) {
         self.supervisor.report(Evidence::Failed(reason));
     }
@@ -84,8 +84,8 @@ impl Replica {
         status.role == Role::Leader && self.applied() >= status.own_term_start
     }
 
-    /// The same, and it decides by itself what changes its state: a standby leaves that to the primary, and a sealed
-    /// primary changes nothing.
+    /// Whether this member is an established leader that may propose changes of its own. A standby leaves those to its primary, and a
+    /// sealed primary changes nothing.
     pub fn is_in_charge(&self, status: &Status) -> bool {
         let applier = self.apply.applier();
         self.is_established_leader(status) && !applier.is_standby() && !applier.is_sealed()
@@ -156,7 +156,7 @@ impl Replica {
         self.raft.propose_as_leader(status.term, data).map_err(|error| Failure::from(&error))
     }
 
-    /// An entry of the member's own. It runs as root, as in etcd, so that a lease expires whatever keys it has.
+    /// Encodes an internal proposal. It runs as root, as in etcd, so that a lease can expire whichever keys it has.
     pub fn encode(&self, id: RequestId, request: InternalRaftRequest) -> Bytes {
         let auth = self.apply.applier().auth();
         let (username, auth_revision) =

@@ -1,4 +1,4 @@
-//! Which job of a member takes which input.
+//! Routes each input to the part of the member that handles it.
 
 use crate::member::Member;
 use crate::member::io::{BackendEvent, Failure, Input, Note, Output, Reply};
@@ -41,14 +41,14 @@ impl Member {
                 self.ticker.connections_changed(replica);
                 self.history.connections_changed();
             }
-            // A peer says so, and the member need not wait to replicate that entry.
+            // A peer has reported the removal, so the member need not wait to replicate that entry.
             Input::Removed => replica.timers.set(Timer::Leave, 0),
             Input::SnapshotSent { to, is_delivered } => {
                 self.transfers.snapshot_sent(replica, to, is_delivered)
             }
             Input::Undelivered(message) => self.proposals.park_undelivered(*message),
             Input::Unreachable(id) => replica.raft.report_unreachable(id),
-            // It is repeated, and must not restart an election that waits for an fsync.
+            // `Gone` is sent repeatedly, and must not restart an election that waits for an fsync.
             Input::Gone(_) if replica.raft.status().leader.is_none() && !self.persistence.is_idle() => {}
             Input::Gone(id) => {
                 if let Some(term) = self.failover.process_ended(replica, id) {

@@ -14,7 +14,7 @@ pub use condition::Condition;
 
 use types::LogIndex;
 
-/// Where a member stands, during one boot.
+/// The state of a member during one boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     /// It has lost its Raft log, and receives it again without counting for any quorum.
@@ -78,7 +78,7 @@ pub(crate) enum Evidence {
     /// No voter contradicts its history, or a quorum agrees with it.
     Undisputed,
     StopRequested,
-    /// Another member leads, or none will in time.
+    /// The leadership transfer has finished, timed out or was not needed.
     HandedOver,
     /// All that is committed is applied and in the backend.
     Drained,
@@ -92,7 +92,7 @@ pub(crate) enum Evidence {
     Removed,
     /// It must not vote with this data directory; with the line for the operator.
     Barred(Bar, String),
-    /// An I/O error, or a state that it cannot continue from; in one line.
+    /// An I/O error or another fatal error, with a one-line reason.
     Failed(String),
 }
 
@@ -191,7 +191,7 @@ impl State {
         matches!(self, Self::Quarantined(_) | Self::Isolated(_))
     }
 
-    /// Once there is one, nothing more may be written or sent.
+    /// Why the member has ended, if it has. Nothing more may then be written or sent.
     pub fn ending(self) -> Option<Ending> {
         match self {
             Self::Ended(ending) => Some(ending),

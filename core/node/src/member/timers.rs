@@ -5,7 +5,7 @@
 pub(crate) enum Timer {
     /// Raft's next tick.
     Tick,
-    /// A leader that ends stops waiting for its successor.
+    /// A stopping or quarantined leader gives up its leadership transfer.
     Handover,
     /// A member that was removed exits.
     Leave,

@@ -1,11 +1,10 @@
 //! A data directory made from a snapshot file: `etcdutl snapshot restore`.
 //!
-//! The new member begins a cluster of its own with the keys, leases, users and versions of the snapshot. Order: the
-//! database under a temporary name, copied, checked and given its new members; the `.snap` file; the database's own
-//! name; the WAL. As for any new member the WAL comes last and whole, because its presence is what makes a directory one
-//! of a member: a crash leaves all of the new member or none.
+//! The new member starts a new cluster with the keys, leases, users and versions of the snapshot. The restore copies the database under a
+//! temporary name, verifies it, replaces its members, writes the `.snap` file, and renames the database. It creates the WAL last and
+//! atomically, because its presence marks the directory as initialized.
 //!
-//! Source: `docs/internals/formats/backend.md 11`; what differs from etcd's tool stands in `docs/compat.md`.
+//! Source: `docs/internals/formats/backend.md 11`. `docs/compat.md` lists the differences from Go's `etcdutl`.
 
 use crate::member::internal::alarms::FIRST_TERM;
 use crate::recovery::boot::{BootError, Identity, create_buckets};
@@ -40,7 +39,7 @@ pub struct RestoreConfig {
     pub initial_cluster: Vec<(String, Vec<String>)>,
     /// The token of the new cluster.
     pub token: String,
-    /// Whether the SHA-256 must be there and right.
+    /// Whether the snapshot must end with a matching SHA-256.
     pub checks_digest: bool,
     /// Raises the revision by so much and marks everything below as compacted, so that watchers and caches of the old
     /// cluster notice; 0 leaves it.
@@ -60,7 +59,7 @@ impl RestoreConfig {
     }
 }
 
-/// Who the new member is.
+/// The identity and revision of a restored member.
 #[derive(Clone, Debug)]
 pub struct Restored {
     /// The member.
@@ -82,16 +81,16 @@ pub struct Copied {
     pub of_bytes: u64,
 }
 
-/// Why a snapshot is not restored. Whatever was made is gone again.
+/// Why a restore failed. The files that it had created are removed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// Something is there that must not be touched.
+    /// The data directory is not empty, or cannot be read.
     #[error("data-dir {0:?} not empty or could not be read")]
     DataDirInUse(PathBuf),
-    /// The same of the directory for the WAL.
+    /// The WAL directory is not empty, or cannot be read.
     #[error("wal-dir {0:?} exists")]
     WalDirExists(PathBuf),
-    /// The file is no copy that a client has saved whole.
+    /// The file has no SHA-256 at its end: it is truncated, or was not made by `snapshot save`.
     #[error("snapshot missing hash but --skip-hash-check=false")]
     NoDigest,
     /// The file was damaged after it was saved.
@@ -110,7 +109,7 @@ pub enum RestoreError {
         /// What is wrong.
         reason: String,
     },
-    /// There are no revisions that high.
+    /// The revision bump would exceed the highest possible revision.
     #[error("cannot add {added} to revision {latest}")]
     RevisionTooHigh {
         /// The newest revision in the snapshot.
@@ -118,7 +117,7 @@ pub enum RestoreError {
         /// What was to be added.
         added: u64,
     },
-    /// The disk, the WAL or the snapshot directory.
+    /// An operation on the data directory, the WAL or the `.snap` file failed.
     #[error(transparent)]
     Directory(#[from] BootError),
 }
@@ -135,7 +134,7 @@ impl From<vfs::Error> for RestoreError {
     }
 }
 
-/// Makes the data directory that `config` describes. It is durable when this returns. `report` is told of the copying.
+/// Creates the data directory that `config` describes. It is durable when this returns. `report` receives the progress of the copy.
 ///
 /// # Errors
 /// [`RestoreError`]; the disk is then as it was.
@@ -281,7 +280,7 @@ fn check_unused(disk: &dyn Disk, paths: &Paths, own: &[PathBuf]) -> Result<(), R
     Ok(())
 }
 
-/// Makes everything, and notes its files in `new_files`; returns the newest revision.
+/// Creates all files of the member, and lists them in `new_files`. Returns the newest revision.
 async fn make(
     cx: &Cx,
     disk: &Arc<dyn Disk>,
@@ -387,7 +386,7 @@ async fn make_log(
         hard_state.commit += 1;
         entries.push(raftpb::Entry { index: hard_state.commit, term: FIRST_TERM, ..entry });
     }
-    // As etcd's tool has it. Every later vote is of a later term.
+    // Go's `etcdutl` writes this vote too. It has no effect, because every election is in a later term.
     hard_state.vote = identity.founders.first().map_or(0, |member| member.id.0);
     let mut log =
         Wal::create_with(cx, disk, &paths.wal, metadata, Some(&hard_state), &entries, options).await?;
@@ -426,7 +425,7 @@ fn raise_revision(batch: &mut bolt::Batch, latest: i64, added: u64) -> Result<i6
     let raised = latest.checked_add_unsigned(added).filter(|raised| *raised <= Revision::MAIN_MAX);
     let raised = raised.ok_or(RestoreError::RevisionTooHigh { latest, added })?;
     let key = Bytes::copy_from_slice(&Revision::new(raised, 0).to_key());
-    // A record of nothing, as etcd's tool writes it.
+    // An empty record, as Go's `etcdutl` writes it.
     batch.put(Bucket::Key.name().as_bytes(), key.clone(), Bytes::new());
     batch.put(Bucket::Meta.name().as_bytes(), Bytes::from_static(META_SCHEDULED_COMPACT), key);
     Ok(raised)
@@ -446,7 +445,7 @@ impl Source {
     fn open(disk: &dyn Disk, config: &RestoreConfig) -> Result<Self, RestoreError> {
         let file = disk.open(&config.snapshot, OpenMode::Read)?;
         let file_bytes = file.len()?;
-        // Databases have whole pages, so the rest tells whether there is a digest.
+        // A database consists of whole pages, so the remainder shows whether a digest follows.
         let has_digest = file_bytes % DIGEST_ALIGNMENT_BYTES == DIGEST_BYTES as u64;
         if !has_digest && config.checks_digest {
             return Err(RestoreError::NoDigest);
@@ -471,7 +470,7 @@ impl Source {
         bolt::verify(disk, copy, checksums.as_deref(), &mut |_, _, _| {}, &mut |_, _| {}).map(drop)
     }
 
-    /// Verifies the SHA-256, and writes the database to `copy`, which is not durable then.
+    /// Verifies the SHA-256, and writes the database to `copy` without an fsync.
     async fn read(
         &self,
         cx: &Cx,

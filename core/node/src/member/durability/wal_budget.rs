@@ -15,7 +15,7 @@ const MARKS_PER_SNAPSHOT: u64 = 16;
 /// How soon a purge is repeated that had to keep entries for the receiver of a snapshot.
 const RETRY_NS: u64 = 30_000_000_000;
 
-/// A position is the number of bytes applied since the snapshot that the member booted from.
+/// Counts applied bytes to schedule snapshots. A position is the number of bytes applied since the snapshot that the member booted from.
 #[derive(Debug)]
 pub(crate) struct WalBudget {
     /// `snapshot_bytes` with ample memory.
@@ -50,7 +50,7 @@ impl WalBudget {
         }
     }
 
-    /// A boot holds the entries since the last snapshot in memory, so a member with little takes snapshots more often.
+    /// Lowers the bytes between snapshots for a member with little memory, because boot loads all entries since the last snapshot.
     pub fn limit_replay(&mut self, bytes: u64) {
         self.snapshot_bytes = self.snapshot_bytes_max.min(bytes.max(SNAPSHOT_BYTES_MIN));
     }

@@ -54,7 +54,7 @@ impl WriteBatch {
         if self.batcher.begins_round(self.held.len(), now) { self.take_all() } else { Vec::new() }
     }
 
-    /// Times one round after the other, from its proposals to their commit.
+    /// Measures the duration of one round at a time, from proposal to commit.
     pub fn time_round(&mut self, status: &Status, now: u64) {
         if status.role != Role::Leader {
             self.timed = None;
