@@ -16,20 +16,22 @@ pub trait Admission {
     /// The user of a token, if it is valid now.
     fn user(&self, token: &[u8]) -> Option<String>;
 
-    /// An account on one connection. `is_translated` if an HTTP handler makes the RPCs.
+    /// Opens an account for one connection. `is_translated` means that an HTTP handler, such as the JSON gateway, makes
+    /// the RPCs.
     fn open(&self, peer: &Peer, user: Option<&str>, is_translated: bool) -> Rc<Account>;
 
     /// Admits the start of the RPC `path` on a connection that has `in_flight` others.
     ///
     /// # Errors
-    /// What the client is told.
+    /// The status with which the RPC is rejected.
     fn admit(&self, account: &Account, path: &str, in_flight: usize) -> Result<(), Status>;
 
     /// Counts a rejection by the transport; returns what the client is told.
     fn reject(&self, account: &Account, rejection: Rejection) -> Status;
 }
 
-/// The accounts of one connection. A proxy's carries the RPCs of several users.
+/// The accounts of one connection. There can be several, because a proxy sends the RPCs of many users on one
+/// connection.
 pub(crate) struct Accounts {
     admission: Option<Rc<dyn Admission>>,
     peer: Rc<Peer>,
@@ -53,12 +55,12 @@ impl Accounts {
         })
     }
 
-    /// That of the connection's certificate or address.
+    /// The account of the connection's certificate or address.
     pub fn anonymous(&self) -> &Rc<Account> {
         &self.anonymous
     }
 
-    /// That of the user whose valid token is in `headers`.
+    /// The account of the user whose valid token is in `headers`.
     pub fn of_user(&self, headers: &HeaderMap) -> Option<Rc<Account>> {
         let admission = self.admission.as_ref()?;
         let find =
@@ -80,7 +82,7 @@ impl Accounts {
         Some(account)
     }
 
-    /// Admits the RPC with this `head`, and charges what it takes without its messages.
+    /// Admits the RPC with this `head`, and charges the memory that it needs apart from its messages.
     pub fn admit(&self, activity: &Activity, head: &request::Parts) -> Result<Charge, Status> {
         let account = activity.account_for(&head.headers);
         if let Some(admission) = &self.admission {
@@ -104,7 +106,7 @@ impl fmt::Debug for Accounts {
     }
 }
 
-/// The stream, the task and the handler's future.
+/// The estimated memory of an RPC: its stream, its task and the handler's future.
 const RPC_BYTES: usize = 4 << 10;
-/// An entry of a header map.
+/// The estimated memory of one entry of a header map.
 const HEADER_BYTES: usize = 128;

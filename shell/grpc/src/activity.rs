@@ -1,4 +1,5 @@
-//! What a connection, its calls and its meter tell each other, and what its calls hold.
+//! The state that a connection shares with its RPCs and its meter: incomplete requests, unsent responses and
+//! backpressure.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -16,36 +17,36 @@ use crate::backpressure::{Pace, wait_among};
 use crate::connection::Limits;
 use crate::frame::Frame;
 
-/// One connection's calls.
+/// The shared state of one connection's RPCs.
 #[derive(Debug)]
 pub(crate) struct Activity {
-    /// Calls in flight; see [`OpenCall`].
+    /// RPCs in flight; see [`OpenCall`].
     pub(crate) calls: Cell<usize>,
-    /// Set when headers or data of a call were written to the socket; a ping after that is never a strike.
+    /// Set when headers or data of an RPC were written to the socket; a ping after that is never a strike.
     pub(crate) sent: Cell<bool>,
     /// Set by the first write whose response may hold values that exist nowhere else.
     pub(crate) has_written: Cell<bool>,
-    /// How far long answers may run ahead of the client.
+    /// How far long responses may run ahead of the client.
     pub(crate) pace: Pace,
     /// The most bytes that one incomplete request has held.
     pub(crate) largest_request: Cell<usize>,
     /// Bytes of requests that are not complete.
     partial_bytes: Cell<usize>,
     of_server: ServerBytes,
-    /// Bytes of answers that wait for the client to take them.
+    /// Bytes of responses that wait for the client to take them.
     unsent_bytes: Cell<usize>,
     /// What the socket has taken of those responses. Their memory is freed only as a whole.
     written_bytes: Cell<usize>,
     /// The part of both that their producers have charged.
     prepaid_bytes: Cell<usize>,
-    /// All that has ever left.
+    /// The total bytes that have been sent or discarded.
     taken_bytes: Cell<u64>,
-    /// Calls that wait for [`Activity::poll_room`].
+    /// RPCs that wait for [`Activity::poll_room`].
     waiting_for_room: RefCell<Vec<Waker>>,
     pub(crate) accounts: Rc<Accounts>,
-    /// For the unsent bytes, to the latest user of the connection.
+    /// Charges the unsent bytes to the latest user of the connection.
     charge: RefCell<Charge>,
-    /// For the state of the calls whose responses wait, to the same.
+    /// Charges the same user for the state that `h2` keeps for queued responses.
     calls_charge: RefCell<Charge>,
 }
 
@@ -55,7 +56,7 @@ impl Activity {
         Self::with_accounts(limits, counters, Accounts::new(None, Rc::default(), false))
     }
 
-    /// A connection without calls, of a server that counts the bytes of its incomplete requests in `counters`.
+    /// A connection without RPCs, of a server that counts the bytes of its incomplete requests in `counters`.
     pub(crate) fn with_accounts(
         limits: &Limits,
         counters: Arc<Counters>,
@@ -100,7 +101,7 @@ impl Activity {
         account
     }
 
-    /// Whether the client has not read much of its responses, and has no memory for more.
+    /// Whether the client has left many response bytes unread and has used up its memory.
     pub(crate) fn is_overrun(&self) -> bool {
         self.unsent_bytes.get() > BACKLOG_BYTES_MAX && self.charge.borrow().account().is_exhausted()
     }
@@ -113,9 +114,10 @@ impl Activity {
         self.calls_charge.borrow_mut().set((self.calls.get() * QUEUED_FRAME_BYTES) as u64);
     }
 
-    /// Ready while few enough bytes of answers wait for the client: then a handler may make another one.
+    /// Ready while the connection's unsent bytes are within `UNSENT_BYTES_MAX`, so that a handler may build another
+    /// response.
     ///
-    /// Reading must go on meanwhile, as it is how a client says that it takes more.
+    /// The socket must still be read meanwhile, because the client's window updates arrive there.
     pub(crate) fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
         if self.unsent_bytes.get() <= UNSENT_BYTES_MAX {
             return Poll::Ready(());
@@ -124,7 +126,7 @@ impl Activity {
         Poll::Pending
     }
 
-    /// Whether so little waits for the client that the answers of streams may run ahead of it.
+    /// Whether so little waits for the client that the responses of streams may run ahead of it.
     fn is_relaxed(&self) -> bool {
         let unsent = self.unsent_bytes.get();
         unsent < AHEAD_BYTES_MIN
@@ -142,7 +144,7 @@ impl Activity {
     }
 }
 
-/// Counts a call as open while it exists or data of its answer waits: a client may ping meanwhile.
+/// Counts an RPC as open while it exists or data of its response waits: a client may ping meanwhile.
 #[derive(Debug)]
 pub(crate) struct OpenCall(Rc<Activity>);
 
@@ -160,19 +162,19 @@ impl Drop for OpenCall {
     }
 }
 
-/// What one streaming call has produced and its client has not taken.
+/// What one streaming RPC has produced and its client has not taken.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     activity: Rc<Activity>,
     bytes: Cell<usize>,
-    /// All that has ever left.
+    /// The total bytes that have been sent or discarded.
     taken_bytes: Cell<u64>,
-    /// Who waits for [`Backlog::poll_ready`].
+    /// The tasks that wait in [`Backlog::poll_ready`].
     waiting: RefCell<Vec<Waker>>,
 }
 
 impl Backlog {
-    /// Nothing waits.
+    /// An empty backlog.
     pub(crate) fn new(activity: Rc<Activity>) -> Rc<Backlog> {
         Rc::new(Backlog {
             activity,
@@ -190,12 +192,13 @@ impl Backlog {
         self.bytes.get() == 0
     }
 
-    /// A number that changes when the client reads: this call, or any if this one waits for its turn on the connection.
+    /// A counter that advances when the client reads from this RPC or, if this RPC has nothing unsent, from any on the
+    /// connection.
     pub(crate) fn progress(&self) -> u64 {
         if self.is_empty() { self.activity.taken_bytes.get() } else { self.taken_bytes.get() }
     }
 
-    /// Ready when little of this call waits for the client, however much of others does.
+    /// Ready when this RPC has few unsent bytes, however many the connection's other RPCs have.
     pub(crate) fn poll_own_room(&self, cx: &Context<'_>) -> Poll<()> {
         if self.bytes.get() == 0 || self.bytes.get() < BACKLOG_BYTES_MAX && !self.activity.is_overrun() {
             return Poll::Ready(());
@@ -211,8 +214,8 @@ impl Backlog {
         is_taken && self.activity.unsent_bytes.get() <= UNSENT_BYTES_MAX
     }
 
-    /// Ready when the next message should be made. While much waits on the connection a stream gets ahead of its client
-    /// by one message only, so that many streams which nobody reads do not stop the others.
+    /// Ready when the next message should be built. While the connection has many unsent bytes, a stream may queue only
+    /// one message, so that many unread streams do not block the others.
     pub(crate) fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
         std::task::ready!(self.activity.poll_room(cx));
         if self.is_ready() {
@@ -222,8 +225,9 @@ impl Backlog {
         Poll::Pending
     }
 
-    /// Ready when the next part of a long answer should be made: the one before it has left, and so little of what the
-    /// connection has sent is unread that an event would soon be read. A call that is alone holds up nobody.
+    /// Ready when the next piece of a large response should be built: the previous one has been sent, and the client
+    /// has so little left to read that a watch event would reach it soon. The second condition does not apply to a
+    /// connection's only RPC.
     pub(crate) fn poll_turn(&self, cx: &Context<'_>) -> Poll<()> {
         std::task::ready!(self.activity.poll_room(cx));
         if self.bytes.get() > 0 {
@@ -248,11 +252,11 @@ impl Backlog {
     }
 }
 
-/// Bytes of an answer that exist and have not left.
+/// Counts response bytes as unsent until they are written or this is dropped.
 #[derive(Debug)]
 pub(crate) struct Unsent {
     activity: Rc<Activity>,
-    /// Of a streaming call.
+    /// The RPC's backlog, if it is streaming.
     backlog: Option<Rc<Backlog>>,
     bytes: usize,
 }
@@ -263,7 +267,7 @@ impl Unsent {
         Unsent { activity, backlog: None, bytes }
     }
 
-    /// Of a streaming call, whose producer waits for them too.
+    /// Counts the bytes in the backlog of a streaming RPC too.
     pub(crate) fn of_stream(backlog: Rc<Backlog>, bytes: usize) -> Unsent {
         backlog.bytes.set(backlog.bytes.get() + bytes);
         let mut unsent = Unsent::new(backlog.activity.clone(), bytes);
@@ -286,8 +290,7 @@ impl Drop for Unsent {
     }
 }
 
-/// DATA of an answer, on its way through the HTTP/2 machine, which drops it when it was written or its stream was
-/// reset.
+/// Response data queued in `h2`, which drops it once it is written or its stream is reset.
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     /// Not empty unless it is the last.
@@ -306,7 +309,7 @@ impl Outgoing {
         Outgoing { piece, next: next.into_iter(), unsent, written: 0, prepaid: 0, _call: call }
     }
 
-    /// What a streaming call sends next: `piece`, then `next`.
+    /// What a streaming RPC sends next: `piece`, then `next`.
     pub(crate) fn of_stream(piece: Bytes, next: Vec<Bytes>, backlog: Rc<Backlog>) -> Outgoing {
         let call = OpenCall::new(backlog.activity.clone());
         let len = piece.len() + next.iter().map(Bytes::len).sum::<usize>();
@@ -355,13 +358,13 @@ impl Buf for Outgoing {
 
 impl Drop for Outgoing {
     fn drop(&mut self) {
-        // Its fields then update the charge.
+        // Dropping the fields afterwards updates the charge.
         self.unsent.activity.written_bytes.update(|written| written - self.written);
         self.unsent.activity.prepaid_bytes.update(|prepaid| prepaid - self.prepaid);
     }
 }
 
-/// What one incomplete request holds.
+/// Accounts for the memory of one incomplete request.
 #[derive(Debug)]
 pub struct Partial {
     activity: Rc<Activity>,
@@ -394,7 +397,7 @@ impl Partial {
     /// Takes `bytes` from the client's share for a request that announces them. Many that arrive at once would otherwise
     /// all be received in part, and then rejected.
     pub(crate) fn expect(&mut self, bytes: usize) -> Result<(), Status> {
-        // A small request needs no room: the client may have none, and its RPC is charged.
+        // A small request is covered by its RPC's charge, and must pass even if the client's share is used up.
         if bytes <= SMALL_REQUEST_BYTES.max(self.incoming.bytes() as usize) {
             return Ok(());
         }
@@ -403,7 +406,7 @@ impl Partial {
         taken.map_err(|rejection| self.activity.accounts.reject(self.incoming.account(), rejection))
     }
 
-    /// Says that it holds `bytes` now, which is never less than before.
+    /// Records that the request now holds `bytes`, which must not be less than before.
     ///
     /// # Errors
     /// RESOURCE_EXHAUSTED if that is too much for the connection, the client or the server.
@@ -461,23 +464,23 @@ impl ServerBytes {
     }
 }
 
-/// There are as many bytes as there may be.
+/// The server's limit on incomplete requests is reached.
 struct Full;
 
 /// Bytes of incomplete requests that one connection may hold: far above honest use, as whole requests do not count.
 const PARTIAL_BYTES_MAX: usize = 256 << 20;
 const SMALL_REQUEST_BYTES: usize = 4 << 10;
-/// What the HTTP/2 machine keeps for a frame that waits.
+/// What `h2` keeps for a frame that waits.
 const QUEUED_FRAME_BYTES: usize = 384;
-/// Bytes of answers of one connection that may wait for the client before its next calls wait for it too.
+/// The unsent response bytes of one connection above which its RPCs pause.
 const UNSENT_BYTES_MAX: usize = 64 << 20;
-/// They go on once this much is left.
+/// Paused RPCs resume once the unsent bytes have fallen to this.
 const UNSENT_BYTES_RESUME: usize = UNSENT_BYTES_MAX / 2;
-/// Bytes of one streaming call that may wait for the client before the next message is made.
+/// Bytes of one streaming RPC that may wait for the client before the next message is made.
 const BACKLOG_BYTES_MAX: usize = 256 << 10;
 /// Unsent bytes of a connection below which its streams run ahead whatever their client holds.
 const AHEAD_BYTES_MIN: usize = 32 << 10;
-/// Its producer goes on once less than this is left.
+/// A stream's producer resumes once its backlog falls below this.
 const BACKLOG_BYTES_RESUME: usize = BACKLOG_BYTES_MAX / 2;
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! Clients that call the server by a name that no host has.
+//! Rewrites invalid `:authority` headers, which Go's servers accept and `h2` rejects.
 //!
-//! gRPC's C core sends all addresses that it was given, `10.0.0.1:2379,10.0.0.2:2379`, Go's client 3.5.0 `#initially=[...]`,
-//! and jetcd nothing when it has found the server through DNS.
-//! Go's servers take any text for `:authority`; h2 refuses such a call, and cannot be told not to. Nobody looks at the
-//! value, so its letters are exchanged for others before h2 sees them: as many of them, in as many bytes. Then no frame changes its
-//! length, and both ends agree on what their tables of headers hold (RFC 7541, section 4).
+//! gRPC's C core sends all addresses that it was given, `10.0.0.1:2379,10.0.0.2:2379`, Go's client 3.5.0 sends
+//! `#initially=[...]`, and jetcd sends an empty value when it has found the server through DNS. `h2` has no option to
+//! accept these. The server does not use the value, so it is replaced before `h2` sees it, by one with the same decoded
+//! and encoded lengths. No frame then changes its length, and the HPACK dynamic tables of both ends stay in step (RFC
+//! 7541, section 4).
 //!
 //! Where plain HTTP is served too, the bytes of `:path` that Go takes and h2 does not are percent-encoded, as for HTTP/1.
 
@@ -15,23 +15,23 @@ use http::uri::Authority;
 
 use crate::scanner::{HEADER_BYTES, kind};
 
-/// Looks at the first call of a connection, and at all others if that one has an odd name.
+/// Inspects the first request of a connection, and all later ones if the first has an invalid `:authority`.
 #[derive(Debug, Default)]
 pub(crate) struct OddNames {
-    /// Bytes that were read and not handed on.
+    /// Bytes read from the socket and not yet passed to `h2`.
     held: Vec<u8>,
-    /// How many of them may be.
+    /// How many bytes of `held` are ready for `h2`.
     checked: usize,
-    /// How many of the next ones need no look.
+    /// The remaining bytes of the current frame, which need no inspection.
     passing: usize,
-    /// `None` before the first call.
+    /// Whether the first request had an invalid `:authority`; `None` before it arrives.
     is_odd: Option<bool>,
-    /// Whether paths are escaped. Ends if the first call is an RPC.
+    /// Whether paths are escaped. Ends if the first request is gRPC.
     escapes_paths: bool,
 }
 
 impl OddNames {
-    /// For a connection that serves plain HTTP too.
+    /// Enables the escaping of `:path`, for a connection that also serves plain HTTP.
     pub(crate) fn escape_paths(&mut self) {
         self.escapes_paths = true;
     }
@@ -40,12 +40,12 @@ impl OddNames {
         self.is_odd != Some(false) || self.escapes_paths
     }
 
-    /// Whether there is nothing to look at any more.
+    /// Whether inspection has ended and no bytes are buffered.
     pub(crate) fn is_done(&self) -> bool {
         !self.is_looking() && self.held.is_empty()
     }
 
-    /// Takes what was read; nothing at the end of the connection.
+    /// Buffers and rewrites bytes from the socket. An empty slice means EOF.
     pub(crate) fn take(&mut self, bytes: &[u8]) {
         self.held.extend_from_slice(bytes);
         while self.is_looking() && self.checked < self.held.len() {
@@ -54,7 +54,7 @@ impl OddNames {
                 let Some([l0, l1, l2, frame_kind, flags]) = left.first_chunk() else { break };
                 let payload_bytes = u32::from_be_bytes([0, *l0, *l1, *l2]) as usize;
                 self.passing = HEADER_BYTES + payload_bytes;
-                // Longer ones are refused anyhow.
+                // `h2` rejects longer frames anyway.
                 if *frame_kind == kind::HEADERS && payload_bytes <= PAYLOAD_BYTES_MAX {
                     let flags = *flags;
                     let Some(frame) = left.get_mut(..self.passing) else {
@@ -83,7 +83,7 @@ impl OddNames {
         }
     }
 
-    /// Hands on as much as fits into `room` bytes and may be.
+    /// Passes up to `room` checked bytes to `put`.
     pub(crate) fn give(&mut self, room: usize, put: impl FnOnce(&[u8])) {
         let given = self.checked.min(room);
         put(&self.held[..given]);
@@ -95,13 +95,14 @@ impl OddNames {
         }
     }
 
-    /// Whether something can be handed on.
+    /// Whether checked bytes are available.
     pub(crate) fn has_some(&self) -> bool {
         self.checked > 0
     }
 }
 
-/// The headers in the payload of a HEADERS frame, if they end there. Source: RFC 9113, section 6.2.
+/// The header block in the payload of a HEADERS frame, unless it continues in another frame. Source: RFC 9113, section
+/// 6.2.
 fn block_of(payload: &mut [u8], flags: u8) -> Option<&mut [u8]> {
     let range = block_range(payload, flags)?;
     payload.get_mut(range)
@@ -118,12 +119,12 @@ fn block_range(payload: &[u8], flags: u8) -> Option<Range<usize>> {
     Some(start..end)
 }
 
-/// A `:path` that is spelled out in a HEADERS frame.
+/// A `:path` with a literal value in a HEADERS frame.
 struct Path {
     text: Vec<u8>,
     /// Where its length and bytes are in the frame.
     range: Range<usize>,
-    /// Whether both ends add it to their tables of headers.
+    /// Whether both ends add it to their HPACK dynamic tables.
     is_indexed: bool,
 }
 
@@ -141,7 +142,7 @@ impl Path {
             if !has_value {
                 continue;
             }
-            // Two entries of the fixed table have this name.
+            // Two entries of the HPACK static table have this name.
             let is_path = match name {
                 0 => read(text(frame, &mut at)?)? == b":path",
                 _ => name == usize::from(PATH) || name == usize::from(PATH + 1),
@@ -160,8 +161,9 @@ impl Path {
 
     /// `frame` with this path escaped; `None` if it stays as it is.
     fn escape_in(&self, frame: &[u8]) -> Option<Vec<u8>> {
-        // A longer entry leaves our table before it leaves the client's, which can fail the connection later. So h2 may as
-        // well reject the request; but at `#` it would cut the path short and go on.
+        // Escaping lengthens an indexed path, so the server's dynamic table would evict entries before the client's
+        // does, which can fail the connection later. It is better that `h2` rejects the request. `#` is the exception:
+        // there `h2` would silently truncate the path.
         let must_escape = |byte: u8| net::must_escape_in_target(byte) && (!self.is_indexed || byte == b'#');
         if !self.text.iter().copied().any(must_escape) {
             return None;
@@ -188,7 +190,8 @@ impl Path {
     }
 }
 
-/// For the first byte of a header: the bits of its number, and whether a value follows. Source: RFC 7541, section 6.
+/// For the first byte of a header field: the prefix bits of its HPACK integer, and whether a value follows. Source: RFC
+/// 7541, section 6.
 fn representation(first: u8) -> (u32, bool) {
     match first {
         0x80.. => (7, false),
@@ -198,12 +201,13 @@ fn representation(first: u8) -> (u32, bool) {
     }
 }
 
-/// Exchanges the value of `:authority` if it is none, and returns whether that was so.
+/// Replaces an invalid `:authority` in a header block; returns whether it did.
 fn amend(block: &mut [u8]) -> bool {
     let (start, end, is_compressed) = match find_authority(block) {
         None => return false,
         Some(Found::Empty { at }) => {
-            // It is one byte. Another header that is empty takes its place, behind those that begin with a colon.
+            // Replace this one-byte field with an empty `accept-charset`, at the end because pseudo-headers must come
+            // first.
             block[at..].rotate_left(1);
             *block.last_mut().expect("it has that byte") = 0x80 | ACCEPT_CHARSET;
             return true;
@@ -224,17 +228,17 @@ fn amend(block: &mut [u8]) -> bool {
 
 /// How `:authority` is written.
 enum Found {
-    /// As the entry of the fixed table that has no value.
+    /// As the static table's entry, whose value is empty.
     Empty {
         at: usize,
     },
     Value(Text),
 }
 
-/// Where a text begins and ends, and whether it is compressed.
+/// The start and end of an HPACK string, and whether it is Huffman-coded.
 type Text = (usize, usize, bool);
 
-/// Finds `:authority`, unless it refers to an earlier one. Source: RFC 7541, section 6.
+/// Finds `:authority`, unless it is a reference into the dynamic table. Source: RFC 7541, section 6.
 fn find_authority(block: &[u8]) -> Option<Found> {
     let mut at = 0;
     while let Some(first) = block.get(at) {
@@ -259,7 +263,7 @@ fn find_authority(block: &[u8]) -> Option<Found> {
     None
 }
 
-/// Reads a number behind a prefix, and moves behind it. Source: RFC 7541, section 5.1.
+/// Decodes an HPACK integer, and advances `at` past it. Source: RFC 7541, section 5.1.
 fn number(block: &[u8], at: &mut usize, prefix_bits: u32) -> Option<usize> {
     let most = (1 << prefix_bits) - 1;
     let mut value = usize::from(*block.get(*at)?) & most;
@@ -278,7 +282,7 @@ fn number(block: &[u8], at: &mut usize, prefix_bits: u32) -> Option<usize> {
     None
 }
 
-/// Passes a text.
+/// Locates an HPACK string, and advances `at` past it.
 fn text(block: &[u8], at: &mut usize) -> Option<Text> {
     let is_compressed = block.get(*at)? & 0x80 != 0;
     let length = number(block, at, 7)?;
@@ -287,7 +291,7 @@ fn text(block: &[u8], at: &mut usize) -> Option<Text> {
     Some((start, *at, is_compressed))
 }
 
-/// The code of a letter.
+/// The Huffman code of one byte.
 #[derive(Clone, Copy)]
 struct LetterCode {
     letter: u8,
@@ -295,7 +299,7 @@ struct LetterCode {
     code: u32,
 }
 
-/// Reads a compressed text; `None` if it is malformed.
+/// Decodes a Huffman-coded string; `None` if it is malformed.
 fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
     let (mut text, mut held, mut held_bits) = (Vec::new(), 0_u64, 0);
     for byte in bytes {
@@ -318,7 +322,8 @@ fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
     (held_bits < 8 && held == (1 << held_bits) - 1).then_some(text)
 }
 
-/// Fills `bytes` with a name that has as many letters as `text`, whose compressed form they are. Returns false if there is none.
+/// Overwrites `bytes`, the Huffman coding of `text`, with that of a valid host name of the same decoded and encoded
+/// lengths. Returns false if it finds no such name.
 fn fill(bytes: &mut [u8], text: &[u8]) -> bool {
     let code_of = |letter: u8| CODES.iter().find(|one| one.letter == letter).expect("it has one");
     let taken: u32 = text.iter().map(|letter| code_of(*letter).bits).sum();
@@ -349,9 +354,9 @@ fn fill(bytes: &mut [u8], text: &[u8]) -> bool {
     true
 }
 
-/// The codes of all bytes, the shortest first.
+/// The Huffman codes of all bytes, shortest first.
 ///
-/// Source: RFC 7541, appendix B: codes of one length count up with the letters, and go on with the next length.
+/// Source: RFC 7541, appendix B. The code is canonical, so it follows from the lengths alone.
 static CODES: LazyLock<Vec<LetterCode>> = LazyLock::new(|| {
     let (mut codes, mut code) = (Vec::new(), 0);
     for bits in 5..=CODE_BITS_MAX {
@@ -378,11 +383,11 @@ const CODE_BITS: [u8; 256] = [
     27, 27, 26,
 ];
 const CODE_BITS_MAX: u32 = 30;
-/// Numbers of names in the fixed table. Source: RFC 7541, appendix A.
+/// Indexes in the HPACK static table. Source: RFC 7541, appendix A.
 const AUTHORITY: u8 = 1;
 const PATH: u8 = 4;
 const ACCEPT_CHARSET: u8 = 15;
-/// What a frame may have, as we announce no other size. Source: RFC 9113, section 6.5.2.
+/// The default maximum frame size, which the server does not raise. Source: RFC 9113, section 6.5.2.
 const PAYLOAD_BYTES_MAX: usize = 16_384;
 
 #[cfg(test)]

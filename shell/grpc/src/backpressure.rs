@@ -81,7 +81,7 @@ impl Pace {
         }
     }
 
-    /// What was counted last is a PING.
+    /// Records that the bytes counted last were a PING.
     pub(crate) fn ping_sent(&self, now: Instant) {
         let state = &mut *self.state.borrow_mut();
         // ACKs come in order.

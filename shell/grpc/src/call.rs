@@ -1,4 +1,4 @@
-//! One unary call: from its first DATA to its trailers.
+//! One unary RPC: from its first DATA to its trailers.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -22,7 +22,7 @@ use crate::stats::Began;
 use crate::status::{self, GRPC_STATUS};
 use crate::stream::StreamCall;
 
-/// The sending half of a call's stream, which ends with a status however the call goes.
+/// The sending half of an RPC's stream, which ends with a status however the RPC goes.
 pub(crate) struct Responder {
     stream: SendResponse<Outgoing>,
     content_type: HeaderValue,
@@ -39,7 +39,7 @@ impl Responder {
         Responder { stream, content_type, encoding: Encoding::Identity, call }
     }
 
-    /// The responder of a call whose messages are in `encoding`.
+    /// The responder of an RPC whose messages are in `encoding`.
     pub(crate) fn encoded(self, encoding: Encoding) -> Responder {
         Responder { encoding, ..self }
     }
@@ -64,17 +64,17 @@ impl Responder {
         self.stream.send_response(head, false)
     }
 
-    /// Ready when the client has cancelled the call or is gone. Has to be asked in the task of the call.
+    /// Ready when the client has cancelled the RPC or disconnected. Must be polled from the RPC's task.
     pub(crate) fn poll_cancelled(&mut self, cx: &mut std::task::Context<'_>) -> Poll<()> {
         self.stream.poll_reset(cx).map(drop)
     }
 
-    /// A response of headers only, which carry the status.
+    /// Sends a trailers-only response with `status`.
     pub(crate) fn status(self, status: &Status) {
         self.refusal(StatusCode::OK, status);
     }
 
-    /// As [`Responder::status`], for a request in an encoding that we cannot read: says which we can.
+    /// As [`Responder::status`], for a request in an unsupported encoding. Adds `grpc-accept-encoding`.
     pub(crate) fn unknown_encoding(mut self, status: &Status) {
         let mut head = self.head(StatusCode::OK);
         head.headers_mut().insert(GRPC_ACCEPT_ENCODING, GZIP);
@@ -82,7 +82,7 @@ impl Responder {
         note_departure(self.stream.send_response(head, true).map(drop));
     }
 
-    /// As [`Responder::status`], for requests that are no gRPC and get an HTTP status too.
+    /// As [`Responder::status`], with an HTTP status for requests that are not valid gRPC.
     pub(crate) fn refusal(mut self, http_status: StatusCode, status: &Status) {
         let mut head = self.head(http_status);
         status::write_to(status, head.headers_mut());
@@ -106,25 +106,25 @@ fn trailers_of(code: Code) -> HeaderMap {
     trailers
 }
 
-/// An error only means that the client is gone.
+/// Logs a failed send at debug level, since it only means that the client has disconnected.
 pub(crate) fn note_departure(result: Result<(), h2::Error>) {
     if let Err(error) = result {
         tracing::debug!(%error, "client disconnected before the response");
     }
 }
 
-/// A call as it arrives.
+/// An RPC as it arrives.
 pub(crate) struct Incoming {
     pub(crate) body: RecvStream,
     pub(crate) responder: Responder,
     pub(crate) context: Context,
     pub(crate) message: MessageLimits,
     pub(crate) activity: Rc<Activity>,
-    /// For the RPC itself, to its client.
+    /// The memory of the RPC itself, charged to its client.
     pub(crate) charge: Charge,
 }
 
-/// What the request of a call may be.
+/// The encoding and size limit of an RPC's request messages.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MessageLimits {
     pub(crate) encoding: Encoding,
@@ -132,18 +132,18 @@ pub(crate) struct MessageLimits {
     pub(crate) bytes_max: usize,
 }
 
-/// A unary call in progress. As a future it runs until the call has ended, for whatever reason.
+/// A unary RPC in progress. As a future it runs until the RPC has ended, for whatever reason.
 pub(crate) struct UnaryCall {
     method: Rc<Method>,
     body: RecvStream,
-    /// Taken when the call is answered.
+    /// Taken when the response is sent.
     responder: Option<Responder>,
     stage: Stage,
     deadline: Option<tokio::time::Instant>,
-    /// Exists once a call with a deadline has to wait.
+    /// Exists once an RPC with a deadline has to wait.
     timer: Option<Pin<Box<Sleep>>>,
     activity: Rc<Activity>,
-    /// When the handler began. Before that the call is not counted, as in etcd.
+    /// When the handler began. Before that the RPC is not counted, as in etcd.
     began: Option<Began>,
     charge: Charge,
 }
@@ -162,7 +162,7 @@ enum Stage {
     Compressing(LocalFuture<Result<Reply, Status>>),
 }
 
-/// The client cancelled, or its connection is gone: nobody reads an answer.
+/// The client has cancelled the RPC or disconnected, so no response is needed.
 struct Cancelled;
 
 impl UnaryCall {
@@ -186,7 +186,7 @@ impl UnaryCall {
         }
     }
 
-    /// Receives and runs as far as possible. Once this is ready the call has ended.
+    /// Receives and runs as far as possible. Once this is ready the RPC has ended.
     pub(crate) fn poll_run(&mut self, cx: &mut std::task::Context<'_>) -> Poll<()> {
         let outcome = match ready!(self.poll_outcome(cx)) {
             Ok(outcome) => outcome,
@@ -210,7 +210,7 @@ impl UnaryCall {
         match outcome {
             Ok(Reply::Whole(frame)) => {
                 self.count_end(Code::Ok);
-                // A compressed one was counted before.
+                // `compressed` has already counted the response to a gzip request.
                 if responder.encoding == Encoding::Identity {
                     self.method.stats.sent().count_bytes(frame.message_len());
                 }
@@ -242,7 +242,8 @@ impl UnaryCall {
         cx: &mut std::task::Context<'_>,
     ) -> Poll<Result<Result<Reply, Status>, Cancelled>> {
         if !matches!(self.stage, Stage::Receiving { message: None, .. }) {
-            // Frames after the message would each hold memory in the HTTP/2 machine. The window stays closed.
+            // Discard DATA frames after the message, each of which would hold memory in `h2`. Their flow control window
+            // is not released.
             while let Poll::Ready(Some(Ok(_))) = self.body.poll_data(cx) {}
         }
         if matches!(self.stage, Stage::Running(_)) && self.method.may_pause.get() {
@@ -265,7 +266,7 @@ impl UnaryCall {
                     (assembler, partial, message, context)
                 }
             };
-            // Also without room: the HTTP/2 machine would hold the bytes anyway, and uncounted.
+            // Receive even under backpressure: otherwise `h2` would buffer the bytes, without any accounting.
             let received = match message.take() {
                 Some(received) => received,
                 None => match ready!(poll_message(&mut self.body, assembler, partial, cx)) {
@@ -300,7 +301,7 @@ impl UnaryCall {
     }
 }
 
-/// Receives the one message of a unary call.
+/// Receives the one message of a unary RPC.
 fn poll_message(
     body: &mut RecvStream,
     assembler: &mut Assembler,
@@ -315,7 +316,7 @@ fn poll_message(
         };
         let piece_bytes = piece.len();
         assembler.push(piece);
-        // The window of a stream that has served its purpose needs no refill.
+        // Once the message is complete, the stream's flow control window need not be released.
         if let Some(message) = assembler.next().transpose() {
             return Poll::Ready(Ok(message));
         }
@@ -341,7 +342,7 @@ async fn compressed(
             let unsent = Unsent::new(activity, frame.message_len());
             (frame, None, unsent)
         }
-        // Its length has to be known before the first byte leaves.
+        // The compressed length precedes the message, so the message must be built whole.
         Reply::Long(message) => {
             let Some(memory) = message.reserve_compression(&account) else {
                 return Ok(Reply::Long(message));
@@ -379,9 +380,9 @@ impl Future for UnaryCall {
     }
 }
 
-/// A handler reserves memory for a larger request.
+/// The most that the transport charges for a request. The handler reserves the memory of a larger one.
 const CHARGED_REQUEST_BYTES_MAX: usize = 4 << 10;
-/// The header that says how the messages of a call are encoded.
+/// The header that says how the messages of an RPC are encoded.
 pub(crate) const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GRPC_ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");

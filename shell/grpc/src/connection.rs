@@ -16,12 +16,12 @@ use crate::http_streams::HttpStreams;
 use crate::http2;
 use crate::services::Services;
 
-/// What a listener speaks.
+/// The protocols that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocols {
     /// gRPC and plain HTTP.
     Both,
-    /// gRPC only, as client listeners beside `--listen-client-http-urls`.
+    /// gRPC only, as on the client listeners when `--listen-client-http-urls` is set.
     GrpcOnly,
     /// Plain HTTP only: HTTP/1, and HTTP/2 over TLS.
     HttpOnly,
@@ -30,24 +30,24 @@ pub enum Protocols {
 /// Bounds of one server.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// What the listeners speak.
+    /// The protocols that the listeners serve.
     pub protocols: Protocols,
-    /// Largest request message, in bytes: `--max-request-bytes` and 512 KiB.
+    /// Largest request message, in bytes: `--max-request-bytes` plus 512 KiB.
     pub message_received_max: usize,
-    /// Calls in flight on one connection; `u32::MAX` is no limit and not announced, nor is 0, as in Go.
+    /// The most RPCs in flight on one connection. As in Go, 0 and `u32::MAX` mean no limit.
     pub concurrent_streams_max: u32,
-    /// Least time between pings of a client that has calls in flight.
+    /// Least time between pings of a client that has RPCs in flight.
     pub ping_interval_min: Duration,
-    /// Silence after which a client is asked whether it is there.
+    /// The idle time after which the server sends a keepalive ping.
     pub keepalive_interval: Duration,
-    /// How long it may take to answer, and how long it may take none of the bytes that wait for it.
+    /// The timeout for a keepalive ping, and for a client that reads none of its pending responses.
     pub keepalive_timeout: Duration,
-    /// How long a connection may take to say what it speaks. With the default, [`Duration::MAX`], silent connections and
-    /// idle HTTP/1 connections are closed only to make room for others.
+    /// The timeout for a connection's first bytes, which select the protocol. With the default, [`Duration::MAX`],
+    /// silent connections and idle HTTP/1 connections are closed only to make room for others.
     pub first_bytes_timeout: Duration,
     /// How long an HTTP/1 request's head may take, and how long an idle connection is kept at least.
     pub read_header_timeout: Duration,
-    /// Connections of one thread that have not yet said what they speak; the oldest of more are closed.
+    /// The most connections per thread whose protocol is not known yet. Beyond that the oldest are closed.
     pub undecided_max: usize,
     /// Open connections of the server at which it accepts no more until one has ended.
     pub connections_max: u64,

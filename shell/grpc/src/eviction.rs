@@ -35,7 +35,7 @@ impl Eviction {
 }
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// For a watch stream, which its client resumes where it was.
+/// How long a watch stream may stall before it can be evicted. Its client resumes where it was.
 pub const WATCH_GRACE: Duration = Duration::from_secs(2);
-/// For the response to a read, which its client must repeat.
+/// How long the response to a read may stall before it can be evicted. Its client must repeat the read.
 pub const READ_GRACE: Duration = Duration::from_secs(4);

@@ -1,4 +1,4 @@
-//! Length-prefixed messages: the five bytes in front of each message, written and read.
+//! Encoding and decoding of gRPC's length-prefixed messages.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use net::{Code, Status};
@@ -26,8 +26,7 @@ impl Frame {
         })
     }
 
-    /// Builds a message of `length` bytes by letting `write` append exactly that many; for those who splice encoded
-    /// parts together instead of encoding a struct.
+    /// Builds a message from parts that are already encoded. `write` must append exactly `length` bytes.
     ///
     /// # Errors
     /// As [`Frame::encode`].
@@ -40,8 +39,8 @@ impl Frame {
         Ok(Frame { head: buffer.freeze(), tail: Vec::new(), is_tail_charged: false })
     }
 
-    /// The message that `head` and `tail` make together. The pieces of `tail` are shared, not copied: what is large and
-    /// goes to many calls belongs there.
+    /// A message of `head` followed by `tail`. The pieces of `tail` are shared, not copied, which suits large data that
+    /// goes to many RPCs.
     ///
     /// # Errors
     /// As [`Frame::encode`].
@@ -59,7 +58,7 @@ impl Frame {
         Frame { is_tail_charged: true, ..self }
     }
 
-    /// The bytes that the connection is not charged for.
+    /// The bytes that the producer has already charged, and that the connection is therefore not charged for.
     pub(crate) fn charged_len(&self) -> usize {
         if self.is_tail_charged { self.len() - self.head.len() } else { 0 }
     }
@@ -108,7 +107,7 @@ impl Frame {
     }
 }
 
-/// What stands in front of an uncompressed message of `length` bytes.
+/// The prefix of an uncompressed message of `length` bytes.
 ///
 /// # Errors
 /// As [`Frame::encode`].
@@ -125,9 +124,9 @@ fn announced_length(length: usize) -> Result<u32, Status> {
     })
 }
 
-/// What a handler may answer with: a message, or one that is encoded already.
+/// A handler's response: a protobuf message, or a frame that is already encoded.
 pub trait Response {
-    /// The answer as it goes out.
+    /// Encodes the response.
     ///
     /// # Errors
     /// As [`Frame::encode`].
@@ -148,7 +147,7 @@ impl Response for Frame {
 
 /// Cuts the DATA of a request into its messages.
 ///
-/// It holds no more than what has arrived, and refuses a message by its prefix alone.
+/// It allocates only for bytes that have arrived, and rejects an oversized message as soon as it has the prefix.
 #[derive(Debug)]
 pub(crate) struct Assembler {
     message_max: usize,
@@ -171,12 +170,10 @@ impl Assembler {
         self.rest = piece;
     }
 
-    /// The next message if it is complete, decompressed; one that arrived in one piece and as it is is shared, not
-    /// copied.
+    /// The next complete message, decompressed. An uncompressed message that arrived in one piece is not copied.
     ///
     /// # Errors
-    /// The status grpc-go answers for a message that is too large, is not what its prefix says, or has a prefix unknown
-    /// to it.
+    /// grpc-go's status for a message that is too large, fails to decompress or has an invalid format byte.
     pub(crate) fn next(&mut self) -> Result<Option<Bytes>, Status> {
         if self.parts.is_empty() {
             match self.message_end(&self.rest)? {
@@ -245,7 +242,7 @@ impl Assembler {
     }
 }
 
-/// Refuses a message that is compressed although no encoding was announced, or that has another form.
+/// Rejects an unknown format byte, and a compressed message if the RPC has announced no encoding.
 fn check_format(format: u8, encoding: Encoding) -> Result<(), Status> {
     match (format, encoding) {
         (PLAIN, _) | (COMPRESSED, Encoding::Gzip) => Ok(()),
@@ -256,7 +253,7 @@ fn check_format(format: u8, encoding: Encoding) -> Result<(), Status> {
     }
 }
 
-/// Format bytes of messages as they are, and in the encoding of their call.
+/// The format bytes of uncompressed and compressed messages.
 const PLAIN: u8 = 0;
 const COMPRESSED: u8 = 1;
 /// A format byte and a length of four bytes, big endian.

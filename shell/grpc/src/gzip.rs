@@ -1,8 +1,8 @@
 //! Messages compressed with gzip, the one encoding that etcd's server takes.
 //!
-//! A request is decompressed where it is received: its size is bounded before anything is kept, so a small request
-//! that would become a large message costs no more than a large one. Answers may be far larger, and compressing is slow:
-//! beyond [`INLINE_BYTES_MAX`] it is done beside the net thread (contract C9).
+//! A request is decompressed on its network thread, and only up to the message size limit, so a decompression bomb
+//! costs no more than a large request. Responses may be far larger, and compression is slow: above [`INLINE_BYTES_MAX`]
+//! it runs on the blocking pool (contract C9).
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use tokio::sync::Semaphore;
 use crate::frame::Frame;
 use crate::status::quote;
 
-/// How the messages of a call are encoded. The answer has the encoding of its request, as in grpc-go.
+/// How the messages of an RPC are encoded. The response has the encoding of its request, as in grpc-go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Encoding {
-    /// As they are.
+    /// Uncompressed.
     Identity,
-    /// Each message by itself, where its format byte says so.
+    /// Each message is compressed separately, if its format byte says so.
     Gzip,
 }
 
@@ -47,7 +47,7 @@ impl Encoding {
 /// The message in `compressed`, if it has at most `message_max` bytes.
 ///
 /// # Errors
-/// The status grpc-go answers: RESOURCE_EXHAUSTED for a larger one, INTERNAL for what is no gzip.
+/// As in grpc-go: RESOURCE_EXHAUSTED for a larger message, INTERNAL for invalid gzip data.
 pub(crate) fn decompress(compressed: &[u8], message_max: usize) -> Result<Bytes, Status> {
     let internal =
         |what: &str, why: &str| Err(Status::new(Code::Internal, format!("grpc: failed to {what}: {why}")));
@@ -72,7 +72,7 @@ pub(crate) fn decompress(compressed: &[u8], message_max: usize) -> Result<Bytes,
     Ok(message.into())
 }
 
-/// What Go says of the same fault, as far as the decoder tells them apart.
+/// Go's text for the same error, as far as the decoder distinguishes the cases.
 fn reason(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => "unexpected EOF",
@@ -107,7 +107,7 @@ pub(crate) async fn compress(frame: Frame, turn: impl Future<Output = ()>) -> Re
 }
 
 thread_local! {
-    /// One long answer of a net thread is compressed at a time: there are other things for the processors to do.
+    /// Each network thread has one large response compressed at a time, to leave CPUs for other work.
     static TURN: Arc<Semaphore> = Arc::new(Semaphore::new(1));
 }
 
@@ -120,9 +120,9 @@ fn compress_now(frame: &Frame) -> Result<Frame, Status> {
     Frame::compressed(buffer)
 }
 
-/// Answers up to this size are compressed on the net thread: it takes a millisecond or two.
+/// Responses up to this size are compressed on the net thread: it takes a millisecond or two.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
-/// Up to this size that needs no turn.
+/// Responses up to this size are compressed without waiting for the client's turn.
 const FREE_BYTES_MAX: usize = 4096;
 /// A header without optional parts. Source: RFC 1952, section 2.3.
 const GZIP_HEADER_BYTES_MIN: usize = 10;

@@ -1,5 +1,4 @@
-//! Headers as they arrive, on standard error, for whoever debugs a client: `GODEBUG=http2debug=2`, as Go's programs take
-//! it, and in the form of theirs.
+//! Prints request headers to standard error for debugging a client, as Go programs do with `GODEBUG=http2debug=2`.
 
 use http::request::Parts;
 use std::sync::LazyLock;
@@ -8,7 +7,7 @@ static IS_ON: LazyLock<bool> = LazyLock::new(|| {
     std::env::var("GODEBUG").is_ok_and(|text| text.split(',').any(|word| word == "http2debug=2"))
 });
 
-/// Prints a line for each field, if that was asked for when the program was started.
+/// Prints a line for each header field, if `GODEBUG` asks for it.
 pub(crate) fn show(head: &Parts) {
     if !*IS_ON {
         return;

@@ -39,7 +39,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     activity: Rc<Activity>,
     http: Option<Rc<HttpStreams>>,
 ) {
-    // As in Go, whose port for TLS is served by another library, which counts no pings.
+    // No ping policy with TLS, as in Go etcd, whose TLS port is served by an HTTP/2 library that has none.
     let interval_min = Some(limits.ping_interval_min).filter(|_| !peer.is_encrypted);
     let meter = Meter::new(PingPolicy { interval_min }, Instant::now());
     let wire = Wire::new(io, PREFACE, meter, activity.clone());
@@ -84,7 +84,7 @@ pub(crate) async fn serve<IO: AsyncRead + AsyncWrite + Unpin + 'static>(
     }
 }
 
-/// Where a connection is counted that was ended for what its client did, or did not do.
+/// The counter for a connection that was closed because its client misbehaved or stopped responding.
 fn fault<'a>(
     violation: Option<Violation>,
     ended: Option<&Ended>,
@@ -96,7 +96,7 @@ fn fault<'a>(
         None => {}
     }
     match ended? {
-        // The machine has limits of its own, on continuations above all.
+        // `h2` has flood limits of its own, mainly on CONTINUATION frames.
         Ended::Protocol(error)
             if !error.is_remote() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM) =>
         {
@@ -108,7 +108,7 @@ fn fault<'a>(
     }
 }
 
-/// Sends our settings. `None` if the server stops meanwhile.
+/// Performs the HTTP/2 handshake. Returns `None` if the server begins to shut down meanwhile.
 async fn handshake<IO: AsyncRead + AsyncWrite + Unpin>(
     wire: &Wire<IO>,
     limits: &Limits,
@@ -121,7 +121,8 @@ async fn handshake<IO: AsyncRead + AsyncWrite + Unpin>(
         .initial_window_size(STREAM_WINDOW_BYTES)
         .max_header_list_size(HEADER_LIST_BYTES_MAX)
         .data_frame_budget(if has_budget { BUDGETED_UNREAD_FRAMES_MAX } else { UNREAD_FRAMES_MAX } * 256)
-        // The meter bounds floods by rate; these guards count over a connection's life and would end honest ones.
+        // The meter limits floods by rate (contract C11). These `h2` limits count over a connection's life, and would
+        // close legitimate ones.
         .max_pending_accept_reset_streams(usize::MAX)
         .max_local_error_reset_streams(None);
     if (1..u32::MAX).contains(&limits.concurrent_streams_max) {
@@ -149,16 +150,16 @@ struct Driver<IO> {
     peer: Rc<Peer>,
     activity: Rc<Activity>,
     follower: Follower,
-    /// Tells the streaming calls of this connection that the server drains.
+    /// Tells the streaming RPCs of this connection that the server drains.
     streams: Drain,
-    /// Whether the client was told that the server drains.
+    /// Whether the graceful shutdown with GOAWAY has begun.
     is_told: bool,
     /// Whether the stream window fits the largest request.
     is_widened: bool,
     keepalive: Option<Keepalive>,
     stall: Stall,
     frame_slots: Reservation,
-    /// How the machine has ended; what is gathered still goes out.
+    /// The result of the `h2` connection once it has ended. Buffered output is still written.
     ended: Option<Result<(), h2::Error>>,
 }
 
@@ -168,7 +169,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         Poll::Ready(())
     }
 
-    /// Reads what there is, starts calls, answers those that need not wait, and writes once.
+    /// Reads the available frames, starts RPCs, responds to those that need not wait, and writes all output at once.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Ended>> {
         match self.follower.phase() {
             Phase::Closing => return Poll::Ready(Ok(())),
@@ -228,7 +229,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         }
     }
 
-    /// Lets the machine read and write, and starts the calls it has read.
+    /// Polls the `h2` connection, and starts the RPCs that it has received.
     fn poll_machine(&mut self, cx: &mut Context<'_>) -> Machine {
         for _ in 0..CALLS_PER_POLL_MAX {
             match self.connection.poll_accept(cx) {
@@ -245,7 +246,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         Machine::IsBusy
     }
 
-    /// Starts a call: checks in the order of grpc-go, runs it, and gives it a task if it has to wait.
+    /// Validates an RPC in grpc-go's order, admits it and runs it.
     fn start(&self, request: http::Request<RecvStream>, stream: SendResponse<Outgoing>) {
         if let Some(http) = self.http.as_ref().filter(|http| http.serves(&request)) {
             return http.clone().start(request, stream, self.services.clone(), self.activity.clone());
@@ -312,8 +313,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             return;
         }
         let mut call = UnaryCall::new(method, incoming);
-        // Most requests have arrived whole by now, and many handlers need not wait: no task for those. What this poll
-        // registers is void, because the task that takes over polls anew.
+        // Most requests are complete by now and many handlers never wait, so try without a task first. The no-op waker
+        // loses no wake-up, because a spawned task polls again with its own.
         if call.poll_run(&mut Context::from_waker(Waker::noop())).is_pending() {
             unwind::spawn_local(call);
         }
@@ -324,16 +325,16 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
     }
 }
 
-/// How a poll of the HTTP/2 machine ended.
+/// The state of the `h2` connection after a poll.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Machine {
     /// It has done all it can for the moment.
     Rests,
-    /// It has read more calls than were started.
+    /// More RPCs may be waiting to be started.
     IsBusy,
 }
 
-/// Why a connection ended that did not end in order.
+/// Why a connection ended abnormally.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
     #[error("protocol")]
@@ -371,7 +372,7 @@ struct Deadline {
     is_past: bool,
 }
 
-/// The deadline in the headers; a timeout beyond the clock's range is none.
+/// The deadline from `grpc-timeout`; `None` without that header, or if the timeout overflows the clock.
 fn deadline(headers: &HeaderMap) -> Result<Option<Deadline>, Status> {
     let Some(value) = headers.get(GRPC_TIMEOUT) else {
         return Ok(None);
@@ -385,18 +386,19 @@ const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 const GRPC_PROTO: HeaderValue = HeaderValue::from_static("application/grpc+proto");
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// What a client may send that no handler has read, over all its streams; it waits when there is more.
+/// The connection's flow control window: the bytes that a client may send, on all streams, before handlers read them.
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
-/// Tiny DATA frames of a connection that no handler has read: each holds memory beside its bytes. Tens of thousands at
-/// once are honest. h2 counts 256 for a frame less its bytes.
+/// The most tiny DATA frames that a connection may have unread, since each has a memory overhead. Legitimate clients
+/// reach tens of thousands. `h2` charges each frame 256 minus its length.
 const UNREAD_FRAMES_MAX: usize = 256 * 1024;
-/// With a memory budget, RPCs take their frames at once.
+/// The limit with a memory budget. It is lower because RPCs then drain their frames at once.
 const BUDGETED_UNREAD_FRAMES_MAX: usize = 32 * 1024;
-/// What the HTTP/2 machine keeps, for the life of the connection, for each frame that it has ever held at once.
+/// The memory of one slot in the frame buffer of `h2`, which keeps its peak size for the life of the connection.
 const FRAME_SLOT_BYTES: u64 = 256;
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const STREAM_WINDOW_BYTES_MAX: u32 = 32 << 20;
-/// A call holds its headers until its message has come, and several times their bytes if they are short. Go takes 16 MiB.
+/// The limit on a request's headers; Go's is 16 MiB. An RPC holds them until its message arrives, and short headers
+/// take several times their size in memory.
 const HEADER_LIST_BYTES_MAX: u32 = 64 << 10;
-/// Calls started before other connections of the thread get their turn.
+/// RPCs started before other connections of the thread get their turn.
 const CALLS_PER_POLL_MAX: usize = 256;

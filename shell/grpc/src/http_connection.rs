@@ -44,12 +44,12 @@ impl HttpConnection {
         })
     }
 
-    /// Begins a call of the method `path` of the same server, as a gRPC client of this connection's peer would.
+    /// Begins an RPC of the method `path` of the same server, as a gRPC client of this connection's peer would.
     ///
-    /// `metadata` is what HTTP/2 can carry; the names that gRPC itself uses are set here, but for `grpc-timeout`.
+    /// `metadata` must be valid HTTP/2 headers. This function adds gRPC's own headers, except `grpc-timeout`.
     ///
     /// # Errors
-    /// UNAVAILABLE when the server stops, INTERNAL for metadata that it cannot carry.
+    /// UNAVAILABLE during shutdown, INTERNAL for invalid metadata.
     pub async fn call(
         &self,
         path: &'static str,
@@ -68,7 +68,7 @@ impl HttpConnection {
         self.activity.accounts.reject(account, rejection)
     }
 
-    /// Counts in the metrics of the method `path` that a request for it was rejected before the call.
+    /// Counts in the metrics of the method `path` that a request for it was rejected before the RPC.
     pub fn count_rejected(&self, path: &str, status: &Status) {
         self.loopback.count_rejected(path, status.code);
     }
@@ -91,7 +91,7 @@ impl HttpConnection {
         self.loopback.limits.message_received_max
     }
 
-    /// Counts what a request holds before it is complete, with that of all others.
+    /// Starts accounting for an incomplete request, against the limits of the connection, the client and the server.
     pub fn partial(&self) -> Partial {
         Partial::new(self.activity.clone())
     }

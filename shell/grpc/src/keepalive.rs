@@ -1,4 +1,4 @@
-//! Finds clients that are gone without a word: pings after silence, and closes when nothing comes back or goes out.
+//! Detects dead clients: pings an idle connection, and times out an unacknowledged ping or a stalled write.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use h2::{Ping, PingPong};
 use tokio::time::Sleep;
 
-/// When to ask a silent client, and how long to wait for an answer (`--grpc-keepalive-interval`, `-timeout`).
+/// `--grpc-keepalive-interval` and `--grpc-keepalive-timeout`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct KeepalivePolicy {
     pub(crate) interval: Duration,
@@ -19,7 +19,7 @@ pub(crate) struct KeepalivePolicy {
 pub(crate) struct Keepalive {
     policy: KeepalivePolicy,
     ping_pong: PingPong,
-    /// When a ping went out that nothing has answered yet.
+    /// When the outstanding keepalive ping was sent.
     asked: Option<Instant>,
     timer: Pin<Box<Sleep>>,
 }
@@ -29,13 +29,13 @@ impl Keepalive {
         Keepalive { policy, ping_pong, asked: None, timer: Box::pin(tokio::time::sleep(policy.interval)) }
     }
 
-    /// Asks for a sign now, if no ping is under way.
+    /// Sends a PING now, unless one is in flight.
     pub(crate) fn ping(&mut self) {
         let _under_way = self.ping_pong.send_ping(Ping::opaque());
     }
 
-    /// Ready when the client is to be given up. `last_sign` is when it last did anything, which counts as an
-    /// answer.
+    /// Ready when the keepalive has timed out. `last_sign` is the client's last activity, which counts as an
+    /// acknowledgement.
     pub(crate) fn poll_dead(&mut self, cx: &mut Context<'_>, last_sign: Instant) -> Poll<()> {
         while self.timer.as_mut().poll(cx).is_ready() {
             let next = match self.asked {
@@ -47,35 +47,36 @@ impl Keepalive {
                 _ => {
                     let now = Instant::now();
                     self.asked = Some(now);
-                    // Refused only while the previous ping is unanswered, in which case that one counts.
+                    // Fails only while the previous PING is in flight, whose ACK serves as well.
                     let _previous = self.ping_pong.send_ping(Ping::opaque());
                     now + self.policy.timeout
                 }
             };
             self.timer.as_mut().reset(next.into());
         }
-        // An answer is noted in `last_sign`; taking it allows the next ping.
+        // The ACK has already updated `last_sign`. Consuming it allows the next PING.
         let _pong = self.ping_pong.poll_pong(cx);
         Poll::Pending
     }
 }
 
-/// Finds clients that leave what is for them lying. grpc-go's server has the same from the TCP user timeout.
+/// Detects a client that has stopped reading its responses. grpc-go's server uses the TCP user timeout for this.
 pub(crate) struct Stall {
     timeout: Duration,
     /// Bytes that had been taken when the timer was set.
     taken_bytes: u64,
-    /// Exists once something has waited.
+    /// Runs while output is blocked.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Stall {
-    /// Gives clients up that take nothing for `timeout`.
+    /// A detector that fires when the client has read nothing for `timeout`.
     pub(crate) fn new(timeout: Duration) -> Stall {
         Stall { timeout, taken_bytes: 0, timer: None }
     }
 
-    /// Ready when the client is to be given up. `stuck_at` is how many bytes it has taken while others wait for it.
+    /// Ready when output has made no progress for the timeout. `stuck_at` is the bytes written so far, or `None` if
+    /// output is not blocked.
     pub(crate) fn poll_dead(&mut self, cx: &mut Context<'_>, stuck_at: Option<u64>) -> Poll<()> {
         let Some(taken_bytes) = stuck_at else {
             self.timer = None;

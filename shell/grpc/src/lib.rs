@@ -15,8 +15,8 @@
 //!   the client's [`turn`]s (contract C29).
 //! * Floods are bounded by rate (contract C11): `meter` reads the frame headers that pass by.
 //!
-//! The framing is gRPC over HTTP/2; codes, texts and header rules are those that grpc-go 1.83 sends, because clients
-//! compare them. A request that is compressed with gzip is answered with gzip.
+//! The framing is gRPC over HTTP/2. Status codes, messages and header rules are those of grpc-go 1.83, because clients
+//! compare them. A gzip request gets a gzip response.
 //!
 //! It must never block a net thread, and never allocate what a peer merely announces.
 

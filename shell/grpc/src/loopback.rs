@@ -1,7 +1,7 @@
-//! Calls of a server's own methods from its HTTP handlers: gRPC over a pipe in memory.
+//! RPCs from a server's HTTP handlers to its own methods, over an in-memory pipe.
 //!
-//! The other end of the pipe is served like any connection, so that whoever comes this way meets the same checks, limits
-//! and counters, waits as others do, and is told likewise when the server stops.
+//! The server's end of the pipe is served like any connection, so these RPCs get the same checks, limits, metrics,
+//! backpressure and graceful shutdown.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -25,7 +25,7 @@ use crate::http2;
 use crate::services::Services;
 use crate::status;
 
-/// The way of one HTTP connection to the methods of its server.
+/// One HTTP connection's gRPC client to its own server.
 pub(crate) struct Loopback {
     services: Rc<Services>,
     pub(crate) limits: Limits,
@@ -36,15 +36,15 @@ pub(crate) struct Loopback {
     client: Rc<Pipe>,
 }
 
-/// Opened by a call, and kept for the next one. Without it the pipe closes when its calls have ended.
+/// Opened by an RPC, and kept for the next one. Without it the pipe closes when its RPCs have ended.
 type Pipe = RefCell<Option<SendRequest<Bytes>>>;
 
 thread_local! {
-    /// The pipes that are kept, oldest first. Each retains buffers as large as its calls needed.
+    /// The pipes that are kept, oldest first. Each retains buffers as large as its RPCs needed.
     static KEPT: RefCell<VecDeque<Weak<Pipe>>> = const { RefCell::new(VecDeque::new()) };
 }
 
-/// Keeps `pipe`, and closes the oldest of too many.
+/// Keeps `pipe` for reuse, and closes the oldest if the thread has more than `KEPT_MAX`.
 fn keep(pipe: &Rc<Pipe>) {
     let oldest = KEPT.with_borrow_mut(|kept| {
         kept.retain(|pipe| pipe.strong_count() > 0);
@@ -55,7 +55,7 @@ fn keep(pipe: &Rc<Pipe>) {
 }
 
 impl Loopback {
-    /// Calls come from the address of `peer` and follow `drain`, like those on a connection of its own.
+    /// RPCs come from the address of `peer` and follow `drain`, like those on a connection of its own.
     pub(crate) fn new(
         services: Rc<Services>,
         limits: Limits,
@@ -64,15 +64,15 @@ impl Loopback {
         counters: Arc<Counters>,
         accounts: Rc<Accounts>,
     ) -> Loopback {
-        // Nothing but the address: as in etcd, who has proved more about himself does not call with it this way.
+        // Forward only the address: as in etcd, an HTTP client's certificate does not authenticate these RPCs.
         let peer = Rc::new(Peer { address: peer.address, ..Peer::default() });
         Loopback { services, limits, peer, drain, counters, accounts, client: Rc::default() }
     }
 
-    /// Begins a call of the method `path`, with `metadata` that HTTP/2 can carry.
+    /// Begins an RPC of the method `path`, with `metadata` that HTTP/2 can carry.
     ///
     /// # Errors
-    /// UNAVAILABLE when the server stops, INTERNAL for metadata that it cannot.
+    /// UNAVAILABLE during shutdown, INTERNAL for invalid metadata.
     pub(crate) async fn call(
         &self,
         path: &'static str,
@@ -88,7 +88,7 @@ impl Loopback {
         let mut client = match self.client().await?.ready().await {
             Ok(client) => client,
             Err(_) => {
-                // The next one may do better.
+                // The pipe is broken: retry once on a new one. Nothing has been sent yet.
                 self.client.take();
                 self.client().await?.ready().await.map_err(|error| lost(&error))?
             }
@@ -139,23 +139,23 @@ impl Loopback {
     }
 }
 
-/// What a caller sends.
+/// The request half of a loopback RPC.
 pub struct CallRequests {
     stream: SendStream<Bytes>,
 }
 
 impl CallRequests {
-    /// Sends the one message of a call that has no more, encoded.
+    /// Sends the RPC's only message, which is already encoded, and closes the request stream.
     ///
     /// # Errors
-    /// RESOURCE_EXHAUSTED for one that gRPC cannot carry. That the call has ended is not one: its answer says why.
+    /// RESOURCE_EXHAUSTED if the message is too large for gRPC. If the RPC has already ended, its response reports why.
     pub fn send_only(mut self, message: &[u8]) -> Result<(), Status> {
         let framed = [&prefix(message.len())?, message].concat();
         let _ended = self.stream.send_data(framed.into(), true);
         Ok(())
     }
 
-    /// Sends a message, encoded, as fast as the handler takes it. Returns whether the call goes on.
+    /// Sends a message, encoded, as fast as the handler takes it. Returns whether the RPC goes on.
     ///
     /// # Errors
     /// As [`CallRequests::send_only`].
@@ -178,7 +178,7 @@ impl CallRequests {
         Ok(true)
     }
 
-    /// Says that no more comes.
+    /// Closes the request stream.
     pub fn end(mut self) {
         let _ended = self.stream.send_data(Bytes::new(), true);
     }
@@ -190,7 +190,7 @@ impl fmt::Debug for CallRequests {
     }
 }
 
-/// What comes back. The call is cancelled when this is dropped before its end.
+/// The response half of a loopback RPC. Dropping it early cancels the RPC.
 pub struct CallAnswers {
     state: Answers,
     /// Bytes of the present message that were not taken yet.
@@ -199,16 +199,16 @@ pub struct CallAnswers {
 
 enum Answers {
     Awaited(ResponseFuture),
-    /// The answers, and what has arrived of them.
+    /// The response body, and the bytes received from it that are not consumed yet.
     Open(RecvStream, Bytes),
     Ended,
 }
 
 impl CallAnswers {
-    /// Waits for the beginning of the answer and returns its metadata. To be called first, and once.
+    /// Waits for the response headers and returns them. Must be called first, and only once.
     ///
     /// # Errors
-    /// What the call ended with, if it has no messages.
+    /// The RPC's status, if it failed before its first message.
     pub async fn head(&mut self) -> Result<HeaderMap, Status> {
         let Answers::Awaited(response) = std::mem::replace(&mut self.state, Answers::Ended) else {
             return Err(Status::new(Code::Internal, "response headers were sent twice"));
@@ -223,16 +223,16 @@ impl CallAnswers {
         Ok(head.headers)
     }
 
-    /// Whether the call has ended and all of its messages were taken.
+    /// Whether the RPC has ended and all of its messages were taken.
     pub fn has_ended(&self) -> bool {
         matches!(self.state, Answers::Ended)
     }
 
-    /// Waits for the next message and returns its length in bytes, `None` when the call has ended in order. The message
-    /// before has to be taken to its end.
+    /// Waits for the next message and returns its length in bytes, or `None` if the RPC has ended with OK. The caller
+    /// must have consumed the previous message.
     ///
     /// # Errors
-    /// What the call ended with.
+    /// The status with which the RPC failed.
     pub async fn message(&mut self) -> Result<Option<usize>, Status> {
         let mut prefix = Vec::with_capacity(PREFIX_BYTES);
         while prefix.len() < PREFIX_BYTES {
@@ -244,11 +244,10 @@ impl CallAnswers {
         Ok(Some(self.left))
     }
 
-    /// The next bytes of the message, as they come; none at its end. More is read from the handler only when this is
-    /// asked for.
+    /// The next bytes of the current message; empty at its end. The handler can send more only as these are consumed.
     ///
     /// # Errors
-    /// What the call ended with in the middle of the message.
+    /// The RPC ended in the middle of the message.
     pub async fn bytes(&mut self) -> Result<Bytes, Status> {
         if self.left == 0 {
             return Ok(Bytes::new());
@@ -260,7 +259,7 @@ impl CallAnswers {
         Ok(bytes)
     }
 
-    /// Between 1 and `max` bytes, `None` when the call has ended in order.
+    /// Between 1 and `max` bytes, or `None` if the RPC has ended with OK.
     async fn take(&mut self, max: usize) -> Result<Option<Bytes>, Status> {
         let Answers::Open(body, rest) = &mut self.state else { return Ok(None) };
         while rest.is_empty() {
@@ -292,7 +291,7 @@ impl fmt::Debug for CallAnswers {
     }
 }
 
-/// What it means that the pipe or the call was cut off.
+/// The status for a broken pipe or a reset stream.
 fn lost(error: &h2::Error) -> Status {
     match error.reason() {
         Some(Reason::CANCEL) => Status::cancelled(),
@@ -308,5 +307,5 @@ fn internal(error: &dyn fmt::Display) -> Status {
 const KEPT_MAX: usize = 64;
 /// What may be in the pipe in each direction.
 const PIPE_BYTES: usize = 16 << 10;
-/// What a handler may send ahead of who reads its answer. Every JSON watcher that waits for memory holds this much.
+/// The flow control window of a loopback response. Every JSON watcher that waits for memory holds this much.
 const WINDOW_BYTES: u32 = 16 << 10;

@@ -1,9 +1,9 @@
-//! Counts the HTTP/2 frames that cost us work and the client nothing (contract C11).
+//! Rate-limits the HTTP/2 frames that cost the server work and the client nothing (contract C11).
 //!
-//! The meter sees the headers of the frames that pass by, in both directions. Resets, settings, empty data and the like
-//! draw on a budget that refills with time: an honest burst passes, a flood does not. Resets that we send count too:
-//! a client can provoke them. Pings without TLS follow the rule of grpc-go, whose clients know the answer `too_many_pings`;
-//! with TLS they draw on the budget.
+//! The meter sees the frame headers in both directions. Resets, settings, empty DATA frames and the like draw on a
+//! token bucket, so a legitimate burst passes and a flood does not. The server's own resets count too, because a client
+//! can provoke them. Without TLS, pings follow the policy of grpc-go, whose clients understand `too_many_pings`; with
+//! TLS they draw on the bucket.
 
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,7 @@ impl Violation {
 /// How often a client may ping (`--grpc-keepalive-min-time`).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PingPolicy {
-    /// Least time between pings while calls are open; `None` to count them like other frames that cost nothing to send.
+    /// Least time between pings while RPCs are open; `None` to count them like other frames that cost nothing to send.
     pub(crate) interval_min: Option<Duration>,
 }
 
@@ -98,7 +98,7 @@ impl Meter {
         self.outgoing.is_between_frames()
     }
 
-    /// What the client did, if it was too much; it stays.
+    /// The client's first violation, if any. It is never cleared.
     pub(crate) fn violation(&self) -> Option<Violation> {
         self.violation
     }
@@ -108,12 +108,12 @@ impl Meter {
         self.stream_id_max
     }
 
-    /// Whether so much was read that what it caused has to be written before more is read.
+    /// Whether reading must pause until the output for the frames read so far has been written.
     pub(crate) fn is_read_enough(&self) -> bool {
         self.unanswered >= UNANSWERED_MAX
     }
 
-    /// The DATA frames read since the last call. No handler has run in between, so the machine holds them all.
+    /// The number of DATA frames read since the last call. No handler has run in between, so `h2` holds them all.
     pub(crate) fn take_frames_read(&mut self) -> u64 {
         std::mem::take(&mut self.data_frames)
     }
@@ -129,7 +129,7 @@ impl Meter {
                 self.stream_id_max = self.stream_id_max.max(frame.stream_id);
                 self.unanswered += 1;
             }
-            // Data of a stream that is closed is answered with a reset.
+            // DATA can cause output too: on a closed stream it provokes a reset.
             kind::DATA if frame.payload_bytes > 0 || frame.flags & FLAG_END_STREAM != 0 => {
                 self.data_frames += 1;
                 self.unanswered += 1;
@@ -148,8 +148,8 @@ impl Meter {
         }
     }
 
-    /// grpc-go: a ping that comes too early is a strike, the third ends the connection; headers or data that were sent
-    /// forgive.
+    /// Applies grpc-go's policy: an early ping is a strike, and the third closes the connection. Sending headers or
+    /// data clears the strikes.
     fn ping(&mut self, now: Instant, activity: &Activity) {
         let Some(interval_min) = self.policy.interval_min else { return self.charge(now) };
         let last = self.last_ping.replace(now);
@@ -167,7 +167,7 @@ impl Meter {
     }
 }
 
-/// A number of frames that grows with time up to [`FLOOD_BURST`].
+/// A token bucket of frames, with capacity [`FLOOD_BURST`].
 #[derive(Debug)]
 struct Budget {
     frames: u64,
@@ -190,15 +190,16 @@ impl Budget {
 
 const FLAG_END_STREAM: u8 = 1;
 const FLAG_ACK: u8 = 1;
-/// Frames read before what they caused is written. What h2 keeps for each until then is up to half a kilobyte.
+/// The most frames that are read before their output must be written. Until then `h2` keeps up to half a kilobyte for
+/// each.
 const UNANSWERED_MAX: usize = 4096;
-/// Frames a connection may send at once: 20,000 open-and-cancel pass in etcd, so they must here.
+/// The burst of metered frames. etcd lets a client open and cancel 20,000 streams at once, so oxetcd must too.
 const FLOOD_BURST: u64 = 32_768;
-/// Frames a connection may send for ever.
+/// The sustained rate of metered frames that a connection may send.
 const FLOOD_REFILL_PER_SECOND: u64 = 2_000;
 /// As in grpc-go.
 const PING_STRIKES_MAX: u32 = 2;
-/// As in grpc-go: a client without calls has no reason to ping.
+/// As in grpc-go: a client without RPCs has no reason to ping.
 const PING_INTERVAL_MIN_IDLE: Duration = Duration::from_secs(2 * 60 * 60);
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ impl NetPool {
     /// the thread's number, inside its runtime; it may make an `Rc` and keep a clone, to read counters.
     ///
     /// # Errors
-    /// [`Error::Listen`] for a listener that is none.
+    /// [`Error::Listen`] if a listener is unusable.
     pub fn serve<S: Into<Rc<Services>>>(
         &self,
         listeners: Vec<Listener>,

@@ -1,4 +1,4 @@
-//! What a streaming call sends to its client.
+//! What a streaming RPC sends to its client.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -23,7 +23,7 @@ use crate::reply::LongMessage;
 use crate::services::Method;
 use crate::status;
 
-/// The way to the client of one streaming call, for the handler and whoever it gives a clone to, on the same thread.
+/// The sending half of a streaming RPC. Clones can be used on the same thread.
 ///
 /// The headers leave with the first message, as in grpc-go.
 #[derive(Clone)]
@@ -36,11 +36,11 @@ impl Replies {
         Replies { outlet }
     }
 
-    /// Queues one message and never waits. Whoever produces without end waits for [`Replies::ready`] in between, as
-    /// nothing else bounds what is queued.
+    /// Queues one message without waiting. A handler that sends many must await [`Replies::ready`] between them,
+    /// because nothing else bounds the queue.
     ///
     /// # Errors
-    /// As [`Frame::encode`]; UNAVAILABLE once the call has ended.
+    /// As [`Frame::encode`]; UNAVAILABLE once the RPC has ended.
     pub fn send(&self, message: impl Response) -> Result<(), Status> {
         let frame = message.into_frame()?;
         let sent = self.outlet.method.stats.sent();
@@ -65,11 +65,11 @@ impl Replies {
         self.outlet.send_now(all.into(), Vec::new(), 0)
     }
 
-    /// Sends a long message as the client takes it; what is sent meanwhile follows it. Whoever begins has to come to the end:
-    /// otherwise the call is reset.
+    /// Sends a large message as the client reads it. Messages sent meanwhile are queued after it. The caller must await
+    /// it to the end: an RPC that ends within a message is reset.
     ///
     /// # Errors
-    /// Those of its pieces; UNAVAILABLE once the call has ended.
+    /// Those of its pieces; UNAVAILABLE once the RPC has ended.
     pub async fn send_long(&self, message: LongMessage) -> Result<(), Status> {
         if self.outlet.compression.is_some()
             && let Some(_memory) = message.reserve_compression(self.account())
@@ -84,8 +84,8 @@ impl Replies {
         message.send_to(self.clone()).await
     }
 
-    /// Lets the call be reset, with a code that clients retry, once its client has read nothing for `grace` while others wait
-    /// for memory. The gateway decides that at its socket.
+    /// Lets the RPC be reset, with a code that clients retry, once its client has read nothing for `grace` while others
+    /// wait for memory. The gateway decides that at its socket.
     pub fn yield_when_stalled(&self, grace: Duration) {
         self.outlet.grace.set(Some(grace).filter(|_| !self.account().is_translated()));
     }
@@ -117,8 +117,8 @@ impl Replies {
         poll_fn(|cx| self.poll_ready(cx)).await;
     }
 
-    /// Waits until the next part of a long answer should be made. That is later than [`Replies::ready`]: events and short
-    /// answers of the same connection would stand behind it.
+    /// Waits until the next piece of a large response should be built. This is stricter than [`Replies::ready`],
+    /// because the piece would delay events and small responses on the same connection.
     pub async fn turn(&self) {
         let room = || poll_fn(|cx| self.outlet.backlog.poll_turn(cx));
         room().await;
@@ -136,7 +136,7 @@ impl Replies {
         &self.outlet.account
     }
 
-    /// Whether the client has left much unread and used up its memory: a producer that cannot wait should end the call.
+    /// Whether the client has left much unread and used up its memory: a producer that cannot wait should end the RPC.
     pub fn is_overrun(&self) -> bool {
         self.outlet.backlog.activity().is_overrun()
     }
@@ -146,7 +146,7 @@ impl Replies {
         self.outlet.backlog.is_ready()
     }
 
-    /// As [`Replies::ready`], for those who poll.
+    /// The polling form of [`Replies::ready`].
     pub fn poll_ready(&self, cx: &Context<'_>) -> Poll<()> {
         self.outlet.backlog.poll_ready(cx)
     }
@@ -158,19 +158,21 @@ impl fmt::Debug for Replies {
     }
 }
 
-/// The sending half of a streaming call, which ends with a status however the call goes.
+/// The sending half of a streaming RPC, which ends with a status however the RPC goes.
 pub(crate) struct Outlet {
     half: RefCell<Half>,
     backlog: Rc<Backlog>,
-    /// Bytes that the message begun last still lacks. A call that ends then is reset: its status would not be read.
+    /// The remaining bytes of the large message in progress. An RPC that ends within it is reset, because the client
+    /// would not read its status.
     left: Cell<usize>,
-    /// In gRPC REFUSED_STREAM means UNAVAILABLE and not processed: the call may be tried again.
+    /// The code of that reset. In gRPC, REFUSED_STREAM means UNAVAILABLE and not processed, which invites a retry. The
+    /// response to a write therefore uses another code (contract C26).
     reset_reason: Cell<Reason>,
     /// See [`Replies::yield_when_stalled`].
     grace: Cell<Option<Duration>>,
-    /// Messages that follow it.
+    /// Messages that wait for the end of the large message in progress.
     behind: RefCell<Vec<Frame>>,
-    /// For a call whose messages are compressed.
+    /// For an RPC whose messages are compressed.
     compression: Option<RefCell<Compression>>,
     /// For its counters.
     method: Rc<Method>,
@@ -189,7 +191,7 @@ enum Half {
 struct Compression {
     waiting: VecDeque<(Frame, Unsent)>,
     running: Option<LocalFuture<Result<Frame, Status>>>,
-    /// Of the call's task, which compresses.
+    /// The waker of the RPC's task, which does the compression.
     waker: Option<Waker>,
 }
 
@@ -262,7 +264,7 @@ impl Outlet {
     /// Compresses and sends what waits for it; ready when nothing does.
     ///
     /// # Errors
-    /// As [`gzip::compress`]: the call has to end.
+    /// As [`gzip::compress`]: the RPC has to end.
     pub(crate) fn poll_compressed(&self, cx: &mut Context<'_>) -> Poll<Result<(), Status>> {
         let Some(compression) = &self.compression else {
             return Poll::Ready(Ok(()));
@@ -289,7 +291,7 @@ impl Outlet {
         }
     }
 
-    /// Ready when the client has cancelled the call or is gone. Has to be asked in the task of the call.
+    /// Ready when the client has cancelled the RPC or disconnected. Must be polled from the RPC's task.
     pub(crate) fn poll_cancelled(&self, cx: &mut Context<'_>) -> Poll<()> {
         match &mut *self.half.borrow_mut() {
             Half::Unopened(responder) => responder.poll_cancelled(cx),
@@ -298,8 +300,8 @@ impl Outlet {
         }
     }
 
-    /// Ready once it has reset the call to free its memory, with the status to count. `is_sending` if the call holds memory also
-    /// while nothing is unsent.
+    /// Ready once it has reset the RPC to free its memory, with the status to count. `is_sending` if the RPC holds
+    /// memory also while nothing is unsent.
     pub(crate) fn poll_evicted(
         &self,
         cx: &mut Context<'_>,
@@ -329,7 +331,7 @@ impl Outlet {
         ))
     }
 
-    /// Ends the call with `status`, after all that was sent.
+    /// Ends the RPC with `status`, after all that was sent.
     pub(crate) fn end(&self, status: &Status) {
         match self.half.replace(Half::Ended) {
             Half::Unopened(responder) => responder.status(status),
@@ -344,7 +346,7 @@ impl Outlet {
     }
 }
 
-/// The call has ended, or its client is gone.
+/// The RPC has ended, or its client is gone.
 fn ended() -> Status {
     Status::new(Code::Unavailable, "transport is closing")
 }

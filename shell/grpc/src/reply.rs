@@ -1,4 +1,4 @@
-//! Answers of unary calls: whole, or made while the client takes them.
+//! Responses of unary RPCs: built whole, or piece by piece as the client reads.
 
 use std::fmt;
 use std::pin::Pin;
@@ -11,10 +11,10 @@ use net::{Code, Status};
 use crate::frame::{Frame, Response, prefix};
 use crate::replies::Replies;
 
-/// The answer of a unary call.
+/// The response of a unary RPC.
 #[derive(Debug)]
 pub enum Reply {
-    /// All of it.
+    /// A fully encoded message.
     Whole(Frame),
     /// A message too large to be kept in memory for one client.
     Long(LongMessage),
@@ -30,9 +30,9 @@ impl Reply {
     }
 }
 
-/// What a unary method may answer with: a [`Response`], or a [`Reply`] of either kind.
+/// What a unary handler may return: a [`Response`], or a [`Reply`] of either kind.
 pub trait Answer {
-    /// The answer as it goes out.
+    /// Encodes the response, unless it is a `Reply` already.
     ///
     /// # Errors
     /// As [`Frame::encode`].
@@ -65,10 +65,10 @@ pub struct LongMessage {
 type Preparation = Pin<Box<dyn Future<Output = ()>>>;
 
 impl LongMessage {
-    /// A message of `length` bytes, which `next` makes in order and in pieces of some 64 KiB. It is called on the net
-    /// thread and has to be quick: an empty piece lets others go first.
+    /// A message of `length` bytes, which `next` produces in order, in pieces of about 64 KiB. `next` runs on the
+    /// network thread and must be quick; it can return an empty piece to yield.
     ///
-    /// An error of `next` can only cut the answer short: the client sees that the call was reset.
+    /// An error of `next` can only cut the response short: the client sees that the RPC was reset.
     ///
     /// # Errors
     /// As [`Frame::encode`].
@@ -95,7 +95,7 @@ impl LongMessage {
         Self { prepare: Box::new(move || prepare().map(|work| Box::pin(work) as Preparation)), ..self }
     }
 
-    /// The response of an RPC that has changed something. If it is cut short, the reset does not invite a retry.
+    /// Marks the response to a write. If it is cut short, the reset does not invite a retry (contract C26).
     #[must_use]
     pub fn of_write(self) -> Self {
         Self { is_repeatable: false, ..self }
@@ -165,7 +165,7 @@ impl LongMessage {
         memory.try_cover(2 * self.left as u64).ok().map(|()| memory)
     }
 
-    /// The whole message, for those who need it in one piece.
+    /// Builds the whole message in memory, yielding between pieces.
     pub(crate) async fn collect(mut self, account: &Account) -> Result<Frame, Status> {
         let length = self.left;
         let mut message = BytesMut::with_capacity(length);

@@ -1,4 +1,4 @@
-//! What the client of a streaming call sends.
+//! What the client of a streaming RPC sends.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -17,8 +17,8 @@ use crate::call::MessageLimits;
 use crate::frame::Assembler;
 use crate::services::Method;
 
-/// The messages of one streaming call, taken from the connection only when they are asked for: what nobody asks for
-/// waits with the client once the windows of HTTP/2 are full.
+/// The request messages of one streaming RPC. The flow control window is released only as the handler reads them, so a
+/// slow handler slows the client down.
 pub struct Requests<Q> {
     inbox: Inbox,
     message: PhantomData<fn() -> Q>,
@@ -29,21 +29,21 @@ impl<Q: prost::Message + Default> Requests<Q> {
         Requests { inbox, message: PhantomData }
     }
 
-    /// The next message; `None` once the client has said that it sends no more, which need not end the call. Nothing is
-    /// lost when the future is dropped, so it may stand in a `select!`.
+    /// The next message; `None` once the client has closed its side, which need not end the RPC. Cancel-safe, so it can
+    /// be used in `select!`.
     ///
     /// # Errors
-    /// CANCELLED when the client is gone; else what grpc-go answers to a message that is too large or broken. The
-    /// handler should end with it.
+    /// CANCELLED if the client has disconnected, or grpc-go's status for an oversized or malformed message. The handler
+    /// should return it.
     pub async fn next(&mut self) -> Result<Option<Q>, Status> {
         let next = self.look().await;
-        // Whatever came of it, as in etcd.
+        // As in etcd, errors and the end of the stream count too.
         self.inbox.method.stats.received().count_message();
         next
     }
 
     async fn look(&mut self) -> Result<Option<Q>, Status> {
-        // Many messages may be here already: the budget of the runtime lets other calls in between.
+        // Many messages may be buffered. Tokio's cooperative budget lets other RPCs run between them.
         let next = tokio::task::coop::cooperative(poll_fn(|cx| self.inbox.poll_next(cx))).await;
         let Some(message) = next? else {
             return Ok(None);
@@ -78,7 +78,7 @@ impl<Q> fmt::Debug for Requests<Q> {
     }
 }
 
-/// The receiving half of a streaming call.
+/// The receiving half of a streaming RPC.
 pub(crate) struct Inbox {
     unread: Rc<RefCell<Unread>>,
     assembler: Assembler,
@@ -159,7 +159,8 @@ impl Unread {
         Partial::of(self.activity.clone(), self.charge.account().clone())
     }
 
-    /// Takes over what waits in the HTTP/2 machine, where it is not counted. The stream's window stays as it is.
+    /// Moves received data out of `h2` into a buffer that is charged to the client. Does not release the flow control
+    /// window.
     ///
     /// # Errors
     /// UNAVAILABLE, on which clients open the stream again, if the client has no memory for it.

@@ -26,16 +26,16 @@ pub struct Services {
     methods: HashMap<String, Rc<Method>>,
     /// Names of services, to tell an unknown method from an unknown service.
     names: BTreeSet<String>,
-    /// Upper bounds of the durations of calls, in nanoseconds, if calls are timed.
+    /// The bucket bounds for RPC durations, in nanoseconds, if RPCs are timed.
     duration_bounds: Option<&'static [u64]>,
-    /// Whom to tell of calls, if somebody wants to know.
+    /// The tracing hook, if RPCs are traced.
     begin_span: Option<BeginSpan>,
     http: HttpHandler,
     pub(crate) admission: Option<Rc<dyn Admission>>,
 }
 
 impl Services {
-    /// No methods; plain HTTP answers 404.
+    /// No methods, and an HTTP handler that responds 404.
     pub fn new() -> Services {
         let http: HttpHandler =
             Box::new(|_, _| Box::pin(std::future::ready(text_error(404, "404 page not found"))));
@@ -49,13 +49,13 @@ impl Services {
         }
     }
 
-    /// Has the calls of all methods timed that are added from now on; `bounds` are those of the buckets they are counted
-    /// in, in nanoseconds.
+    /// Times the RPCs of the methods that are added from now on. `bounds` are the histogram's bucket bounds, in
+    /// nanoseconds.
     pub fn time_calls(&mut self, bounds: &'static [u64]) {
         self.duration_bounds = Some(bounds);
     }
 
-    /// Has `begin` told of each call of the methods that are added from now on.
+    /// Calls `begin` at the start of each RPC of the methods that are added from now on.
     pub fn trace_calls(&mut self, begin: BeginSpan) {
         self.begin_span = Some(begin);
     }
@@ -65,7 +65,7 @@ impl Services {
         self.admission = Some(admission);
     }
 
-    /// Adds a unary method: `/service/method` decodes a `Q`, calls `handler`, and sends what it answers.
+    /// Adds a unary method: `/service/method` decodes a `Q`, calls `handler`, and sends its result.
     ///
     /// The handler's future is dropped when the caller cancels or the deadline passes.
     pub fn unary<Q, A, F>(&mut self, service: &str, method: &str, handler: impl Fn(Q, Context) -> F + 'static)
@@ -97,8 +97,8 @@ impl Services {
         self.insert(service, method, Kind::Unary(unary));
     }
 
-    /// Adds a streaming method: `handler` reads from [`Requests`] what the client sends, and answers by [`Replies`]. The
-    /// call ends with what it returns.
+    /// Adds a streaming method: `handler` reads from [`Requests`] and responds through [`Replies`]. Its result is the
+    /// RPC's status.
     ///
     /// Its future is dropped when the client cancels or is gone, when the deadline passes, and when the server begins to
     /// stop: then the client is told that it is UNAVAILABLE.
@@ -158,8 +158,8 @@ impl Services {
         self.methods.get(path).into_iter().for_each(|method| method.may_pause.set(false));
     }
 
-    /// Says that a response of the method `path` cannot be had again. Its connection is then not closed for reading nothing,
-    /// only for missing a keepalive ping.
+    /// Marks the responses of the method `path` as unrepeatable. A connection that has used it is closed only by a
+    /// keepalive timeout, not because its client stops reading.
     pub fn keep_responses(&mut self, path: &str) {
         self.methods.get(path).into_iter().for_each(|method| method.keeps_responses.set(true));
     }
@@ -173,7 +173,7 @@ impl Services {
         }
     }
 
-    /// Sets what answers plain HTTP requests on the same port.
+    /// Sets the handler of plain HTTP requests on the same port.
     pub fn http<F>(&mut self, handler: impl Fn(HttpRequest, Rc<HttpConnection>) -> F + 'static)
     where
         F: Future<Output = HttpResponse> + 'static,
@@ -239,14 +239,14 @@ impl Default for Services {
     }
 }
 
-/// What a handler knows of its call beside the request.
+/// An RPC's metadata, deadline and peer.
 #[derive(Debug)]
 pub struct Context {
     /// Request headers, gRPC's own included; names in lower case.
     pub headers: HeaderMap,
-    /// When the caller stops waiting, if it said so.
+    /// The deadline from `grpc-timeout`, if the client set one.
     pub deadline: Option<Instant>,
-    /// Who calls.
+    /// The client's end of the connection.
     pub peer: Rc<Peer>,
 }
 
@@ -270,7 +270,7 @@ impl Context {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Admitted {
-    /// Of the RPC's client.
+    /// The account of the RPC's client.
     pub account: Rc<Account>,
     /// The length of the request message.
     pub request_bytes: usize,
@@ -290,15 +290,16 @@ pub(crate) struct Method {
 }
 
 impl Method {
-    /// Begins the span of a call with these headers, if it is traced.
+    /// Begins the span of an RPC with these headers, if it is traced.
     pub(crate) fn span(&self, headers: &HeaderMap) -> Option<EndSpan> {
         self.begin_span.as_ref()?(self.stats.path(), headers)
     }
 }
 
-/// Is told of a call that begins: its method, as `/service/method`, and its headers. What it returns is told the end.
+/// Begins an RPC's span, given its `/service/method` and its headers. Returns the function that ends the span, if the
+/// RPC is traced.
 pub type BeginSpan = Rc<dyn Fn(&str, &HeaderMap) -> Option<EndSpan>>;
-/// Is told how a call ended.
+/// Ends an RPC's span with its status code.
 pub type EndSpan = Box<dyn FnOnce(Code)>;
 
 pub(crate) enum Kind {
@@ -309,14 +310,14 @@ pub(crate) enum Kind {
 /// Whether a streaming method ends by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Life {
-    /// It does, and a server that stops waits for it.
+    /// It ends by itself, so a graceful shutdown waits for it.
     Finite,
-    /// It goes on until somebody ends it.
+    /// It may run indefinitely, so a graceful shutdown ends it.
     Endless,
 }
 
 pub(crate) type StreamHandler = Box<dyn Fn(Inbox, Replies, Context) -> LocalFuture<Result<(), Status>>>;
-/// Begins a call; an error means that the message is none of the method.
+/// Decodes the request and starts the handler. Fails if the request is malformed.
 type UnaryHandler =
     Box<dyn Fn(Bytes, Context, Rc<Account>) -> Result<LocalFuture<Result<Reply, Status>>, Status>>;
 type HttpHandler = Box<dyn Fn(HttpRequest, Rc<HttpConnection>) -> LocalFuture<HttpResponse>>;

@@ -1,4 +1,4 @@
-//! What is counted of calls. One thread counts, any thread reads.
+//! RPC metrics. Each counter is written by one thread, and can be read by any.
 
 use std::time::Instant;
 
@@ -26,13 +26,13 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Messages of streaming calls, with each attempt to receive one that ended otherwise. Those of unary calls are not
-    /// counted: there is one in each call.
+    /// Messages of streaming RPCs, including receive attempts that returned none. Those of unary RPCs are not counted:
+    /// each has exactly one.
     pub fn messages(&self) -> u64 {
         self.messages.get()
     }
 
-    /// Bytes of messages of all calls, as they are before compression, without framing.
+    /// Bytes of messages of all RPCs, as they are before compression, without framing.
     pub fn bytes(&self) -> u64 {
         self.bytes.get()
     }
@@ -47,7 +47,7 @@ impl Traffic {
 }
 
 impl MethodStats {
-    /// The counters of the method `path`; with `bounds` in nanoseconds its calls are timed too.
+    /// The counters of the method `path`; with `bounds` in nanoseconds its RPCs are timed too.
     pub(crate) fn new(path: String, bounds: Option<&'static [u64]>) -> MethodStats {
         MethodStats {
             path,
@@ -64,12 +64,12 @@ impl MethodStats {
         &self.path
     }
 
-    /// Calls started.
+    /// RPCs started.
     pub fn started(&self) -> u64 {
         self.started.get()
     }
 
-    /// Calls that ended with `code`.
+    /// RPCs that ended with `code`.
     pub fn handled(&self, code: Code) -> u64 {
         self.handled[usize::from(code.number())].get()
     }
@@ -79,28 +79,28 @@ impl MethodStats {
         &self.received
     }
 
-    /// What they were answered.
+    /// What the server sent.
     pub fn sent(&self) -> &Traffic {
         &self.sent
     }
 
-    /// How long calls took, in nanoseconds, if that is measured.
+    /// How long RPCs took, in nanoseconds, if that is measured.
     pub fn durations(&self) -> Option<&Histogram> {
         self.durations.as_ref()
     }
 
-    /// Counts a call that begins, with its span if it is traced; what it returns belongs to [`MethodStats::end`].
+    /// Counts the start of an RPC, with its span if it is traced. Pass the result to [`MethodStats::end`].
     pub(crate) fn begin(&self, span: Option<EndSpan>) -> Began {
         self.started.add(1);
         Began { at: self.durations.as_ref().map(|_| Instant::now()), span }
     }
 
-    /// Counts a call that was rejected before its handler, so that alerts on failed RPCs see it.
+    /// Counts an RPC that was rejected before its handler, so that alerts on failed RPCs see it.
     pub(crate) fn count_rejected(&self, code: Code) {
         self.end(self.begin(None), code);
     }
 
-    /// Counts the end of a call.
+    /// Counts the end of an RPC.
     pub(crate) fn end(&self, began: Began, code: Code) {
         self.handled[usize::from(code.number())].add(1);
         if let (Some(durations), Some(at)) = (&self.durations, began.at) {
@@ -112,7 +112,7 @@ impl MethodStats {
     }
 }
 
-/// When a call began, if calls are timed, and what waits for its end.
+/// An RPC's start time, if it is timed, and its span, if it is traced.
 pub(crate) struct Began {
     at: Option<Instant>,
     span: Option<EndSpan>,

@@ -18,7 +18,7 @@ pub(crate) fn write_to(status: &Status, headers: &mut HeaderMap) {
     }
 }
 
-/// What [`write_to`] has written; `None` if these are not the headers that end a call.
+/// What [`write_to`] has written; `None` if these are not the headers that end an RPC.
 pub(crate) fn read_from(headers: &HeaderMap) -> Option<Status> {
     let code = headers.get(GRPC_STATUS)?.to_str().ok().and_then(|number| number.parse().ok());
     let message = headers.get(GRPC_MESSAGE).map_or(&b""[..], HeaderValue::as_bytes);
@@ -48,7 +48,7 @@ fn percent_encode(text: &str) -> HeaderValue {
     HeaderValue::try_from(encoded).expect("printable ASCII is a header value")
 }
 
-/// What [`percent_encode`] was given. A percent sign without two digits behind it stands for itself.
+/// Reverses [`percent_encode`]. A percent sign that is not followed by two hex digits is kept.
 fn percent_decode(encoded: &[u8]) -> String {
     let digit = |at: usize| encoded.get(at).and_then(|digit| char::from(*digit).to_digit(16));
     let mut decoded = Vec::with_capacity(encoded.len());

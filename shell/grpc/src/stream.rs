@@ -1,4 +1,4 @@
-//! One streaming call, which is one task.
+//! One streaming RPC, which is one task.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -20,21 +20,21 @@ use crate::requests::{Inbox, Unread};
 use crate::services::{Method, StreamHandler};
 use crate::stats::Began;
 
-/// A streaming call in progress. As a future it runs until the call has ended, for whatever reason; what is left of its
+/// A streaming RPC in progress. As a future it runs until the RPC has ended, for whatever reason; what is left of its
 /// handler is dropped then.
 pub(crate) struct StreamCall {
     method: Rc<Method>,
-    /// Taken when the call ends.
+    /// Taken when the RPC ends.
     began: Option<Began>,
     handler: LocalFuture<Result<(), Status>>,
     /// What the handler ended with, while its last messages are compressed.
     result: Option<Status>,
     outlet: Rc<Outlet>,
     deadline: Option<Pin<Box<Sleep>>>,
-    /// Tells when the server stops, for a call that ends then.
+    /// Signals a graceful shutdown, if that ends this RPC.
     follower: Option<Follower>,
     is_following: bool,
-    /// Absent in a unary call.
+    /// Absent in a unary RPC.
     unread: Option<Rc<RefCell<Unread>>>,
     is_unary: bool,
     eviction: Option<Eviction>,
@@ -43,8 +43,8 @@ pub(crate) struct StreamCall {
 }
 
 impl StreamCall {
-    /// The call `incoming` of `method`, whose handler is `handler`; it begins when the future is polled. If there is a
-    /// `follower` the call ends when the server stops.
+    /// The RPC `incoming` of `method`, whose handler is `handler`; it begins when the future is polled. If there is a
+    /// `follower` the RPC ends when the server stops.
     pub(crate) fn new(
         method: Rc<Method>,
         handler: &StreamHandler,
@@ -67,7 +67,7 @@ impl StreamCall {
         }
     }
 
-    /// The rest of a unary call, of that method and begun then, that is answered with `message`.
+    /// Continues a unary RPC by streaming its large response, `message`. `call` holds its method and its start.
     pub(crate) fn of_long_answer(
         call: (Rc<Method>, Began),
         message: LongMessage,
@@ -116,7 +116,7 @@ impl StreamCall {
         }
     }
 
-    /// Ready with the status the call ends with.
+    /// Ready with the status the RPC ends with.
     fn poll_status(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
         if let Some(follower) = &self.follower {
             if !std::mem::replace(&mut self.is_following, true) {

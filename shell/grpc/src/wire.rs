@@ -1,11 +1,11 @@
-//! The socket as the HTTP/2 machine sees it: writes are gathered, reads are metered.
+//! The socket as `h2` sees it: writes are buffered, and reads are metered.
 //!
-//! The machine flushes after every few frames; here a flush is a note, and the connection writes everything once at the
-//! end of its poll. So a batch of responses is one system call. What is gathered lives in a buffer that threads reuse:
-//! an idle connection holds none.
+//! `h2` flushes after every few frames. Here a flush does nothing, and the driver writes all output at the end of its
+//! poll, so a batch of responses takes one system call. The connections of a thread reuse the buffer, and an idle
+//! connection holds none.
 //!
-//! A client that asks but does not read is not read either: after a number of frames ([`Meter::is_read_enough`]) the
-//! machine gets no more until what they caused was written.
+//! If a client sends requests but reads no responses, the server stops reading too: after a number of frames
+//! ([`Meter::is_read_enough`]), `h2` gets no more input until their output has been written.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, IoSlice};
@@ -24,14 +24,14 @@ use crate::meter::{Meter, Violation};
 use crate::scanner::kind;
 use crate::turns::Uploads;
 
-/// One connection's socket, shared by the HTTP/2 machine and whoever drives it.
+/// One connection's socket, shared by `h2` and the connection's driver.
 pub(crate) struct Wire<IO> {
     state: Rc<RefCell<State<IO>>>,
 }
 
 struct State<IO> {
     io: IO,
-    /// How much of the preface, which was read to tell the protocol, is still to be given to the machine.
+    /// The part of the preface, consumed by protocol detection, that is still to be replayed to `h2`.
     preface_left: &'static [u8],
     names: OddNames,
     gathered: Vec<u8>,
@@ -39,7 +39,7 @@ struct State<IO> {
     written: usize,
     /// An encrypted stream may keep what was written until it is flushed.
     is_flushed: bool,
-    /// The machine was refused a write: it has more to say, and may stand in the middle of a frame.
+    /// The last write of `h2` had to wait: it has more output, and may be in the middle of a frame.
     is_refused: bool,
     /// Bytes the socket has taken.
     taken_bytes: u64,
@@ -82,13 +82,12 @@ impl<IO> Wire<IO> {
         self.state.borrow_mut().names.escape_paths();
     }
 
-    /// When the client last gave a sign of life: it sent something, or took something while we do not read.
+    /// The client's last activity: when it sent bytes, or accepted bytes while the server's reading was paused.
     pub(crate) fn last_sign(&self) -> Instant {
         self.state.borrow().last_sign
     }
 
-    /// How many bytes the socket has taken so far, if it takes no more at the moment, or the client has to read before more
-    /// is sent.
+    /// The bytes written so far, if output is blocked by the socket or by pacing; otherwise `None`.
     pub(crate) fn stuck_at(&self) -> Option<u64> {
         let state = self.state.borrow();
         let is_stuck = state.has_unwritten() || state.activity.pace.is_waited_for();
@@ -100,13 +99,13 @@ impl<IO> Wire<IO> {
         self.state.borrow_mut().meter.take_frames_read()
     }
 
-    /// What the client did, if it was too much.
+    /// The client's first violation of the meter's limits, if any.
     pub(crate) fn violation(&self) -> Option<Violation> {
         self.state.borrow().meter.violation()
     }
 
-    /// To be asked when the machine has done all it can and [`Wire::poll_write_gathered`] was tried: whether it waits for
-    /// something that has happened by now, so that it has to be polled again.
+    /// Whether `h2` must be polled again, because the output that blocked it has been written. Call this once `h2` is
+    /// idle and [`Wire::poll_write_gathered`] has been tried.
     pub(crate) fn machine_waits(&self) -> bool {
         let state = &mut *self.state.borrow_mut();
         state.turn_bytes = 0;
@@ -129,8 +128,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Wire<IO> {
         self.state.borrow_mut().poll_write_gathered(cx)
     }
 
-    /// Ends the connection for `violation`: says why if the machine is between two frames, then waits a moment for the
-    /// client to read it, as closing with unread input would throw the words away.
+    /// Closes the connection for `violation`. Sends GOAWAY if `h2` is between frames, then discards input for a moment:
+    /// closing with unread input would reset the connection, and the client could lose the GOAWAY.
     pub(crate) async fn refuse(&self, violation: Violation) {
         self.state.borrow_mut().say_go_away(violation);
         let farewell = std::future::poll_fn(|cx| {
@@ -158,7 +157,7 @@ impl<IO> Clone for Wire<IO> {
 }
 
 impl<IO> State<IO> {
-    /// Whether the socket still lacks something.
+    /// Whether any output is not yet written or flushed.
     fn has_unwritten(&self) -> bool {
         self.written < self.gathered.len() || !self.is_flushed
     }
@@ -220,7 +219,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> State<IO> {
         if self.gathered.len() - self.written >= GATHERED_MAX {
             self.is_refused = true;
             if self.turn_bytes >= TURN_BYTES_MAX {
-                // Small answers to other calls, and other connections, come first.
+                // Small responses to other RPCs, and other connections, come first.
                 return Poll::Pending;
             }
             ready!(self.poll_write_gathered(cx))?;
@@ -236,7 +235,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> State<IO> {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads what is to be looked at before the machine sees it.
+    /// Reads through `OddNames`, which rewrites headers before `h2` sees them.
     fn poll_read_checked(&mut self, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut is_at_end = false;
         while !self.names.has_some() && !is_at_end {
@@ -285,7 +284,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for Wire<IO> {
             return Poll::Ready(Ok(()));
         }
         if state.meter.is_read_enough() {
-            // The driver polls the machine again once the output has left.
+            // The driver polls `h2` again once the output has left.
             return Poll::Pending;
         }
         ready!(state.uploads.poll_turn(cx));
@@ -352,13 +351,13 @@ thread_local! {
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Gathered bytes at which the machine is asked to wait for the socket.
+/// Gathered bytes at which `h2` is asked to wait for the socket.
 const GATHERED_MAX: usize = 64 * 1024;
-/// Written bytes after which the machine has to wait for its next turn, however much the socket takes.
+/// Written bytes after which `h2` has to wait for its next turn, however much the socket takes.
 const TURN_BYTES_MAX: usize = 256 * 1024;
 /// A larger buffer is freed rather than kept.
 const SPARE_BYTES_MAX: usize = 256 * 1024;
-/// How long, and for how many bytes, a refused client is listened to.
+/// How long, and for how many bytes, input is discarded before the connection is closed for a violation.
 const LINGER: std::time::Duration = std::time::Duration::from_secs(1);
 const LINGER_BYTES_MAX: usize = 1024 * 1024;
 /// Source: RFC 9113, section 7.

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use types::{MemberId, RequestId};
 
-/// A lease can have many keys.
+/// The limit on a peer's response. It is large because the response may list all keys of a lease.
 const PEER_RESPONSE_BYTES_MAX: usize = 100 << 20;
 
 impl Clock for Local {
@@ -47,7 +47,7 @@ impl Host for Local {
     fn published(&self) -> Option<Arc<View>> {
         let view = self.member().view()?;
         if view.state.store.data().file().root.corruption().is_some() {
-            // An idle sole member has no tick that would notice.
+            // Wake the Raft thread: on an idle sole member no tick would notice the corruption.
             self.member().proposer.complete(node::Completion::CorruptionFound);
             return None;
         }
@@ -135,7 +135,7 @@ impl Host for Local {
         let permit = self.disk_waits.clone().acquire_owned().await;
         match unwind::spawn_blocking(move || (work(), permit)).await {
             Ok((result, _)) => result,
-            // A panic or the end of the runtime, and either stops the member.
+            // The work panicked or the runtime is shutting down. Either stops the member.
             Err(_) => std::future::pending().await,
         }
     }

@@ -5,10 +5,10 @@ use api::error;
 use grpc::{Context, Status};
 use shared::stats::CallKind;
 
-/// Checks whether this member answers `method`, and the metadata of the call.
+/// Checks that this member serves `method`, validates the RPC's metadata, and counts the RPC.
 ///
 /// # Errors
-/// A learner or a suspended member serves few methods, or the version of the client's API is no text.
+/// The member is a learner, a standby or suspended and does not serve the method, or `client-api-version` is not UTF-8.
 pub(crate) fn pass(context: &Context, local: &Local, kind: CallKind, method: &str) -> Result<(), Status> {
     service::interceptor::admit_in(local.member().standing(), method).map_err(status)?;
     service::interceptor::admit(local, method).map_err(status)?;
@@ -24,15 +24,15 @@ pub(crate) async fn see_leader(local: &Local) -> Result<(), Status> {
     service::interceptor::require_leader(local).await.map_err(status)
 }
 
-/// Whether the client wants a member that sees a leader.
+/// Whether the client has set the `hasleader` metadata.
 pub(crate) fn needs_leader(context: &Context) -> bool {
     context.header("hasleader").is_some_and(|value| value.as_bytes() == b"true")
 }
 
-/// Answers a stream for as long as this member sees a leader.
+/// Runs a streaming RPC until it ends or the member has had no leader for too long.
 ///
 /// # Errors
-/// Those of the stream, or that there has been no leader for too long.
+/// The stream's own error, or `no leader`.
 pub(crate) async fn while_led(
     local: &Local,
     answering: impl Future<Output = Result<(), Status>>,

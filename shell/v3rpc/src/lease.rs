@@ -32,10 +32,11 @@ pub(crate) async fn keep_alive(
     while let Some(LeaseKeepAliveRequest { id }) = requests.next().await? {
         replies.send(stream.renew(&caller, LeaseId(id)).await.map_err(status)?)?;
         if messages.received(&caller, &[]) {
-            // Not for a turn: renewals wait for no expensive request.
+            // A plain yield rather than a turn, so that renewals never queue behind expensive requests (contract C29).
             tokio::task::yield_now().await;
         }
-        // A client that takes no responses is read no further, but its other streams do not hold this one up.
+        // Stop reading requests while the client does not read this stream's responses. Its other streams do not delay
+        // this one.
         replies.ready_regardless().await;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The gRPC services: each method decodes, waits for the function of [`service`] that decides, and encodes.
+//! The gRPC handlers: each decodes its request, awaits the matching function of [`service`], and encodes the response.
 //!
 //! Layer: shell, above `grpc` and `service`.
 //!

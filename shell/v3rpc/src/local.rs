@@ -27,10 +27,10 @@ use types::LeaseId;
 /// Reads of one net thread that wait for the disk at once, each on a thread of its own.
 const DISK_WAITS_MAX: usize = 8;
 
-/// What the member tells a net thread.
+/// A message from the Raft thread to a network thread.
 #[derive(Debug)]
 pub enum ToNet {
-    /// The outcome of a proposal, or an empty answer for a read that may go on.
+    /// The result of a submission, such as a proposal. That of a read index is empty.
     Completed(Ticket, Result<Answer, Failure>),
     /// A new view, for the watchers of the thread.
     View(Arc<View>),
@@ -74,10 +74,10 @@ impl Local {
         }
     }
 
-    /// Takes what came for this thread.
+    /// Handles a message from the Raft thread.
     pub fn deliver(&self, message: ToNet) {
         match message {
-            // A call that was cancelled or ran out of time does not wait any more.
+            // The result is dropped if the RPC was cancelled or has timed out.
             ToNet::Completed(ticket, result) => drop(self.waiters.complete(ticket, result)),
             ToNet::View(view) => self.sessions.show(self, &view),
         }
@@ -93,7 +93,7 @@ impl Local {
         &self.stats
     }
 
-    /// For requests to other members.
+    /// The HTTP client for requests to peers.
     pub fn client(&self) -> &Rc<Client> {
         &self.client
     }

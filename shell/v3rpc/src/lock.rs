@@ -1,4 +1,4 @@
-//! Lock: whoever has the oldest key under a name holds the lock.
+//! Lock: the client with the oldest key under a name holds the lock.
 
 use crate::caller::Caller;
 use crate::handlers::messages;
@@ -10,7 +10,8 @@ messages! { lock:
     unlock(UnlockRequest) -> UnlockResponse;
 }
 
-/// A stream of one message, though the method is unary: it may wait for ever, and a server that stops waits for those.
+/// Serves the unary Lock RPC as a stream of one message. It may wait indefinitely, and a graceful shutdown waits for
+/// unary RPCs but ends streams.
 pub(crate) async fn lock(
     mut requests: Requests<LockRequest>,
     replies: Replies,

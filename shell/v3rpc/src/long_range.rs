@@ -1,4 +1,4 @@
-//! Responses that are too large to be kept for one client: of ranges, transactions and deletions (contract C21).
+//! Streams large responses to ranges, transactions and deletions instead of building them in memory (contract C21).
 
 use crate::local::{Local, read_status};
 use bytes::BytesMut;

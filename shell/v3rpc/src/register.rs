@@ -1,4 +1,4 @@
-//! Which method is served by which function.
+//! Registers the handler of each gRPC method.
 
 use crate::accounting::{Call, Described};
 use crate::admission::Policy;
@@ -12,10 +12,10 @@ use grpc::{Answer, Services};
 use shared::stats::CallKind;
 use std::rc::Rc;
 
-/// The transport has charged a request up to this size.
+/// A request up to this size needs no reservation, because the transport has charged it already.
 const UNRESERVED_REQUEST_BYTES: usize = 4 << 10;
 
-/// How the calls of a method go that is served as a stream here: some of them are unary, and wait.
+/// The kind, as clients see it, of a method with a stream handler. Lock and Campaign are unary.
 fn kind_of(method: &str) -> CallKind {
     if matches!(method, "Lock" | "Campaign") { CallKind::Unary } else { CallKind::Stream }
 }
@@ -52,7 +52,7 @@ macro_rules! add_stream {
         let local = $local.clone();
         $services.$kind($service, $method, move |requests, replies, context| {
             let passed = interceptor::pass(&context, &local, kind_of($method), $method);
-            // Boxed, because the block below would hold it three times.
+            // The handler's future is boxed, because the async block below would hold it three times.
             let caller = caller_of(&local, &context, replies.account().clone());
             crate::accounting::count_stream(&caller, $method);
             let answering = Box::pin($handler(requests, replies, caller));
@@ -128,9 +128,10 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     unary!("etcdserverpb.Auth", "RoleDelete", auth::role_delete);
     unary!("etcdserverpb.Auth", "RoleGrantPermission", auth::role_grant_permission);
     unary!("etcdserverpb.Auth", "RoleRevokePermission", auth::role_revoke_permission);
-    // They queue for bcrypt with those of all other connections.
+    // These handlers share the bcrypt queue with all other connections, which a paused one would block.
     services.never_pause("etcdserverpb.Auth");
-    // A compaction waits only so long for the response to an applied write.
+    // These handlers must read a deferred response promptly: a compaction waits for that only for a limited time
+    // (contract C21).
     services.never_pause_method("/etcdserverpb.KV/Txn");
     services.never_pause_method("/etcdserverpb.KV/DeleteRange");
     for path in ["/etcdserverpb.KV/Put", "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn"] {

@@ -1,7 +1,7 @@
 //! The backend file as a stream: Maintenance.Snapshot.
 //!
-//! What is sent is one committed state, whose pages stay as they are while it is read (contract C8). So a client that
-//! takes its time makes the file grow: it may do so up to a budget.
+//! The snapshot is one committed state, whose pages stay pinned while it is sent (contract C8). A slow client therefore
+//! makes the file grow, which `Budget` limits.
 
 use crate::accounting::count_sent;
 use crate::caller::Caller;
@@ -16,8 +16,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-/// Sends the file, brought up to date before, in pieces; behind them the SHA-256 of it all, which etcd's tools put at the
-/// end of their file.
+/// Commits the backend and sends its file in chunks. The last message is the file's SHA-256, which etcd's tools append
+/// to the snapshot.
 pub(crate) async fn snapshot(
     mut requests: Requests<SnapshotRequest>,
     replies: Replies,
@@ -51,7 +51,7 @@ pub(crate) async fn snapshot(
     })?;
     while let Some(blob) = read.recv().await {
         let view = caller.view();
-        // Before the error of the view, which corruption withdraws.
+        // Check for corruption first: it also makes `view` fail, with a misleading `no leader`.
         root.ensure_sound().map_err(corrupt)?;
         let file_bytes = view?.state.store.data().file().size_bytes();
         budget.wait(&replies, sent, file_bytes.saturating_sub(size)).await?;
@@ -73,12 +73,14 @@ pub(crate) async fn snapshot(
     replies.send(SnapshotResponse { remaining_bytes: 0, blob, version, header: None })
 }
 
-/// Not UNAVAILABLE as for other reads: Go's client retries that without end on a snapshot stream.
+/// Reports corruption as INTERNAL. Other reads use UNAVAILABLE, which Go's client retries endlessly on a snapshot
+/// stream.
 fn corrupt(error: bolt::Error) -> Status {
     status(service::Error::internal(error))
 }
 
-/// Reads an image until nobody wants more of it, and returns the SHA-256 of what was read.
+/// Sends the chunks of `image` to `blobs` until the end, or until the receiver is dropped. Returns the SHA-256 of what
+/// was read.
 fn read_image(image: &Image, blobs: &mpsc::Sender<Bytes>) -> bolt::Result<Digest> {
     let mut hash = Context::new(&SHA256);
     for blob in image.pieces(BLOB_BYTES) {
@@ -91,7 +93,7 @@ fn read_image(image: &Image, blobs: &mpsc::Sender<Bytes>) -> bolt::Result<Digest
     Ok(hash.finish())
 }
 
-/// How much a slow client may cost.
+/// The limits on the duration of a snapshot transfer and on the file growth that it causes.
 #[derive(Clone, Copy, Debug)]
 struct Budget {
     begin: Instant,
@@ -105,10 +107,11 @@ impl Budget {
         Self { begin: Instant::now(), growth_bytes: GROWTH_BYTES_MIN.max(size / 2) }
     }
 
-    /// Waits until the client takes more than the `sent` bytes it was sent; the file has grown by `growth` meanwhile.
+    /// Waits until the client has room for the next chunk. `sent` is the bytes sent so far, and `growth` the file's
+    /// growth since the start.
     ///
     /// # Errors
-    /// UNAVAILABLE if it costs too much, so that clients try again.
+    /// UNAVAILABLE, on which clients retry, if the client is too slow or the file has grown too much.
     async fn wait(&self, replies: &Replies, sent: u64, growth: u64) -> Result<(), Status> {
         let deadline = self.begin + GRACE + Duration::from_secs(sent / BYTES_PER_SECOND_MIN);
         let is_taken = timeout_at(deadline, replies.turn()).await.is_ok();
@@ -120,14 +123,14 @@ impl Budget {
     }
 }
 
-/// Bytes of a piece, as in etcd.
+/// The size of a chunk, as in etcd.
 const BLOB_BYTES: usize = 32_768;
-/// How many of them are read before the client takes the first.
+/// How many chunks are read ahead of the client.
 const BLOBS_AHEAD: usize = 8;
-/// Those pieces, and the thread that reads them.
+/// The memory reserved for those chunks and for the thread that reads them.
 const SNAPSHOT_BYTES: u64 = 2 << 20;
-/// A small file may at least grow by so much.
+/// The file growth that is allowed however small the snapshot is.
 const GROWTH_BYTES_MIN: u64 = 256 << 20;
-/// How far a client may be behind the slowest pace allowed.
+/// How far a client may fall behind the minimum rate, `BYTES_PER_SECOND_MIN`.
 const GRACE: Duration = Duration::from_secs(60);
 const BYTES_PER_SECOND_MIN: u64 = 256 << 10;

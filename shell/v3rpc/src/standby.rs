@@ -10,7 +10,7 @@ use service::standby::Wish;
 use service::switchover::Support;
 use std::rc::Rc;
 
-/// They pass no interceptor: a standby serves them in every state.
+/// Registers the RPCs without the interceptor, because a standby serves them in every state.
 pub(crate) fn register(services: &mut Services, local: &Rc<Local>) {
     let (for_status, for_promote, for_switchover) = (local.clone(), local.clone(), local.clone());
     services.unary_admitted(SERVICE, "Status", move |(): (), context, admitted| {
@@ -81,7 +81,7 @@ fn respond(caller: &Caller, found: service::Result<node::standby::Status>) -> Re
 /// The path on the peer port at which a member tells that it honours a seal. Go etcd and earlier releases respond 404.
 pub const SEAL_SUPPORT_PATH: &str = "/members/seal";
 
-/// This member's response there.
+/// This member's response at `SEAL_SUPPORT_PATH`.
 pub fn seal_support_text(member: &shared::Member) -> &'static str {
     if member.backup.is_some() { ARCHIVES } else { DOES_NOT_ARCHIVE }
 }

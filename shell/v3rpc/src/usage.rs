@@ -64,7 +64,7 @@ type LagRequests = mpsc::Sender<mpsc::UnboundedSender<Vec<Lag>>>;
 #[derive(Default)]
 pub(crate) struct Usage {
     meters: Mutex<Vec<SharedMeter>>,
-    /// Of the threads that have had a watch stream.
+    /// One channel for each thread that has had a watch stream.
     lag_requests: Mutex<Vec<LagRequests>>,
     fsyncs: vitals::Fsyncs,
     trend: Mutex<::usage::trend::Trend>,
@@ -76,7 +76,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// The meter of another thread, which lists requests that take longer than `slow_from`.
+    /// Creates and registers a thread's meter, which lists requests that take longer than `slow_from`.
     pub fn add_meter(&self, slow_from: Duration) -> SharedMeter {
         let meter = Arc::new(Mutex::new(Meter::new(RandomState::new().hash_one(0), slow_from)));
         self.meters.lock().push(meter.clone());

@@ -9,7 +9,7 @@ use types::LogIndex;
 
 /// Every etcd serves `/version` to its peers and ignores the query.
 const PROBE: &str = "/version?v2store";
-/// The fields of a [`Report`] as a JSON array.
+/// The response header that holds the fields of a [`Report`] as a JSON array.
 const REPORT: &str = "x-oxetcd-v2-store";
 const RESPONSE_BYTES_MAX: usize = 4 << 10;
 

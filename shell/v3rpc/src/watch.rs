@@ -20,7 +20,7 @@ pub(crate) async fn watch(
             Some(RequestUnion::CreateRequest(create)) => &create.key[..],
             _ => &[],
         };
-        // `serve` yields by its own count.
+        // The result is ignored, because `serve` counts requests and yields by itself.
         messages.received(&caller, key);
         Ok(Some(request))
     };

@@ -98,7 +98,7 @@ impl Responses for WatchReplies {
 /// Packs consecutive small responses to one stream into one DATA frame, which costs both ends less than a frame each.
 #[derive(Default)]
 pub struct Coalescer {
-    /// Of the last message.
+    /// The stream of the last message.
     stream: Option<StreamId>,
     held: Option<(Replies, Vec<Frame>)>,
     held_bytes: usize,
@@ -188,7 +188,7 @@ fn fragments(
     batch: &Batch,
     bytes_max: usize,
 ) -> Vec<(WatchResponse, Range<usize>)> {
-    // One more field in each.
+    // The `fragment` field takes two more bytes in each message.
     let room = bytes_max.saturating_sub(response.encoded_len() + 2);
     let parts: Vec<Range<usize>> = batch.fragments(room).collect();
     let last = parts.len().saturating_sub(1);

@@ -16,12 +16,12 @@ use usage::text::{NAME_BYTES_MAX, truncate};
 /// The result of the last scan, and the state of the next.
 #[derive(Default)]
 pub(super) struct Largest {
-    /// Each with the bytes of its history.
+    /// The largest prefixes, each with the bytes of its history.
     rows: Vec<(PrefixSize, u64)>,
-    /// When that scan began; 0 before the first has ended.
+    /// The revision at which the last completed scan began; 0 if there is none.
     revision: i64,
     compact_revision: i64,
-    /// For the next scan to continue.
+    /// The sums over the history, which the next scan continues.
     records: Option<Records>,
     is_scanning: bool,
     rests_until: Option<Instant>,
@@ -43,7 +43,7 @@ pub(super) async fn prefixes(member: &Arc<Member>) -> (Vec<(PrefixSize, u64)>, i
 
 /// Passes the next keys of `scan` to `add`, truncated and with the length of their records.
 pub(super) fn step_index(scan: &mut Scan, store: &View, mut add: impl FnMut(&[u8], u64)) {
-    // Only copied under the lock of the index.
+    // While the index is locked, keys are only copied. They are processed afterwards.
     let (mut keys, mut found) = (Vec::new(), Vec::with_capacity(STEP_KEYS));
     scan.step(store.index(), STEP_KEYS, |key, state| {
         let (start, shared) = (keys.len(), truncate(key.shared));
@@ -152,16 +152,16 @@ impl SizeScan {
 }
 
 const STEP_KEYS: usize = 2000;
-/// A report waits for these: enough for 50,000 keys, or for 200 MB of large values.
+/// The steps that run without pauses while a report waits: enough for 50,000 keys, or for 200 MB of large values.
 const UNPACED_STEPS: usize = 52;
-/// If they take longer, the report says that the scan is in progress.
+/// How long a report waits for those steps. After that it says that the scan is in progress.
 const REPORT_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The pause after a step, as a multiple of its time: a running scan takes 5% of a CPU.
 const STEP_PAUSE: u32 = 19;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
-/// A step that took longer was preempted, which must not be multiplied.
+/// The most time counted for a step. A longer one was preempted, which must not lengthen the pauses.
 const STEP_TIME_MAX: Duration = Duration::from_millis(3);
-/// From one scan to the next, as a multiple of its time in steps: 1% of a CPU on average.
+/// The interval between scans, as a multiple of a scan's busy time: 1% of a CPU on average.
 const SCAN_PERIOD: u32 = 100;
-/// Without a request for a report.
+/// A scan stops if no report has been requested for this long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);

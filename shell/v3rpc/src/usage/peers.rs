@@ -31,7 +31,7 @@ pub(super) fn get_from_all(
     })
 }
 
-/// From the first of a peer's `urls` that has it. The URLs share the timeout.
+/// Gets `path` from the first of a peer's `urls` that serves it. The timeout is divided among the URLs.
 async fn get(local: Rc<Local>, urls: Vec<String>, path: &'static str) -> Response {
     let each = TIMEOUT / u32::try_from(urls.len().max(1)).unwrap_or(u32::MAX);
     let (cluster, mut status) = (local.member().cluster.to_string(), None);

@@ -12,7 +12,7 @@ use usage::Stored;
 /// The sums so far, and where to continue.
 pub(super) struct Records {
     compact_revision: i64,
-    /// Over the states at `compact_revision`; `None` once they are counted.
+    /// The index scan of the keys at `compact_revision`; `None` once they are counted.
     base: Option<Scan>,
     /// The first record that is not counted.
     next: Revision,

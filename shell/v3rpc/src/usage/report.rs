@@ -56,7 +56,7 @@ pub(super) struct Reports {
 
 struct Last {
     report: Arc<DetailedReport>,
-    /// The requests up to this time may share it.
+    /// When the report was begun. Requests that arrived earlier may share it.
     began: Instant,
 }
 
@@ -127,6 +127,6 @@ pub(super) fn internal(error: impl std::fmt::Display) -> Status {
     Status::new(Code::Internal, format!("etcdserver: cannot make the usage report: {error}"))
 }
 
-/// Between the beginnings of two reports.
+/// The minimum interval between the starts of two reports.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const THREAD_TIMEOUT: Duration = Duration::from_millis(500);

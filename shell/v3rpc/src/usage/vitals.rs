@@ -21,8 +21,8 @@ pub fn vitals_json(member: &Member) -> Option<Vec<u8>> {
     serde_json::to_vec(&own(member, &*member.view()?)).ok()
 }
 
-/// Records the trend, and keeps copies of the WAL fsync histogram, which only counts up, to tell the fsyncs of the window.
-/// They share one timer. Never completes.
+/// Periodically records the trend and samples the WAL fsync histogram. The histogram is cumulative, so the fsyncs of
+/// the window are the difference from the oldest sample. Never completes.
 pub async fn sample_vitals(member: Arc<Member>) {
     let state = member.attachment::<Usage>();
     loop {
@@ -57,7 +57,7 @@ impl Fsyncs {
     }
 }
 
-/// Runs on the Raft thread, so its cost must not grow with clients or connections.
+/// This member's vitals. This runs on the Raft thread, so its cost must not grow with clients or connections.
 pub(super) fn own(member: &Member, view: &View) -> DetailedVitals {
     let backup = member.active_backup().map(|feed| feed.status(os::clock::monotonic_ns()));
     let mut details = MemberDetails::default();
@@ -118,7 +118,7 @@ fn vitals(member: &Member, view: &View) -> Vitals {
     }
 }
 
-/// Not from [`os::process::usage`], which lists every open descriptor.
+/// The process's RSS. This avoids [`os::process::usage`], which lists every open descriptor.
 fn rss_bytes() -> Option<u64> {
     let status = std::fs::read("/proc/self/status").ok()?;
     let status = String::from_utf8_lossy(&status);
@@ -126,5 +126,5 @@ fn rss_bytes() -> Option<u64> {
     kib.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
-/// In a window.
+/// Samples of the fsync histogram per usage window.
 const FSYNC_SAMPLES: u32 = 5;
