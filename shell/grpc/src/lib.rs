@@ -4,13 +4,12 @@
 //!
 //! * One port (contract C25): HTTP/1 is plain HTTP and cleartext HTTP/2 is gRPC. With `h2` over TLS the content type of
 //!   each request decides.
-//! * A unary call whose handler does not wait is answered inside the poll that read it; one that waits becomes one task.
-//!   Responses of one poll leave in one write (`wire`).
-//! * A unary answer that is too large to be kept for one client is made while it is taken ([`LongMessage`]).
-//! * A streaming call is one task for its life. [`Requests`] takes from the connection what its handler asks for,
-//!   [`Replies`] tells it when the client has taken enough for the next message.
-//! * An HTTP handler may call the methods of its own server, by a pipe in memory ([`HttpConnection::call`]), write its
-//!   answer while the client takes it ([`Body`]), and take the connection over ([`HttpConnection::upgrade`]).
+//! * A unary RPC whose handler does not wait completes inside the poll that read it; one that waits gets a task.
+//!   The responses of one poll are sent in one write (`wire`).
+//! * A large unary response is built piece by piece as the client reads it ([`LongMessage`]).
+//! * A streaming RPC is one task. Its handler reads from [`Requests`] and writes to [`Replies`], both with backpressure.
+//! * An HTTP handler may call the methods of its own server over an in-memory pipe ([`HttpConnection::call`]), stream its
+//!   response ([`Body`]), and take the connection over ([`HttpConnection::upgrade`]).
 //! * With an [`Admission`], what a connection holds is charged to its client, and the parts of long responses are made in
 //!   the client's [`turn`]s (contract C29).
 //! * Floods are bounded by rate (contract C11): `meter` reads the frame headers that pass by.
