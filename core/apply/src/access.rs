@@ -1,7 +1,7 @@
-//! What each request needs of whoever asks: the one place where access to keys is decided (contract C14).
+//! The permissions that each request needs. All access to keys is authorized here (contract C14).
 //!
-//! Writes are decided on when they are applied, with the identity that travels in their entry; reads inside the view that
-//! they read, so that a permission which is gone cannot serve a reader any more.
+//! A write is authorized at apply, with the identity in its entry. A read is authorized in the view that it reads, so a revoked permission
+//! cannot expose later data.
 
 use crate::answer::Refusal;
 use crate::lease::Leases;
@@ -9,25 +9,25 @@ use auth::{Auth, Identity, Kind};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
-/// What somebody wants to do.
+/// An operation to authorize.
 #[derive(Clone, Copy, Debug)]
 pub enum Access<'a> {
     /// Read a range.
     Range(&'a RangeRequest),
-    /// Put a key. One attached to a lease ends with it, so that takes the right to write all keys of the lease.
+    /// Put a key. With a lease, it also needs write permission for all keys of that lease.
     Put(&'a PutRequest, &'a Leases),
     /// Delete a range.
     Delete(&'a DeleteRangeRequest),
-    /// All of a transaction, both branches and those inside.
+    /// A whole transaction: its compares, both branches, and nested transactions.
     Txn(&'a TxnRequest, &'a Leases),
-    /// End a lease, and with it its keys.
+    /// Revoke a lease, which deletes its keys.
     Lease(i64, &'a Leases),
 }
 
-/// Whether `who` may do that.
+/// Checks that `who` has the permissions for `access`.
 ///
 /// # Errors
-/// The refusal that it earns; none while authentication is off.
+/// `Refusal::Auth` if access is denied. Nothing is denied while auth is disabled.
 pub fn authorise(auth: &Auth, who: &Identity, access: Access<'_>) -> Result<(), Refusal> {
     if !auth.is_enabled() {
         return Ok(());

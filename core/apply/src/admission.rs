@@ -23,7 +23,7 @@ impl Applier {
     /// Checks the encoded request of a client; returns the data to propose for it.
     ///
     /// # Errors
-    /// What the client is told. Nothing is to be proposed then.
+    /// The rejection to return to the client. The request must not be proposed.
     pub fn admit(&self, data: Bytes) -> Result<Bytes, Refusal> {
         if self.is_standby() {
             return Self::admit_on_standby(&decode_raft_request(data.clone()).unwrap_or_default())

@@ -47,7 +47,7 @@ pub(crate) struct Enforcement {
 impl Enforcement {
     /// A record about other alarms than `alarms` is ignored: Go etcd has used the directory since.
     pub fn restore(file: &FileState, alarms: &BTreeSet<Alarm>) -> Self {
-        // Boot has read every page, so this read does not fail.
+        // Boot has verified every page of bucket `meta`, so this read does not fail.
         let meta = file.root.bucket(Bucket::Meta.name().as_bytes());
         let stored = meta.and_then(|meta| Some(meta.get(RECORD_KEY).ok()??.to_vec()));
         let is_stored = |kind: &Option<AlarmKind>| stored.as_deref() == Some(&record(*kind, alarms));

@@ -1,4 +1,4 @@
-//! What a request is answered with, before the API layer adds the header and the error's code.
+//! The result of a request, before the API layer adds the response header or the status code.
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
@@ -13,7 +13,10 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-/// A failure that every member has in common and that changes nothing.
+/// Why apply rejected a request.
+///
+/// A rejection is the same on every member and changes nothing, with few exceptions: `AnswerTooLong`, `NoSpace` from the local quota check,
+/// and a failed range in a transaction below cluster version 3.7 can follow a write that was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The revision is below the compacted one.
@@ -26,13 +29,13 @@ pub enum Refusal {
     LeaseNotFound,
     /// The lease exists.
     LeaseExists,
-    /// A lease was to live longer than any may.
+    /// The requested TTL exceeds the maximum.
     LeaseTtlTooLarge,
     /// The space quota is used up.
     NoSpace,
     /// A CORRUPT alarm is active.
     Corrupt,
-    /// The answer of a transaction is longer than any message; its changes were made.
+    /// The response exceeds the maximum size of a gRPC message. The request's changes were applied.
     AnswerTooLong,
     /// The action of an alarm request is none of the known ones.
     UnknownAlarmAction,
@@ -46,7 +49,7 @@ pub enum Refusal {
     NotALearner,
     /// There are as many learners as allowed.
     TooManyLearners,
-    /// Something about users, roles or permissions.
+    /// An authentication or RBAC error.
     Auth(auth::Refusal),
 }
 
@@ -65,7 +68,7 @@ pub struct Reply {
     pub result: Result<Answer, Refusal>,
 }
 
-/// Appends a `ResponseHeader` that holds only `revision` as field 1, as etcd answers inside transactions.
+/// Appends a `ResponseHeader` that holds only `revision` as field 1, as etcd does inside transactions.
 pub(crate) fn put_inner_header(revision: i64, out: &mut Vec<u8>) {
     let revision = revision.cast_unsigned();
     encode_key(1, WireType::LengthDelimited, out);
@@ -80,7 +83,7 @@ pub(crate) fn put_bytes(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends what stands before the `len` bytes of the length-delimited field `number`.
+/// Appends the tag and length of the length-delimited field `number`.
 pub(crate) fn put_key_len(number: u32, len: usize, out: &mut Vec<u8>) {
     encode_key(number, WireType::LengthDelimited, out);
     encode_varint(len as u64, out);

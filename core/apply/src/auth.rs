@@ -11,17 +11,17 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use types::LogIndex;
 
-/// Whom tokens are taken from.
+/// Whose simple tokens are invalidated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TokensOf {
-    /// One user, who is gone or has another password.
+    /// A user who was deleted, or whose password has changed.
     User(String),
     /// All: authentication is off.
     Everybody,
 }
 
 impl Applier {
-    /// A request about users and roles; `None` if it is none.
+    /// Applies a login or a change to the auth store. Returns `None` for any other request.
     pub(crate) fn auth_request(
         &mut self,
         index: LogIndex,
@@ -44,14 +44,14 @@ impl Applier {
         })
     }
 
-    /// Gives out a token. The member that took the request has checked the password.
+    /// Issues a simple token. The member that received the request has checked the password.
     fn log_in(&mut self, index: LogIndex, login: &InternalAuthenticateRequest) -> Result<Answer, Refusal> {
         self.auth.stored_password(&login.name).map_err(|refusal| match refusal {
             auth::Refusal::HasNoPassword => auth::Refusal::Failed,
             other => other,
         })?;
-        // Members of etcd remember the token with a number behind it, and know no other: 3.4 takes this entry's index, later
-        // ones that of the entry before.
+        // Go members accept the token only with the same index suffix: that of this entry in 3.4, and of the previous entry in later
+        // releases.
         let number = if self.follows(Rule::TOKEN_HAS_PREVIOUS_INDEX) { index.0 - 1 } else { index.0 };
         let token = format!("{}.{number}", login.simple_token);
         let mut body = Vec::new();

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use types::{Dialect, LogIndex, MemberId, RequestId, Version};
 
 impl Applier {
-    /// A request that is none about keys, leases or alarms.
+    /// Applies a request that is not about keys, leases, alarms or auth.
     pub(crate) fn cluster_request(&mut self, index: LogIndex, request: InternalRaftRequest) -> Outcome {
         if let Some(set) = request.cluster_version_set {
             let version = set.ver.parse().map_err(|error| unknown(index, error))?;
@@ -111,7 +111,7 @@ impl Applier {
     /// Storage version and entry forms follow the cluster version at once, in the same entry (contract C10).
     pub(crate) fn set_cluster_version(&mut self, index: LogIndex, version: Version) -> Result<()> {
         if version.level() > types::ETCD_VERSION.level() {
-            // Nobody knows what such a cluster may say next; etcd ends here as well.
+            // This release may not understand the entries that follow. Go etcd exits here too.
             return Err(unknown(index, format!("it raises the cluster version to {version}")));
         }
         let is_lowered = self.cluster.version().is_some_and(|before| before > version);

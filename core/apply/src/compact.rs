@@ -8,7 +8,7 @@ use proto::etcdserverpb::CompactionRequest;
 use types::{RequestId, Revision};
 
 impl Applier {
-    /// `None` if the reply comes later, when the deletes are done.
+    /// Accepts or rejects a compaction. Returns `None` for a physical one, whose reply is sent after the deletes.
     pub(crate) fn compaction(
         &mut self,
         request: &CompactionRequest,

@@ -25,7 +25,7 @@ impl CompareRead {
     /// Goes on until `budget` is spent; always on the same view, whose revision is the one compared at.
     ///
     /// # Errors
-    /// [`mvcc::Error::Overtaken`] if a compaction passed by; those of the file.
+    /// [`mvcc::Error::Overtaken`] if a compaction has passed the view's revision; an error of the backend if a record cannot be read.
     pub fn advance(&mut self, before: &View, budget: &mut Budget) -> mvcc::Result<Option<bool>> {
         while !budget.is_spent() {
             if let Some(found) = self.found.next() {

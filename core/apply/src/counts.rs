@@ -1,9 +1,9 @@
-//! Numbers for whoever watches a member: what it has applied since it was started.
+//! Counters of applied requests, for metrics.
 
 use crate::answer::Refusal;
 use proto::etcdserverpb::InternalRaftRequest;
 
-/// What was applied since the start. Part of no state, and the same whenever the same entries are applied.
+/// Counters since the boot. They are not part of the replicated state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// What the store did.
@@ -14,7 +14,7 @@ pub struct Counts {
 /// How requests of one kind ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outcomes {
-    /// Done, or refused because what it names is compacted, as etcd counts.
+    /// Requests that succeeded. As in etcd, this includes those rejected for a compacted revision.
     pub succeeded: u64,
     /// Refused.
     pub refused: u64,

@@ -23,9 +23,9 @@ pub struct Deferred(Arc<Slot>);
 
 /// A response that still lacks key-values. The reply to its proposal has an empty body.
 pub struct DeferredResponse {
-    /// Finds them. A compaction waits until this is dropped.
+    /// Finds the missing key-values. A compaction of the index waits until this is dropped.
     pub pending: PendingResponse,
-    /// Has their records.
+    /// The view from which their records are read.
     pub view: View,
 }
 
@@ -52,7 +52,7 @@ impl Deferred {
 pub(crate) enum Recipient {
     /// No client of this member.
     None,
-    /// Perhaps one that needs it whole.
+    /// A local client may be waiting, and needs the complete response.
     Whole,
     Deferring(Weak<Slot>),
 }
@@ -67,7 +67,7 @@ impl Recipient {
     }
 }
 
-/// Apply's side.
+/// Apply's state for deferred responses: the handlers' claims, and the holds on compaction.
 #[derive(Default)]
 pub(crate) struct Deferral {
     responses: Option<Arc<DeferredResponses>>,

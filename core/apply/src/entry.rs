@@ -1,4 +1,4 @@
-//! Telling apart what the payload of a log entry may be. Source: `docs/internals/formats/raft-entries.md 2`.
+//! Decodes the payload of a Raft entry. Source: `docs/internals/formats/raft-entries.md 2`.
 
 use crate::flat_txn::FlatTxn;
 use crate::lenient;
@@ -14,9 +14,9 @@ use proto::v2pb;
 pub enum Payload {
     /// A leader's first entry, or a refused configuration change.
     Empty,
-    /// A request of the third API.
+    /// A v3 request.
     Request(Box<InternalRaftRequest>),
-    /// A request of the second API: member attributes and the cluster version in logs of 3.4 and 3.5.
+    /// A v2 request. etcd 3.4 and 3.5 also use these for member attributes and the cluster version.
     V2(Box<v2pb::Request>),
     /// A configuration change.
     ConfChange(Box<ConfChange>),
@@ -26,7 +26,7 @@ pub enum Payload {
 /// [`crate::TXN_LEVELS_MAX`] levels; [`crate::Applier::apply`] loses neither.
 ///
 /// # Errors
-/// In words, if it is none of the known kinds.
+/// A description of the problem, if the payload is malformed or of an unknown type.
 pub fn decode_payload(entry: &Entry) -> Result<Payload, String> {
     decode(entry, |data| {
         let (request, txn) = lenient::request(data, String::from_utf8_lossy)?;

@@ -15,7 +15,7 @@ use types::RequestId;
 
 pub(crate) type Outcome = crate::Result<Result<Answer, Refusal>>;
 
-/// The put of the store that a request stands for.
+/// Converts a request into a put of the MVCC store.
 pub(crate) fn to_put(request: PutRequest) -> Put {
     Put {
         key: request.key,
@@ -59,7 +59,7 @@ impl Applier {
         Ok(self.answer_if_fits(fits, body))
     }
 
-    /// Begins it; [`Applier::go_on`] has the answer.
+    /// Checks and starts a range deletion; [`Applier::go_on`] performs it and returns the response.
     pub(crate) fn delete_range(
         &mut self,
         id: RequestId,

@@ -82,7 +82,7 @@ impl Leases {
         self.leases.contains_key(&lease)
     }
 
-    /// All of them, in the order of their identities.
+    /// All leases, in the order of their IDs.
     pub fn iter(&self) -> impl Iterator<Item = &Lease> {
         self.leases.values().map(|(lease, _)| lease)
     }
@@ -96,7 +96,7 @@ impl Leases {
 impl Applier {
     pub(crate) fn lease_grant(&mut self, request: &LeaseGrantRequest) -> Result<Answer, Refusal> {
         self.alarm_gate().admit(LEASE_GRANT_COST)?;
-        // Whoever proposes draws an id for a client that names none.
+        // The proposer chooses an ID if the client gave none, so 0 is invalid here.
         if request.id == 0 {
             return Err(Refusal::LeaseNotFound);
         }
@@ -118,7 +118,7 @@ impl Applier {
         self.answer_if_fits(fits, body)
     }
 
-    /// Begins it; [`Applier::go_on`] has the answer.
+    /// Checks and starts a lease revocation; [`Applier::go_on`] deletes the keys and returns the response.
     pub(crate) fn lease_revoke(
         &mut self,
         id: RequestId,
@@ -170,7 +170,7 @@ fn be64(id: i64) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }
 
-/// The longest time to live that is granted, in seconds; etcd's.
+/// The maximum lease TTL in seconds, as in etcd.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The replicated state machine: takes committed entries in order, changes the state, answers.
+//! The replicated state machine: applies committed entries in order, and produces their responses.
 //!
 //! Layer: above `mvcc` and `membership`. One file per kind of request. What an entry does depends on the Raft log and on
 //! replicated state alone; the few exceptions are named where they occur (contract C23): the quota check, whose result
@@ -73,7 +73,7 @@ pub use v2::writes_v2_key;
 /// Why a member cannot go on applying.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// Records or the file below them.
+    /// An error of the MVCC store or the backend.
     #[error(transparent)]
     Mvcc(#[from] mvcc::Error),
     /// The entry is not one that this release can apply.

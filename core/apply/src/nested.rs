@@ -1,12 +1,11 @@
-//! Reading and writing transactions that hold transactions.
+//! Decodes and encodes nested transactions.
 //!
-//! The generated reader takes messages at most 100 deep, two for each level, counted from whatever message it begins
-//! with: it would take a transaction from a client and then refuse the log entry around it, which is one message deeper.
-//! etcd takes as many levels as `--max-txn-ops` has operations. So levels are read here and counted by themselves, by
-//! the client's side and by the log's alike; everything else, which has a fixed depth, is left to the generated reader.
+//! prost decodes at most 100 nested messages, and each transaction level takes two. It could accept a client's transaction and then reject
+//! the Raft entry around it, which is one message deeper. etcd accepts as many levels as `--max-txn-ops`. This module therefore counts
+//! levels itself, equally for requests and entries, and leaves messages of fixed depth to prost.
 //!
-//! The generated writer measures a message again for each one around it: with a hundred levels a request of 2 MiB takes
-//! it seconds. Here every level is measured once.
+//! prost's encoder computes a message's length again for each enclosing message, which takes seconds for 2 MiB in a hundred levels. This
+//! encoder computes each length once.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
@@ -21,13 +20,13 @@ use proto::etcdserverpb::{InternalRaftRequest, RequestOp, TxnRequest};
 /// Deeper transactions that a Go member has proposed are applied all the same.
 pub const TXN_LEVELS_MAX: usize = 256;
 
-/// Why bytes are not a request.
+/// Why a request cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NestedError {
     /// More than [`TXN_LEVELS_MAX`] levels.
     #[error("transactions are nested more than {TXN_LEVELS_MAX} deep")]
     TooDeep,
-    /// Not what the message looks like.
+    /// The protobuf encoding is invalid.
     #[error(transparent)]
     Malformed(#[from] prost::DecodeError),
 }
@@ -164,7 +163,7 @@ fn operation(mut data: Bytes, level: usize) -> Result<RequestOp, NestedError> {
         let (tag, wire_type) = decode_key(&mut data)?;
         if tag == OPERATION_TXN {
             let inner = message(wire_type, &mut data)?;
-            // Once more the same member of the union is merged, another one replaces it: as in every reader.
+            // As protobuf requires, a repeated oneof variant is merged, and a different variant replaces it.
             let mut txn = match operation.request.take() {
                 Some(Request::RequestTxn(txn)) => txn,
                 _ => TxnRequest::default(),

@@ -109,5 +109,5 @@ impl Applier {
     }
 }
 
-/// Each read is compared with all of them.
+/// The most key ranges in an outlook, because each read is compared with all of them.
 const WRITTEN_MAX: usize = 1024;

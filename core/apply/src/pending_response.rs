@@ -43,7 +43,7 @@ impl PendingResponse {
         }
     }
 
-    /// One that a compaction does not overtake, if it heeds the hold.
+    /// Like `new`, and also returns a hold that delays compactions of the revisions that the response reads.
     pub(crate) fn held(view: &View, response: Response) -> (Self, CompactionHold) {
         let pending = Self::new(view.clone(), response);
         let (view, hold) = view.held(pending.body.oldest_revision());

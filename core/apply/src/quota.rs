@@ -33,12 +33,12 @@ impl Quota {
     }
 }
 
-/// Bytes that a put is counted with.
+/// The bytes that a put counts against the quota.
 pub fn put_cost(put: &PutRequest) -> u64 {
     256 + put.key.len() as u64 + put.value.len() as u64
 }
 
-/// Bytes that a transaction is counted with: the dearer of its branches.
+/// The bytes that a transaction counts against the quota: those of its larger branch.
 pub fn txn_cost(txn: &TxnRequest) -> u64 {
     branch_cost(&txn.success).max(branch_cost(&txn.failure))
 }
@@ -58,7 +58,7 @@ fn branch_cost(operations: &[RequestOp]) -> u64 {
     operations.iter().map(cost).sum()
 }
 
-/// Bytes that a lease grant is counted with.
+/// The bytes that a lease grant counts against the quota.
 pub const LEASE_GRANT_COST: u64 = 64;
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ enum Phase {
     Read(PendingResponse),
 }
 
-/// What of a phase comes next.
+/// Whether a phase has finished within the step's budget.
 pub(crate) enum Turn<T> {
     /// The budget is spent.
     Later,
@@ -35,7 +35,7 @@ pub(crate) enum Turn<T> {
 }
 
 impl ReadTxn {
-    /// Starts a checked transaction whose operations are all ranges; others are passed over.
+    /// Starts a validated read-only transaction. Operations other than ranges are skipped.
     pub fn new(view: View, request: TxnRequest) -> Self {
         let TxnRequest { compare, success, failure } = request;
         let phase = Phase::Compare { left: compare.into_iter(), read: None };
@@ -52,8 +52,8 @@ impl ReadTxn {
     /// be stepped.
     ///
     /// # Errors
-    /// [`crate::Error::Mvcc`] with [`mvcc::Error::Overtaken`] if a compaction passed by: start again on a fresh view.
-    /// Otherwise the file's.
+    /// [`crate::Error::Mvcc`] with [`mvcc::Error::Overtaken`] if a compaction has passed the view's revision: restart on a fresh view.
+    /// Otherwise an error of the backend.
     pub fn step(&mut self, keys: usize) -> crate::Result<Option<Result<Answer, Refusal>>> {
         let Some(outcome) = self.advance(&mut Budget::new(keys))? else { return Ok(None) };
         Ok(Some(match outcome {

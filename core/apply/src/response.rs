@@ -14,7 +14,7 @@ pub(crate) const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 #[derive(Default)]
 pub(crate) struct Response {
     pieces: VecDeque<Piece>,
-    /// Without deferred reads.
+    /// The bytes in `pieces`, without deferred reads.
     pieces_len: usize,
     deferred_reads: usize,
     /// Follows `pieces`.

@@ -66,7 +66,7 @@ impl ResponseBody {
         self.held_bytes
     }
 
-    /// An upper bound of the pieces that are yet to be read.
+    /// An upper bound on the size of any remaining piece.
     pub fn piece_bytes_max(&self) -> usize {
         self.len.min(PIECE_BYTES + self.piece_bytes_max)
     }
@@ -84,7 +84,7 @@ impl ResponseBody {
             .sum()
     }
 
-    /// Copies them.
+    /// Copies all unread records from `view`.
     ///
     /// # Errors
     /// As [`RangeAnswer::next_piece`].
@@ -137,7 +137,7 @@ impl ResponseBody {
         Ok(Some(joined.freeze()).filter(|piece| !piece.is_empty()))
     }
 
-    /// All of it.
+    /// Returns the whole body in one buffer.
     ///
     /// # Errors
     /// As [`ResponseBody::next_piece`].

@@ -71,7 +71,7 @@ pub fn id_of(id: RequestId) -> u32 {
     fold(id.0)
 }
 
-/// What stands for a standby in a handover.
+/// The 32-bit tag that identifies a standby in a handover.
 pub fn tag_of(standby: MemberId) -> u32 {
     fold(standby.0)
 }

@@ -51,7 +51,7 @@ impl Applier {
         &mut self.standby.as_mut().expect("only a standby takes steps").record
     }
 
-    /// Adds the record to the commit that is being cut.
+    /// Adds the record to the write buffer, so that it is committed together with the data (contract C34).
     pub(crate) fn write_standby_record(&mut self) {
         self.record().applied = self.begun.0.0;
         let bytes = self.record().to_bytes();
@@ -72,7 +72,7 @@ impl Applier {
         }
         let record = self.record();
         let next = record.position.as_ref().filter(|_| !record.is_wrong).map(|at| at.index + 1);
-        // Entries are proposed again when in doubt.
+        // A retried proposal may repeat an entry. Skipping all but the next index applies each entry once.
         let Some(position) = step.position.clone().filter(|to| Some(to.index) == next) else {
             return Ok(None);
         };
@@ -90,7 +90,7 @@ impl Applier {
         let applied = self.apply_of_primary(&entry, position.index);
         self.options.min_lease_ttl = own_ttl;
         match applied {
-            // It has changed nothing. Ending the member would leave a standby that cannot even be promoted.
+            // The entry has changed nothing. A fatal error would leave a standby that cannot even be promoted.
             Err(Error::UnknownEntry { reason, .. }) => self.record().stop(Some(reason)),
             Err(error) => return Err(error),
             Ok(()) => self.standby.iter_mut().for_each(|standby| standby.pending = Some(position.clone())),
@@ -150,7 +150,7 @@ impl Applier {
         }
         let raised = self.store.revision().checked_add_unsigned(promotion.revisions_added);
         let revision = raised.filter(|it| *it <= Revision::MAIN_MAX).ok_or(Refusal::FutureRevision)?;
-        // They are about the primary. A handover sorts after its seal, and must go first.
+        // The alarms concern the primary. Clear them in reverse order, because a seal cannot be lifted while its handover exists.
         for alarm in self.alarms.clone().into_iter().rev() {
             let action = AlarmAction::Deactivate.into();
             self.alarm(&AlarmRequest { action, member_id: alarm.member, alarm: alarm.kind })?;

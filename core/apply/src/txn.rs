@@ -64,7 +64,7 @@ impl Verdict {
 }
 
 impl Applier {
-    /// Begins it; [`Applier::go_on`] has the response. `is_guarded`: see [`crate::range_guard`].
+    /// Starts a transaction; [`Applier::go_on`] performs it and returns the response. For `is_guarded`, see [`crate::range_guard`].
     pub(crate) fn txn(
         &mut self,
         id: RequestId,

@@ -1,4 +1,4 @@
-//! What apply has written and the file does not have yet.
+//! The write buffer: applied changes that the backend has not committed yet.
 
 use crate::schema::{Bucket, META_CONF_STATE, META_CONSISTENT_INDEX, META_TERM};
 use crate::segment::{Record, Segment};
@@ -9,14 +9,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::{LogIndex, Revision, Term};
 
-/// When to cut the buffer. Defaults are etcd's.
+/// When to freeze and commit the write buffer. The default interval and number of operations are etcd's.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Longest time that a change stays in the buffer, in nanoseconds (`--backend-batch-interval`).
     pub interval_ns: u64,
-    /// Changes at which the buffer is cut early (`--backend-batch-limit`).
+    /// The number of changes at which the buffer is frozen early (`--backend-batch-limit`).
     pub operations: usize,
-    /// Bytes at which it is cut early.
+    /// The size in bytes at which it is frozen early.
     pub bytes_soft: usize,
     /// Bytes, frozen ones included, at which apply takes no further entries until a commit is done (contract C7).
     pub bytes_hard: usize,
@@ -33,7 +33,7 @@ impl Default for Limits {
 pub struct Consistent {
     /// Its index.
     pub index: LogIndex,
-    /// Its term; `None` where the cluster's level has no such key (up to 3.4).
+    /// Its term; `None` up to cluster version 3.4, which does not store it.
     pub term: Option<Term>,
     /// The configuration as JSON, if it changed.
     pub conf_state: Option<Bytes>,
@@ -96,7 +96,7 @@ impl Buffer {
         self.hurries = true;
     }
 
-    /// The shared part.
+    /// The buffered records of the `key` bucket, which readers share.
     pub fn segment(&self) -> &Arc<Segment> {
         &self.segment
     }
@@ -116,7 +116,7 @@ impl Buffer {
         self.borrowed_bytes
     }
 
-    /// Cuts the buffer: returns what it held, ready to commit, and is empty again. Only between entries (contract C5).
+    /// Empties the buffer, and returns its content together with the consistent index. Call it only between entries (contract C5).
     pub fn freeze(&mut self, consistent: Consistent) -> Arc<Frozen> {
         let mut taken = std::mem::take(self);
         let meta = taken.changes.entry(Bucket::Meta).or_default();
@@ -167,9 +167,8 @@ impl Frozen {
         &self.segment
     }
 
-    /// The changes of the small buckets, the consistent index among them, and the records of the keys, as two buffers.
-    /// Committing them one by one is the bug that contract C5 is about: the simulator plants it, to show that it would
-    /// be found.
+    /// Splits the buffer in two: the small buckets with the consistent index, and the `key` bucket. Committing them separately violates
+    /// contract C5; the simulator injects that bug to prove that it detects it.
     #[doc(hidden)]
     pub fn apart(&self) -> [Arc<Self>; 2] {
         let part = |segment: Arc<Segment>, changes: Changes| {
@@ -189,7 +188,7 @@ impl Frozen {
         db.commit_appending(cx, batch, Bucket::Key.name().as_bytes(), rest).await
     }
 
-    /// The same as a batch of bolt, with only the first records if they are many; and their number.
+    /// Converts the buffer to a bolt batch, and returns how many records that holds. A large buffer contributes only its first records.
     fn to_batch(&self) -> (bolt::Batch, usize) {
         let mut batch = bolt::Batch::default();
         for (bucket, changes) in &self.changes {

@@ -8,7 +8,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::Revision;
 
-/// What a scan shows its records to, as (key, value).
+/// The callback of a scan, which receives each record's key and value.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
 /// A committed state of the file.
@@ -36,7 +36,7 @@ impl FileState {
     }
 }
 
-/// Records that are worth being looked for together.
+/// The number of records from which a batched lookup is used.
 const MANY: usize = 4;
 
 /// Buffer segments in order, then the pinned root of the file below them.
@@ -142,11 +142,11 @@ impl Data {
         Error::MissingRevision(revision)
     }
 
-    /// Visits the records (deletions too) from `from` on, in order, as (key, value) of bucket `key`, until `visit` breaks
-    /// off: before the record that it is shown then, of which the revision is returned. `None` says that there are no more.
+    /// Visits the records of bucket `key` from `from` on, in order and including tombstones. Returns the revision of the record at which
+    /// `visit` broke, or `None` at the end.
     ///
     /// # Errors
-    /// Those of the file.
+    /// The file is corrupt, or lacks the `key` bucket.
     pub fn scan(&self, from: Revision, visit: &mut Visit<'_>) -> Result<Option<Revision>> {
         let rest = self.visit_from(from, visit)?;
         // `visit` cannot fail, but its own reads may have found corruption.

@@ -1,9 +1,7 @@
-//! The file made anew without its free pages, beside the commits (contract C6).
+//! Online defragmentation: rewrites the file without its free pages, between commits (contract C6).
 //!
-//! No compaction runs meanwhile, so bucket `key` changes at its end only. It is copied from its beginning on, in steps, each
-//! from the newest state of the file: commits go on between the steps and no old pages are kept for them. The step that
-//! reaches the end copies the other buckets as well, and before the next commit the new file has taken the place of the
-//! old one.
+//! No compaction runs meanwhile, so bucket `key` is append-only. Each step can therefore copy its next part from the newest state of the
+//! file, and no old pages stay pinned. The last step also copies the other buckets, and replaces the old file before the next commit.
 
 use crate::data::FileState;
 use crate::schema::Bucket;
@@ -13,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use vfs::{Cx, Disk};
 
-/// The name of the new file until it is whole; etcd removes such left-overs at boot, and so do we.
+/// The name of the incomplete copy. Both Go etcd and oxetcd remove such a file at boot.
 const TEMPORARY_NAME: &str = "db.tmp.defragment";
-/// How full its pages are, in percent: revisions come behind them, hardly between them.
+/// How full the copy's pages are, in percent. New revisions are appended, so pages need no spare room.
 const FILL_PERCENT: u32 = 100;
 /// What a leaf needs for a pair besides its key and value.
 const ELEMENT_BYTES: usize = 16;
@@ -23,23 +21,22 @@ const ELEMENT_BYTES: usize = 16;
 /// How a defragmentation is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Defragmentation {
-    /// Bytes of records copied at least between two rests, above zero.
+    /// The minimum bytes of records that one step copies; above zero.
     pub step_bytes: usize,
 }
 
 impl Default for Defragmentation {
-    /// Some milliseconds of an ordinary disk.
+    /// A step that takes a few milliseconds on an ordinary disk.
     fn default() -> Self {
         Self { step_bytes: 2 << 20 }
     }
 }
 
-/// Makes the file of `db` anew without its free pages, in one go: for tools, while no member runs. `report` is told of every
-/// step.
+/// Defragments `db` without pauses, for offline tools. `report` is called between steps.
 ///
 /// # Errors
-/// Those of the disk and the file, which is as it was, unless the last sync of the directory has failed: then a crash
-/// may leave either file, both with the same records.
+/// A disk error or corruption. The file is unchanged, unless the final fsync of the directory failed: a crash may then leave either file,
+/// and both have the same records.
 pub async fn defragment(
     cx: &Cx,
     disk: &Arc<dyn Disk>,
@@ -72,10 +69,10 @@ pub async fn defragment(
     }
 }
 
-/// The new file in the making.
+/// The new file while it is being written.
 pub(crate) struct Copy {
     db: bolt::Db,
-    /// The first key of bucket `key` that may not be copied yet.
+    /// The key of bucket `key` at which the next step starts.
     next: Vec<u8>,
 }
 
@@ -86,7 +83,7 @@ pub(crate) struct Spare<'a> {
     pub bytes: u64,
 }
 
-/// Where a copy stands after a step.
+/// The result of a step.
 pub(crate) enum Progress {
     /// There is more to copy.
     Part(Box<Copy>),
@@ -96,9 +93,9 @@ pub(crate) enum Progress {
 
 /// How a step fails.
 pub(crate) enum Trouble {
-    /// The old file is as it was, and the new one gone.
+    /// The old file is unchanged. The caller removes the copy.
     GivenUp(Error),
-    /// Which of the two files a crash leaves is not known.
+    /// The directory's fsync failed, so a crash may leave either file.
     InDoubt(Error),
 }
 
@@ -139,15 +136,16 @@ impl Copy {
             self.check_room(db, bytes as u64, spare)?;
         }
         if !is_last {
-            // With two fsyncs per step, a slow disk would need ten times as long as with Go etcd.
+            // No fsync is needed, because a crash discards the copy. Two fsyncs per step would make a slow disk ten times as slow as with
+            // Go etcd.
             self.db.commit_unsynced(cx, batch).await.map_err(Error::from)?;
             return Ok(Progress::Part(self));
         }
-        // It creates the other buckets, or has the record at which the previous step ended.
+        // This commit is never empty, so it fsyncs: it creates the other buckets, or holds the record at which the previous step ended.
         let before = self.db.root().txid();
         let durable = self.db.commit(cx, batch).await.map_err(Error::from)?.txid();
         assert!(durable > before, "the last step fsyncs the copy");
-        // A finding in the old file must reach the member, and that file is the one to set aside.
+        // Do not replace a file that was marked corrupt meanwhile: the member must see the mark, and set that file aside.
         root.ensure_sound().map_err(Error::from)?;
         self.db.rename(cx, db.path()).await.map_err(Error::from)?;
         let synced = cx.sync_dir(parent(db.path())).await;
@@ -215,7 +213,7 @@ fn copy_other_buckets(root: &bolt::Root, batch: &mut bolt::Batch) -> Result<usiz
     Ok(bytes)
 }
 
-/// Removes the new file of a copy that was given up. What stays is removed at the next boot, or written over.
+/// Removes an abandoned copy. If that fails, the next boot removes it or the next defragmentation overwrites it.
 pub(crate) fn remove_temporary(disk: &dyn Disk, path: &Path) {
     let _unimportant = disk.remove_file(&temporary_path(path));
 }

@@ -4,7 +4,7 @@ use crate::data::Data;
 use crate::schema::Bucket;
 use types::Revision;
 
-/// While the file seems cached, the point reads of one revision in so many check that.
+/// While the file seems cached, point reads check the page cache for only one in this many revisions.
 const SAMPLE_DIVISOR: i64 = 64;
 
 /// Blocking work that lets a read go on without waiting for the disk. It pins the pages of one state of the file.

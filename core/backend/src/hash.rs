@@ -1,4 +1,4 @@
-//! The hash that a compaction leaves for comparison with other members: over all it looks at, before it deletes any.
+//! The hash that a compaction computes for comparison with peers. It covers the records before any is deleted.
 //!
 //! Source: `docs/internals/formats/backend.md 6`.
 
@@ -15,7 +15,7 @@ pub struct CompactionHash {
     pub hash: u32,
 }
 
-/// Such a hash in the making.
+/// Computes a `CompactionHash` incrementally.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CompactionHasher(CompactionHash);
 

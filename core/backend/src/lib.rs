@@ -1,4 +1,4 @@
-//! The backend: etcd's buckets over a bolt file, a write buffer in front of it, and the one writer behind it.
+//! The backend: etcd's buckets in a bbolt file, with a write buffer and a single writer.
 //!
 //! Layer: above `bolt`. Apply writes into a [`Buffer`] and never waits for the disk. [`Buffer::freeze`] cuts it between
 //! entries; one [`Frozen`] becomes one bolt transaction that also holds the consistent index of its last entry
@@ -36,10 +36,10 @@ pub use writer::{Compaction, Event, NewestFile, Task, Writer, WriterStep};
 /// What the backend can fail with.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    /// The file.
+    /// An error of the bbolt file.
     #[error(transparent)]
     Bolt(#[from] bolt::Error),
-    /// A record that the index knows is not in the file: the file and the log do not belong together, or it is damaged.
+    /// The key index refers to a record that the file lacks, so the file is corrupt.
     #[error("bucket key has no record of revision {0}")]
     MissingRevision(types::Revision),
     /// A bucket that every directory has is not there.

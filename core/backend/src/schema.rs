@@ -5,7 +5,7 @@
 pub enum Bucket {
     /// Active alarms.
     Alarm,
-    /// Switch and revision of auth.
+    /// Whether auth is enabled, and the auth revision.
     Auth,
     /// Roles.
     AuthRoles,
@@ -19,7 +19,7 @@ pub enum Bucket {
     Lease,
     /// Members.
     Members,
-    /// Identities that may never come back.
+    /// The IDs of removed members, which can never be reused.
     MembersRemoved,
     /// Consistent index, term, configuration, compaction.
     Meta,

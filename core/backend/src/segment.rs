@@ -10,7 +10,7 @@ use types::Revision;
 /// One change of one key.
 #[derive(Clone, Debug)]
 pub struct Record {
-    /// Where it stands.
+    /// The revision of the change.
     pub revision: Revision,
     /// A deletion.
     pub is_tombstone: bool,
@@ -41,7 +41,7 @@ pub struct Segment {
 // Promised by release 0.1.0. A panic stops the member, so no caller sees a half-done operation.
 impl std::panic::UnwindSafe for Segment {}
 
-/// The two interleave.
+/// Ordinary records and packed tombstones. Their revisions interleave.
 #[derive(Debug, Default)]
 struct Records {
     plain: Vec<Record>,

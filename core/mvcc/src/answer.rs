@@ -1,5 +1,4 @@
-//! The answer to a range read: pairs that were copied, and the places of others that are copied when they are wanted
-//! (contract C21).
+//! The response to a range read: KVs that are already copied, and the locations of those that are copied on demand (contract C21).
 
 use crate::index::{Found, SplitKey};
 use crate::key_pair::{PackedKeys, Short};
@@ -47,7 +46,7 @@ impl RangeAnswer {
     /// revision of the read.
     ///
     /// # Errors
-    /// Those of reading the records.
+    /// `Error::Outlived` if `view` is older than a record; `Error::Backend` or `Error::BadRecord` if a record cannot be read.
     pub fn next_piece(&mut self, view: &View) -> Result<Option<Bytes>> {
         if self.pairs.is_empty() && !self.unread.is_empty() {
             self.unread.read_piece(view, &mut self.pairs)?;
@@ -55,7 +54,7 @@ impl RangeAnswer {
         Ok(self.next_copied())
     }
 
-    /// What keeps the next [`PIECE_BYTES`] of [`RangeAnswer::next_piece`] from waiting for the disk, if they would (contract C33).
+    /// Returns a prefetch if the next [`PIECE_BYTES`] of [`RangeAnswer::next_piece`] are not in the page cache (contract C33).
     pub fn fetch_for_next_piece(&self, view: &View) -> Option<Fetch> {
         let places = (self.pairs.len() < PIECE_BYTES).then(|| self.unread.places.iter())?;
         view.data.fetch_for(&next_batch(places.clone(), usize::MAX, PIECE_BYTES).0, || ahead(places))
@@ -90,7 +89,7 @@ impl RangeAnswer {
         Ok(())
     }
 
-    /// Whether it was made to its end, as only [`crate::RangeRead::deferring`] does not.
+    /// Whether all KVs are encoded. Only a read with [`crate::RangeRead::deferring`] leaves some for later.
     pub fn is_whole(&self) -> bool {
         self.packed.is_empty() && self.unread.is_empty()
     }
@@ -110,7 +109,7 @@ impl RangeAnswer {
         self.pairs.len + self.packed.held_bytes() + self.unread.places.capacity() * size_of::<Place>()
     }
 
-    /// An upper bound of the pieces that are yet to be read.
+    /// An upper bound on the size of any remaining piece.
     pub fn piece_bytes_max(&self) -> usize {
         self.encoded_len().min(PIECE_BYTES + self.unread.largest)
     }
@@ -132,7 +131,7 @@ impl RangeAnswer {
     }
 }
 
-/// Encoded pairs, each with tag and length of field 2, in pieces: a long answer is never copied because it grows.
+/// Encoded KVs, each with the tag and length of field 2. They are kept in pieces, so that a growing response is never reallocated whole.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pairs {
     full: VecDeque<Bytes>,
@@ -200,14 +199,14 @@ pub(crate) struct Unread {
 pub(crate) struct Place {
     main: i64,
     sub: u32,
-    /// Of the record; 0 until it is measured.
+    /// The record's length; 0 until it is measured.
     len: u32,
 }
 
 const _: () = assert!(size_of::<Place>() == 16, "a long answer keeps one for each of its pairs");
 
 impl Place {
-    /// The place of the record that has made a key what was `found`.
+    /// The location of the record that holds the `found` version of a key.
     pub fn of(found: &Found) -> Self {
         let Revision { main, sub } = found.modified;
         let sub = u32::try_from(sub).expect("revisions have no higher place than Revision::SUB_MAX");
@@ -230,8 +229,8 @@ impl Place {
     }
 }
 
-/// The first of `places` to be read at once, and the bytes that they will take in the answer: at most `most`, and until
-/// these have `bytes`. One whose length is not known is the last.
+/// Returns the revisions of the next batch of `places`, and their encoded size. The batch ends after `most` records, on reaching `bytes`,
+/// or with a record of unknown length.
 pub(crate) fn next_batch<'a>(
     places: impl Iterator<Item = &'a Place>,
     most: usize,
@@ -248,7 +247,7 @@ pub(crate) fn next_batch<'a>(
     (revisions, len)
 }
 
-/// The first of `places` that are fetched from the disk at once: enough to keep it busy, and little to wait behind.
+/// The first of `places` to prefetch together: enough to keep the disk busy, but few enough not to delay other reads.
 pub(crate) fn ahead<'a>(places: impl Iterator<Item = &'a Place>) -> Vec<Revision> {
     next_batch(places, 1024, crate::STEP_BYTES_MAX).0
 }
@@ -300,5 +299,5 @@ fn put_stored(field: u32, out: &mut BytesMut, value: &[u8]) {
     out.put_slice(value);
 }
 
-/// Bytes in a piece of a long answer, beside the pair that crosses the line.
+/// The size at which a piece of a large response ends. Its last KV may exceed it.
 pub const PIECE_BYTES: usize = 64 << 10;

@@ -28,8 +28,7 @@ enum DiskUse {
 }
 
 impl Budget {
-    /// Room for `keys` keys (at least one) and for [`STEP_BYTES_MAX`] bytes of values, beside the one that crosses the
-    /// line.
+    /// A budget of `keys` keys (at least one) and [`STEP_BYTES_MAX`] bytes of values. The last value may exceed it.
     pub fn new(keys: usize) -> Self {
         Self { keys: keys.max(1), bytes: STEP_BYTES_MAX, disk: DiskUse::Waits }
     }
@@ -47,7 +46,7 @@ impl Budget {
         Self { disk: if has_fetched { DiskUse::WaitsOnce } else { DiskUse::Stops }, ..self }
     }
 
-    /// What the step has stopped for.
+    /// Takes the prefetch for which the step has stopped, if any.
     pub fn take_fetch(&mut self) -> Option<Fetch> {
         match std::mem::replace(&mut self.disk, DiskUse::Stops) {
             DiskUse::Stopped(fetch) => Some(fetch),

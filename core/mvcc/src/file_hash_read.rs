@@ -5,7 +5,7 @@ use crate::hash::{DbHash, Skips};
 use crate::range::STEP_BYTES_MAX;
 use std::collections::VecDeque;
 
-/// A hash of a committed state of the file under way: the RPC Hash. What differs between healthy members is left out.
+/// Computes the Hash RPC over a committed state of the file, in steps. It skips records that differ between healthy members.
 pub struct FileHashRead {
     root: bolt::Root,
     hash: DbHash,

@@ -8,7 +8,7 @@ use types::{REVISION_KEY_LEN, Revision};
 /// The CRC-32C of the bucket name `key`: what [`HashKv`] gives when no record is fed.
 pub const HASH_OF_NO_RECORDS: u32 = 1_084_519_789;
 
-/// A key of the `key` bucket is no revision.
+/// A key of the `key` bucket is not a valid revision.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("key {} of the key bucket is not a revision", stdx::hex::encode(.0))]
 pub struct BadRevisionKey(pub Box<[u8]>);
@@ -25,8 +25,8 @@ pub struct HashKv {
 impl HashKv {
     /// The hash at `revision` of a store compacted at `compact_revision` (-1: never).
     ///
-    /// `keep` is what [`HashKeep`](crate::index::HashKeep) found for these two. The result is the one that etcd gives
-    /// once its compaction has deleted everything it has to, however far ours has come.
+    /// `keep` is what [`HashKeep`](crate::index::HashKeep) found for these two revisions. The result equals etcd's after its compaction has
+    /// finished, regardless of the progress of the local compaction.
     pub fn new(revision: i64, compact_revision: i64, keep: KeepSet) -> Self {
         Self { revision, compact_revision, keep, crc: crc32c::crc32c(b"key") }
     }

@@ -19,9 +19,8 @@ pub struct HashAnswer {
     pub hash_revision: i64,
 }
 
-/// A hash under way. It begins with one look at revision and compacted revision and is started again by its caller
-/// when a compaction passes by ([`Error::Overtaken`]), so what it gives never depends on how far deletes have come
-/// (contract C4).
+/// Computes HashKV in steps. It reads the revision and the compacted revision once, and the caller restarts it after another compaction
+/// ([`Error::Overtaken`]). The result therefore never depends on the progress of the deletes (contract C4).
 pub struct HashRead {
     view: View,
     revision: i64,

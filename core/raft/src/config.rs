@@ -1,4 +1,4 @@
-//! What a member starts from, what it hands out, and why it refuses.
+//! Raft's configuration, restored state, outputs and errors.
 
 use crate::progress::InflightLimits;
 use proto::raftpb::{ConfState, Entry, HardState, Message, Snapshot};
@@ -9,26 +9,25 @@ use types::{LogIndex, MemberId, Term};
 pub struct Config {
     /// This member.
     pub id: MemberId,
-    /// Ticks without a leader after which a member may stand for election; each waits for a random time from this up
-    /// to twice as much.
+    /// The election timeout in ticks. Each member randomizes it up to twice this value.
     pub election_ticks: u64,
     /// Ticks between two heartbeats of a leader.
     pub heartbeat_ticks: u64,
-    /// Whether to ask before standing, so that a member that was cut off deposes nobody.
+    /// Whether a pre-vote precedes each election, so that a partitioned member cannot disrupt the leader when it returns.
     pub has_pre_vote: bool,
-    /// Whether a leader that hears from no majority steps down, and others trust it meanwhile.
+    /// Whether a leader steps down when it hears from no quorum, and followers ignore vote requests while they hear from a leader.
     pub checks_quorum: bool,
     /// Encoded bytes of entries in one message; one entry goes in any case.
     pub message_bytes_max: u64,
-    /// Encoded bytes of entries on the way to apply.
+    /// The limit on the encoded bytes of entries that were handed to apply and are not applied yet.
     pub applying_bytes_max: u64,
     /// Payload bytes of proposals that are not applied yet; one proposal is taken in any case.
     pub uncommitted_bytes_max: u64,
-    /// What may be under way to one follower.
+    /// The limits on unacknowledged appends to one follower.
     pub inflight: InflightLimits,
-    /// Bytes of entries to keep in memory as far as they are durable (contract C16); the largest number keeps all.
+    /// The size of the entry cache beyond which durable entries are evicted (contract C16); `u64::MAX` keeps all.
     pub cache_bytes_max: u64,
-    /// From which the election timeouts are drawn.
+    /// The seed for randomized election timeouts.
     pub seed: u64,
 }
 
@@ -75,7 +74,7 @@ pub enum Error {
     /// member must stop: something that was acknowledged is lost.
     #[error("the Raft log is inconsistent with the hard state: {0}")]
     BrokenLog(String),
-    /// The configuration cannot be. The member must stop.
+    /// The configuration is invalid or unsupported. The member must stop.
     #[error("invalid Raft configuration: {0}")]
     Configuration(String),
     /// There is no leader, or it cannot take proposals now.
@@ -84,7 +83,7 @@ pub enum Error {
     /// Too much is proposed and not applied yet.
     #[error("proposal dropped: too many bytes are waiting to be applied")]
     TooMuchUncommitted,
-    /// A message that no member sends.
+    /// A message that no correct member would send.
     #[error("malformed message: {0}")]
     Malformed(&'static str),
     /// An answer from a member outside of the configuration.
@@ -99,12 +98,12 @@ impl Error {
     }
 }
 
-/// The part a member plays in its term.
+/// A member's role in its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Follows a leader or waits for one.
     Follower,
-    /// Asks whether it could win an election.
+    /// Has requested pre-votes.
     PreCandidate,
     /// Asked for votes.
     Candidate,
@@ -112,12 +111,12 @@ pub enum Role {
     Leader,
 }
 
-/// Where consensus stands.
+/// Raft's current term, role, leader and indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// Current term.
     pub term: Term,
-    /// Part played in it.
+    /// The member's role in this term.
     pub role: Role,
     /// Leader of the term, if known.
     pub leader: Option<MemberId>,
@@ -127,9 +126,9 @@ pub struct Status {
     pub last: LogIndex,
     /// The leader has committed an entry of its own term, so reads may be answered.
     pub has_committed_in_term: bool,
-    /// The first entry of this leader's own term; the largest index there is while this member does not lead.
+    /// The first entry of this leader's term; `u64::MAX` if this member does not lead.
     pub own_term_start: LogIndex,
-    /// The member that leadership is being handed to.
+    /// The target of a leadership transfer in progress.
     pub transferee: Option<MemberId>,
 }
 
@@ -142,13 +141,13 @@ pub struct Persist {
     pub snapshot: Option<Snapshot>,
     /// New entries. The first may replace one that was persisted before, with all behind it.
     pub entries: Vec<Entry>,
-    /// Whether it must be durable before the completion; else the hard state alone may be lost.
+    /// Whether an fsync must precede the completion. If not, at most the commit index has changed, which a crash may safely lose.
     pub must_sync: bool,
     /// To hand back when all of it is durable.
     pub completion: Completion,
 }
 
-/// Named by what was written; to be handed to [`crate::Raft::persisted`] in the order of the [`Persist`]s.
+/// Identifies a finished write. Pass completions to [`crate::Raft::persisted`] in the order of their [`Persist`]s.
 #[derive(Clone, Debug)]
 pub struct Completion {
     /// The term it was handed out in.
@@ -157,7 +156,7 @@ pub struct Completion {
     pub(crate) last: Option<(Term, LogIndex)>,
     /// The snapshot in it.
     pub(crate) snapshot: Option<LogIndex>,
-    /// What may leave only now.
+    /// The messages that may be sent only once the write is durable.
     pub(crate) messages: Vec<Message>,
 }
 
@@ -167,13 +166,13 @@ impl Completion {
         self.snapshot
     }
 
-    /// Answers that may leave only when everything is durable (contract C3).
+    /// The messages that may be sent only once the write is durable (contract C3).
     pub fn messages(&self) -> &[Message] {
         &self.messages
     }
 }
 
-/// An index that a linearizable read may look at, once it is applied.
+/// A confirmed read index. The linearizable read may proceed once that index is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadState {
     /// The index.

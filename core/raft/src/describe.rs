@@ -1,4 +1,4 @@
-//! The inside of a member and its messages as text: for golden scripts, and for comparison with Go's library.
+//! Formats Raft's internal state and messages, for golden tests and for comparison with Go's library.
 
 use crate::config::Role;
 use crate::progress::ProgressState;
@@ -6,7 +6,7 @@ use crate::raft::Raft;
 use proto::raftpb::{ConfState, Entry, Message, Snapshot};
 use std::fmt::{self, Display, Formatter, Write};
 
-/// One line with the numbers inside a member, by the names of Go's library.
+/// A member's internal state in one line, under the names of Go's library.
 #[derive(Debug)]
 pub struct Description<'a>(pub(crate) &'a Raft);
 

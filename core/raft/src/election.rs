@@ -1,4 +1,4 @@
-//! Standing for election, voting, and changing roles.
+//! Campaigns, votes and role changes.
 
 use crate::config::{Error, Role};
 use crate::event::EventKind;
@@ -10,24 +10,24 @@ use crate::tracker::VoteResult;
 use bytes::Bytes;
 use proto::raftpb::{Entry, Message, MessageType};
 
-/// Why a member stands for election.
+/// The kind of campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Campaign {
-    /// To find out whether it could win.
+    /// A pre-vote round.
     Pre,
-    /// To win.
+    /// An ordinary election.
     Real,
-    /// The leader asked it to: nobody needs to wait for a lease to end.
+    /// An election for a leadership transfer, in which voters ignore the leader lease.
     Transfer,
 }
 
 impl Raft {
-    /// Stands for election, if this member may: first by asking, if so configured.
+    /// Starts a campaign if this member is eligible, with a pre-vote if that is configured.
     pub fn campaign(&mut self) {
         self.stand(if self.config.has_pre_vote { Campaign::Pre } else { Campaign::Real });
     }
 
-    /// Stands for election because the leader wants it to.
+    /// Starts an election without a pre-vote, after `MsgTimeoutNow`.
     pub(crate) fn campaign_for_transfer(&mut self) {
         self.stand(Campaign::Transfer);
     }
@@ -36,7 +36,7 @@ impl Raft {
         if self.role == Role::Leader || !self.is_promotable() || self.term == u64::MAX {
             return;
         }
-        // The member may not be one any more, or not know who has a vote (contract C13).
+        // An unapplied configuration change may have removed this member or changed the voters (contract C13).
         if !self.log.has_unapplied_conf_change() {
             self.record(EventKind::ElectionStarted);
             self.ask_for_votes(why);
@@ -45,7 +45,7 @@ impl Raft {
         }
     }
 
-    /// Whether this member may lead: it is a voter, and its state machine is in place.
+    /// Whether this member may lead: it is a voter, is not installing a snapshot, and takes part fully.
     pub(crate) fn is_promotable(&self) -> bool {
         self.tracker.progress(self.id).is_some_and(|progress| !progress.is_learner)
             && !self.log.has_incoming_snapshot()
@@ -64,7 +64,7 @@ impl Raft {
         let context = (why == Campaign::Transfer).then(|| Bytes::from_static(CAMPAIGN_TRANSFER));
         for id in self.tracker.voters().to_vec() {
             if id == self.id {
-                // The own vote counts when it is durable, as any other (contract C3).
+                // Like any other vote, the member's own counts only once it is durable (contract C3).
                 self.send(Message { term, ..message(response, id) });
                 continue;
             }
@@ -78,8 +78,7 @@ impl Raft {
         message.context.as_deref() == Some(CAMPAIGN_TRANSFER)
     }
 
-    /// Answers a request for a vote or a pre-vote. Learners answer, too: the one who asks may know already that this
-    /// member has become a voter.
+    /// Responds to a vote or pre-vote request. Learners respond too, because the candidate may already know of their promotion.
     pub(crate) fn answer_vote_request(&mut self, kind: MessageType, request: &Message) {
         let can_vote = self.vote == request.from
             || self.vote == 0 && self.leader == 0
@@ -89,7 +88,7 @@ impl Raft {
         self.record(EventKind::Voted { request: request.into(), is_granted });
         let response =
             if kind == MessageType::MsgVote { MessageType::MsgVoteResp } else { MessageType::MsgPreVoteResp };
-        // A grant names the term that was asked about; for a pre-vote it is not the own one.
+        // A grant carries the term of the request, which for a pre-vote is ahead of this member's term.
         let term = if is_granted { request.term } else { self.term };
         self.send(Message { term, reject: !is_granted, ..message(response, request.from) });
         if is_granted && kind == MessageType::MsgVote {
@@ -103,7 +102,7 @@ impl Raft {
         match kind {
             MessageType::MsgProp => Err(Error::NoLeader),
             MessageType::MsgApp | MessageType::MsgHeartbeat | MessageType::MsgSnap => {
-                // Somebody else has won this term.
+                // Another member has won this term.
                 self.become_follower(received.term, received.from);
                 self.step_follower(kind, received)
             }
@@ -173,7 +172,7 @@ impl Raft {
             own.become_replicate();
             own.is_recently_active = true;
         }
-        // There may be a configuration change in the tail; looking for it is not worth it.
+        // Assume that the unapplied entries contain a configuration change, instead of searching for one.
         self.pending_conf_index = self.log.last();
         self.own_term_start = self.log.last() + 1;
         let appended = self.append(vec![Entry::default()]);

@@ -10,7 +10,7 @@ use crate::tracker::Tracker;
 use proto::raftpb::{Message, MessageType, Snapshot};
 use types::LogIndex;
 
-/// The highest index that a snapshot may have: far from what could be counted to, and indices behind it still fit.
+/// The highest accepted snapshot index. No real Raft log reaches it, and later indexes cannot overflow.
 const INDEX_MAX: u64 = u64::MAX >> 1;
 
 impl Raft {
@@ -28,7 +28,7 @@ impl Raft {
             }
             MessageType::MsgProp if self.leader == 0 => Err(Error::NoLeader),
             MessageType::MsgProp | MessageType::MsgTransferLeader | MessageType::MsgReadIndex => {
-                // Passed on in the name of the one who asked.
+                // Forward it with the original sender.
                 if self.leader != 0 {
                     self.send(Message { to: self.leader, ..received });
                 }
@@ -76,7 +76,7 @@ impl Raft {
             }
             return Ok(());
         }
-        // The logs part somewhere before: say where they can agree at most, so that the leader skips the rest.
+        // The logs diverge earlier. Hint at the last index at which they may match, so that the leader can skip back to it.
         let index = received.index.min(self.log.last());
         let hint = self.log.find_conflict_by_term(index, received.log_term);
         let (reject_hint, log_term) = (hint.index, hint.term);
@@ -93,7 +93,7 @@ impl Raft {
     }
 
     fn take_heartbeat(&mut self, received: Message) -> Result<(), Error> {
-        // That index rests on what this member has acknowledged, which it may have lost.
+        // A heartbeat's commit index relies on this member's earlier acknowledgements, so a member that lost its Raft log ignores it.
         if self.participation == Participation::Full {
             self.log.commit_to(received.commit)?;
         }
@@ -118,7 +118,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Starts anew from a snapshot; false if it is old, not for this member, or not needed.
+    /// Replaces the Raft log with a snapshot. Returns false if that is stale, does not list this member, or is not needed.
     fn restore(&mut self, snapshot: Snapshot) -> Result<bool, Error> {
         let metadata = &snapshot.metadata;
         let id = EntryId { term: metadata.term, index: metadata.index };

@@ -1,4 +1,4 @@
-//! What a leader does: replicating, committing, confirming reads, handing over.
+//! The leader: replication, commits, ReadIndex and leadership transfer.
 
 use crate::config::{Error, ReadState, Role};
 use crate::event::EventKind;
@@ -25,7 +25,7 @@ impl Raft {
             if self.role != Role::Leader {
                 return;
             }
-            // A successor that needs longer than an election does not come.
+            // Abort a leadership transfer that has taken a whole election timeout.
             self.transferee = 0;
         }
         if self.heartbeat_elapsed >= self.config.heartbeat_ticks {
@@ -76,7 +76,7 @@ impl Raft {
     /// Appends proposals and sends them out.
     ///
     /// # Errors
-    /// [`Error::NoLeader`] while leadership is handed over or after this member was removed;
+    /// [`Error::NoLeader`] during a leadership transfer or after this member was removed;
     /// [`Error::TooMuchUncommitted`]; [`Error::Malformed`] for what cannot be proposed.
     pub(crate) fn append_proposals(&mut self, mut entries: Vec<Entry>) -> Result<(), Error> {
         if entries.is_empty() {
@@ -85,7 +85,7 @@ impl Raft {
         if self.tracker.progress(self.id).is_none() || self.transferee != 0 {
             return Err(Error::NoLeader);
         }
-        // Everything is looked at before anything changes.
+        // Validate all entries before changing any state.
         for entry in &entries {
             check_proposal(entry)?;
         }
@@ -95,7 +95,7 @@ impl Raft {
                 continue;
             }
             if pending > self.log.applied() {
-                // Another one may be under way: its place in the log stays, without effect.
+                // An earlier change may be unapplied, so this one becomes an empty entry.
                 *entry = Entry::default();
                 self.record(EventKind::ConfChangeIgnored { pending, applied: self.log.applied() });
             } else {
@@ -144,7 +144,7 @@ impl Raft {
             if progress.id == self.id {
                 continue;
             }
-            // It may have more entries than are known to match: those must not be committed by this.
+            // Cap the commit index at the match index: the follower's later entries may differ from the leader's.
             let commit = progress.matched.min(self.log.committed());
             if self.pipeline.is_none() || commit > progress.sent_commit {
                 progress.sent_commit = commit;
@@ -172,7 +172,7 @@ impl Raft {
         }
         let prev = progress.next - 1;
         let Some(prev_term) = self.log.term(prev) else { return self.maybe_send_snapshot(position) };
-        // Without room for more an empty message still finds out that those under way were lost.
+        // If the in-flight window is full, send an empty append: its response reveals whether earlier ones were lost.
         let is_full = progress.state == ProgressState::Replicate && progress.inflights.is_full();
         let entries = if is_full {
             Vec::new()
@@ -204,7 +204,7 @@ impl Raft {
 
     fn maybe_send_snapshot(&mut self, position: usize) -> bool {
         let progress = &mut self.tracker.members_mut()[position];
-        // One who does not speak would not take it either.
+        // An inactive follower would probably not receive the snapshot.
         if !progress.is_recently_active {
             return false;
         }
@@ -215,8 +215,8 @@ impl Raft {
         true
     }
 
-    /// Sends entries that were read back from disk to those that wait for them; who waits for the one that is `gone` gets a
-    /// snapshot.
+    /// Sends entries that were read back from the WAL to the followers that wait for them. A follower that needs the purged entry `gone`
+    /// gets a snapshot.
     pub(crate) fn send_from_disk(&mut self, entries: &[Entry], gone: Option<u64>) {
         for position in 0..self.tracker.members().len() {
             let progress = &mut self.tracker.members_mut()[position];
@@ -259,8 +259,8 @@ impl Raft {
     }
 
     fn entries_rejected(&mut self, response: &Message) {
-        // The greatest entry there of a term not above the hint's: nothing behind it can match, for terms only rise
-        // along a log.
+        // Skip back to the last entry whose term is at most the hint's. No later entry can match, because terms never decrease within a
+        // Raft log.
         let hint = if response.log_term > 0 {
             self.log.find_conflict_by_term(response.reject_hint, response.log_term).index
         } else {
@@ -283,7 +283,7 @@ impl Raft {
         let first = self.log.first();
         let Some(progress) = self.tracker.progress_mut(from) else { return Ok(()) };
         progress.is_recently_active = true;
-        // An old one still ends a probe: the member answers again.
+        // A repeated acknowledgement of the match index still ends a probe.
         let is_news = progress.acknowledge(index)
             || progress.matched == index && progress.state == ProgressState::Probe;
         if !is_news {
@@ -291,7 +291,7 @@ impl Raft {
         }
         match progress.state {
             ProgressState::Probe => progress.become_replicate(),
-            // Whatever snapshot it was, the log goes on from there.
+            // The follower has reached the leader's Raft log, by whichever snapshot, so replication can resume.
             ProgressState::Snapshot if progress.matched + 1 >= first => {
                 progress.become_probe();
                 progress.become_replicate();
@@ -351,14 +351,14 @@ impl Raft {
         }
     }
 
-    /// Finds an index for a read: a majority must confirm that this member still leads.
+    /// Handles a ReadIndex request on the leader. A quorum must confirm that this member still leads.
     pub(crate) fn lead_read(&mut self, request: ReadRequest) {
         if self.early_reads.len() + self.reads.len() >= READS_MAX {
-            // Whoever asked asks again.
+            // Drop the request; its sender retries.
             return;
         }
         if !self.has_committed_in_term() {
-            // The commit index may be behind what a leader before has acknowledged.
+            // Until then, the commit index may lag behind writes that an earlier leader has acknowledged.
             self.early_reads.push(request);
         } else {
             self.begin_read(request);
@@ -400,7 +400,7 @@ impl Raft {
     }
 
     pub(crate) fn peer_unreachable(&mut self, id: u64) {
-        // What was sent ahead is probably lost.
+        // The appends in flight are probably lost.
         if let Some(progress) = self.tracker.progress_mut(id)
             && progress.state == ProgressState::Replicate
         {
@@ -414,11 +414,11 @@ impl Raft {
             return;
         }
         if !is_delivered {
-            // Else the probe would start behind a snapshot that is not there.
+            // Otherwise the probe would start after a snapshot that the follower does not have.
             progress.pending_snapshot = 0;
         }
         progress.become_probe();
-        // Its answer, or the next heartbeat, goes before the next entries.
+        // Send no entries until the follower responds to the snapshot or to a heartbeat.
         progress.is_paused = true;
     }
 
@@ -469,15 +469,15 @@ impl Raft {
     }
 }
 
-/// Reads that may wait. Members ask for all of theirs together, twice a second, so these are never that many.
+/// The most pending ReadIndex requests. Members batch their reads and retry twice a second, so they normally stay far below it.
 const READS_MAX: usize = 10_000;
 
 /// What to do if there are no entries to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Empty {
-    /// Tell the commit index alone.
+    /// Send an empty append, which carries the commit index.
     Send,
-    /// Nothing.
+    /// Send nothing.
     Skip,
 }
 

@@ -1,4 +1,4 @@
-//! Consensus without I/O: what to persist, what to send, what is committed. Values in, values out.
+//! Raft without I/O. It returns what to persist, what to send and what is committed.
 //!
 //! Layer: above `proto` and `types`. It has no clock (the caller ticks), no randomness of its own (the caller gives a
 //! seed) and no storage (the caller persists what [`Persist`] says and reports back). It behaves as Go's raft library
@@ -10,7 +10,7 @@
 //! what is known of each (`tracker.rs`, `progress.rs`); linearizable reads (`read_index.rs`).
 //!
 //! Order of one round: inputs change the state in memory. [`Raft::take_messages`] are messages that may leave at once.
-//! [`Raft::take_persist`] is what must become durable; its [`Completion`] carries the answers that rest on it, a
+//! [`Raft::take_persist`] is what must become durable; its [`Completion`] carries the responses that depend on it, a
 //! leader's vote for itself and its own acknowledgements among them, so nothing counts before it is durable (contract
 //! C3). Committed entries come out of [`Raft::take_committed`], in order, and only up to the locally durable index.
 //! Members use [`Raft::enable_pipelining`], which batches messages and lifts that limit.

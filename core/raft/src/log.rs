@@ -1,10 +1,10 @@
-//! The log: what of it is in memory, on disk, committed, handed out and applied.
+//! The Raft log: tracks which entries are cached, durable, committed and applied.
 
 use crate::Error;
 use proto::raftpb::{Entry, EntryType, Snapshot};
 use std::collections::VecDeque;
 
-/// Name of an entry: two logs that hold an entry of one name agree up to it.
+/// Identifies an entry. Two Raft logs with an entry of the same term and index are identical up to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EntryId {
     pub term: u64,
@@ -17,7 +17,7 @@ impl EntryId {
     }
 }
 
-/// Entries of a request for some.
+/// The result of looking up a range of entries.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Slice {
     /// They are in memory; at least one unless none was asked for.
@@ -45,7 +45,7 @@ struct Batch {
 /// - `conf_changes` are the indices of configuration changes in `applied + 1..=last`, ascending.
 #[derive(Debug)]
 pub(crate) struct Log {
-    /// The last entry that is gone: covered by a snapshot.
+    /// The last compacted entry, which a snapshot covers.
     start: EntryId,
     terms: VecDeque<EntryId>,
     conf_changes: VecDeque<u64>,
@@ -287,7 +287,7 @@ impl Log {
         self.persisting = self.persisting.min(from - 1);
     }
 
-    /// Takes the entries of a leader behind `prev`, if `prev` matches; the answer is the last index of the message.
+    /// Appends a leader's entries after `prev`, and returns the last index of the message. Returns `None` if `prev` does not match.
     ///
     /// # Errors
     /// [`Error::BrokenLog`] if they conflict with a committed entry or are not in order.
@@ -365,8 +365,8 @@ impl Log {
         Slice::Here(self.join(&[], (from, until), bytes_max))
     }
 
-    /// The entries of the range, first those of `disk` and behind them those in memory, as long as there is no gap: at
-    /// least one if the first one is there, and of at most `bytes_max` encoded bytes together.
+    /// Returns consecutive entries of `range`, first from `disk` and then from memory, up to `bytes_max` encoded bytes. The first entry is
+    /// returned regardless of its size.
     pub fn join(&self, disk: &[Entry], range: (u64, u64), bytes_max: u64) -> Vec<Entry> {
         let (from, until) = range;
         let skip = disk.iter().take_while(|entry| entry.index < from).count();
@@ -392,7 +392,7 @@ impl Log {
         usize::try_from(index - self.cached_first).expect("the log fits into memory")
     }
 
-    /// The entries that were not handed out to be persisted yet.
+    /// Whether there are entries that were not yet handed out to be persisted.
     pub fn has_entries_to_persist(&self) -> bool {
         self.last() > self.persisting
     }
@@ -409,7 +409,7 @@ impl Log {
         self.last() > self.durable
     }
 
-    /// An entry is durable, and all before it, if the log still holds it (contract C3).
+    /// Marks the entries up to `id` as durable, unless `id` was replaced meanwhile (contract C3).
     pub fn persisted(&mut self, id: EntryId) {
         if id.index > self.durable && self.matches(id) {
             self.durable = id.index;
@@ -443,7 +443,7 @@ impl Log {
         self.applied_to(index);
     }
 
-    /// Starts anew behind a snapshot from the leader.
+    /// Discards all entries, and continues after a snapshot from the leader.
     pub fn restore(&mut self, snapshot: Snapshot) {
         let start = EntryId { term: snapshot.metadata.term, index: snapshot.metadata.index };
         assert!(start.index > self.committed, "a snapshot does not take back what is committed");
@@ -465,7 +465,7 @@ impl Log {
         self.available.as_ref()
     }
 
-    /// Tells that there is a snapshot, and that entries up to `until` need not be kept.
+    /// Records `snapshot` as available, and drops the applied and durable entries up to `until`.
     pub fn compact(&mut self, snapshot: Snapshot, until: u64) {
         self.available = Some(snapshot);
         let until = until.min(self.applied).min(self.durable);

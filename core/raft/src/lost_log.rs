@@ -22,7 +22,7 @@ pub enum Participation {
 }
 
 impl Raft {
-    /// Changes what this member may promise. Only a follower may give up anything.
+    /// Sets whether this member may vote and lead. Only a follower may be restricted.
     pub fn set_participation(&mut self, participation: Participation) {
         assert!(participation == Participation::Full || self.role == Role::Follower, "it follows");
         self.participation = participation;

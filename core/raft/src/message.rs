@@ -2,7 +2,7 @@
 
 use proto::raftpb::{Message, MessageType};
 
-/// What a vote request of a leader's chosen successor carries: it may be granted although a leader is there.
+/// The context of a vote request in a leadership transfer. Voters may grant it despite the leader lease.
 pub(crate) const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
 /// A message to `to`; sender and term are filled in when it is sent.
@@ -27,7 +27,7 @@ pub(crate) fn is_local(kind: MessageType) -> bool {
     )
 }
 
-/// Whether it answers something, so that only members of the configuration may send it.
+/// Whether it is a response, which is accepted only from members of the configuration.
 pub(crate) fn is_response(kind: MessageType) -> bool {
     matches!(
         kind,
@@ -39,12 +39,12 @@ pub(crate) fn is_response(kind: MessageType) -> bool {
     )
 }
 
-/// Whether it must not leave before everything that it rests on is durable (contract C3).
+/// Whether it may be sent only once the state that it depends on is durable (contract C3).
 pub(crate) fn waits_for_disk(kind: MessageType) -> bool {
     matches!(kind, MessageType::MsgAppResp | MessageType::MsgVoteResp | MessageType::MsgPreVoteResp)
 }
 
-/// Whether its sender has no say in the term: it is passed on to the leader as if it were local there.
+/// Whether it carries no term, because it is forwarded to the leader and handled there like a local request.
 pub(crate) fn has_no_term(kind: MessageType) -> bool {
     matches!(kind, MessageType::MsgProp | MessageType::MsgReadIndex)
 }

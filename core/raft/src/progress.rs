@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 /// How a leader sends entries to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProgressState {
-    /// Looks for the place where the logs agree: one message a heartbeat.
+    /// Searches for the last matching entry, with one append per heartbeat.
     Probe,
-    /// Sends ahead of the answers, as far as the limits of messages in flight allow.
+    /// Sends appends without waiting for responses, up to the in-flight limits.
     Replicate,
     /// Sends nothing until the snapshot has arrived or failed.
     Snapshot,
@@ -32,7 +32,7 @@ pub struct Progress {
     pub pending_snapshot: u64,
     /// It was heard from since the last check of the quorum.
     pub is_recently_active: bool,
-    /// No more entries may be sent until it answers.
+    /// No more entries may be sent until it responds.
     pub is_paused: bool,
     /// It has no vote.
     pub is_learner: bool,
@@ -68,7 +68,7 @@ impl Progress {
         self.inflights.clear();
     }
 
-    /// Goes on one message at a time, behind what is known to match or a snapshot that was delivered.
+    /// Enters the probe state, starting after the match index or after a delivered snapshot.
     pub(crate) fn become_probe(&mut self) {
         let pending = if self.state == ProgressState::Snapshot { self.pending_snapshot } else { 0 };
         self.enter(ProgressState::Probe);
@@ -103,7 +103,7 @@ impl Progress {
                 }
                 self.is_paused = self.inflights.is_full();
             }
-            // A probe with entries is answered; an empty one must not hold up the entries behind it.
+            // Only a probe with entries pauses; an empty one must not delay later entries.
             ProgressState::Probe => self.is_paused |= count > 0,
             ProgressState::Snapshot => {}
         }

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use proto::raftpb::Entry;
 use std::collections::VecDeque;
 
-/// A request for an index to read at.
+/// A ReadIndex request.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadRequest {
-    /// Who asked; the leader itself or another member.
+    /// The requesting member, which may be the leader itself.
     pub from: u64,
-    /// As in the request: the data of the first one names it.
+    /// The request's entries. The data of the first is the context that identifies it.
     pub entries: Vec<Entry>,
     /// It asks as a follower, which drops the response unless it is still in the leader's term.
     pub is_follower: bool,
@@ -76,7 +76,7 @@ impl ReadQueue {
     }
 }
 
-/// The number that an answer to a heartbeat carries; none if it is not one of ours.
+/// The read number in the context of a heartbeat response; `None` if the context is too short.
 pub(crate) fn number_of(context: &[u8]) -> Option<u64> {
     context.first_chunk().map(|bytes| u64::from_le_bytes(*bytes))
 }

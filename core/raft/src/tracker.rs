@@ -1,4 +1,4 @@
-//! The members, what a leader knows of each, and who won a count.
+//! Tracks the configuration, each member's progress, and votes.
 
 use crate::Error;
 use crate::progress::{InflightLimits, Progress};
@@ -28,7 +28,7 @@ impl Tracker {
     /// The members of a configuration; the last entry of the log is `last`.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if it has no voter, is joint, or names a member twice.
+    /// [`Error::Configuration`] if it is joint, names a member twice, or contains the ID 0.
     pub fn new(conf_state: &ConfState, last: u64, limits: InflightLimits) -> Result<Self, Error> {
         let ConfState { voters, learners, voters_outgoing, learners_next, auto_leave: _ } = conf_state;
         if !voters_outgoing.is_empty() || !learners_next.is_empty() {
@@ -49,11 +49,11 @@ impl Tracker {
         Ok(tracker)
     }
 
-    /// A member that has just joined: the first message looks at the end of the log.
+    /// The progress of a newly added member. The first probe starts at the end of the Raft log.
     fn joining(&self, id: u64, last: u64) -> Progress {
         let mut progress = Progress::new(id, last.max(1), self.limits);
         progress.is_learner = self.learners.binary_search(&id).is_ok();
-        // Else the next check of the quorum could depose a leader before the newcomer had a chance to speak.
+        // Otherwise the next quorum check could depose the leader before the new member has had time to respond.
         progress.is_recently_active = true;
         progress
     }
@@ -62,7 +62,7 @@ impl Tracker {
     /// was refused when it was applied, and changes nothing.
     ///
     /// # Errors
-    /// [`Error::Configuration`] if nobody would have a vote, or the kind is unknown.
+    /// [`Error::Configuration`] if no voter would remain, or the type is unknown.
     pub fn apply(&mut self, change: &ConfChange, last: u64) -> Result<(), Error> {
         let id = change.node_id;
         let kind = ConfChangeType::try_from(change.r#type)
@@ -115,7 +115,7 @@ impl Tracker {
         self.voters.binary_search(&id).is_ok()
     }
 
-    /// Whether the one voter is the one member that counts.
+    /// Whether the configuration has exactly one voter.
     pub fn has_sole_voter(&self) -> bool {
         self.voters.len() == 1
     }
@@ -152,7 +152,7 @@ impl Tracker {
         }
     }
 
-    /// The greatest value that a majority of the voters has reached; none if there is no voter.
+    /// The greatest value that a quorum of the voters has reached; 0 if there is no voter.
     pub fn majority(&self, reached: impl Fn(u64) -> u64) -> u64 {
         const INLINE: usize = 9;
         let count = self.voters.len();

@@ -1,4 +1,4 @@
-//! What the records of a log mean together.
+//! Replays WAL records into metadata, hard state and entries, and finds the valid snapshot records.
 
 use crate::error::{Error, Result};
 use crate::read_back::Overwrites;
@@ -23,15 +23,16 @@ pub struct Replay {
     pub hard_state: raftpb::HardState,
     /// The entries behind the snapshot, consecutive, without those that were overwritten later.
     pub entries: Vec<raftpb::Entry>,
-    /// Whether the log has a SNAPSHOT record of the snapshot asked for. Servers start without; Go's tools refuse.
+    /// Whether the WAL has a SNAPSHOT record of the requested snapshot. A server starts without one; Go's tools fail.
     pub snapshot_found: bool,
     /// The index of the last entry or snapshot, whichever is higher.
     pub last_index: LogIndex,
-    /// What a crash cut short at the end.
+    /// The torn write at the end, if there is one.
     pub torn: Option<TornTail>,
 }
 
-/// The remains of a write that a crash cut short. Nobody was told that it had succeeded.
+/// The remains of a write that a crash interrupted. Dropping them is safe: the write was never fsynced, so it was never acknowledged
+/// (contract C3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
     /// The segment.
@@ -57,8 +58,8 @@ pub fn read_only(disk: &dyn Disk, dir: &Path, at: &walpb::Snapshot) -> Result<Re
 
 /// Reads `segments` from the snapshot `at` on. The torn tail's `copy` is `None`.
 ///
-/// The log ends in front of a last SNAPSHOT that no commit index covers: a crash has kept that from it. If it stayed, it would
-/// count as soon as later entries are committed, and nothing else knows of it.
+/// A last SNAPSHOT record that no commit index covers is dropped: a crash has lost the STATE record that followed it. If it stayed, later
+/// commits would make it valid, although the member never completed that snapshot.
 pub(crate) fn replay(
     segments: &[Segment],
     at: &walpb::Snapshot,
@@ -187,7 +188,7 @@ pub fn newest_metadata(disk: &dyn Disk, dir: &Path) -> Option<walpb::Metadata> {
     None
 }
 
-/// `None` after any error, or without a snapshot.
+/// Finds the newest valid snapshot, starting at the last segment. Returns `None` after any error, or if there is none.
 fn search_backwards(disk: &dyn Disk, dir: &Path) -> Option<walpb::Snapshot> {
     let (mut opened, mut snapshots, mut commit) = (Vec::new(), Vec::new(), None);
     for name in segment::newest_run(disk, dir).ok()?.into_iter().rev() {
@@ -237,9 +238,9 @@ struct Collected {
     /// Nothing lies between the SNAPSHOT of index 0 and `entries`: Go's `etcdutl backup` writes them before their SNAPSHOT.
     is_backup: bool,
     last_index: u64,
-    /// Of the last SNAPSHOT.
+    /// The index of the last SNAPSHOT record.
     snapshot_index: u64,
-    /// Of the last record, if that was an entry.
+    /// The index of the last record, if that was an entry.
     taken_index: Option<u64>,
 }
 
@@ -296,7 +297,7 @@ impl Collected {
         if entry.index <= self.at_index {
             self.is_backup = false;
             self.term_there = (entry.index == self.at_index).then_some(entry.term);
-            // What came behind an entry that was overwritten is gone. etcd keeps it here, against its own rule.
+            // Overwriting an entry discards all later ones. Go etcd keeps them in this case, although it discards them in others.
             self.entries.clear();
             self.last_index = self.at_index;
             return Ok(());
@@ -354,7 +355,7 @@ impl Collected {
                 && !is_backup
                 && self.term_there != Some(snapshot.term)
             {
-                // It came from another member, in place of a log that did not lead to it: what that held is gone.
+                // The snapshot came from a peer and replaced a Raft log that did not match it, so the earlier entries are void.
                 self.entries.clear();
                 self.last_index = self.at_index;
             }
@@ -364,7 +365,7 @@ impl Collected {
     }
 }
 
-/// Every index has a successor; no log has ever come near the highest.
+/// Rejects the index `u64::MAX`, so that adding one to an index cannot overflow.
 fn check_index(record: &Record<'_>, index: u64) -> Result<()> {
     if index == u64::MAX { Err(record.corrupt("a lower index", format!("index {index}"))) } else { Ok(()) }
 }

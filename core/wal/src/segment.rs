@@ -20,8 +20,7 @@ impl SegmentName {
     /// The first segment of every log.
     pub const FIRST: Self = Self { sequence: 0, first_index: LogIndex(0) };
 
-    /// Reads a file name; `None` for any other name. There is no segment with the highest of all numbers, so that
-    /// each has a successor.
+    /// Parses a segment's file name; `None` for any other name. The sequence `u64::MAX` is rejected, so that the next cannot overflow.
     pub fn parse(name: &str) -> Option<Self> {
         let (sequence, index) = name.strip_suffix(SUFFIX)?.split_once('-')?;
         let sequence = parse_hex(sequence).filter(|&sequence| sequence != u64::MAX)?;

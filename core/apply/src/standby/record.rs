@@ -110,7 +110,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// Its key.
+    /// The record's key in bucket `meta`.
     pub const KEY: &[u8] = b"oxetcdStandby";
 
     /// The record for a database of `member` with this consistent index, which holds the base at `position`.
@@ -125,13 +125,13 @@ impl Record {
         (record.promotion.is_some() || record.applied == consistent.0).then_some(record)
     }
 
-    /// That of a database whose pages have been verified, as [`Record::load`].
+    /// Reads the record from a verified database; see [`Record::load`].
     pub fn of(file: &backend::FileState, own: MemberId, consistent: LogIndex) -> Option<Self> {
         let meta = file.root.bucket(backend::Bucket::Meta.name().as_bytes())?;
         Self::load(&meta.get(Self::KEY).ok()??, own, consistent)
     }
 
-    /// That of the promoted standby which founded `cluster`. Snapshots carry it to later members, also through Go etcd.
+    /// The record of the promoted standby that founded `cluster`. Snapshots carry it to later members, also through Go etcd.
     pub fn of_founder(file: &backend::FileState, cluster: &membership::Cluster) -> Option<Self> {
         let meta = file.root.bucket(backend::Bucket::Meta.name().as_bytes())?;
         let record = Self::decode(&*meta.get(Self::KEY).ok()??).ok()?;
@@ -161,7 +161,7 @@ impl Record {
         self.knows_ancestors
     }
 
-    /// Its value.
+    /// Encodes the record.
     pub fn to_bytes(&self) -> Bytes {
         self.encode_to_vec().into()
     }

@@ -49,16 +49,16 @@ impl Step {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Source {
-    /// As in its WAL.
+    /// The entry as it is in the primary's WAL.
     pub entry: Entry,
-    /// After it, with revision 0 if that is unknown.
+    /// The position after the entry, with revision 0 if that is unknown.
     pub position: Position,
-    /// Of the member that archived it.
+    /// The minimum lease TTL of the member that archived the entry.
     pub min_lease_ttl: i64,
 }
 
 impl Source {
-    /// With these fields.
+    /// Creates a source from its fields.
     pub fn new(entry: Entry, position: Position, min_lease_ttl: i64) -> Self {
         Self { entry, position, min_lease_ttl }
     }
