@@ -1,11 +1,10 @@
 //! The key index: which revisions each key has, in memory.
 //!
-//! One writer (apply), many readers. A reader names the main revision it reads at and ignores what is newer, so nothing
-//! here needs to be copied for it. Compaction is the exception: it drops what is older, and its caller sees to it that
-//! nobody reads there any more (contract C4).
+//! It has one writer (apply) and many readers. A reader names its main revision and ignores newer changes, so it needs no copy. Only a
+//! compaction removes data, which readers detect (contract C4).
 //!
-//! All work over many keys is done in steps of a bounded number of keys ([`Scan`], [`Compaction`], [`HashKeep`]). Steps may interleave with writes above the revision that they are about:
-//! those change no result.
+//! Work on many keys runs in bounded steps ([`Scan`], [`Compaction`], [`HashKeep`]). Writes between the steps have higher revisions, and do
+//! not change the result.
 //!
 //! The tree ([`tree`]) is a packed one, which readers enter without a lock; they take that of one leaf at a time.
 //! Source: `docs/internals/formats/backend.md 3`.
@@ -81,8 +80,7 @@ impl Index {
         self.len() == 0
     }
 
-    /// Adds a put of `key` at `revision` and returns the key's state after it: what its record has to say. That has
-    /// `record_len` bytes; 0 if they are not known.
+    /// Adds a put of `key` at `revision`, and returns the key's new state. `record_len` is the size of its record, or 0 if unknown.
     ///
     /// # Panics
     /// If `revision` is not above every earlier one of the key: apply is the only writer and only counts up.
@@ -159,7 +157,7 @@ impl Index {
         }
     }
 
-    /// What a hash at `revision` is fed of the compacted part, in one go; [`HashKeep`] does it in steps.
+    /// Returns the revisions at or below `compact_revision` that a hash at `revision` covers; [`HashKeep`] does the same in steps.
     pub fn hash_keep(&self, revision: i64, compact_revision: i64) -> KeepSet {
         let mut keep = HashKeep::new(revision, compact_revision);
         loop {

@@ -1,4 +1,4 @@
-//! Pairs of which only the key is wanted: what they consist of, and how they are kept until their client takes them.
+//! The KVs of a `keys_only` response, and their packed form until the client reads them.
 
 use crate::answer::{FIELD_1, FIELD_2, PIECE_BYTES, Pairs, field_len};
 use crate::index::{Found, SplitKey};
@@ -151,7 +151,7 @@ fn take_varint(left: &mut &[u8]) -> usize {
     }
 }
 
-/// Bytes in a block of packed keys, beside the pair that crosses the line.
+/// The size at which a block of packed keys ends. Its last KV may exceed it.
 const BLOCK_BYTES: usize = 32 << 10;
 
 /// A few bytes, put together on the stack: a long answer has millions of them.
@@ -192,7 +192,7 @@ impl Short {
         self.len
     }
 
-    /// Appends it to `out`: all 48 bytes, as that needs no call, and cuts off those that are too many.
+    /// Appends it to `out`. Copying all 48 bytes and truncating avoids a call to `memcpy`.
     pub fn append_to(&self, out: &mut BytesMut) {
         let end = out.len() + self.len;
         out.extend_from_slice(&self.bytes);

@@ -53,13 +53,13 @@ pub enum Error {
     /// A compaction overtook a read that did not name its revision: read again on a fresh view.
     #[error("the revision was compacted during the read; retry")]
     Overtaken,
-    /// The read has kept its view for too long: read again on a fresh one.
+    /// The read has held its view for too long, or the view is older than the read: retry on a fresh view.
     #[error("the read's backend view was released; retry")]
     Outlived,
     /// A stored record does not decode.
     #[error("malformed record: {0}")]
     BadRecord(String),
-    /// The file or the buffers.
+    /// An error of the backend.
     #[error(transparent)]
     Backend(#[from] backend::Error),
 }

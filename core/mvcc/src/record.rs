@@ -1,4 +1,4 @@
-//! The part of a stored record that the start needs, read without copying the value.
+//! Parses the fields of a stored record that boot needs, without copying the value.
 
 use prost::encoding::{WireType, decode_key, decode_varint};
 

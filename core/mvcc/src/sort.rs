@@ -50,7 +50,7 @@ impl Sort {
         Self { direction, runs: Vec::new(), heads: BinaryHeap::new(), taken: 0 }
     }
 
-    /// Takes the pairs that follow, of one step.
+    /// Sorts the next KVs into one run.
     pub fn take(&mut self, ranked: impl IntoIterator<Item = (Rank, (Bytes, Found))>) {
         let mut run: Vec<Ranked> = Vec::new();
         for (rank, pair) in ranked {

@@ -68,13 +68,12 @@ impl Compaction {
         self.at
     }
 
-    /// Compacts the next `keys_max` keys (at least one) and returns, after the last one, the revisions at or below the
-    /// compaction's whose records stay on disk: each once, in no order. There may be millions, so it is for
-    /// somebody else to sort them.
+    /// Compacts the next `keys_max` keys (at least one). After the last key, returns the revisions up to the compaction's whose records
+    /// stay on disk. They are unique but unsorted: there may be millions, so the backend writer sorts them.
     pub fn step(&mut self, index: &Index, keys_max: usize) -> Option<Vec<Revision>> {
         let Self { at, keep, last } = self;
         if last.is_none() {
-            // Growing would need its memory twice. Pages that stay unused cost none.
+            // Reserve once, because a reallocation would need twice the memory. Untouched pages cost none.
             keep.reserve(index.len());
         }
         *last = index.tree.retain(last.as_deref(), keys_max, |history| {
@@ -88,11 +87,10 @@ impl Compaction {
     }
 }
 
-/// The search for what a hash at one revision is fed of the compacted part of the history.
+/// Finds the records at or below the compacted revision that HashKV covers.
 ///
-/// etcd feeds, of the records at or below the compacted revision, those of keys that are still alive at the hashed
-/// revision; if no key is alive there, everything that the compaction has not deleted yet. The second case would depend
-/// on how far the deletion has come, so here it is settled: what a finished compaction leaves.
+/// etcd hashes those of the keys that are alive at the hashed revision. If no key is alive, it hashes all that the compaction has not
+/// deleted yet. That would depend on timing, so oxetcd hashes what the finished compaction leaves.
 /// Source: `docs/internals/formats/backend.md 3.2`, `3.3` and `6.1`; `docs/compat.md`, HashKV.
 #[derive(Debug)]
 pub struct HashKeep {

@@ -1,4 +1,4 @@
-//! The history of a key that was deleted after one kept put, in the bytes that its place in a leaf has anyway.
+//! The history of a deleted key with at most one retained put, packed so that it needs no allocation.
 
 use super::history::Found;
 use types::Revision;

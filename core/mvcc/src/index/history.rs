@@ -9,11 +9,11 @@ use types::Revision;
 pub struct Found {
     /// The newest change of the key at or below that revision: where its record is.
     pub modified: Revision,
-    /// The main revision that created the key, as its records tell it: without a place inside the transaction.
+    /// The main revision that created the key. The sub revision is always 0, because records do not store it.
     pub created: Revision,
     /// Number of changes since then, this one included.
     pub version: i64,
-    /// Bytes of the record, 0 if they are not known: large ones and those of earlier states have to be asked.
+    /// The record's size, or 0 if the index does not know it, as for large records and older versions.
     pub record_len: u32,
 }
 
@@ -56,8 +56,7 @@ pub(super) struct Single {
     tag: Tag,
     /// Little endian.
     version: [u8; 3],
-    /// Place of the change in its transaction, and behind that the length of the record in the last
-    /// [`Single::LEN_BITS`].
+    /// The sub revision in the high bits, and the record's length in the low [`Single::LEN_BITS`].
     sub_and_len: u32,
     modified_main: i64,
     created_main: i64,
@@ -78,7 +77,7 @@ pub(super) struct Lives {
     newest: Generation,
 }
 
-/// One life of a key.
+/// The revisions of a key from a creation to the next deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Generation {
     created_main: i64,
@@ -141,7 +140,7 @@ impl History {
         Self::Many(Box::new(Lives { older: Vec::new(), newest }))
     }
 
-    /// Adds a put that a record on disk tells of; `restored` is what the record says.
+    /// Adds a put that was read from the backend.
     ///
     /// # Panics
     /// If its revision is not above all earlier ones.
@@ -150,7 +149,7 @@ impl History {
             self.put(restored.modified, restored.record_len);
             return;
         }
-        // A new life. Its first records are compacted if the tombstone before it has the compacted revision as well.
+        // A new generation. Its first records are compacted if the preceding tombstone is at the compacted revision too.
         self.assert_newer(restored.modified);
         self.lives().begin(Generation::restored(restored));
     }
@@ -257,7 +256,7 @@ impl History {
         true
     }
 
-    /// Whether its newest change is none that deletes it.
+    /// Whether the newest change is a put.
     pub(super) fn is_alive(&self) -> bool {
         match self {
             Self::Single(_) => true,
@@ -271,7 +270,7 @@ impl History {
         assert!(revision > newest, "revision {revision} of a key is not above its newest one {newest}");
     }
 
-    /// The long form of this history, which it takes on.
+    /// Converts this history to the `Many` form, and returns its generations.
     fn lives(&mut self) -> &mut Lives {
         match self {
             Self::Single(single) => *self = Self::of(Generation::restored(single.found())),
@@ -299,14 +298,14 @@ impl Lives {
 }
 
 impl Generation {
-    /// A life of which only the newest revision is known.
+    /// A generation of which only the newest revision is known.
     fn restored(found: Found) -> Self {
         let Found { modified, created, version, record_len } = found;
         let revisions = Revisions::new(modified);
         Self { created_main: created.main, version, record_len, revisions, is_ended: false }
     }
 
-    /// A life that `tombstone` has ended, with its state `before` unless that is compacted.
+    /// A generation that `tombstone` has ended, with its state `before` unless that is compacted.
     fn deleted(before: Option<Found>, tombstone: Revision) -> Self {
         let Some(before) = before else {
             let revisions = Revisions::new(tombstone);

@@ -1,4 +1,4 @@
-//! Sorted keys, with the beginning that all of them share stored once.
+//! Sorted keys, with their common prefix stored once.
 
 use bytes::Bytes;
 use std::cmp::Ordering;
@@ -7,9 +7,9 @@ use std::ops::Range;
 /// A key as the index keeps it.
 #[derive(Clone, Copy, Debug)]
 pub struct SplitKey<'a> {
-    /// The beginning that its neighbours have too.
+    /// The prefix that it shares with its neighbours.
     pub shared: &'a [u8],
-    /// What is behind that.
+    /// The suffix after that prefix.
     pub rest: &'a [u8],
 }
 
@@ -38,7 +38,7 @@ impl<'a> SplitKey<'a> {
 /// Keys in ascending order, without duplicates, in two allocations.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keys {
-    /// The shared beginning, then the rest of each key, one behind the other.
+    /// The common prefix, followed by the suffix of each key.
     bytes: Vec<u8>,
     shared_len: usize,
     /// Where each rest ends in `bytes`.
@@ -84,14 +84,14 @@ impl Keys {
         Err(low)
     }
 
-    /// Makes `key` the one at `at`, whatever was in it.
+    /// Overwrites `key` with the key at `at`.
     pub fn copy_to(&self, at: usize, key: &mut Vec<u8>) {
         key.clear();
         key.extend_from_slice(&self.bytes[..self.shared_len]);
         key.extend_from_slice(self.rest(at));
     }
 
-    /// The key at `at`, where it is.
+    /// Borrows the key at `at`, as prefix and suffix.
     pub fn split(&self, at: usize) -> SplitKey<'_> {
         SplitKey { shared: &self.bytes[..self.shared_len], rest: self.rest(at) }
     }
@@ -183,7 +183,7 @@ impl Keys {
         &self.bytes[self.range(at)]
     }
 
-    /// Moves all of the shared beginning behind `shared_len` into each rest.
+    /// Shortens the common prefix to `shared_len`, and moves the removed part into each suffix.
     fn share_less(&mut self, shared_len: usize) {
         let (shared, moved) = self.bytes[..self.shared_len].split_at(shared_len);
         let mut bytes = Vec::with_capacity(self.bytes.len() + moved.len() * self.len());

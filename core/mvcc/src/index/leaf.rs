@@ -1,4 +1,4 @@
-//! A run of neighbouring keys with what is known about each.
+//! A leaf of the key index: adjacent keys with their histories.
 
 use super::history::History;
 use super::keys::{Keys, common_len, reserve};
@@ -13,7 +13,7 @@ pub(super) struct Leaf {
     histories: Vec<History>,
     /// Keys that are alive.
     live: usize,
-    /// Not below the main revision of any change.
+    /// An upper bound on the main revisions of all changes in this leaf.
     newest: i64,
 }
 
@@ -62,12 +62,12 @@ impl Leaf {
         self.keys.lend()
     }
 
-    /// What is known about the key at `at`.
+    /// The history of the key at `at`.
     pub fn history(&self, at: usize) -> &History {
         &self.histories[at]
     }
 
-    /// Adds a change to what is known about the key at `at`.
+    /// Applies `change` to the history of the key at `at`, and updates the leaf's counters.
     pub fn change<R>(&mut self, at: usize, change: impl FnOnce(&mut History) -> R) -> R {
         let history = &mut self.histories[at];
         let was_alive = history.is_alive();
@@ -77,7 +77,7 @@ impl Leaf {
         outcome
     }
 
-    /// What is known about the key at `at`, to forget some of what was before its newest change, or all of a dead key.
+    /// The history of the key at `at`, for a compaction. The caller must not change whether the key is alive.
     pub fn compact(&mut self, at: usize) -> &mut History {
         &mut self.histories[at]
     }

@@ -147,7 +147,7 @@ impl Restorer {
     /// Longer keys take more memory than their records.
     const SHORT_KEY_BYTES: usize = 128;
     const MERGE_KEY_BYTES: usize = 1 << 28;
-    /// Besides its own bytes.
+    /// The estimated memory of an indexed key, besides the key's own bytes.
     const INDEXED_KEY_BYTES: usize = 64;
     const SHARD_RECORDS: usize = 1 << 13;
     const SHARDS_MAX: usize = 256;
@@ -295,7 +295,7 @@ impl Gathered {
 
     fn add_to(&self, history: &mut History) {
         if self.is_tombstone {
-            // etcd logs a tombstone of a dead key and goes on, for it changes nothing.
+            // A tombstone of a key that is already deleted changes nothing. Go etcd logs it and continues.
             history.tombstone(self.revision).ok();
         } else {
             history.restore_put(self.state());

@@ -1,4 +1,4 @@
-//! The revisions of one life of a key, packed: a key that is written all the time has very many between two compactions.
+//! The packed revisions of one generation of a key. A frequently written key has very many between two compactions.
 
 use super::keys::reserve;
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint};
@@ -13,7 +13,7 @@ use types::Revision;
 pub(super) struct Revisions {
     newest: Revision,
     len: usize,
-    /// One behind the other, each but the last filled with zeros up to [`PAGE_LEN`]. Empty if there is only one revision.
+    /// The concatenated pages, all but the last padded with zeros to [`PAGE_LEN`]. Empty if there is only one revision.
     pages: Vec<u8>,
 }
 
@@ -129,9 +129,9 @@ impl<'a> Page<'a> {
 
 /// The distance between two revisions.
 struct Step {
-    /// That of the main numbers, doubled, and 1 if `sub` follows.
+    /// The difference of the main revisions times two, plus 1 if `sub` follows.
     main: u64,
-    /// The later one's place in its transaction.
+    /// The sub revision of the later one.
     sub: u64,
 }
 

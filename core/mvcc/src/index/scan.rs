@@ -6,8 +6,8 @@ use types::Revision;
 
 /// A walk, in key order, over the keys of a range that were alive at one revision.
 ///
-/// Keys created behind the walk's place meanwhile are above its revision, so it does not matter that it misses them. A
-/// compaction above its revision makes it omit keys: the reader checks for that after each step (contract C4).
+/// Keys that are created during the scan have higher revisions, so missing them is harmless. A compaction beyond its revision makes it omit
+/// keys, so the reader checks for one after each step (contract C4).
 #[derive(Clone, Debug)]
 pub struct Scan {
     range: KeyRange,

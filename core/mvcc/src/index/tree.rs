@@ -1,4 +1,4 @@
-//! The tree of keys: one writer, and readers that wait for nobody but for the writer in the one leaf they look at.
+//! The tree of keys, with one writer. A reader waits only if the writer holds the leaf that it reads.
 //!
 //! A directory, which is replaced whole, says where each leaf begins. Leaves are changed in place, each under a lock of its
 //! own. When leaves are split, joined or removed, the writer
@@ -7,11 +7,11 @@
 //! 2. stores a directory with the new ones, and only then
 //! 3. lets go of the locks.
 //!
-//! So a reader who comes with an old directory finds either a leaf that is still in use, and has every key that the
-//! directory places there, or an empty shell; then it looks again, and the new directory is there. The range of a leaf in
-//! use never shrinks; it grows when a neighbour is removed.
+//! A reader with an old directory therefore finds either a leaf in use, which has every key that the directory assigns to it, or an emptied
+//! one. In that case it reloads the directory, which is already the new one. The range of a leaf in use never shrinks; it grows when a
+//! neighbour is removed.
 //!
-//! Readers hold one lock at a time, the writer alone holds several: nobody can wait in a circle.
+//! There is no deadlock, because readers hold one lock at a time and only the writer holds several.
 
 use super::history::{Found, History};
 use super::keys::Keys;
@@ -144,8 +144,8 @@ impl Tree {
     /// Hands the leaves with keys between two bounds to `visit`, in order and with the positions of those keys, until it
     /// breaks.
     ///
-    /// Keys that are inserted meanwhile may be met or not, even twice or beyond the bounds, as the leaf before a removed one
-    /// takes its range: whoever reads at a revision ignores them.
+    /// Keys that are inserted meanwhile may be missed, visited twice, or visited outside the bounds, because a leaf takes over the range of
+    /// a removed successor. That is harmless: they are newer than the revision being read.
     fn walk(
         &self,
         (lower, upper): (Bound<&[u8]>, Bound<&[u8]>),
@@ -170,7 +170,7 @@ impl Tree {
                     }
                     continue 'look;
                 };
-                // Between the first leaf and the last one no key needs to be looked at, which would be all over the memory.
+                // Search only the first and the last leaf. Reading the keys of the others would cause cache misses.
                 let positions = leaf.positions(
                     if is_first { lower } else { Bound::Unbounded },
                     if is_last { upper } else { Bound::Unbounded },

@@ -1,4 +1,4 @@
-//! What a member has that is not in its directory, for the one that takes its place in the same process (decision 7).
+//! In-memory state that a member keeps across boots within one process (decision 7).
 
 use crate::member::internal::auto_compaction::AutoCompaction;
 use crate::member::internal::internal_proposals::InternalProposals;
@@ -12,12 +12,12 @@ use types::{LogIndex, RequestIds};
 /// See [`crate::renew`].
 #[derive(Debug)]
 pub struct CarryOver {
-    /// None of those that were drawn may come again, also when the wall clock was set back.
+    /// Kept so that no request ID repeats, even if the wall clock was set back.
     ids: RequestIds,
-    /// Else a period would never end where snapshots come more often.
+    /// Kept so that frequent snapshot installs cannot postpone auto-compaction forever.
     auto_compaction: Option<AutoCompaction>,
     tokens: Arc<Tokens>,
-    /// That of the users for whom the tokens stand.
+    /// The auth revision at which the tokens were last valid.
     auth_revision: u64,
     v2: Arc<apply::v2::Shared>,
     /// The applied index of the last published view.

@@ -33,7 +33,7 @@ pub enum Event {
     IndexFileUnused,
     /// The Raft log after this index is kept for a member that lags.
     LogKept { member: MemberId, after: LogIndex },
-    /// It no longer is.
+    /// The Raft log is no longer kept for this member.
     LogReleased { member: MemberId, reason: crate::ReleaseReason },
     /// The comparison with the peers' histories has found something.
     History(HistoryEvent),

@@ -23,7 +23,7 @@ struct Accepted {
     revision: i64,
     /// The revision compacted at before; `None` for one that boot resumes.
     previous: Option<i64>,
-    /// That of the first compaction that it has taken the place of, else its own.
+    /// The revision of the oldest compaction that this one supersedes, or else its own.
     first_revision: i64,
     /// Its entry, which must be committed to the backend before its deletes (contract C6).
     entry: LogIndex,
@@ -48,7 +48,7 @@ pub(crate) struct Compactions {
     next: Option<Accepted>,
     /// The physical compactions whose clients wait, by revision.
     waits: Vec<(i64, RequestId)>,
-    /// Of the last compactions, oldest first.
+    /// The hashes of the last compactions, oldest first.
     hashes: Arc<[CompactionHash]>,
 }
 
@@ -93,7 +93,8 @@ impl Compactions {
         events.push(Event::IndexCompactionStep);
         let keep = part.step(applier.index(), INDEX_STEP_KEYS)?;
         self.running = Running::InBackend;
-        // If nothing is kept, etcd hashes what the compaction before has left, and a skipped one has left too much.
+        // If nothing is kept, etcd hashes what the previous compaction left. If that one was skipped, the hash would differ, so none is
+        // computed.
         let hashes_from = previous.filter(|_| first_revision == revision || !keep.is_empty());
         Some(Compaction { revision, keep, batch_limit, hashes_from })
     }

@@ -28,7 +28,7 @@ pub(crate) enum Wait {
     Maintenance,
 }
 
-/// In bytes.
+/// The backend's sizes, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sizes {
     file: u64,
@@ -131,7 +131,7 @@ impl Growth {
         self.measure_disk(sizes);
     }
 
-    /// After each commit during maintenance.
+    /// Updates the estimates after a commit during maintenance.
     pub fn committed(&mut self, before: Sizes, after: Sizes) {
         self.unusable_bytes =
             if after.file > before.file { after.free } else { self.unusable_bytes.min(after.free) };

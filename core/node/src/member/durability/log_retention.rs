@@ -97,7 +97,7 @@ impl LogRetention {
         Self { limits, disk, files, peers, marks, start, usual_start: start, check_at: 0 }
     }
 
-    /// The snapshot at `index` would release the entries up to `usual`. Returns how far it does.
+    /// Returns the index up to which the snapshot at `index` releases entries: `usual`, or lower while entries are kept for a peer.
     pub fn at_snapshot(
         &mut self,
         replica: &mut Replica,
@@ -122,7 +122,7 @@ impl LogRetention {
         until
     }
 
-    /// Asks for a snapshot, which releases the entries, once a member no longer needs them. There may be no more writes.
+    /// Requests a snapshot to release entries once a peer no longer needs them. An idle cluster would otherwise keep them.
     pub fn check_if_due(&mut self, replica: &mut Replica, now: u64) {
         if now < self.check_at {
             return;

@@ -32,7 +32,7 @@ pub(crate) struct Persistence {
     effect: Option<Effect>,
     /// When the effect in flight was handed over.
     began_at: Option<u64>,
-    /// The same of the effect that has ended since the last pass.
+    /// When the fsync that has finished since the last pass was handed to the driver.
     last_began_at: Option<u64>,
     last_fsync_ns: u64,
 }
@@ -95,7 +95,7 @@ impl Persistence {
             if persist.must_sync || persist.hard_state.is_some() {
                 self.submit(LogTask::Persist(Box::new(persist)));
             } else {
-                // Only responses, which rest on what is durable already.
+                // The batch has only responses, which depend on state that is already durable.
                 persisted(replica, transfers, persist.completion);
             }
         }

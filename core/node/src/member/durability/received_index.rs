@@ -1,8 +1,8 @@
 //! The index file and the checksum file of a received database. Its verification writes them, so that the boot on it need not
 //! read it again (contract C22).
 //!
-//! Boot trusts them only as far as they lead to the database's seal. So they need no fsync, may be those of another
-//! transfer, and every failure here merely costs that boot a full read.
+//! Boot uses them only if they match the database's seal. They therefore need no fsync, files of another transfer are harmless, and any
+//! failure here only costs that boot a full read.
 
 use crate::member::durability::index_file::summarize;
 use bolt::{IndexBuilder, IndexPolicy, IndexWriter};

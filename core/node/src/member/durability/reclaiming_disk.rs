@@ -34,7 +34,7 @@ impl Expendable {
         self.snapshot_index.store(index.0, Ordering::Release);
     }
 
-    /// Removes one, the cheapest loss first. Returns whether there was one.
+    /// Removes one expendable file, the least valuable first. Returns whether there was one.
     fn remove_one(&self) -> bool {
         crate::SnapshotReceiver::discard_if_idle(&*self.disk, &self.snap_dir)
             || bolt::IndexWriter::discard(&*self.disk, &self.snap_dir.with_file_name(INDEX_FILE_NAME))
@@ -42,7 +42,7 @@ impl Expendable {
             || self.remove_oldest_segment().unwrap_or(false)
     }
 
-    /// Such a segment is kept for a lagging member, which then gets a snapshot.
+    /// Removes the oldest WAL segment beyond `--max-wals` if boot does not need it. A lagging member then gets a snapshot instead.
     fn remove_oldest_segment(&self) -> wal::Result<bool> {
         let needed = LogIndex(self.snapshot_index.load(Ordering::Acquire));
         if self.wals_kept == 0 || needed == LogIndex(0) {
@@ -76,7 +76,7 @@ impl Expendable {
 /// In `member/`, like the checksum file.
 pub(crate) const INDEX_FILE_NAME: &str = "db.index";
 
-/// See the module. An fsync is never repeated.
+/// A disk that removes expendable files and retries when a write finds it full. An fsync is never retried.
 pub(crate) struct ReclaimingDisk(pub Arc<Expendable>);
 
 impl Disk for ReclaimingDisk {

@@ -1,4 +1,4 @@
-//! Snapshots for other members: which are asked for, made, and on their way.
+//! Tracks the snapshots for peers: requested, in flight, delivered and failed.
 
 use crate::backoff::Backoff;
 use crate::member::io::{OutgoingSnapshot, Output};
@@ -45,7 +45,7 @@ enum Pause {
     Over,
 }
 
-/// A snapshot whose receiver is starting on it.
+/// A delivered snapshot that its receiver is installing.
 #[derive(Debug)]
 struct Delivered {
     to: MemberId,
@@ -58,8 +58,8 @@ struct Delivered {
 }
 
 impl Delivered {
-    /// Whether the receiver may still need the Raft log after the snapshot. It has started when it has a newer entry than there were
-    /// then; a large database may take minutes.
+    /// Whether the receiver may still need the entries after the snapshot. The install may take minutes, and counts as finished once the
+    /// receiver acknowledges an entry after `log_end`.
     fn needs_log(&self, now: u64, matched: u64) -> bool {
         let age = self.at.map_or(0, |at| now.saturating_sub(at));
         age < KEPT_FOR_RECEIVER_NS || (age < KEPT_FOR_SLOW_RECEIVER_NS && matched <= self.log_end.0)
@@ -209,7 +209,7 @@ impl Transfers {
     }
 }
 
-/// As in etcd, for the members that start on a snapshot.
+/// How long entries are always kept for a peer that installs a snapshot, as in etcd.
 const KEPT_FOR_RECEIVER_NS: u64 = 30_000_000_000;
-/// The longest that the Raft log grows for one of them.
+/// The longest that they are kept for a slow install.
 const KEPT_FOR_SLOW_RECEIVER_NS: u64 = 30 * KEPT_FOR_RECEIVER_NS;

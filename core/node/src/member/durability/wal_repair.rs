@@ -11,14 +11,14 @@ use std::sync::Arc;
 use types::LogIndex;
 use wal::SegmentName;
 
-/// Snapshots per finding. On a full disk all fail to repair, and the next scrub pass starts over.
+/// The most snapshots that are taken to repair one finding. If all fail, as on a full disk, the next scrub pass starts over.
 const ATTEMPTS_MAX: u32 = 3;
 
 /// A corrupt file.
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
     path: PathBuf,
-    /// With the offset; `None` for a `.snap` file.
+    /// The corrupt segment and offset; `None` for a `.snap` file.
     segment: Option<(SegmentName, u64)>,
     reason: String,
 }
@@ -119,7 +119,7 @@ impl WalRepair {
         is_requested
     }
 
-    /// After each local snapshot.
+    /// Called after each local snapshot: ends the repair, or schedules another attempt.
     pub fn snapshot_saved(&mut self, replica: &mut Replica, stage: &LogStage) {
         if self.files.is_empty() {
             return;

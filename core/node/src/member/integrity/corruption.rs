@@ -21,10 +21,10 @@ pub struct PeerHash {
 /// Why a member's data is wrong; in etcd's words.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Contradiction {
-    /// It has what its leader has not.
+    /// The follower's revision is ahead of the leader's.
     #[error("revision from follower must be less than or equal to leader's")]
     Ahead,
-    /// It forgot what its leader has not.
+    /// The follower's compacted revision is ahead of the leader's.
     #[error("compact revision from follower must be less than or equal to leader's")]
     CompactedAhead,
     /// It has another history.
@@ -56,10 +56,10 @@ impl PeerHash {
     }
 }
 
-/// Who has corrupt data when members have different hashes of one compaction: those who are not with the quorum. Member 0
-/// stands for the whole cluster, if no quorum agrees; none is named if all agree.
+/// Returns the members whose hash of a compaction differs from the quorum's. If the hashes differ and no quorum agrees, returns member 0,
+/// which means the whole cluster.
 ///
-/// `hashes` are those of the leader and of everybody who has one, out of `members`.
+/// `hashes` has an item for each member that reported one, including the leader. `members` is the size of the cluster.
 pub fn minority(hashes: &[(MemberId, u32)], members: usize) -> Vec<MemberId> {
     let mut by_hash: BTreeMap<u32, Vec<MemberId>> = BTreeMap::new();
     for (member, hash) in hashes {

@@ -242,7 +242,7 @@ impl History {
         }
     }
 
-    /// No timeout takes part: a comparison that is in flight is awaited.
+    /// Decides whether the history is verified. No timeout decides this: a comparison in flight is awaited (contract C31).
     fn assess_trust(&self, replica: &Replica) -> Trust {
         let Some(LogIndex(index)) = self.caught_up.filter(|_| self.trust != Trust::Verified) else {
             return self.trust;
@@ -272,7 +272,7 @@ impl History {
         }
     }
 
-    /// A member that was right a moment ago first hears the other voters, and awaits their hashes.
+    /// Suspends the member, but only after the other voters have had an election timeout to report, and the requested hashes have arrived.
     fn disputed(&mut self, replica: &mut Replica) {
         let Some(since) = self.disputed_since else {
             self.hurry();
