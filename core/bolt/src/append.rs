@@ -1,6 +1,6 @@
-//! Pairs that follow all others of a bucket, and are too many to be held: their leaves are written as they come.
+//! Appends more KVs to a bucket than fit in memory, by writing their leaves as they arrive.
 //!
-//! Those pages are free until the commit's meta page is durable, like any other that it writes.
+//! That is crash-safe: like all pages of a commit, these count as free until its meta page is durable.
 
 use crate::checksums::checksum;
 use crate::error::{Error, Result};
@@ -19,13 +19,13 @@ pub(crate) struct Appendix<'a> {
 /// The leaves that were written.
 #[derive(Default)]
 pub(crate) struct Appended {
-    /// With their first keys.
+    /// The first key and the page of each leaf.
     leaves: Vec<(Vec<u8>, PageId)>,
     pub checksums: Vec<(PageId, u32)>,
 }
 
 impl Appended {
-    /// What the branch above says of them.
+    /// The elements that refer to these leaves in the parent branch.
     pub fn elements(&self) -> Vec<BranchElement<'_>> {
         self.leaves.iter().map(|(key, page)| BranchElement { key, page: *page }).collect()
     }
@@ -76,5 +76,5 @@ impl Appendix<'_> {
     }
 }
 
-/// What is held at a time.
+/// The bytes of KVs that are held in memory at a time.
 const CHUNK_BYTES: usize = 1 << 20;

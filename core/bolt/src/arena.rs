@@ -1,4 +1,4 @@
-//! A place for values that stay where they are while more are added.
+//! An arena whose values keep their addresses while more are added.
 
 use std::cell::{Cell, OnceCell};
 

@@ -1,4 +1,4 @@
-//! In key order through a bucket.
+//! Iterates over a bucket in key order.
 
 use crate::error::Result;
 use crate::format::MAX_DEPTH;

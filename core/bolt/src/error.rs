@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// `Result` of an operation on a bolt file.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// What the caller can tell apart and act on.
+/// An error of an operation on a bolt file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The disk failed, or another process holds the lock. After a failed commit nothing is known about what reached
@@ -57,7 +57,7 @@ pub enum Error {
         /// Name of the bucket.
         bucket: String,
     },
-    /// An earlier commit failed, so what is on the disk is not known; only a new opening tells.
+    /// An earlier commit failed, so the state on disk is unknown until the file is reopened.
     #[error("{path}: unusable since a commit failed; check the disk, then restart the member", path = path.display())]
     Unusable {
         /// The file.

@@ -30,7 +30,7 @@ pub const MAX_KEY_LEN: usize = 32768;
 pub const MAX_VALUE_LEN: usize = (1 << 31) - 2;
 /// Most elements of a page; the count 0xFFFF is reserved.
 pub(crate) const MAX_COUNT: usize = 0xFFFE;
-/// Deepest tree. A branch has two children or more, so no file reaches it honestly.
+/// The maximum depth of a tree. A branch has at least two children, so only a corrupt file reaches it.
 pub(crate) const MAX_DEPTH: usize = 64;
 /// Page sizes accepted, in bytes; powers of two only. The upper one keeps counts below [`MAX_COUNT`].
 pub(crate) const PAGE_SIZES: std::ops::RangeInclusive<u32> = 512..=1 << 20;
@@ -113,7 +113,7 @@ impl PageHeader {
     }
 }
 
-/// What a transaction leaves behind to find its state again.
+/// The content of a meta page, which locates the state that a transaction committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
     pub page_size: u32,
@@ -201,7 +201,7 @@ pub(crate) fn fresh_file(page_size: u32) -> Vec<u8> {
 
 /// Whether `file` is what a power loss may leave of writing [`fresh_file`]: each sector is there or zero.
 ///
-/// Such a file has never held a commit, so it may be made anew.
+/// Such a file has never held a commit, so it can safely be recreated.
 pub(crate) fn is_interrupted_creation(file: &[u8], page_size: u32) -> bool {
     let fresh = fresh_file(page_size);
     file.len() <= fresh.len()

@@ -1,4 +1,4 @@
-//! The list of free pages that the reference may store; we only read it.
+//! The freelist that bbolt may store in the file. oxetcd reads it, but its commits never write one.
 
 use crate::error::Result;
 use crate::format::{FIRST_DATA_PAGE, FLAG_FREELIST, PAGE_HEADER_LEN, PageId, u64_at};

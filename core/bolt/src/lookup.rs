@@ -1,8 +1,8 @@
-//! The values of many keys, looked for side by side.
+//! Batched lookups of many keys.
 //!
-//! The keys of one request lie all over the file, and each page is far from the processor: one lookup after the other does
-//! little but wait for memory. Here several go down the tree together, and memory fetches for all of them what the next
-//! step needs. What is unusual is left to [`Bucket::get`], which also says what is wrong with a page.
+//! The keys of one request are scattered over the file, so sequential lookups mostly wait for CPU cache misses. Here several lookups
+//! descend the tree together, and prefetch what their next step needs. Unusual cases fall back to [`Bucket::get`], which also reports
+//! corruption.
 
 #[cfg(test)]
 mod corruption_test;
@@ -19,7 +19,7 @@ use vfs::Page;
 
 /// Lookups that go down together.
 const TOGETHER: usize = 16;
-/// So much of a record is fetched ahead. Behind it the processor sees by itself what is read.
+/// The bytes of a record that are prefetched. The CPU's own prefetcher handles the rest.
 const RECORD_BYTES: usize = 256;
 
 impl<'a> Bucket<'a> {
@@ -89,7 +89,7 @@ impl<'a> Bucket<'a> {
     }
 }
 
-/// Between which keys those of a page lie, by their first 8 bytes. Revisions count up, so this tells about where one is.
+/// The key range of a page, by the first 8 bytes of its bounds. Revisions ascend evenly, so interpolation estimates a key's position.
 #[derive(Clone, Copy, Default)]
 struct Spread {
     from: u64,
@@ -214,11 +214,11 @@ impl<'a> Node<'a> {
         let element = self.element(index).filter(|_| self.is_leaf && is_at(index))?;
         let Range { start, end } = self.key_range(index)?;
         let record = self.bytes.get(start..end + (element >> 96) as usize)?;
-        // Flags tell of a bucket in a bucket.
+        // Non-zero flags mark a nested bucket.
         (element as u32 == 0).then_some((index, record))
     }
 
-    /// Has memory fetch `len` bytes at `start`, or what there is of them.
+    /// Prefetches up to `len` bytes at `start` into the CPU cache.
     fn prefetch(&self, pages: &Pages, start: usize, len: usize) {
         if let Some(bytes) = self.bytes.get(start..(start + len).min(self.bytes.len())) {
             pages.view.prefetch(bytes);

@@ -32,7 +32,7 @@ pub(crate) struct Output<'s> {
     /// How full a page is left when it is split, in percent.
     pub fill_percent: u32,
     pub runs: Vec<Run>,
-    /// Of the bucket being written; `None` for the root tree, and in a file without checksums.
+    /// The salt of the bucket being written; `None` for the root tree, and in a file without checksums.
     pub salt: Option<Salt>,
     pub leaves: WrittenLeaves,
 }

@@ -163,7 +163,7 @@ impl Pages {
         Ok((bytes, header))
     }
 
-    /// The error that page `id` breaks the format as `what` says.
+    /// Marks the file as corrupt, and returns an error that names page `id`.
     #[cold]
     pub fn corrupt(&self, id: PageId, what: impl Into<String>) -> Error {
         let error = Error::Corrupt { path: self.path.to_path_buf(), page: id, what: what.into() };
@@ -359,7 +359,7 @@ impl<'a> NodePage<'a> {
         Ok(())
     }
 
-    /// The error that this page breaks the format as `what` says.
+    /// Marks the file as corrupt, and returns an error that names this page.
     #[cold]
     pub fn corrupt(&self, what: impl Into<String>) -> Error {
         self.pages.corrupt(self.id, what)

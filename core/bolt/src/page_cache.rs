@@ -95,7 +95,7 @@ fn child(node: &NodePage<'_>, key: &[u8]) -> Option<PageId> {
     (node.kind() == Kind::Branch).then(|| node.child(node.search_child(key).ok()?).ok()).flatten()
 }
 
-/// Has the device begin with `runs`, each a first page and a count, in ascending order. Neighbours become one request.
+/// Starts readahead for `runs`, each a first page and a count, in ascending order. Adjacent runs become one request.
 fn hint(pages: &Pages, runs: impl Iterator<Item = (PageId, u64)>) {
     let count_max = (HINT_BYTES_MAX / u64::from(pages.page_size)).max(1);
     let mut joined: Vec<(u64, u64)> = Vec::new();

@@ -21,7 +21,7 @@ use vfs::{Disk, File, LockKind, OpenMode};
 
 /// A committed state of a file. Immutable, cheap to clone, read without locks.
 ///
-/// While any clone lives the pages of this state stay as they are, and the file stays open and locked.
+/// While any clone exists, the pages of this state are not reused and the file stays open. A writer's lock ends with its `Db`.
 #[derive(Clone)]
 pub struct Root {
     state: Arc<State>,
@@ -51,7 +51,7 @@ pub(crate) enum Place {
     Inline(Bytes),
 }
 
-/// What [`Root::check`] found in a file that is in order.
+/// What [`Root::check`] found in a valid file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// Number of buckets.
@@ -62,8 +62,7 @@ pub struct Report {
     pub used_pages: u64,
     /// Pages below the high-water mark that nothing uses.
     pub free_pages: u64,
-    /// Those of them that a stored list of free pages should name but does not. Our writer finds them again, the
-    /// reference's does not.
+    /// Free pages that the stored freelist omits. oxetcd reuses them, but bbolt does not.
     pub leaked_pages: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Which pages may be written: free ones, ones that become free once nobody reads them, and the end of the file.
+//! Page allocation: free pages, pending pages that readers may still use, and the end of the file.
 
 use crate::format::{FIRST_DATA_PAGE, PageId, TxId};
 use crate::walk::PageSet;
@@ -16,7 +16,7 @@ pub(crate) struct Space {
     pending: Vec<Pending>,
     /// The pages in `pending`.
     pending_pages: u64,
-    /// Who allocated a page, by its first page; missing if that was no later than the oldest reader.
+    /// The transaction that allocated each run, by its first page; missing if that was no later than the oldest reader.
     allocated: BTreeMap<PageId, TxId>,
     oldest_pin: TxId,
     high_water: PageId,

@@ -55,7 +55,7 @@ pub(crate) fn update_root_tree(
     Ok(update.write_root(root, &[]))
 }
 
-/// A page in the making.
+/// A node that is being modified in memory.
 struct Draft<'a> {
     content: Nodes<'a>,
     /// Whether it is smaller than it was.
@@ -67,7 +67,7 @@ enum Nodes<'a> {
     Branch(Vec<Child<'a>>),
 }
 
-/// An element of a branch in the making.
+/// An element of a draft branch.
 struct Child<'a> {
     /// As in the branch; out of date once there is a draft.
     key: &'a [u8],
@@ -285,7 +285,7 @@ impl<'a> Update<'a, '_, '_> {
         Ok(child.draft.as_mut().expect("filled above"))
     }
 
-    /// Turns a page into a draft and gives its place back.
+    /// Verifies a page, turns it into a draft, and marks its space as pending.
     fn draft(&mut self, page: NodePage<'a>) -> Result<Draft<'a>> {
         page.verify()?;
         page.validate(self.content)?;
@@ -316,7 +316,7 @@ impl<'a> Update<'a, '_, '_> {
         level.first().expect("at least one page is written").page
     }
 
-    /// Writes a draft and what is below it; returns what the branch above says of it.
+    /// Writes a draft and its subtree; returns their elements for the parent branch.
     fn write(&mut self, draft: Draft<'a>, appended: &[BranchElement<'a>]) -> Vec<BranchElement<'a>> {
         match draft.content {
             Nodes::Leaf(elements) => {

@@ -1,4 +1,4 @@
-//! Every page of a tree once, checked.
+//! Walks a tree, and validates each page once.
 
 use crate::checksums::records::{Salt, WalkedLeaves};
 use crate::checksums::{Checksums, NOT_LIVE, checksum};
@@ -88,9 +88,9 @@ impl PageSet {
 /// How the key of a branch element must relate to the first key of its child.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Separators {
-    /// Not above it: all that reading needs, and all that the reference's check demands.
+    /// At most the child's first key. That suffices for reads and for bbolt's consistency check.
     NotAbove,
-    /// Equal to it: what the reference relies on when it writes.
+    /// Equal to the child's first key, which bbolt relies on when it writes.
     Equal,
 }
 

@@ -127,7 +127,7 @@ impl Walk<'_> {
         ids.filter(|_| self.index.is_sparse).for_each(|id| self.pages.will_need(id, 1));
     }
 
-    /// Visits the levels above them.
+    /// Visits the upper levels of the tree, and returns the branches directly above the leaves.
     fn lowest_branches(&self, root: &NodePage<'_>) -> Result<Vec<PageId>> {
         let mut level = vec![root.id()];
         for _ in 0..MAX_DEPTH {

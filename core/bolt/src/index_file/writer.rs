@@ -174,7 +174,7 @@ impl IndexWriter {
     /// Removes the index file `path`, if there is one, and its temporary file.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// A file exists but cannot be removed.
     pub fn remove(disk: &dyn Disk, path: &Path) -> vfs::Result<()> {
         [path, &temporary(path)].into_iter().try_for_each(|path| remove_if_there(disk, path))
     }
@@ -317,7 +317,7 @@ impl IndexWriter {
             read += branch.bytes().len() as u64;
             for element in branch.search_child(&pass.next)?..branch.count() {
                 let id = branch.child(element)?;
-                // Every commit rewrites it.
+                // Skip the last leaf, because every commit rewrites it.
                 if id == last_leaf {
                     break 'pass;
                 }
