@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 /// The kinds that change what is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlarmKind {
-    /// The quota is used up: writes that need space are refused.
+    /// The quota is used up: writes that need space are rejected.
     NoSpace,
-    /// Members differ: reads through the log and all writes are refused.
+    /// Members differ: reads through the Raft log and all writes are rejected.
     Corrupt,
 }
 

@@ -9,7 +9,7 @@ use types::RequestId;
 pub struct Answer {
     /// For the header: the store's revision.
     pub revision: i64,
-    /// The encoded fields behind the header, which has number 1 in every response.
+    /// The encoded fields after the header, which has number 1 in every response.
     pub body: Bytes,
 }
 
@@ -59,7 +59,7 @@ impl From<auth::Refusal> for Refusal {
     }
 }
 
-/// The answer to one request of this member.
+/// The response to one request of this member.
 #[derive(Clone, Debug)]
 pub struct Reply {
     /// Which request.

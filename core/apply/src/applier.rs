@@ -58,11 +58,11 @@ pub struct Restored {
     pub cluster: Cluster,
     /// The storage version, if the backend has one.
     pub storage_version: Option<Version>,
-    /// Consistent index of the backend, and the term of that entry in the log: older releases store none.
+    /// Consistent index of the backend, and the term of that entry in the Raft log: older releases store none.
     pub applied: (LogIndex, Term),
-    /// The last request of the second API in the log, applied or not.
+    /// The last request of the v2 API in the Raft log, applied or not.
     pub last_v2: Option<LogIndex>,
-    /// The last applied entry in the log that set a cluster version above the present one.
+    /// The last applied entry in the Raft log that set a cluster version above the present one.
     pub last_above: Option<LogIndex>,
     /// The committed state of the file.
     pub file: FileState,
@@ -163,7 +163,7 @@ pub struct Applier {
     pub(crate) deferral: Deferral,
     pub(crate) v2: crate::v2::State,
     pub(crate) last_v2: Option<LogIndex>,
-    /// The last entry at or before which the log may hold a cluster version above the present one.
+    /// The last entry at or before which the Raft log may hold a cluster version above the present one.
     pub(crate) last_above: Option<LogIndex>,
     pub(crate) counts: Counts,
     pub(crate) standby: Option<Box<Standby>>,
@@ -264,7 +264,7 @@ impl Applier {
         let identity = request.header.as_ref().map(Identity::from).unwrap_or_default();
         let kind = if flat_txn.is_some() { RequestKind::Txn } else { RequestKind::of(&request) };
         self.is_asked &= id.may_be_of(self.options.own);
-        // None: the answer comes later.
+        // None: the response comes later.
         let outcome = if let Some(put) = request.put {
             Some(self.put(&identity, put)?)
         } else if let Some(mut txn) = request.txn {
@@ -296,7 +296,7 @@ impl Applier {
         Ok(outcome.map(|result| Reply { id, result }))
     }
 
-    /// The answer with the current revision.
+    /// The response with the current revision.
     pub(crate) fn answer(&self, body: Vec<u8>) -> Answer {
         Answer { revision: self.store.revision(), body: body.into() }
     }
@@ -361,7 +361,7 @@ impl Applier {
         &self.leases
     }
 
-    /// The smallest time to live that a lease has, in seconds.
+    /// The smallest TTL that a lease has, in seconds.
     pub fn min_lease_ttl(&self) -> i64 {
         self.options.min_lease_ttl
     }

@@ -6,7 +6,7 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
-/// A compare under way. It holds if it does so for every live key of its range, and ends at the first one for which it
+/// A compare in progress. It holds if it does so for every live key of its range, and ends at the first one for which it
 /// does not.
 pub(crate) struct CompareRead {
     compare: Compare,
@@ -22,7 +22,7 @@ impl CompareRead {
         Self { compare, scan, found: Vec::new().into_iter(), is_missing: true }
     }
 
-    /// Goes on until `budget` is spent; always on the same view, whose revision is the one compared at.
+    /// Continues until `budget` is spent; always on the same view, whose revision is the one compared at.
     ///
     /// # Errors
     /// [`mvcc::Error::Overtaken`] if a compaction has passed the view's revision; an error of the backend if a record cannot be read.

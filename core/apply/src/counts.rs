@@ -16,7 +16,7 @@ pub struct Counts {
 pub struct Outcomes {
     /// Requests that succeeded. As in etcd, this includes those rejected for a compacted revision.
     pub succeeded: u64,
-    /// Refused.
+    /// Rejected.
     pub refused: u64,
 }
 
@@ -42,7 +42,7 @@ impl Counts {
 
 macro_rules! request_kinds {
     ($($name:ident: $field:ident,)*) => {
-        /// Kinds of requests in the log. Their names are those that etcd gives them.
+        /// Kinds of requests in the Raft log. Their names are those that etcd gives them.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[allow(missing_docs)]
         pub enum RequestKind {

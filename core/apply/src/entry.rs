@@ -12,7 +12,7 @@ use proto::v2pb;
 /// A decoded payload.
 #[derive(Clone, Debug)]
 pub enum Payload {
-    /// A leader's first entry, or a refused configuration change.
+    /// A leader's first entry, or a rejected configuration change.
     Empty,
     /// A v3 request.
     Request(Box<InternalRaftRequest>),

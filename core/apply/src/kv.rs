@@ -27,7 +27,7 @@ pub(crate) fn to_put(request: PutRequest) -> Put {
     }
 }
 
-/// The fields of a `PutResponse` behind the header.
+/// The fields of a `PutResponse` after the header.
 pub(crate) fn put_body(previous: Option<&Bytes>, out: &mut Vec<u8>) {
     if let Some(previous) = previous {
         put_bytes(2, previous, out);

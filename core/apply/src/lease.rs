@@ -35,7 +35,7 @@ impl Leases {
     }
 
     /// Attaches `key` to `lease` (0: to none) and detaches it from what it had. An unknown lease detaches only.
-    /// Keeps a copy of `key`, which may be a piece of a whole log entry.
+    /// Keeps a copy of `key`, which may be a piece of a whole Raft entry.
     pub fn attach(&mut self, key: &[u8], lease: i64) {
         if lease == 0 && self.keys.is_empty() {
             return;

@@ -2,7 +2,7 @@
 //!
 //! Layer: above `mvcc` and `membership`. One file per kind of request. What an entry does depends on the Raft log and on
 //! replicated state alone; the few exceptions are named where they occur (contract C23): the quota check, whose result
-//! changes an answer and never the state.
+//! changes a response and never the state.
 //!
 //! [`Applier::apply`] never waits for the disk: effects go into the backend buffer together with the consistent index
 //! (contract C5), and [`Applier::publish`] makes them visible. Three families of outcome are kept apart: a [`Refusal`]

@@ -115,7 +115,7 @@ fn write(txn: &TxnRequest, inner: &mut impl Iterator<Item = usize>, out: &mut im
     }
 }
 
-/// Reads the request of a log entry.
+/// Reads the request of a Raft entry.
 pub(crate) fn decode_raft_request(mut data: Bytes) -> Result<InternalRaftRequest, NestedError> {
     let mut request = InternalRaftRequest::default();
     while data.has_remaining() {

@@ -79,7 +79,7 @@ impl PendingResponse {
         self.reads
     }
 
-    /// Goes on until `budget` is spent; returns the outcome at the end, after which it must not be advanced.
+    /// Continues until `budget` is spent; returns the outcome at the end, after which it must not be advanced.
     ///
     /// # Errors
     /// As [`RangeRead::advance`], except that a compacted revision is a [`Refusal`].

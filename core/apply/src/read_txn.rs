@@ -1,4 +1,4 @@
-//! Transactions of ranges only: they need no log entry and are read in bounded steps (contract C9).
+//! Transactions of ranges only: they need no Raft entry and are read in bounded steps (contract C9).
 
 use crate::answer::{Answer, Refusal};
 use crate::compare::CompareRead;
@@ -11,7 +11,7 @@ use mvcc::{Budget, View};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 
-/// A transaction of ranges under way, all of it on one view.
+/// A transaction of ranges in progress, all of it on one view.
 pub struct ReadTxn {
     view: View,
     success: Vec<RequestOp>,
@@ -48,7 +48,7 @@ impl ReadTxn {
         Self { copied_max, ..self }
     }
 
-    /// Does a bounded part of the work, of about `keys` keys; returns the outcome at the end, behind which it must not
+    /// Does a bounded part of the work, of about `keys` keys; returns the outcome at the end, after which it must not
     /// be stepped.
     ///
     /// # Errors

@@ -152,7 +152,7 @@ impl Applier {
         self.markers.last_unmarked = Some(self.markers.entry);
     }
 
-    /// Takes the entries of the WAL at a start. Go etcd may have applied some of them in a way that the log does not tell.
+    /// Takes the entries of the WAL at a start. Go etcd may have applied some of them in a way that the Raft log does not tell.
     pub fn note_applied_before(&mut self, entries: &[Entry]) {
         if self.all_follow(Rule::CHECKS_NESTED_TXNS) {
             return;
@@ -176,7 +176,7 @@ impl Applier {
         self.markers.last_unmarked = last.filter(|_| was_exposed);
     }
 
-    /// The last entry that peers must get as part of a snapshot, because the log does not tell how it was applied.
+    /// The last entry that peers must get as part of a snapshot, because the Raft log does not tell how it was applied.
     pub fn last_unmarked(&self) -> Option<LogIndex> {
         self.markers.last_unmarked
     }

@@ -79,7 +79,7 @@ impl Data {
     /// As [`Data::with_value`] for each of `revisions`, in their order, and faster if they are many.
     ///
     /// # Errors
-    /// As [`Data::with_value`]; nothing is handed over behind the first one.
+    /// As [`Data::with_value`]; nothing is handed over after the first one.
     pub fn with_each(&self, revisions: &[Revision], mut use_value: impl FnMut(&[u8])) -> Result<()> {
         let first_buffered = (revisions.len() >= MANY).then(|| self.first_buffered()).flatten();
         let is_buffered = |revision: &Revision| first_buffered.is_some_and(|first| *revision >= first);

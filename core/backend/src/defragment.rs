@@ -15,7 +15,7 @@ use vfs::{Cx, Disk};
 const TEMPORARY_NAME: &str = "db.tmp.defragment";
 /// How full the copy's pages are, in percent. New revisions are appended, so pages need no spare room.
 const FILL_PERCENT: u32 = 100;
-/// What a leaf needs for a pair besides its key and value.
+/// What a leaf needs for a KV besides its key and value.
 const ELEMENT_BYTES: usize = 16;
 
 /// How a defragmentation is done.
@@ -226,11 +226,11 @@ pub(crate) fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Copied pairs, in one piece of memory.
+/// Copied KVs, in one piece of memory.
 #[derive(Default)]
 struct Pairs {
     bytes: Vec<u8>,
-    /// Where each key and the value behind it end.
+    /// Where each key and the value after it end.
     ends: Vec<(usize, usize)>,
 }
 

@@ -76,7 +76,7 @@ pub const META_SCHEDULED_COMPACT: &[u8] = b"scheduledCompactRev";
 pub const META_FINISHED_COMPACT: &[u8] = b"finishedCompactRev";
 /// In [`Bucket::Cluster`]: `X.Y.0`.
 pub const CLUSTER_VERSION: &[u8] = b"clusterVersion";
-/// In [`Bucket::Cluster`]: a downgrade under way, as JSON (from 3.5).
+/// In [`Bucket::Cluster`]: a downgrade in progress, as JSON (from 3.5).
 pub const CLUSTER_DOWNGRADE: &[u8] = b"downgrade";
 /// In [`Bucket::Auth`]: one byte, 1 when auth is on.
 pub const AUTH_ENABLED: &[u8] = b"authEnabled";

@@ -104,7 +104,7 @@ impl Segment {
         plain.first().map(|record| record.revision).into_iter().chain(packed.first_revision()).min()
     }
 
-    /// The record at `revision` or the first behind it.
+    /// The record at `revision` or the first after it.
     pub fn at_or_after(&self, revision: Revision) -> Option<Record> {
         let Records { plain, packed } = &*self.records.read();
         let next = plain.get(plain.partition_point(|record| record.revision < revision));

@@ -5,14 +5,14 @@ use crate::format::MAX_DEPTH;
 use crate::page::{Kind, NodePage, Pages};
 use crate::root::Bucket;
 
-/// A position in a bucket. Hands out pairs that stay borrowed until the next call. Verifies each page that it enters.
+/// A position in a bucket. Hands out KVs that stay borrowed until the next call. Verifies each page that it enters.
 pub struct Cursor<'a> {
     bucket: Bucket<'a>,
     /// Pages from the root to a leaf, each with the element that is next (leaf) or that the page below belongs to.
     path: Vec<(NodePage<'a>, usize)>,
     /// Where to begin, until then.
     start: Option<Box<[u8]>>,
-    /// Pages that may still be read; a damaged file could lead through more than there are.
+    /// Pages that may still be read; a corrupt file could lead through more than there are.
     pages_left: u64,
 }
 
@@ -22,7 +22,7 @@ impl<'a> Cursor<'a> {
         Self { bucket, path: Vec::new(), start: Some(start.into()), pages_left }
     }
 
-    /// Returns the next pair, at first the one at or behind the start; `None` behind the last one, and again then.
+    /// Returns the next KV, at first the one at or after the start; `None` after the last one, and again then.
     ///
     /// # Errors
     /// [`crate::Error::Corrupt`] if a page on the way breaks the format.
@@ -39,7 +39,7 @@ impl<'a> Cursor<'a> {
         page.pair(*next - 1).map(Some)
     }
 
-    /// Returns the last pair of the bucket, whatever the start was; [`Cursor::next`] returns `None` afterwards.
+    /// Returns the last KV of the bucket, whatever the start was; [`Cursor::next`] returns `None` afterwards.
     ///
     /// # Errors
     /// As [`Cursor::next`].

@@ -61,7 +61,7 @@ pub struct Stats {
     pub txid: TxId,
     /// Bytes in a page.
     pub page_size: u32,
-    /// The first page never allocated; times `page_size` etcd's database size.
+    /// The first page never allocated. Multiplied by `page_size` it gives etcd's database size.
     pub high_water: PageId,
     /// Pages that the next commit may use.
     pub free_pages: u64,
@@ -131,7 +131,7 @@ impl Db {
     /// Opens the file, or creates it if it is missing or its creation was interrupted.
     ///
     /// Reads and checks every page of the trees once, which also tells the free pages, and calls
-    /// `visit(bucket, key, value)` for every pair, in order (contract C22). Yields now and then.
+    /// `visit(bucket, key, value)` for every KV, in order (contract C22). Yields now and then.
     ///
     /// # Errors
     /// [`Error::Disk`], with [`vfs::ErrorKind::Locked`] if another program has the file open; [`Error::NotBolt`],
@@ -417,7 +417,7 @@ impl Db {
     ///
     /// # Errors
     /// [`Error::PairSize`] and [`Error::NoSuchBucket`] for what the batch asks for: nothing happened then. After any
-    /// other error every later commit is refused with [`Error::Unusable`]; the same holds if the future is dropped.
+    /// other error every later commit is rejected with [`Error::Unusable`]; the same holds if the future is dropped.
     pub async fn commit(&mut self, cx: &Cx, batch: Batch) -> Result<Root> {
         self.commit_with(cx, batch, None, Durability::Fsync).await
     }

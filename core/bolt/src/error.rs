@@ -13,7 +13,7 @@ pub enum Error {
     /// the disk.
     #[error(transparent)]
     Disk(#[from] vfs::Error),
-    /// Neither meta page is valid: not a bolt file, or one damaged at its start.
+    /// Neither meta page is valid: not a bolt file, or one that is corrupt at its start.
     #[error("{path}: no valid meta page: {what}", path = path.display())]
     NotBolt {
         /// The file.

@@ -38,7 +38,7 @@ pub(crate) const PAGE_SIZES: std::ops::RangeInclusive<u32> = 512..=1 << 20;
 pub(crate) const PAGE_HEADER_LEN: usize = 16;
 /// Length of an element's fixed part, in leaf and branch pages alike.
 pub(crate) const ELEMENT_LEN: usize = 16;
-/// Length of a bucket's descriptor; an inline bucket has its page behind it.
+/// Length of a bucket's descriptor; an inline bucket has its page after it.
 pub(crate) const BUCKET_HEADER_LEN: usize = 16;
 
 pub(crate) const FLAG_BRANCH: u16 = 0x01;
@@ -89,7 +89,7 @@ pub(crate) struct PageHeader {
     pub id: PageId,
     pub flags: u16,
     pub count: u16,
-    /// Pages that the page owns behind its first one.
+    /// Pages that the page owns after its first one.
     pub overflow: u32,
 }
 

@@ -5,9 +5,9 @@
 //!
 //! **Format.** Pages 0 and 1 hold the meta of the two newest transactions, each guarded by a checksum; the valid one
 //! with the higher transaction id counts. All other pages belong to a tree (branch and leaf pages, an element too
-//! large for its page overflows into pages behind it), to a stored list of free pages, or are free. The root tree
+//! large for its page overflows into pages after it), to a stored list of free pages, or are free. The root tree
 //! maps bucket names to the roots of their trees; a small bucket lies inline in its descriptor. We never store a list
-//! of free pages: as in etcd it is found again when the file is opened, in the same pass that hands every pair to the
+//! of free pages: as in etcd it is found again when the file is opened, in the same pass that hands every KV to the
 //! caller (contract C22).
 //!
 //! **A commit** merges a sorted batch into the tree from the leaves up. Every page it changes gets a new place; the old
@@ -15,7 +15,7 @@
 //! New pages are durable before the meta that points at them is written (contract C1).
 //!
 //! **Never trusted:** the bytes of a file. Offsets, counts, page ids and depths are checked where they are used, and a
-//! walk visits no page twice, so a damaged file is an error and never a panic, a hang or an unbounded allocation
+//! walk visits no page twice, so a corrupt file is an error and never a panic, a hang or an unbounded allocation
 //! (contract C18).
 //!
 //! **Checksums.** A file opened by [`Db::open_checksummed`] has a checksum for every live page. Opening, commits, cursors,

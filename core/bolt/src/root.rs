@@ -56,7 +56,7 @@ pub(crate) enum Place {
 pub struct Report {
     /// Number of buckets.
     pub buckets: u64,
-    /// Number of pairs in all buckets.
+    /// Number of KVs in all buckets.
     pub pairs: u64,
     /// Pages that trees, the metas and a stored list of free pages use.
     pub used_pages: u64,
@@ -113,7 +113,7 @@ impl Root {
         self.state.meta.high_water
     }
 
-    /// The high-water mark in bytes: etcd's database size, and the length of an [`Image`]. The file may be longer.
+    /// The high-water mark in bytes: it gives etcd's database size, and the length of an [`Image`]. The file may be longer.
     pub fn size_bytes(&self) -> u64 {
         self.state
             .meta
@@ -251,7 +251,7 @@ impl BucketRoot {
 }
 
 impl Default for BucketRoot {
-    /// A bucket without pairs.
+    /// A bucket without KVs.
     fn default() -> Self {
         let header = PageHeader { id: PageId(0), flags: FLAG_LEAF, count: 0, overflow: 0 };
         let mut descriptor = vec![0; BUCKET_HEADER_LEN + PAGE_HEADER_LEN];
@@ -260,7 +260,7 @@ impl Default for BucketRoot {
     }
 }
 
-/// A named tree of pairs in a [`Root`].
+/// A named tree of KVs in a [`Root`].
 #[derive(Clone, Copy)]
 pub struct Bucket<'a> {
     pages: &'a Pages,
@@ -324,7 +324,7 @@ impl<'a> Bucket<'a> {
         Err(page.corrupt(format!("deeper than {MAX_DEPTH} pages")))
     }
 
-    /// Returns a cursor before the first pair whose key is not below `start`; empty: before the first of all.
+    /// Returns a cursor before the first KV whose key is not below `start`; empty: before the first of all.
     pub fn cursor(&self, start: &[u8]) -> Cursor<'a> {
         Cursor::new(*self, start)
     }

@@ -10,15 +10,15 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use std::collections::VecDeque;
 use types::Revision;
 
-/// The answer to a range read: all fields of `RangeResponse` behind its header.
+/// The response to a range read: all fields of `RangeResponse` after its header.
 #[derive(Clone, Debug, Default)]
 pub struct RangeAnswer {
     pub(crate) pairs: Pairs,
-    /// Behind `pairs`, if only keys are wanted.
+    /// After `pairs`, if only keys are wanted.
     pub(crate) packed: PackedKeys,
-    /// Behind `pairs`, if values are wanted too.
+    /// After `pairs`, if values are wanted too.
     pub(crate) unread: Unread,
-    /// More than `limit` pairs matched.
+    /// More than `limit` KVs matched.
     pub more: bool,
     /// Keys in the range, whatever limit and filters say.
     pub count: i64,
@@ -41,7 +41,7 @@ impl RangeAnswer {
         self.encode_tail(out);
     }
 
-    /// Takes the next part of what [`RangeAnswer::encode_body`] would append, of about [`PIECE_BYTES`]; `None` behind the
+    /// Takes the next part of what [`RangeAnswer::encode_body`] would append, of about [`PIECE_BYTES`]; `None` after the
     /// last. `view` is any that has the records: the one that was read, or a later one that is not compacted above the
     /// revision of the read.
     ///
@@ -60,7 +60,7 @@ impl RangeAnswer {
         view.data.fetch_for(&next_batch(places.clone(), usize::MAX, PIECE_BYTES).0, || ahead(places))
     }
 
-    /// As [`RangeAnswer::next_piece`], of an answer that needs no records.
+    /// As [`RangeAnswer::next_piece`], of a response that needs no records.
     pub fn next_copied(&mut self) -> Option<Bytes> {
         if self.pairs.is_empty() {
             self.packed.take_piece(&mut self.pairs);
@@ -94,7 +94,7 @@ impl RangeAnswer {
         self.packed.is_empty() && self.unread.is_empty()
     }
 
-    /// Whether pairs are left that have to be read from a view.
+    /// Whether KVs are left that have to be read from a view.
     pub fn needs_records(&self) -> bool {
         !self.unread.is_empty()
     }
@@ -138,7 +138,7 @@ pub(crate) struct Pairs {
     open: BytesMut,
     /// Bytes in all pieces.
     len: usize,
-    /// Stored pairs get field 3 instead, as in a `DeleteRangeResponse`.
+    /// Stored KVs get field 3 instead, as in a `DeleteRangeResponse`.
     pub are_deleted: bool,
 }
 
@@ -156,14 +156,14 @@ impl Pairs {
         self.open.reserve(left.min(PIECE_BYTES + PIECE_BYTES / 8));
     }
 
-    /// Appends a pair as it is stored.
+    /// Appends a KV as it is stored.
     pub fn push_stored(&mut self, value: &[u8]) {
         let len = field_len(value.len());
         let field = if self.are_deleted { 3 } else { 2 };
         put_stored(field, self.room(len), value);
     }
 
-    /// Appends a pair that consists of a head with tag and length, a key, and the fields behind that.
+    /// Appends a KV that consists of a head with tag and length, a key, and the fields after that.
     pub fn push_parts(&mut self, head: &Short, key: SplitKey<'_>, tail: &Short) {
         let out = self.room(head.len() + key.len() + tail.len());
         head.append_to(out);
@@ -184,7 +184,7 @@ impl Pairs {
     }
 }
 
-/// Pairs of which only place and length are known, in the order of the answer.
+/// KVs of which only place and length are known, in the order of the response.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unread {
     places: VecDeque<Place>,
@@ -265,7 +265,7 @@ impl Unread {
         Self { places: places.into(), len, largest }
     }
 
-    /// Reads the next pairs, about [`PIECE_BYTES`].
+    /// Reads the next KVs, about [`PIECE_BYTES`].
     fn read_piece(&mut self, view: &View, pairs: &mut Pairs) -> Result<()> {
         pairs.begin_piece(self.len);
         let before = pairs.len();

@@ -20,34 +20,34 @@ pub struct RangeChunks {
     revision: i64,
     /// Whether the read cannot restart after a compaction: the request named its revision, or a chunk was already returned.
     is_explicit: bool,
-    /// Pairs that the answer may have.
+    /// KVs that the response may have.
     limit: usize,
     /// Keys in the range, as far as it was read.
     count: usize,
-    /// Pairs of all chunks, the open one included.
+    /// KVs of all chunks, the open one included.
     taken: usize,
-    /// Pairs of the open chunk.
+    /// KVs of the open chunk.
     in_chunk: usize,
     /// Records that are to be copied into the open chunk.
     places: VecDeque<Place>,
     pairs: Pairs,
-    /// The first pair of the next chunk: the open one is not the last.
+    /// The first KV of the next chunk: the open one is not the last.
     ahead: Option<(Bytes, Found)>,
 }
 
 /// How large a chunk may become.
 #[derive(Clone, Copy, Debug)]
 pub struct ChunkLimits {
-    /// Pairs in it, at least one.
+    /// KVs in it, at least one.
     pub keys: usize,
     /// The size in bytes at which a chunk ends. Its last KV may exceed it.
     pub bytes: usize,
 }
 
-/// A part of an answer.
+/// A part of a response.
 #[derive(Clone, Debug)]
 pub enum RangeChunk {
-    /// Pairs only; more follow.
+    /// KVs only; more follow.
     Pairs(RangeAnswer),
     /// The last KVs, with `count` and `more` of the whole response.
     Last(RangeAnswer),
@@ -144,7 +144,7 @@ impl RangeChunks {
         view.check_not_compacted(self.revision, self.is_explicit)
     }
 
-    /// Adds a pair to the open chunk.
+    /// Adds a KV to the open chunk.
     fn add(&mut self, key: SplitKey<'_>, found: &Found) -> Result<()> {
         self.taken += 1;
         self.in_chunk += 1;

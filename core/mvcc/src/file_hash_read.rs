@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 pub struct FileHashRead {
     root: bolt::Root,
     hash: DbHash,
-    /// The buckets that are not done, the one under way first.
+    /// The buckets that are not done, the one in progress first.
     buckets: VecDeque<Vec<u8>>,
     /// Where to go on in it; none before its first record.
     next: Option<Vec<u8>>,

@@ -8,7 +8,7 @@ use crate::{Error, Result};
 use std::ops::ControlFlow;
 use types::Revision;
 
-/// The answer of HashKV.
+/// The response of HashKV.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashAnswer {
     /// CRC-32C of the history; see [`HashKv`].

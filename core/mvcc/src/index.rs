@@ -75,7 +75,7 @@ impl Index {
         self.live_keys.load(Ordering::Relaxed)
     }
 
-    /// Tells whether there is no key at all.
+    /// Whether there is no key at all.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -5,7 +5,7 @@ use crate::index::{Found, SplitKey};
 use bytes::BytesMut;
 use std::collections::VecDeque;
 
-/// A pair without its value, as the index knows it.
+/// A KV without its value, as the index knows it.
 pub(crate) struct KeyPair<'a> {
     key: SplitKey<'a>,
     /// Its other fields, encoded.
@@ -44,7 +44,7 @@ impl<'a> KeyPair<'a> {
     }
 }
 
-/// Pairs in the order of an answer. A beginning that several keys share is kept once, so a pair takes some 30 bytes where
+/// KVs in the order of a response. A beginning that several keys share is kept once, so a KV takes some 30 bytes where
 /// one that is sent has a hundred.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PackedKeys {
@@ -52,16 +52,16 @@ pub(crate) struct PackedKeys {
     blocks: VecDeque<BytesMut>,
     /// Bytes read of the first block.
     read: usize,
-    /// The shared beginning of the pairs that are pushed, and of those that are read.
+    /// The common prefix of the KVs that are pushed, and of those that are read.
     pushed: Vec<u8>,
     taken: Vec<u8>,
-    /// Bytes that the pairs take when they are sent.
+    /// Bytes that the KVs take when they are sent.
     encoded_len: usize,
     /// Of the blocks, until the first is read.
     held_bytes: usize,
 }
 
-/// In the place of a pair's number of bytes: a shared beginning follows.
+/// In the place of a KV's number of bytes: a common prefix follows.
 const SHARED: u8 = 0;
 
 impl PackedKeys {
@@ -69,7 +69,7 @@ impl PackedKeys {
         self.blocks.is_empty()
     }
 
-    /// Bytes that the pairs take when they are sent.
+    /// Bytes that the KVs take when they are sent.
     pub fn encoded_len(&self) -> usize {
         self.encoded_len
     }
@@ -97,7 +97,7 @@ impl PackedKeys {
             block.extend_from_slice(shared);
         }
         let mut head = Short::default();
-        // Never 0: a pair has a revision.
+        // Never 0: a KV has a revision.
         head.push(pair.numbers.len as u8);
         head.push_varint(rest.len() as u64);
         head.append_to(block);
@@ -107,7 +107,7 @@ impl PackedKeys {
         self.encoded_len += field_len(pair.message_len());
     }
 
-    /// Moves the next pairs to `pairs`, until those have [`PIECE_BYTES`].
+    /// Moves the next KVs to `pairs`, until those have [`PIECE_BYTES`].
     pub fn take_piece(&mut self, pairs: &mut Pairs) {
         pairs.begin_piece(self.encoded_len);
         let before = pairs.len();
@@ -154,7 +154,7 @@ fn take_varint(left: &mut &[u8]) -> usize {
 /// The size at which a block of packed keys ends. Its last KV may exceed it.
 const BLOCK_BYTES: usize = 32 << 10;
 
-/// A few bytes, put together on the stack: a long answer has millions of them.
+/// A few bytes, put together on the stack: a long response has millions of them.
 pub(crate) struct Short {
     /// Room for four numbers of 64 bits, each with its tag.
     bytes: [u8; 48],

@@ -25,7 +25,7 @@ enum Plan {
     Whole,
 }
 
-/// A range read under way. Each [`RangeRead::step`] handles a bounded number of keys and bytes (contract C9).
+/// A range read in progress. Each [`RangeRead::step`] handles a bounded number of keys and bytes (contract C9).
 pub struct RangeRead {
     view: View,
     request: RangeRequest,
@@ -34,9 +34,9 @@ pub struct RangeRead {
     is_explicit: bool,
     plan: Plan,
     limit: usize,
-    /// Pairs to be sorted, or those of which only the keys are wanted.
+    /// KVs to be sorted, or those of which only the keys are wanted.
     found: Vec<(Bytes, Found)>,
-    /// Records to be copied, in the order of the answer.
+    /// Records to be copied, in the order of the response.
     places: Vec<Place>,
     pairs: Pairs,
     packed: PackedKeys,
@@ -46,7 +46,7 @@ pub struct RangeRead {
     count: usize,
     /// KVs that have passed the filters so far, before the limit is applied.
     matched: usize,
-    /// Pairs that a long read will gather, known before it allocates for them; 0 if they were not counted.
+    /// KVs that a long read will gather, known before it allocates for them; 0 if they were not counted.
     expected: usize,
     /// Bytes of keys and values that were copied to be sorted.
     sorted_bytes: usize,
@@ -57,13 +57,13 @@ enum Phase {
     Index,
     /// Counts the keys that the index phase has not reached.
     Count(Box<Scan>),
-    /// Gives each of the `left` pairs its rank.
+    /// Gives each of the `left` KVs its rank.
     Rank {
         sort: Sort,
         left: std::vec::IntoIter<(Bytes, Found)>,
     },
     Merge(Sort),
-    /// Writes pairs without values.
+    /// Writes KVs without values.
     Keys {
         next: usize,
     },
@@ -163,14 +163,14 @@ impl RangeRead {
         self.advance(&mut Budget::new(keys))
     }
 
-    /// Goes on until `budget` is spent. Returns the answer at the end.
+    /// Continues until `budget` is spent. Returns the response at the end.
     ///
     /// # Errors
     /// [`Error::Compacted`] or [`Error::Overtaken`] if a compaction has passed the read's revision; [`Error::Backend`] if a record cannot
     /// be read.
     ///
     /// # Panics
-    /// If it has ended, with an answer or an error.
+    /// If it has ended, with a response or an error.
     pub fn advance(&mut self, budget: &mut Budget) -> Result<Option<RangeAnswer>> {
         assert!(!matches!(self.phase, Phase::Done), "a read that has ended is not stepped");
         while !budget.is_spent() {
@@ -264,7 +264,7 @@ impl RangeRead {
     fn keep_best(&mut self) {
         let Some(limit) = self.best_max().filter(|limit| self.found.len() > *limit) else { return };
         let (target, direction) = (self.request.sort_target(), self.direction());
-        // Stable: equal pairs stay in key order.
+        // Stable: equal KVs stay in key order.
         self.found.sort_by(|(_, a), (_, b)| {
             let ascending = number_of(target, a).cmp(&number_of(target, b));
             if direction == Direction::Ascending { ascending } else { ascending.reverse() }
@@ -282,7 +282,7 @@ impl RangeRead {
         if rest.is_done() { Phase::Index } else { Phase::Count(rest) }
     }
 
-    /// One step through the index, for an answer that has pairs. Returns the number of keys and bytes handled.
+    /// One step through the index, for a response that has KVs. Returns the number of keys and bytes handled.
     fn gather(&mut self, keys_max: usize) -> (usize, usize) {
         let wanted = match (self.limit, self.plan) {
             (0, _) | (_, Plan::Whole) => usize::MAX,
@@ -384,7 +384,7 @@ impl RangeRead {
         Ok(Phase::Merge(sort))
     }
 
-    /// Pairs in the answer.
+    /// KVs in the response.
     fn wanted(&self) -> usize {
         if self.limit == 0 { self.matched } else { self.limit.min(self.matched) }
     }
@@ -446,7 +446,7 @@ impl RangeRead {
     }
 }
 
-/// Adds a pair as it is sent, or packs it once `copied_max` bytes are copied.
+/// Adds a KV as it is sent, or packs it once `copied_max` bytes are copied.
 fn add_key(pair: &KeyPair<'_>, pairs: &mut Pairs, packed: &mut PackedKeys, copied_max: usize) {
     if pairs.len() < copied_max { pair.append_to(pairs) } else { packed.push(pair) }
 }
@@ -467,7 +467,7 @@ fn passes(request: &RangeRequest, found: &Found) -> bool {
         && within(found.created.main, request.min_create_revision, request.max_create_revision)
 }
 
-/// Decodes a stored pair.
+/// Decodes a stored KV.
 pub(crate) fn decode(data: &backend::Data, found: &Found, value: Bytes) -> Result<KeyValue> {
     KeyValue::decode(value).map_err(|error| Error::bad_record(data, found.modified, error.to_string()))
 }
@@ -491,9 +491,9 @@ fn plan(request: &RangeRequest) -> Plan {
 
 /// Bytes of values after which a step of a read ends. The last value may exceed the limit.
 pub const STEP_BYTES_MAX: usize = 256 << 10;
-/// A read that has gathered this many pairs counts the rest, instead of growing by reallocation.
+/// A read that has gathered this many KVs counts the rest, instead of growing by reallocation.
 const COUNTED_FROM: usize = 4096;
-/// Beyond this limit, sorting the best pairs again in each step would cost more than the step.
+/// Beyond this limit, sorting the best KVs again in each step would cost more than the step.
 const BEST_MAX: usize = 2000;
 /// Keys in a step of [`RangeRead::run`].
 const RUN_STEP_KEYS: usize = 1000;

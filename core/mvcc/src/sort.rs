@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
 
-/// What pairs are ordered by.
+/// What KVs are ordered by.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     Number(i64),
@@ -20,12 +20,12 @@ pub(crate) enum Direction {
     Descending,
 }
 
-/// A sort under way. Pairs of equal rank keep their order in both directions, as in Go for lists of up to twelve; beyond,
+/// A sort in progress. KVs of equal rank keep their order in both directions, as in Go for lists of up to twelve; beyond,
 /// Go promises nothing.
 pub(crate) struct Sort {
     direction: Direction,
     runs: Vec<std::vec::IntoIter<Ranked>>,
-    /// The next pair of each run that is not at its end.
+    /// The next KV of each run that is not at its end.
     heads: BinaryHeap<Head>,
     taken: usize,
 }
@@ -36,7 +36,7 @@ struct Ranked {
     pair: (Bytes, Found),
 }
 
-/// The memory that a pair takes in a sort, without its key and value.
+/// The memory that a KV takes in a sort, without its key and value.
 pub(crate) const RANKED_BYTES: usize = size_of::<Ranked>();
 
 struct Head {
@@ -64,7 +64,7 @@ impl Sort {
         self.runs.push(run);
     }
 
-    /// The next pair in order; `None` at the end. Only once everything is taken.
+    /// The next KV in order; `None` at the end. Only once everything is taken.
     pub fn next(&mut self) -> Option<(Bytes, Found)> {
         let mut head = self.heads.peek_mut()?;
         let ranked = match self.runs[head.run].next() {

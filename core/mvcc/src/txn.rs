@@ -27,7 +27,7 @@ pub struct Store {
 /// Operation counters since the store was opened, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Pairs written.
+    /// KVs written.
     pub puts: u64,
     /// Range deletions, including those that matched no key.
     pub deletes: u64,
@@ -65,7 +65,7 @@ pub struct PutDone {
     pub previous: Option<Bytes>,
 }
 
-/// A key that was deleted, and its encoded pair if asked for.
+/// A key that was deleted, and its encoded KV if asked for.
 pub type Deleted = (Bytes, Option<Bytes>);
 
 /// Keys scanned per index step of `WriteTxn::delete_range`.
@@ -123,7 +123,7 @@ impl Store {
         }
     }
 
-    /// Starts a compaction at `revision`: from here on reads below it are refused. The index part follows in steps.
+    /// Starts a compaction at `revision`: from here on reads below it are rejected. The index part follows in steps.
     ///
     /// # Errors
     /// [`Error::Compacted`] at or below the compacted revision, [`Error::FutureRevision`] above the current one.
@@ -232,11 +232,11 @@ impl WriteTxn<'_> {
         Ok(self.data.value(found.modified)?)
     }
 
-    /// Writes a pair.
+    /// Writes a KV.
     ///
     /// # Errors
     /// [`Error::KeyNotFound`] before anything is changed if value or lease are to be kept and there is no key;
-    /// [`Error::Backend`] if the present pair cannot be read.
+    /// [`Error::Backend`] if the present KV cannot be read.
     pub fn put(&mut self, put: Put) -> Result<PutDone> {
         let found = self.find(&put.key);
         let keeps = put.keeps_value || put.keeps_lease;
@@ -286,10 +286,10 @@ impl WriteTxn<'_> {
         Ok(done)
     }
 
-    /// Deletes the live keys of `range` and returns them in order, with their encoded pairs if `wants_previous`.
+    /// Deletes the live keys of `range` and returns them in order, with their encoded KVs if `wants_previous`.
     ///
     /// # Errors
-    /// [`Error::Backend`] if a pair cannot be read. Some are deleted by then: nothing of the transaction may become durable.
+    /// [`Error::Backend`] if a KV cannot be read. Some are deleted by then: nothing of the transaction may become durable.
     pub fn delete_range(&mut self, range: &KeyRange, wants_previous: bool) -> Result<Vec<Deleted>> {
         let mut scan = self.begin_delete(range.clone(), wants_previous);
         let mut deleted = Vec::new();

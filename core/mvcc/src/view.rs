@@ -171,7 +171,7 @@ impl View {
         self.index.get(key, self.revision)
     }
 
-    /// The pair of a found key, decoded.
+    /// The KV of a found key, decoded.
     ///
     /// # Errors
     /// [`Error::Backend`] if it cannot be read, [`Error::BadRecord`] if it does not decode.

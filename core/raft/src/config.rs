@@ -61,13 +61,13 @@ pub struct Restored {
     pub conf_state: ConfState,
     /// The entry before `entries`, from the newest valid snapshot record; (0, 0) if there is none.
     pub snapshot: (Term, LogIndex),
-    /// Entries behind the snapshot, without gaps.
+    /// Entries after the snapshot, without gaps.
     pub entries: Vec<Entry>,
     /// Entries up to here are reflected in the state machine.
     pub applied: LogIndex,
 }
 
-/// Why an input is refused.
+/// Why an input is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The log does not fit the hard state, the snapshot, the applied index, or what a leader says is committed. The
@@ -86,7 +86,7 @@ pub enum Error {
     /// A message that no correct member would send.
     #[error("malformed message: {0}")]
     Malformed(&'static str),
-    /// An answer from a member outside of the configuration.
+    /// A response from a member outside of the configuration.
     #[error("response from {0}, which is not a member")]
     UnknownMember(MemberId),
 }
@@ -139,7 +139,7 @@ pub struct Persist {
     pub hard_state: Option<HardState>,
     /// A snapshot to put in place of log and state machine.
     pub snapshot: Option<Snapshot>,
-    /// New entries. The first may replace one that was persisted before, with all behind it.
+    /// New entries. The first may replace one that was persisted before, with all after it.
     pub entries: Vec<Entry>,
     /// Whether an fsync must precede the completion. If not, at most the commit index has changed, which a crash may safely lose.
     pub must_sync: bool,

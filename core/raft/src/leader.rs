@@ -34,7 +34,7 @@ impl Raft {
         }
     }
 
-    /// Steps down if no majority was heard from since the last time.
+    /// Steps down if no quorum was heard from since the last time.
     fn check_quorum(&mut self) {
         if !self.tracker.is_quorum_active() {
             self.record(EventKind::QuorumLost);
@@ -325,7 +325,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Commits what a majority holds, if it is of this term: an older entry could still be replaced.
+    /// Commits what a quorum holds, if it is of this term: an older entry could still be replaced.
     fn maybe_commit(&mut self) -> bool {
         self.log.maybe_commit(EntryId { term: self.term, index: self.tracker.committed() })
     }
@@ -481,7 +481,7 @@ enum Empty {
     Skip,
 }
 
-/// Refuses what no leader can append: unknown kinds, and changes that cannot be read.
+/// Rejects what no leader can append: unknown kinds, and changes that cannot be read.
 fn check_proposal(entry: &Entry) -> Result<(), Error> {
     match EntryType::try_from(entry.r#type) {
         Ok(EntryType::EntryNormal) => Ok(()),

@@ -16,7 +16,7 @@
 //! Members use [`Raft::enable_pipelining`], which batches messages and lifts that limit.
 //!
 //! Configurations are changed by one member at a time. Joint configurations have their place in the format and in
-//! `tracker.rs`, and are refused: etcd never makes one.
+//! `tracker.rs`, and are rejected: etcd never makes one.
 
 mod bootstrap;
 mod config;

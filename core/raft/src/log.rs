@@ -41,7 +41,7 @@ struct Batch {
 /// - `start.index <= durable <= persisting <= last`, and `applying <= durable` unless pipelined;
 /// - `entries` are the indices `cached_first..=last` without a gap, and `cached_first <= durable + 1`: only what is
 ///   durable is evicted (contract C16);
-/// - `terms` has the first index of every run of one term behind `start`, ascending in both;
+/// - `terms` has the first index of every run of one term after `start`, ascending in both;
 /// - `conf_changes` are the indices of configuration changes in `applied + 1..=last`, ascending.
 #[derive(Debug)]
 pub(crate) struct Log {
@@ -73,7 +73,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// A log behind `start`, holding `entries`, all durable. `applied` entries are in the state machine.
+    /// A log after `start`, holding `entries`, all durable. `applied` entries are in the state machine.
     ///
     /// # Errors
     /// [`Error::BrokenLog`] if the entries have gaps, their terms fall, or an index is out of order.
@@ -191,7 +191,7 @@ impl Log {
         runs.map(|run| (run.index, run.term)).collect()
     }
 
-    /// The position of the run that holds `index`, which must be behind `start`.
+    /// The position of the run that holds `index`, which must be after `start`.
     fn run_of(&self, index: u64) -> usize {
         // Nearly always the newest.
         if self.terms.back().is_some_and(|run| run.index <= index) {
@@ -233,7 +233,7 @@ impl Log {
         EntryId { term: 0, index: index - 1 }
     }
 
-    /// Appends entries behind the last one, or in place of those from the first one's index on.
+    /// Appends entries after the last one, or in place of those from the first one's index on.
     ///
     /// # Errors
     /// [`Error::BrokenLog`] if a committed entry would be replaced.
@@ -251,7 +251,7 @@ impl Log {
         Ok(())
     }
 
-    /// Appends one entry; its index is the one behind the last and its term not below the last one's.
+    /// Appends one entry; its index is the one after the last and its term not below the last one's.
     pub fn push(&mut self, entry: Entry) {
         let last = self.last_id();
         assert_eq!(entry.index, last.index + 1, "the log has no gaps");

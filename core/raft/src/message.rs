@@ -10,7 +10,7 @@ pub(crate) fn message(kind: MessageType, to: u64) -> Message {
     Message { r#type: kind as i32, to, ..Message::default() }
 }
 
-/// Whether only a member itself makes such messages; from others they are refused.
+/// Whether only a member itself makes such messages; from others they are rejected.
 pub(crate) fn is_local(kind: MessageType) -> bool {
     matches!(
         kind,

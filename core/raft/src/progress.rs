@@ -28,7 +28,7 @@ pub struct Progress {
     pub sent_commit: u64,
     /// How entries are sent.
     pub state: ProgressState,
-    /// The index of the snapshot under way; 0 if there is none.
+    /// The index of the snapshot in flight; 0 if there is none.
     pub pending_snapshot: u64,
     /// It was heard from since the last check of the quorum.
     pub is_recently_active: bool,
@@ -38,7 +38,7 @@ pub struct Progress {
     pub is_learner: bool,
     /// Entries for it are being read from disk.
     pub waits_for_disk: bool,
-    /// Messages under way.
+    /// Messages in flight.
     pub inflights: Inflights,
 }
 
@@ -125,7 +125,7 @@ impl Progress {
         true
     }
 
-    /// Takes a rejection of the entries behind `rejected`; the logs agree at most up to `hint`. False if it is old.
+    /// Takes a rejection of the entries after `rejected`; the logs agree at most up to `hint`. False if it is old.
     pub(crate) fn reject(&mut self, rejected: u64, hint: u64) -> bool {
         if self.state == ProgressState::Replicate {
             if rejected <= self.matched {
@@ -133,7 +133,7 @@ impl Progress {
             }
             self.next = self.matched + 1;
         } else {
-            // While probing only the answer to the last message counts.
+            // While probing only the response to the last message counts.
             if self.next - 1 != rejected {
                 return false;
             }
@@ -145,7 +145,7 @@ impl Progress {
     }
 }
 
-/// How much may be under way to one member.
+/// How much may be in flight to one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InflightLimits {
     /// Messages.
@@ -167,7 +167,7 @@ impl Inflights {
         Self { limits, messages: VecDeque::new(), bytes: 0 }
     }
 
-    /// Messages under way.
+    /// Messages in flight.
     pub fn count(&self) -> usize {
         self.messages.len()
     }

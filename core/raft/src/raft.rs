@@ -300,7 +300,7 @@ impl Raft {
         self.propose_entry(EntryType::EntryNormal, data)
     }
 
-    /// Proposes what a leader decided in `term`; it is never passed on (contract C15).
+    /// Proposes what a leader decided in `term`; it is never forwarded (contract C15).
     ///
     /// # Errors
     /// [`Error::NoLeader`] if this member does not lead that term, or [`Error::TooMuchUncommitted`].
@@ -311,7 +311,7 @@ impl Raft {
         self.propose(data)
     }
 
-    /// Proposes a change of the configuration. While another one may be under way it becomes an empty entry.
+    /// Proposes a change of the configuration. While another one may be in flight it becomes an empty entry.
     ///
     /// # Errors
     /// As [`Raft::propose`].
@@ -496,7 +496,7 @@ impl Raft {
         self.evict();
     }
 
-    /// Changes the configuration by a committed change. One that was refused when it was applied is reported with
+    /// Changes the configuration by a committed change. One that was rejected when it was applied is reported with
     /// `node_id` 0.
     ///
     /// # Errors

@@ -15,10 +15,10 @@ pub(crate) struct ReadRequest {
     pub is_follower: bool,
 }
 
-/// Reads that wait for a majority to confirm the leader.
+/// Reads that wait for a quorum to confirm the leader.
 ///
 /// The reads of one term are numbered from 1; the number of the newest one travels in the heartbeats as eight bytes,
-/// little-endian, and comes back in the answers, which so confirm all reads up to it.
+/// little-endian, and comes back in the responses, which so confirm all reads up to it.
 ///
 /// Source: go.etcd.io/raft/v3 3.7; `docs/compat.md`.
 #[derive(Debug, Default)]
@@ -64,7 +64,7 @@ impl ReadQueue {
         self.acknowledged.iter().find(|(known, _)| *known == id).map_or(0, |(_, number)| *number)
     }
 
-    /// Takes the reads up to `number`, which a majority has confirmed, each with the index it may read at.
+    /// Takes the reads up to `number`, which a quorum has confirmed, each with the index it may read at.
     pub fn confirm(&mut self, number: u64) -> Vec<(u64, ReadRequest)> {
         let number = number.min(self.newest());
         if number <= self.confirmed {

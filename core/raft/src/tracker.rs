@@ -59,7 +59,7 @@ impl Tracker {
     }
 
     /// Changes the configuration; the last entry of the log is `last`. A change without a member (id 0) is one that
-    /// was refused when it was applied, and changes nothing.
+    /// was rejected when it was applied, and changes nothing.
     ///
     /// # Errors
     /// [`Error::Configuration`] if no voter would remain, or the type is unknown.
@@ -170,12 +170,12 @@ impl Tracker {
         values[rank]
     }
 
-    /// The last index that a majority of the voters holds.
+    /// The last index that a quorum of the voters holds.
     pub fn committed(&self) -> u64 {
         self.majority(|id| self.progress(id).map_or(0, |progress| progress.matched))
     }
 
-    /// Whether a majority of the voters was heard from.
+    /// Whether a quorum of the voters was heard from.
     pub fn is_quorum_active(&self) -> bool {
         self.count(|id| self.progress(id).map(|progress| progress.is_recently_active)) == VoteResult::Won
     }

@@ -11,7 +11,7 @@ pub(crate) const SECTOR_LEN: u64 = 512;
 pub(crate) struct Length {
     /// Bytes of the record.
     pub(crate) record: u64,
-    /// Zero bytes behind it, 0 to 7.
+    /// Zero bytes after it, 0 to 7.
     pub(crate) padding: u64,
 }
 

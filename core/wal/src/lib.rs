@@ -9,9 +9,9 @@
 //! type or length, which `bit_flip` checks by other means. Zero bytes after the last frame are
 //! space reserved for later.
 //!
-//! **Writing.** One call is one write, then at most one sync: [`Wal::save`] syncs iff there are entries or term or
-//! vote changed, as in etcd; a commit index alone waits for the next sync. Unlike etcd nothing is held back in a
-//! buffer. Past [`Options::segment_size_bytes`] the log goes on in a new segment, which gets its final name only
+//! **Writing.** One call is one write, then at most one fsync: [`Wal::save`] fsyncs iff there are entries or term or
+//! vote changed, as in etcd; a commit index alone waits for the next fsync. Unlike etcd nothing is held back in a
+//! buffer. Past [`Options::segment_size_bytes`] the WAL goes on in a new segment, which gets its final name only
 //! when its first records are durable.
 //!
 //! **Reading.** [`Wal::open`] is one pass. A frame that a crash cut short at the end of the last segment is dropped

@@ -37,7 +37,7 @@ impl Wanted {
     }
 }
 
-/// Where entries were overwritten before the log was opened.
+/// Where entries were overwritten before the WAL was opened.
 ///
 /// In Raft an index and a term identify an entry. But Go etcd's `--force-new-cluster` replaces the uncommitted entries by
 /// others of the same term, and only their position tells them apart.
@@ -95,7 +95,7 @@ pub(crate) async fn read_back(
     if let Some((_, position)) = known {
         names.drain(..position);
     }
-    // A long log has too many to open at once, and a read rarely passes the second.
+    // A long WAL has too many to open at once, and a read rarely passes the second.
     let (mut segments, mut wanted_segments) = (Vec::new(), SEGMENTS_AT_FIRST);
     loop {
         for name in names.iter().take(wanted_segments).skip(segments.len()) {

@@ -198,7 +198,7 @@ impl<'a> Reader<'a> {
         let Some(left_for_body) = left.checked_sub(WORD_LEN as u64) else {
             self.load(self.offset, left)?;
             if self.window.slice(self.offset, left).iter().all(|&byte| byte == 0) {
-                // Reserved space that is no multiple of a frame's alignment, or comes behind a frame without padding.
+                // Reserved space that is no multiple of a frame's alignment, or comes after a frame without padding.
                 return Ok(Frame::None);
             }
             let expected = format!("a length field of {WORD_LEN} bytes");

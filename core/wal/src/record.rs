@@ -17,7 +17,7 @@ pub(crate) enum Kind {
     State = 3,
     /// The running CRC so far; first in every segment.
     Crc = 4,
-    /// A snapshot that the log can start from.
+    /// A snapshot that the WAL can start from.
     Snapshot = 5,
 }
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use types::LogIndex;
 use vfs::{Disk, Workers};
 
-/// What a log holds from a snapshot on.
+/// What a WAL holds from a snapshot on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replay {
     /// The bytes of the first METADATA record. They are the same in every segment, also in those to come.
@@ -19,9 +19,9 @@ pub struct Replay {
     /// `metadata` decoded: member and cluster.
     pub node: walpb::Metadata,
     /// The last STATE, zero if there is none. Its commit index may be older than what was committed: a commit index
-    /// alone is not synced.
+    /// alone is not fsynced.
     pub hard_state: raftpb::HardState,
-    /// The entries behind the snapshot, consecutive, without those that were overwritten later.
+    /// The entries after the snapshot, consecutive, without those that were overwritten later.
     pub entries: Vec<raftpb::Entry>,
     /// Whether the WAL has a SNAPSHOT record of the requested snapshot. A server starts without one; Go's tools fail.
     pub snapshot_found: bool,
@@ -45,7 +45,7 @@ pub struct TornTail {
     pub copy: Option<PathBuf>,
 }
 
-/// Reads the log in `dir` from the snapshot `at` on, for tools: no lock, no repair.
+/// Reads the WAL in `dir` from the snapshot `at` on, for tools: no lock, no repair.
 ///
 /// # Errors
 /// [`Error::NoSegment`], [`Error::SnapshotMismatch`], [`Error::Corrupt`], [`Error::Disk`]. A torn end is no error.
@@ -118,7 +118,7 @@ pub(crate) fn replay(
     Ok((replay, end, overwrites))
 }
 
-/// The snapshots that the log in `dir` can be opened at, in the order written: all that the commit index of the last
+/// The snapshots that the WAL in `dir` can be opened at, in the order written: all that the commit index of the last
 /// STATE covers.
 ///
 /// A later one may belong to a commit that was lost in a crash; its `.snap` file does not count either. Tolerates a
@@ -224,7 +224,7 @@ fn snapshots_of_first(segments: &[Segment]) -> Result<(Vec<walpb::Snapshot>, Opt
 
 /// The records so far.
 ///
-/// Invariants: `entries` are consecutive from the one behind the snapshot; their terms do not decrease.
+/// Invariants: `entries` are consecutive from the one after the snapshot; their terms do not decrease.
 struct Collected {
     at_index: u64,
     at_term: u64,
@@ -349,7 +349,7 @@ impl Collected {
                     found_term,
                 });
             }
-            // Every log starts at index 0, so a snapshot there replaces nothing.
+            // Every WAL starts at index 0, so a snapshot there replaces nothing.
             if snapshot.index > 0
                 && !self.snapshot_found
                 && !is_backup

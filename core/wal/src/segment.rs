@@ -10,14 +10,14 @@ use vfs::{Cx, Disk, ErrorKind, File, LockKind, OpenMode};
 /// The name of a segment: `<sequence>-<first index>.wal`, both as 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SegmentName {
-    /// Counts the segments of a log from 0.
+    /// Counts the segments of a WAL from 0.
     pub sequence: u64,
     /// Entries from this index on are in this segment or a later one.
     pub first_index: LogIndex,
 }
 
 impl SegmentName {
-    /// The first segment of every log.
+    /// The first segment of every WAL.
     pub const FIRST: Self = Self { sequence: 0, first_index: LogIndex(0) };
 
     /// Parses a segment's file name; `None` for any other name. The sequence `u64::MAX` is rejected, so that the next cannot overflow.
@@ -42,7 +42,7 @@ fn parse_hex(digits: &str) -> Option<u64> {
 
 const SUFFIX: &str = ".wal";
 
-/// Whether `dir` holds a log: any name that ends in `.wal`. False if there is no such directory.
+/// Whether `dir` holds a WAL: any name that ends in `.wal`. False if there is no such directory.
 ///
 /// # Errors
 /// [`Error::Disk`] if the directory cannot be listed.
@@ -64,7 +64,7 @@ pub fn segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<SegmentName>> {
 /// `at`.
 ///
 /// # Errors
-/// [`Error::NoSegment`] if there is none, or one is missing behind it.
+/// [`Error::NoSegment`] if there is none, or one is missing after it.
 pub(crate) fn select(disk: &dyn Disk, dir: &Path, at: LogIndex) -> Result<Vec<SegmentName>> {
     let mut names = segments(disk, dir)?;
     let start = names.iter().rposition(|name| name.first_index <= at);
@@ -125,7 +125,7 @@ impl Segment {
     }
 }
 
-/// Takes the lock that keeps other processes from the log.
+/// Takes the lock that keeps other processes from the WAL.
 pub(crate) async fn lock(cx: &Cx, file: &Arc<dyn File>) -> Result<()> {
     cx.lock(file, LockKind::OpenFileDescription).await.map_err(|error| match error.kind {
         ErrorKind::Locked => Error::InUse { path: error.path },

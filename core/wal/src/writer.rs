@@ -19,7 +19,7 @@ use vfs::{Cx, Disk, ErrorKind, File, OpenMode};
 /// Where etcd starts a new segment, in bytes; it reserves as much for each.
 pub const DEFAULT_SEGMENT_SIZE_BYTES: u64 = 64_000_000;
 
-/// Settings of a log.
+/// Settings of a WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The space preallocated for a segment, and the size at which the next one is started.
@@ -32,7 +32,7 @@ impl Default for Options {
     }
 }
 
-/// A log open for writing, at its end.
+/// A WAL open for writing, at its end.
 ///
 /// Invariants:
 /// * `segments` is never empty, in order; all are locked by this process, the last one is written to.
@@ -268,7 +268,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Reads entries back. There are fewer than wanted if the log has fewer, and none if its first part is gone.
+    /// Reads entries back. There are fewer than wanted if the WAL has fewer, and none if its first part is gone.
     ///
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Disk`], or [`Error::NoSegment`] if the first entry is in none.
@@ -309,7 +309,7 @@ impl Wal {
     /// Stops at one that another process has locked. Returns the names removed.
     ///
     /// # Errors
-    /// [`Error::Disk`]; the log itself is unharmed.
+    /// [`Error::Disk`]; the WAL itself is unharmed.
     pub async fn purge(&mut self, cx: &Cx, keep: usize) -> Result<Vec<String>> {
         let names = segment::segments(&*self.disk, &self.dir)?;
         let surplus = if keep == 0 { 0 } else { names.len().saturating_sub(keep) };

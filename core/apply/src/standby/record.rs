@@ -22,7 +22,7 @@ pub struct Position {
     /// Its last entry in the primary's Raft log.
     #[prost(uint64, tag = 2)]
     pub index: u64,
-    /// The archive's hash of the log there.
+    /// The archive's hash of the Raft log there.
     #[prost(fixed64, tag = 3)]
     pub hash: u64,
     /// Its revision.

@@ -20,7 +20,7 @@ impl KeepSet {
         Self { revisions: revisions.into() }
     }
 
-    /// Tells whether `revision` is in the set.
+    /// Whether `revision` is in the set.
     pub fn contains(&self, revision: Revision) -> bool {
         self.revisions.binary_search(&revision).is_ok()
     }
@@ -30,7 +30,7 @@ impl KeepSet {
         self.revisions.len()
     }
 
-    /// Tells whether the set has no revision.
+    /// Whether the set has no revision.
     pub fn is_empty(&self) -> bool {
         self.revisions.is_empty()
     }
@@ -47,7 +47,7 @@ impl FromIterator<Revision> for KeepSet {
     }
 }
 
-/// A compaction of the index under way.
+/// A compaction of the index in progress.
 #[derive(Debug)]
 pub struct Compaction {
     at: i64,

@@ -291,7 +291,7 @@ impl Lives {
         self.older.iter().chain([&self.newest])
     }
 
-    /// Adds a generation behind the newest one, which has ended.
+    /// Adds a generation after the newest one, which has ended.
     fn begin(&mut self, generation: Generation) {
         self.older.push(std::mem::replace(&mut self.newest, generation));
     }

@@ -57,12 +57,12 @@ impl KeyRange {
         }
     }
 
-    /// Tells whether no key can be inside.
+    /// Whether no key can be inside.
     pub fn is_empty(&self) -> bool {
         matches!(self, Self::Span { start, end } if end <= start)
     }
 
-    /// Tells whether `key` is inside.
+    /// Whether `key` is inside.
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
             Self::Single(only) => key == only,

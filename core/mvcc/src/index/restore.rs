@@ -27,7 +27,7 @@ pub struct Record<'a> {
     pub len: u32,
 }
 
-/// The records do not come in revision order, so the bucket they were read from is damaged.
+/// The records do not come in revision order, so the bucket they were read from is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("record {revision} follows record {previous} in the key bucket")]
 pub struct OutOfOrder {

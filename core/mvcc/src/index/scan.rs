@@ -29,13 +29,13 @@ impl Scan {
         self.until.sub = changes - 1;
     }
 
-    /// Tells whether every key was looked at.
+    /// Whether every key was looked at.
     pub fn is_done(&self) -> bool {
         self.is_done
     }
 
     /// Looks at the next `keys_max` keys (at least one), dead ones included, and calls `visit` for each live one. A break ends
-    /// the step; the next one goes on behind that key. Returns the number of keys looked at.
+    /// the step; the next one goes on after that key. Returns the number of keys looked at.
     ///
     /// `visit` runs under a lock of the index: it must be short and must not call the index.
     pub fn step(

@@ -115,7 +115,7 @@ impl Tree {
         (seen, last.filter(|_| has_more))
     }
 
-    /// Counts the keys between two bounds that were alive at main revision `revision`, in steps: it stops behind a leaf when
+    /// Counts the keys between two bounds that were alive at main revision `revision`, in steps: it stops after a leaf when
     /// it has looked at `most` keys and leaves. Returns what it has looked at, the count, and the last key if more may follow.
     pub fn count(
         &self,
@@ -223,7 +223,7 @@ impl Tree {
         Some(change(leaf, at))
     }
 
-    /// Hands the next `keys_max` keys (at least one) behind `after` to `retain`, in order, and removes those that it
+    /// Hands the next `keys_max` keys (at least one) after `after` to `retain`, in order, and removes those that it
     /// returns false for. Returns the last one of them if more follow.
     pub fn retain(
         &self,
@@ -334,7 +334,7 @@ impl Directory {
         (branch + 1 < self.branches.len()).then_some(Place { branch: branch + 1, leaf: 0 })
     }
 
-    /// For the writer: the first leaf with keys behind a bound, and where they are.
+    /// For the writer: the first leaf with keys after a bound, and where they are.
     fn first_behind(&self, lower: Bound<&[u8]>) -> Option<(Place, Range<usize>)> {
         let mut place = match lower {
             Bound::Included(key) | Bound::Excluded(key) => self.find(key),

@@ -93,7 +93,7 @@ pub enum RestoreError {
     /// The file has no SHA-256 at its end: it is truncated, or was not made by `snapshot save`.
     #[error("snapshot missing hash but --skip-hash-check=false")]
     NoDigest,
-    /// The file was damaged after it was saved.
+    /// The file was corrupted after it was saved.
     #[error("expected sha256 {}, got {}", numbers(expected), numbers(found))]
     WrongDigest {
         /// The one at the end of the file.
@@ -101,7 +101,7 @@ pub enum RestoreError {
         /// That of the database.
         found: [u8; DIGEST_BYTES],
     },
-    /// The file is not the database of a member, or one that is damaged.
+    /// The file is not the database of a member, or one that is corrupt.
     #[error("{path} is not a valid snapshot: {reason}", path = path.display())]
     Unusable {
         /// The file.
