@@ -113,7 +113,7 @@ impl Root {
         self.state.meta.high_water
     }
 
-    /// The high-water mark in bytes: it gives etcd's database size, and the length of an [`Image`]. The file may be longer.
+    /// The high-water mark in bytes: etcd's database size, and the length of an [`Image`]. The file may be longer.
     pub fn size_bytes(&self) -> u64 {
         self.state
             .meta
