@@ -103,7 +103,7 @@ pub fn parse(
             });
         }
     };
-    if let Err(text) = limits::check_backup(&settings) {
+    if let Err(text) = limits::check(&settings, &mut notices) {
         return Err(reject(&text, notices, logging));
     }
     let mut config = Config::from_settings(settings, logging);

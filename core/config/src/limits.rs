@@ -1,26 +1,42 @@
 //! The values that oxetcd's own durations and sizes may have, from flag, environment and file alike.
 //!
-//! Go's flags have no entry here: they take what Go etcd takes.
+//! Go's flags have no entry here: they take what Go etcd takes. A value that a release accepted stays accepted, with a warning if it
+//! is unusual, unless it would destroy data.
 
-use crate::flag::Flag;
+use crate::flag::{Flag, Kind};
 use crate::go::GoDuration;
-use crate::settings::{Settings, Value};
+use crate::notice::Notice;
+use crate::settings::{Setting, Settings, Value};
 
-/// The range of one flag, in nanoseconds or in the flag's own unit. Zero is always within it.
+/// The usual range of one flag, in nanoseconds or in the flag's own unit. Zero is always within it.
 pub(crate) struct Limit {
     flag: &'static str,
     min: i64,
     max: i64,
-    /// The least number without a unit that a file may give for a duration. Smaller ones were more likely meant as seconds
-    /// or milliseconds.
+    /// The lower end of the range for a duration that a file gives without a unit, which means nanoseconds. Smaller numbers were
+    /// more likely meant as seconds or milliseconds.
     bare_min: i64,
+    rejects: Rejects,
     /// Completes "write ...".
     remedy: &'static str,
+}
+
+/// Which values outside the usual range stop the start. The others take effect, with a warning.
+#[derive(Clone, Copy)]
+enum Rejects {
+    None,
+    /// No release has accepted any.
+    All,
+    /// With `--backup-url`, those below [`BACKUP_INTERVAL_MIN`], and zero.
+    ShortInterval,
+    /// With `--backup-url`, the positive ones, which would delete the archive. A negative retention keeps everything.
+    ShortRetention,
 }
 
 const LIMITS: &[Limit] = &[
     Limit {
         flag: "scrub-interval",
+        rejects: Rejects::None,
         min: MILLISECOND,
         bare_min: 100 * MILLISECOND,
         remedy: "a duration of at least 1ms, such as 1m, or 0 to disable the scrub",
@@ -28,6 +44,7 @@ const LIMITS: &[Limit] = &[
     },
     Limit {
         flag: "scrub-bytes-per-second",
+        rejects: Rejects::None,
         min: 1024,
         remedy: "a whole number of bytes from 1024 up, such as 4194304 for 4 MiB, or 0 for no limit",
         ..ANY
@@ -46,6 +63,7 @@ const LIMITS: &[Limit] = &[
     },
     Limit {
         flag: "backup-max-lag",
+        rejects: Rejects::ShortInterval,
         min: 10 * MILLISECOND,
         max: 720 * HOUR,
         bare_min: 10 * MILLISECOND,
@@ -53,6 +71,7 @@ const LIMITS: &[Limit] = &[
     },
     Limit {
         flag: "backup-base-interval",
+        rejects: Rejects::ShortInterval,
         min: 100 * MILLISECOND,
         bare_min: SECOND,
         remedy: "a duration of at least 100ms, such as 12h",
@@ -60,6 +79,7 @@ const LIMITS: &[Limit] = &[
     },
     Limit {
         flag: "backup-retention",
+        rejects: Rejects::ShortRetention,
         min: SECOND,
         // A year in milliseconds is still less.
         bare_min: 60 * SECOND,
@@ -92,6 +112,7 @@ const LIMITS: &[Limit] = &[
     Limit { flag: "network-threads", min: 1, max: 256, remedy: "1 to 256, or 0 for the default", ..ANY },
     Limit {
         flag: "batch-interval",
+        rejects: Rejects::None,
         min: 10_000,
         max: 10 * SECOND,
         bare_min: 100_000,
@@ -104,31 +125,43 @@ impl Limit {
         LIMITS.iter().find(|limit| limit.flag == flag.name)
     }
 
-    /// Checks what became of `text`. The error gives cause and remedy.
-    pub fn check(&self, text: &str, parsed: Result<Value, String>) -> Result<Value, String> {
-        let amount = match parsed {
-            Ok(Value::Duration(GoDuration(amount)) | Value::Int(amount)) => amount,
-            Ok(Value::Uint(amount)) => i64::try_from(amount).unwrap_or(i64::MAX),
-            Ok(_) => 0,
-            Err(_) => return Err(self.rejection(self.unreadable(text))),
-        };
-        match amount {
-            0 => parsed,
-            ..0 if amount < self.min => Err(self.rejection("it is negative")),
-            _ if amount < self.min => Err(self.rejection("it is too small")),
-            _ if amount > self.max => Err(self.rejection("it is too large")),
-            _ => parsed,
-        }
+    /// The cause and remedy for a `text` that does not parse.
+    pub fn syntax_error(&self, text: &str) -> String {
+        self.with_remedy(self.unreadable(text))
     }
 
-    /// The duration that a number in a file stands for: nanoseconds, as in Go's keys, if no other unit is plausible.
-    pub fn bare_duration(&self, number: &str) -> Result<GoDuration, String> {
-        match number.parse() {
-            Ok(nanoseconds) if nanoseconds == 0 || nanoseconds >= self.bare_min => {
-                Ok(GoDuration(nanoseconds))
+    /// Returns the warning for an unusual value. The error gives cause and remedy.
+    fn check(&self, setting: &Setting, has_backup: bool) -> Result<Option<Notice>, String> {
+        let (flag, text) = (format!("--{}", self.flag), &setting.text);
+        let amount = match setting.value {
+            Value::Duration(GoDuration(amount)) | Value::Int(amount) => amount,
+            Value::Uint(amount) => i64::try_from(amount).unwrap_or(i64::MAX),
+            _ => unreachable!("only durations and numbers have limits"),
+        };
+        let lacks_unit = setting.flag.kind == Kind::Duration && text.parse::<i64>().is_ok();
+        let cause = match amount {
+            0 if has_backup && matches!(self.rejects, Rejects::ShortInterval) => {
+                return Err(self.with_remedy(&format!("{flag} cannot be 0 with --backup-url")));
             }
-            _ => Err(self.rejection(self.unreadable(number))),
+            0 => return Ok(None),
+            ..0 if amount < self.min => "it is negative",
+            _ if lacks_unit && amount < self.bare_min => "it has no unit",
+            _ if amount < self.min => "it is too small",
+            _ if amount > self.max => "it is too large",
+            _ => return Ok(None),
+        };
+        let is_rejected = match self.rejects {
+            Rejects::None => false,
+            Rejects::All => true,
+            Rejects::ShortInterval => has_backup && amount < BACKUP_INTERVAL_MIN,
+            Rejects::ShortRetention => has_backup && amount > 0,
+        };
+        let hint = self.with_remedy(cause);
+        if is_rejected {
+            return Err(format!("invalid value {text:?} for {flag}: {hint}"));
         }
+        let warning = Notice::warn("using a value that is outside its usual range");
+        Ok(Some(warning.text("flag", flag).text("value", text).text("hint", hint)))
     }
 
     /// Why `text` is not a value at all.
@@ -147,23 +180,23 @@ impl Limit {
         }
     }
 
-    fn rejection(&self, cause: &str) -> String {
+    fn with_remedy(&self, cause: &str) -> String {
         format!("{cause}; write {}", self.remedy)
     }
 }
 
-/// Zero is no pace for a backup. It does no harm without one, as in a generated file that has every key.
-pub(crate) fn check_backup(settings: &Settings) -> Result<(), String> {
-    let paces = LIMITS.iter().filter(|limit| matches!(limit.flag, "backup-max-lag" | "backup-base-interval"));
-    for limit in paces.filter(|_| !settings.text("backup-url").is_empty()) {
-        if settings.duration(limit.flag) == GoDuration(0) {
-            return Err(limit.rejection(&format!("--{} cannot be 0 with --backup-url", limit.flag)));
-        }
+/// Checks the final value of each flag, and adds the warnings to `notices`.
+pub(crate) fn check(settings: &Settings, notices: &mut Vec<Notice>) -> Result<(), String> {
+    let has_backup = !settings.text("backup-url").is_empty();
+    for limit in LIMITS {
+        notices.extend(limit.check(settings.get(limit.flag), has_backup)?);
     }
     Ok(())
 }
 
-const ANY: Limit = Limit { flag: "", min: i64::MIN, max: i64::MAX, bare_min: 0, remedy: "" };
+const ANY: Limit =
+    Limit { flag: "", min: i64::MIN, max: i64::MAX, bare_min: 0, rejects: Rejects::All, remedy: "" };
+const BACKUP_INTERVAL_MIN: i64 = 10 * MILLISECOND;
 const MILLISECOND: i64 = 1_000_000;
 const SECOND: i64 = 1000 * MILLISECOND;
 const HOUR: i64 = 3600 * SECOND;

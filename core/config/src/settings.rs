@@ -168,7 +168,7 @@ impl Settings {
         let setting = self.by_name.get_mut(flag.name).expect("every flag of the table has a setting");
         let parsed = Value::parse(flag.kind, text, &setting.value);
         setting.value = match Limit::of(flag) {
-            Some(limit) => limit.check(text, parsed)?,
+            Some(limit) => parsed.map_err(|_| limit.syntax_error(text))?,
             None => parsed?,
         };
         setting.text = text.to_owned();

@@ -6,6 +6,8 @@ mod common;
 
 use config::{Action, Failure, Flag, GoDuration, Kind, Section, Value};
 
+const BACKUP: &str = "--backup-url=file:///backup";
+
 /// The value of `name` and the lines logged, or all that the failure says.
 fn start(
     name: &str,
@@ -27,16 +29,21 @@ fn in_file(name: &str, value: &str) -> Result<(Value, String), String> {
 }
 
 /// By flag, by variable, and in a file: plain, quoted and as JSON.
-fn everywhere(name: &str, value: &str) -> Vec<Result<Value, String>> {
+fn from_every_source(name: &str, value: &str, other_flags: &[&str]) -> Vec<Result<(Value, String), String>> {
     let variable = config::find_flag(name).unwrap().env_name().unwrap();
-    let results = [
-        start(name, &[format!("--{name}={value}")], &[], ""),
-        start(name, &[], &[(variable, value.to_owned())], ""),
-        in_file(name, value),
-        in_file(name, &format!("'{value}'")),
-        start(name, &["--config-file=f".to_owned()], &[], &format!("{{\"{name}\": \"{value}\"}}")),
-    ];
-    results.into_iter().map(|result| result.map(|(value, _)| value)).collect()
+    let args = |flags: &[&str]| Vec::from_iter(flags.iter().chain(other_flags).map(ToString::to_string));
+    let in_file = |file: String| start(name, &args(&["--config-file=f"]), &[], &file);
+    vec![
+        start(name, &args(&[&format!("--{name}={value}")]), &[], ""),
+        start(name, &args(&[]), &[(variable, value.to_owned())], ""),
+        in_file(format!("{name}: {value}")),
+        in_file(format!("{name}: '{value}'")),
+        in_file(format!("{{\"{name}\": \"{value}\"}}")),
+    ]
+}
+
+fn everywhere(name: &str, value: &str) -> Vec<Result<Value, String>> {
+    from_every_source(name, value, &[]).into_iter().map(|result| result.map(|(value, _)| value)).collect()
 }
 
 fn own(kinds: &[Kind]) -> Vec<&'static Flag> {
@@ -82,30 +89,24 @@ fn every_duration_and_size_takes_zero_and_its_default_and_has_a_remedy() {
 }
 
 #[test]
-fn absurd_values_are_rejected_from_every_source() {
+fn unusable_values_are_rejected_from_every_source() {
     for (name, text, cause) in [
         ("backup-retention", "604800", "it has no unit; write a duration of at least 1s, such as 168h"),
         ("backup-retention", "1.5", "no unit"),
         ("backup-retention", "604800us", "too small"),
-        ("backup-retention", "-1h", "negative"),
-        ("backup-retention", "-1", "negative"),
         ("backup-retention", "9999999999h", "too large"),
         ("backup-retention", "7d", "not a duration in the units h, m, s"),
         ("backup-base-interval", "12us", "too small"),
         ("backup-max-lag", "1ms", "too small"),
-        ("backup-max-lag", "2562047h", "too large"),
-        ("scrub-interval", "-1s", "negative"),
-        ("scrub-interval", "60ns", "too small"),
-        ("batch-interval", "3m", "too large"),
-        ("batch-interval", "3ns", "too small"),
-        ("scrub-bytes-per-second", "4", "too small"),
+        ("backup-max-lag", "-1s", "negative"),
         ("scrub-bytes-per-second", "-1", "negative"),
+        ("snapshot-bytes-per-second", "100", "too small"),
         ("memory-budget-bytes", "1GiB", "not a whole number without a unit; write a whole number of bytes"),
         ("memory-budget-bytes", "99999999999999999999", "out of range"),
         ("network-threads", "257", "too large; write 1 to 256"),
         ("network-threads", "18446744073709551615", "too large"),
     ] {
-        for result in everywhere(name, text) {
+        for result in from_every_source(name, text, &[BACKUP]) {
             let error = result.expect_err(text).to_lowercase().replace('_', "-");
             assert!(error.contains(name) && error.contains(&cause.to_lowercase()), "{name}: {text}: {error}");
         }
@@ -113,12 +114,52 @@ fn absurd_values_are_rejected_from_every_source() {
 }
 
 #[test]
-fn seconds_and_milliseconds_are_not_taken_for_nanoseconds() {
+fn promise_unusual_values_that_0_2_0_accepted_take_effect_with_a_warning() {
+    for (name, text, other_flags) in [
+        ("scrub-bytes-per-second", "512", &[][..]),
+        ("scrub-interval", "-1s", &[]),
+        ("scrub-interval", "60ns", &[]),
+        ("batch-interval", "3m", &[]),
+        ("batch-interval", "3ns", &[]),
+        ("batch-interval", "-1ms", &[]),
+        ("backup-retention", "-1h", &[BACKUP]),
+        ("backup-base-interval", "10ms", &[BACKUP]),
+        ("backup-max-lag", "2562047h", &[BACKUP]),
+        // Without a backup, these have no effect.
+        ("backup-retention", "1ms", &[]),
+        ("backup-base-interval", "12us", &[]),
+        ("backup-max-lag", "-1s", &[]),
+    ] {
+        for result in from_every_source(name, text, other_flags) {
+            let (value, logged) = result.unwrap();
+            assert_eq!(value, text.parse().map_or_else(|_| duration(text), Value::Uint));
+            assert!(logged.contains(&format!("outside its usual range flag=--{name}")), "{logged}");
+        }
+    }
+}
+
+#[test]
+fn promise_only_the_last_value_must_be_in_range() {
+    let args = ["--network-threads=300", "--network-threads=4"].map(String::from);
+    assert_eq!(start("network-threads", &args, &[], "").unwrap().0, Value::Uint(4));
+}
+
+#[test]
+fn seconds_and_milliseconds_are_not_silently_taken_for_nanoseconds() {
+    let args = ["--config-file=f", BACKUP].map(String::from);
     for flag in own(&[Kind::Duration]) {
         let default_ms = GoDuration::parse(flag.default).unwrap().0 / 1_000_000;
         for number in [1, 3600, (default_ms / 1000).max(1), default_ms, default_ms * 20] {
-            let error = in_file(flag.name, &number.to_string()).expect_err(flag.name);
-            assert!(error.contains("it has no unit"), "{error}");
+            let result = start(flag.name, &args, &[], &format!("{}: {number}", flag.name));
+            let worked_in_0_2_0 = match flag.name {
+                "scrub-interval" | "batch-interval" => true,
+                "backup-base-interval" => number >= 10_000_000,
+                // 0.2.0 rejected the others, or deleted the archive.
+                _ => false,
+            };
+            assert_eq!(result.is_ok(), worked_in_0_2_0, "{result:?}");
+            let said = result.map_or_else(|error| error, |(_, logged)| logged);
+            assert!(said.contains("it has no unit"), "{said}");
         }
     }
 }

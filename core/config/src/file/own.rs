@@ -3,9 +3,10 @@
 use super::node::{Node, is_yes};
 use crate::error::Error;
 use crate::flag::{Flag, Kind, Section};
+use crate::go::GoDuration;
 use crate::limits::Limit;
 use crate::notice::Notice;
-use crate::settings::{Origin, Settings};
+use crate::settings::{Origin, Setting, Settings, Value};
 
 /// Whether [`set`] reads `node`.
 pub(super) fn takes_flag_syntax(flag: &Flag, node: &Node) -> bool {
@@ -21,16 +22,22 @@ pub(super) fn set(
     settings: &mut Settings,
 ) -> Result<Option<Notice>, Error> {
     let invalid = |value: &str, why| Error::FileValue { key: key.to_owned(), value: value.to_owned(), why };
-    let mut warning = None;
     let text = match (node, Limit::of(flag)) {
         (Node::Null, _) => return Ok(None),
         // A template's unset variable.
         (Node::Text(text), _) if text.trim().is_empty() => return Ok(None),
         (Node::Number(number), Some(limit)) if flag.kind == Kind::Duration => {
-            let duration = limit.bare_duration(number).map_err(|why| invalid(number, why))?;
+            let duration =
+                GoDuration(number.parse().map_err(|_| invalid(number, limit.syntax_error(number)))?);
+            // The text keeps the number, so that the range check sees that it has no unit.
+            settings.insert(Setting {
+                flag,
+                value: Value::Duration(duration),
+                text: number.clone(),
+                origin: Origin::File,
+            });
             let line = Notice::warn("duration without a unit is read as nanoseconds").text("key", key);
-            warning = (duration.0 != 0).then(|| line.text("write-instead", duration.to_string()));
-            duration.to_string()
+            return Ok((duration.0 != 0).then(|| line.text("write-instead", duration.to_string())));
         }
         (Node::Text(text) | Node::Number(text), _) => match is_yes(text.trim()) {
             Some(is_on) if flag.kind == Kind::Bool => is_on.to_string(),
@@ -44,5 +51,5 @@ pub(super) fn set(
         Kind::Bool => invalid(&text, "write true or false".to_owned()),
         _ => invalid(&text, why),
     })?;
-    Ok(warning)
+    Ok(None)
 }
