@@ -184,14 +184,14 @@ enum End<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Side {
     Before,
-    Behind,
+    After,
 }
 
 impl<'a> Deletes<'a> {
     /// Adds the range of a request, in the forms of [`mvcc::KeyRange::new`].
     fn insert_range(&mut self, key: &'a [u8], range_end: &'a [u8]) {
         match range_end {
-            [] => self.insert(key, End::At(key, Side::Behind)),
+            [] => self.insert(key, End::At(key, Side::After)),
             [0] => self.insert(key, End::Never),
             _ if range_end <= key => {}
             _ => self.insert(key, End::At(range_end, Side::Before)),
@@ -255,7 +255,7 @@ impl<'a> Deletes<'a> {
 fn is_before(key: &[u8], end: End<'_>) -> bool {
     match end {
         End::At(at, Side::Before) => key < at,
-        End::At(at, Side::Behind) => key <= at,
+        End::At(at, Side::After) => key <= at,
         End::Never => true,
     }
 }

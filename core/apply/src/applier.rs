@@ -159,7 +159,7 @@ pub struct Applier {
     /// See [`Applier::ignore_unknown_members`].
     pub(crate) ignores_unknown_members: bool,
     /// Whether a local client may be waiting for the response to the current entry.
-    pub(crate) is_asked: bool,
+    pub(crate) has_waiting_client: bool,
     pub(crate) deferral: Deferral,
     pub(crate) v2: crate::v2::State,
     pub(crate) last_v2: Option<LogIndex>,
@@ -204,7 +204,7 @@ impl Applier {
             published_alarms: None,
             cluster_changed: false,
             ignores_unknown_members: false,
-            is_asked: false,
+            has_waiting_client: false,
             deferral: Deferral::default(),
             v2: crate::v2::State::new(v2store::Store::new(), applied.0, 0),
             last_v2,
@@ -229,7 +229,7 @@ impl Applier {
         let index = LogIndex(entry.index);
         self.begun = (index, Term(entry.term));
         let (end, end_term) = self.options.log_end;
-        self.is_asked = index > end || Term(entry.term) > end_term;
+        self.has_waiting_client = index > end || Term(entry.term) > end_term;
         let reply = match self.is_standby().then(|| Step::of(entry)).flatten() {
             Some((id, step)) => self.take_step(id, step)?,
             None => self.apply_own(index, entry)?,
@@ -263,7 +263,7 @@ impl Applier {
         let id = RequestId(request.header.as_ref().map_or(request.id, |header| header.id));
         let identity = request.header.as_ref().map(Identity::from).unwrap_or_default();
         let kind = if flat_txn.is_some() { RequestKind::Txn } else { RequestKind::of(&request) };
-        self.is_asked &= id.may_be_of(self.options.own);
+        self.has_waiting_client &= id.may_be_of(self.options.own);
         // None: the response comes later.
         let outcome = if let Some(put) = request.put {
             Some(self.put(&identity, put)?)

@@ -93,7 +93,7 @@ impl Applier {
     }
 
     pub(crate) fn recipient_of(&self, id: RequestId) -> Recipient {
-        if !self.is_asked {
+        if !self.has_waiting_client {
             return Recipient::None;
         }
         let claim = self.deferral.responses.as_ref().and_then(|responses| responses.0.lock().remove(&id));

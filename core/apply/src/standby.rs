@@ -86,7 +86,7 @@ impl Applier {
             self.markers.decide(self.begun.0, releases);
         }
         let own_ttl = std::mem::replace(&mut self.options.min_lease_ttl, step.min_lease_ttl);
-        self.is_asked = false;
+        self.has_waiting_client = false;
         let applied = self.apply_of_primary(&entry, position.index);
         self.options.min_lease_ttl = own_ttl;
         match applied {

@@ -52,7 +52,7 @@ pub(crate) struct Step<'a> {
     pub response: &'a mut Response,
     pub budget: Budget,
     /// Whether a client of this member may be waiting for the response.
-    pub is_asked: bool,
+    pub has_waiting_client: bool,
     /// Whether that client's thread takes deferred reads.
     pub may_defer: bool,
 }
@@ -61,7 +61,7 @@ impl Step<'_> {
     /// Whether the response is to hold key-values. If not they are not read: every member would do that in vain, and again
     /// at each replay.
     pub fn wants_kvs(&self) -> bool {
-        self.is_asked && !self.response.is_too_long()
+        self.has_waiting_client && !self.response.is_too_long()
     }
 
     /// Whether the key-values of an operation with this `range_end` are left to the client's thread: apply copies only a few
@@ -108,7 +108,7 @@ impl Applier {
             auth: &self.auth,
             response: &mut entry.response,
             budget: Budget::new(STEP_KEYS).with_bytes(STEP_KEYS * BYTES_PER_KEY),
-            is_asked: entry.recipient.is_waiting(),
+            has_waiting_client: entry.recipient.is_waiting(),
             may_defer: matches!(entry.recipient, Recipient::Deferring(_)),
         };
         if entry.outcome.is_none() {

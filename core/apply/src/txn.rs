@@ -140,7 +140,7 @@ impl Txn {
             (*pass, *at) = (Pass::Execute(Execution::default()), 0);
         }
         let Pass::Execute(execution) = pass else { unreachable!("the other passes have ended") };
-        step.is_asked &= verdict.outcome.is_ok();
+        step.has_waiting_client &= verdict.outcome.is_ok();
         while execution.finish_operation(step)? {
             let Some(op) = ops.get_mut(*at) else { return Ok(Some(verdict.outcome)) };
             if step.budget.is_spent() {

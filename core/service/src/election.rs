@@ -1,7 +1,7 @@
 //! Election: the client with the oldest key under a name leads, and the key's value is what it proclaims.
 
 use crate::place::Place;
-use crate::queue::{first, is_of, new_lease, op, plain, prefix_of, txn};
+use crate::queue::{create_revision_is, first, new_lease, op, plain, prefix_of, txn};
 use crate::{Caller, Error, Host, Result};
 use api::Code;
 use apply::Access;
@@ -75,7 +75,7 @@ async fn put(caller: &Caller<impl Host>, leader: &LeaderKey, value: Bytes) -> Re
 /// Runs `request` only if the leader's key still has its original create revision.
 async fn guarded(caller: &Caller<impl Host>, leader: &LeaderKey, request: Request) -> Result<TxnResponse> {
     let request = TxnRequest {
-        compare: vec![is_of(&leader.key, leader.rev)],
+        compare: vec![create_revision_is(&leader.key, leader.rev)],
         success: vec![op(request)],
         failure: Vec::new(),
     };

@@ -5,7 +5,9 @@
 //! was waiting deletes its key unconditionally, in one immediate attempt, as in etcd. Any later deletion spares the
 //! oldest key, and a caller whose adopted key is deleted queues again.
 
-use crate::queue::{delete, is_of, new_lease, oldest, op, prefix_end, prefix_of, range, txn, txn_response};
+use crate::queue::{
+    create_revision_is, delete, new_lease, oldest, op, prefix_end, prefix_of, range, txn, txn_response,
+};
 use crate::{Caller, Credentials, Error, Host, Result, kv};
 use admission::Charge;
 use api::{Code, error};
@@ -70,7 +72,7 @@ impl<H: Host> Place<H> {
         let key = Bytes::from([&prefix[..], hex(lease).as_bytes()].concat());
         let put = PutRequest { key: key.clone(), value: value.clone(), lease, ..PutRequest::default() };
         let request = TxnRequest {
-            compare: vec![is_of(&key, 0)],
+            compare: vec![create_revision_is(&key, 0)],
             success: vec![op(Request::RequestPut(put)), op(Request::RequestRange(oldest(&prefix)))],
             failure: vec![op(Request::RequestRange(get(&key))), op(Request::RequestRange(oldest(&prefix)))],
         };
@@ -210,7 +212,7 @@ impl<H: Host> Claim<H> {
             let none_is_older = Compare {
                 result: CompareResult::Greater as i32,
                 range_end: prefix_end(prefix),
-                ..is_of(prefix, own - 1)
+                ..create_revision_is(prefix, own - 1)
             };
             let unless_oldest = TxnRequest {
                 compare: vec![none_is_older],
@@ -218,7 +220,7 @@ impl<H: Host> Claim<H> {
                 failure: vec![deletion.clone()],
             };
             let request = TxnRequest {
-                compare: vec![is_of(key, own)],
+                compare: vec![create_revision_is(key, own)],
                 success: vec![op(Request::RequestTxn(unless_oldest))],
                 failure: vec![op(Request::RequestRange(RangeRequest { keys_only: true, ..get(key) }))],
             };

@@ -43,7 +43,7 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
 }
 
 /// A compare that holds if the key's create revision is `revision`. 0 means that the key does not exist.
-pub(crate) fn is_of(key: &Bytes, revision: i64) -> Compare {
+pub(crate) fn create_revision_is(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal as i32,
         target: CompareTarget::Create as i32,

@@ -24,7 +24,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a member that is not known to be surplus delays its stop without progress. It serves meanwhile, and the
 /// shrinking goes on after its restart.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why the StatefulSet is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -147,7 +147,9 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
                 Outcome::Blocked | Outcome::Denied => return,
                 // This pod has never reached the API server, as under a NetworkPolicy.
                 Outcome::Unknown if self.spec.get().is_none() => return,
-                Outcome::Underway | Outcome::Unknown if self.host.since(progress_at) >= PATIENCE => return,
+                Outcome::Underway | Outcome::Unknown if self.host.since(progress_at) >= STOP_TIMEOUT => {
+                    return;
+                }
                 Outcome::Underway | Outcome::Unknown => {}
             }
             self.host.sleep(RETRY_INTERVAL).await;

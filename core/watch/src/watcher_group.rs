@@ -143,7 +143,7 @@ impl WatcherGroup {
             is_merged |= records > 0 && record.revision.main > last;
             last = record.revision.main;
             records += 1;
-            match self.take(view, &record) {
+            match self.encode_record(view, &record) {
                 Ok(written) => {
                     bytes += value.len() + written;
                     event_bytes += written;
@@ -173,7 +173,7 @@ impl WatcherGroup {
     }
 
     /// Encodes a record's event for each matching interest; returns the bytes written.
-    fn take(&mut self, view: &View, record: &Record<'_>) -> Result<usize> {
+    fn encode_record(&mut self, view: &View, record: &Record<'_>) -> Result<usize> {
         let head = record.head(view)?;
         self.found.clear();
         self.work += 1 + self.ranges.find(head.key, &mut self.found) + self.found.len();

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 /// Silence after which another stream is opened. clientv3 repeats a renewal at this interval.
-const PATIENCE: Duration = Duration::from_millis(500);
+const REOPEN_DELAY: Duration = Duration::from_millis(500);
 /// How many streams may wait for their first response. The delay before the next one doubles with each.
 const OPENING_MAX: usize = 4;
 
@@ -49,7 +49,7 @@ impl Renewals {
     pub fn request(&mut self, id: i64) {
         let now = Instant::now();
         if self.pending.is_empty() {
-            self.open_at = if self.stream.is_some() { now + PATIENCE } else { now };
+            self.open_at = if self.stream.is_some() { now + REOPEN_DELAY } else { now };
         }
         self.pending.push_back((id, now));
         if let Some(stream) = &self.stream {
@@ -101,7 +101,7 @@ impl Renewals {
             // The older ones have the better chance in a slow cluster.
             self.newest.iter().for_each(AbortHandle::abort);
         }
-        self.open_at = Instant::now() + PATIENCE * (1 << self.opening.len().min(OPENING_MAX - 1));
+        self.open_at = Instant::now() + REOPEN_DELAY * (1 << self.opening.len().min(OPENING_MAX - 1));
         let (client, request) = (self.client.clone(), pb::LeaseKeepAliveRequest { id: self.pending[0].0 });
         self.newest = Some(self.opening.spawn(async move {
             let (client, request) = (&client, &request);
@@ -125,7 +125,7 @@ impl Renewals {
         let position = self.pending.iter().position(|(pending, _)| *pending == id)?;
         // Abort the other streams: a late response on one could be matched to a newer request, and overstate the remaining TTL.
         self.opening = JoinSet::new();
-        self.open_at = Instant::now() + PATIENCE;
+        self.open_at = Instant::now() + REOPEN_DELAY;
         self.pending.remove(position).map(|(_, asked_at)| asked_at)
     }
 

@@ -17,7 +17,7 @@ use crate::scanner::{HEADER_BYTES, kind};
 
 /// Inspects the first request of a connection, and all later ones if the first has an invalid `:authority`.
 #[derive(Debug, Default)]
-pub(crate) struct OddNames {
+pub(crate) struct HeaderRewriter {
     /// Bytes read from the socket and not yet passed to `h2`.
     held: Vec<u8>,
     /// How many bytes of `held` are ready for `h2`.
@@ -30,7 +30,7 @@ pub(crate) struct OddNames {
     escapes_paths: bool,
 }
 
-impl OddNames {
+impl HeaderRewriter {
     /// Enables the escaping of `:path`, for a connection that also serves plain HTTP.
     pub(crate) fn escape_paths(&mut self) {
         self.escapes_paths = true;
@@ -455,7 +455,7 @@ mod tests {
         let expected: Vec<u8> =
             stream.iter().map(|byte| if b"#b".contains(byte) { b'a' } else { *byte }).collect();
         for size in 1..stream.len() {
-            let (mut names, mut passed) = (OddNames::default(), Vec::new());
+            let (mut names, mut passed) = (HeaderRewriter::default(), Vec::new());
             for part in stream.chunks(size).chain([&b""[..]]) {
                 names.take(part);
                 while names.has_some() {
@@ -477,7 +477,7 @@ mod tests {
     }
 
     fn with_escaped_paths(calls: &[u8]) -> Vec<u8> {
-        let (mut names, mut passed) = (OddNames::default(), Vec::new());
+        let (mut names, mut passed) = (HeaderRewriter::default(), Vec::new());
         names.escape_paths();
         for piece in calls.chunks(5) {
             names.take(piece);
@@ -506,7 +506,7 @@ mod tests {
 
     #[test]
     fn a_connection_with_a_good_name_is_left_alone() {
-        let mut names = OddNames::default();
+        let mut names = HeaderRewriter::default();
         names.take(b"\0\0\x04\x01\x04\0\0\0\x01\x83\x41\x01a and more");
         assert!(names.has_some() && !names.is_done());
         names.give(usize::MAX, |bytes| assert!(bytes.ends_with(b"and more")));

@@ -195,7 +195,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         {
             return Poll::Ready(ended.map_err(Ended::from));
         }
-        if machine == Machine::Rests && self.wire.machine_waits() {
+        if machine == Machine::Rests && self.wire.needs_repoll() {
             cx.waker().wake_by_ref();
         }
         if self.stall.poll_dead(cx, self.wire.stuck_at()).is_ready() {

@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 use crate::activity::Activity;
-use crate::authority::OddNames;
+use crate::authority::HeaderRewriter;
 use crate::bdp_ack::BdpAck;
 use crate::meter::{Meter, Violation};
 use crate::scanner::kind;
@@ -33,7 +33,7 @@ struct State<IO> {
     io: IO,
     /// The part of the preface, consumed by protocol detection, that is still to be replayed to `h2`.
     preface_left: &'static [u8],
-    names: OddNames,
+    names: HeaderRewriter,
     gathered: Vec<u8>,
     /// How much of `gathered` is written.
     written: usize,
@@ -60,7 +60,7 @@ impl<IO> Wire<IO> {
         let state = State {
             io,
             preface_left: preface,
-            names: OddNames::default(),
+            names: HeaderRewriter::default(),
             gathered: Vec::new(),
             written: 0,
             is_flushed: true,
@@ -106,7 +106,7 @@ impl<IO> Wire<IO> {
 
     /// Whether `h2` must be polled again, because the output that blocked it has been written. Call this once `h2` is
     /// idle and [`Wire::poll_write_gathered`] has been tried.
-    pub(crate) fn machine_waits(&self) -> bool {
+    pub(crate) fn needs_repoll(&self) -> bool {
         let state = &mut *self.state.borrow_mut();
         state.turn_bytes = 0;
         if state.has_unwritten() {
@@ -235,7 +235,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> State<IO> {
         Poll::Ready(Ok(()))
     }
 
-    /// Reads through `OddNames`, which rewrites headers before `h2` sees them.
+    /// Reads through `HeaderRewriter`, which rewrites headers before `h2` sees them.
     fn poll_read_checked(&mut self, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut is_at_end = false;
         while !self.names.has_some() && !is_at_end {
@@ -387,7 +387,7 @@ mod tests {
             }
             assert!((TURN_BYTES_MAX..2 * TURN_BYTES_MAX).contains(&said), "{said} bytes in a turn");
             assert!(wire.poll_write_gathered(cx).is_ready());
-            assert!(wire.machine_waits(), "nobody else would wake the driver");
+            assert!(wire.needs_repoll(), "nobody else would wake the driver");
         }
     }
 
@@ -426,7 +426,7 @@ mod tests {
         let cx = &mut Context::from_waker(Waker::noop());
         assert!(Pin::new(&mut wire).poll_write(cx, b"an answer").is_ready());
         assert!(wire.poll_write_gathered(cx).is_pending());
-        assert!(wire.stuck_at().is_some() && !wire.machine_waits());
+        assert!(wire.stuck_at().is_some() && !wire.needs_repoll());
         assert!(wire.poll_write_gathered(cx).is_ready());
         assert_eq!(wire.stuck_at(), None);
     }

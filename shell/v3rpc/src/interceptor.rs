@@ -20,7 +20,7 @@ pub(crate) fn pass(context: &Context, local: &Local, kind: CallKind, method: &st
 }
 
 /// See [`service::interceptor::require_leader`].
-pub(crate) async fn see_leader(local: &Local) -> Result<(), Status> {
+pub(crate) async fn require_leader(local: &Local) -> Result<(), Status> {
     service::interceptor::require_leader(local).await.map_err(status)
 }
 

@@ -39,7 +39,7 @@ macro_rules! add_unary {
                     }
                 };
                 if needs_leader {
-                    Box::pin(interceptor::see_leader(&caller)).await?;
+                    Box::pin(interceptor::require_leader(&caller)).await?;
                 }
                 call.end($handler(request, caller).await.and_then(Answer::into_reply))
             }
@@ -60,7 +60,7 @@ macro_rules! add_stream {
             async move {
                 passed?;
                 if needs_leader {
-                    Box::pin(interceptor::see_leader(&local)).await?;
+                    Box::pin(interceptor::require_leader(&local)).await?;
                 }
                 if needs_leader && kind_of($method) == CallKind::Stream {
                     return interceptor::while_led(&local, answering).await;

@@ -237,7 +237,7 @@ impl Tree {
         loop {
             let directory = self.directory.load();
             let lower = passed.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-            let (place, positions) = directory.first_behind(lower)?;
+            let (place, positions) = directory.first_after(lower)?;
             if left == 0 {
                 return passed;
             }
@@ -335,7 +335,7 @@ impl Directory {
     }
 
     /// For the writer: the first leaf with keys after a bound, and where they are.
-    fn first_behind(&self, lower: Bound<&[u8]>) -> Option<(Place, Range<usize>)> {
+    fn first_after(&self, lower: Bound<&[u8]>) -> Option<(Place, Range<usize>)> {
         let mut place = match lower {
             Bound::Included(key) | Bound::Excluded(key) => self.find(key),
             Bound::Unbounded => Place { branch: 0, leaf: 0 },

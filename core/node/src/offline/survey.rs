@@ -4,7 +4,7 @@ use crate::offline::preflight::{ClusterFacts, Finding, Grade, MemberFacts, Topol
 use crate::recovery::boot::{
     BootError, LogContent, check_backend_file, load_cluster, open_to_read, read_log,
 };
-use crate::recovery::inspect::{Demands, check};
+use crate::recovery::inspect::{BootLimits, check};
 use crate::recovery::loss_record::LossRecord;
 use crate::recovery::paths::Paths;
 use crate::recovery::restore::Scan;
@@ -97,7 +97,7 @@ pub fn survey_with_topology(
     };
     // The checks of a start that keeps the way back open.
     let check = |max_learners| {
-        check(&Demands { hold: facts.held(), max_learners }, &paths, &root, &scan, &cluster, &log)
+        check(&BootLimits { hold: facts.held(), max_learners }, &paths, &root, &scan, &cluster, &log)
     };
     // The directory does not record `--max-learners`, by which the WAL's additions of learners are accepted.
     let gap = resolved.and_then(|resolved| check(1).or_else(|_| check(usize::MAX)).map(|()| resolved.gap));

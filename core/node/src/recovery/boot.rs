@@ -19,7 +19,7 @@ use crate::recovery::force_new_cluster::{force_new_cluster, is_go_backup};
 use crate::recovery::foreign_wal;
 use crate::recovery::history;
 use crate::recovery::index_file;
-use crate::recovery::inspect::{Demands, check};
+use crate::recovery::inspect::{BootLimits, check};
 use crate::recovery::loss_record::LossRecord;
 use crate::recovery::lost_wal::{self, REMEDY};
 use crate::recovery::membership_repair;
@@ -296,7 +296,7 @@ struct Opened {
 /// # Errors
 /// [`BootError`]; with [`BootError::Refused`] and [`BootError::InUse`] nothing was changed.
 pub async fn boot(cx: &Cx, disk: Arc<dyn Disk>, config: BootConfig) -> Result<Booted, BootError> {
-    let demands = Demands::of(&config);
+    let demands = BootLimits::of(&config);
     open(cx, disk, &config, &demands, Newcomer::Plain).await
 }
 
@@ -317,7 +317,7 @@ pub(crate) async fn boot_as(
     config: &BootConfig,
     newcomer: Newcomer<'_>,
 ) -> Result<Booted, BootError> {
-    open(cx, disk, config, &Demands::of(config), newcomer).await
+    open(cx, disk, config, &BootLimits::of(config), newcomer).await
 }
 
 /// Boots the member again within the same process, after a snapshot install or a repair. It inherits `carry_over`.
@@ -344,7 +344,7 @@ pub(crate) async fn renew_as(
     carry_over: CarryOver,
     newcomer: Newcomer<'_>,
 ) -> Result<Booted, BootError> {
-    let demands = Demands { hold: config.hold.filter(|_| carry_over.is_first), ..Demands::of(&config) };
+    let demands = BootLimits { hold: config.hold.filter(|_| carry_over.is_first), ..BootLimits::of(&config) };
     let config =
         BootConfig { forces_new_cluster: config.forces_new_cluster && carry_over.is_first, ..config };
     let mut booted = open(cx, disk, &config, &demands, newcomer).await?;
@@ -356,7 +356,7 @@ async fn open(
     cx: &Cx,
     disk: Arc<dyn Disk>,
     config: &BootConfig,
-    demands: &Demands,
+    demands: &BootLimits,
     newcomer: Newcomer<'_>,
 ) -> Result<Booted, BootError> {
     let paths = Paths::new(&config.data_dir, config.wal_dir.as_deref());
@@ -410,7 +410,7 @@ async fn create(
     cx: &Cx,
     disk: Arc<dyn Disk>,
     config: &BootConfig,
-    demands: &Demands,
+    demands: &BootLimits,
     paths: &Paths,
     newcomer: Newcomer<'_>,
 ) -> Result<Booted, BootError> {
@@ -466,7 +466,7 @@ async fn restart(
     cx: &Cx,
     expendable: Arc<Expendable>,
     config: &BootConfig,
-    demands: &Demands,
+    demands: &BootLimits,
     paths: &Paths,
     opened: (bolt::Db, Scan, LogContent),
 ) -> Result<Booted, BootError> {
@@ -485,11 +485,11 @@ async fn restart(
         Some(gap) => gap.v2.take(),
         None => Recovery { disk: &*disk, paths, log: &log, records: &cluster, consistent, now }.for_boot()?,
     };
-    let seized = if config.forces_new_cluster {
-        let seized = force_new_cluster(&mut log, &cluster, scan.consistent().0, config.max_learners);
+    let forced_entries = if config.forces_new_cluster {
+        let forced_entries = force_new_cluster(&mut log, &cluster, scan.consistent().0, config.max_learners);
         let why =
             "the member has not yet replicated its own addition; use --force-new-cluster on another member";
-        Some(seized.ok_or_else(|| paths.refused(why.to_owned()))?)
+        Some(forced_entries.ok_or_else(|| paths.refused(why.to_owned()))?)
     } else {
         None
     };
@@ -517,7 +517,7 @@ async fn restart(
     if let Some(gap) = &gap {
         gap.close(cx, &*disk, paths, &mut wal).await?;
     }
-    if let Some((hard_state, entries)) = seized.filter(|(_, entries)| !entries.is_empty()) {
+    if let Some((hard_state, entries)) = forced_entries.filter(|(_, entries)| !entries.is_empty()) {
         wal.save(cx, Some(&hard_state), &entries).await?;
     }
     // Any fence that still exists is void, or overridden by `--force-new-cluster`.

@@ -9,12 +9,12 @@ use membership::Cluster;
 use types::Version;
 
 /// The flags that a data directory must be compatible with.
-pub(crate) struct Demands {
+pub(crate) struct BootLimits {
     pub hold: Option<Version>,
     pub max_learners: usize,
 }
 
-impl Demands {
+impl BootLimits {
     pub fn of(config: &BootConfig) -> Self {
         Self { hold: config.hold, max_learners: config.max_learners }
     }
@@ -22,7 +22,7 @@ impl Demands {
 
 /// Validates the buckets, the versions, the member's own membership, the snapshot index and the entries to replay.
 pub(crate) fn check(
-    demands: &Demands,
+    demands: &BootLimits,
     paths: &Paths,
     root: &bolt::Root,
     scan: &Scan,
@@ -91,7 +91,7 @@ fn check_log(paths: &Paths, scan: &Scan, log: &LogContent) -> Result<(), BootErr
 
 /// Checks that this release can apply every entry after the consistent index.
 fn check_entries(
-    demands: &Demands,
+    demands: &BootLimits,
     paths: &Paths,
     scan: &Scan,
     cluster: &Cluster,

@@ -21,7 +21,7 @@ impl Hub {
         let has_closed = self.step_closing();
         let Some(view) = self.view.clone() else { return Ok(false) };
         if self.live > self.revision {
-            self.answer_asking(sink);
+            self.send_progress(sink);
         }
         self.is_turn_of_resumed = !self.is_turn_of_resumed;
         let has_worked = self.step_deferred(sink)
@@ -32,7 +32,7 @@ impl Hub {
             self.live = self.revision + 1;
         }
         // Send progress notifications now: under constant writes, a newer view may arrive before every step.
-        self.answer_asking(sink);
+        self.send_progress(sink);
         Ok(has_worked || has_closed)
     }
 
@@ -111,7 +111,7 @@ impl Hub {
             self.ahead = group.next..group.next.saturating_add(group.next - from).min(until + 1);
         }
         self.work += group.take_work();
-        self.tell(&mut group, from, view, lend, sink);
+        self.deliver(&mut group, from, view, lend, sink);
         if is_live && group.owner.is_none() {
             self.live = group.next;
         }
@@ -121,7 +121,14 @@ impl Hub {
 
     /// Delivers the events that a group has read. A watcher whose message is neither sent nor queued leaves the group,
     /// and later reads again from revision `from`, so it misses no event (contract C17).
-    fn tell(&mut self, group: &mut WatcherGroup, from: i64, view: &View, lend: Lender<'_>, sink: Sink<'_>) {
+    fn deliver(
+        &mut self,
+        group: &mut WatcherGroup,
+        from: i64,
+        view: &View,
+        lend: Lender<'_>,
+        sink: Sink<'_>,
+    ) {
         let (revision, piece) = (group.next - 1, self.next_number());
         let (mut waiting, mut sent) = (Vec::new(), 0);
         while let Some((batch, watchers)) = group.take_events() {
@@ -198,7 +205,7 @@ impl Hub {
     }
 
     /// Sends the progress notifications that are due, once the watchers that keep up have all events up to the request.
-    fn answer_asking(&mut self, sink: Sink<'_>) {
+    fn send_progress(&mut self, sink: Sink<'_>) {
         // With many watchers, a newer view may always arrive before a piece is delivered.
         let revision = self.revision.min(self.live - 1);
         if !self.deferred.is_empty() {

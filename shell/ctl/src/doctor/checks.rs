@@ -1,4 +1,4 @@
-//! The diagnosis: pure functions from the facts to findings and gaps. docs/troubleshooting.md lists the thresholds.
+//! The diagnosis: pure functions from the facts to findings and gaps. docs/internals/doctor.md lists the codes.
 
 mod certificates;
 mod consistency;

@@ -30,7 +30,7 @@ pub enum JoinError {
 
 /// What a new member has learned from its peers before it boots.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Introduction {
+pub(crate) struct JoinInfo {
     /// The cluster ID and this member's ID, if it joins an existing cluster.
     pub joining: Option<Joining>,
     /// The other members, with their peer URLs.
@@ -50,13 +50,13 @@ pub(crate) fn is_new(boot: &BootConfig) -> bool {
 ///
 /// # Errors
 /// [`JoinError`].
-pub(crate) fn introduce(options: &Options) -> Result<Introduction, JoinError> {
+pub(crate) fn introduce(options: &Options) -> Result<JoinInfo, JoinError> {
     if let Some(introduction) = &options.extensions.introduction {
         return Ok(introduction.clone());
     }
     let boot = &options.boot;
     if !is_new(boot) || (boot.initial_cluster.len() <= 1 && !options.joins_existing) {
-        return Ok(Introduction::default());
+        return Ok(JoinInfo::default());
     }
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
     runtime.block_on(async {
@@ -68,13 +68,13 @@ pub(crate) fn introduce(options: &Options) -> Result<Introduction, JoinError> {
             join::Flags { name: &boot.name, initial_cluster: &boot.initial_cluster, token: &boot.token };
         if !options.joins_existing {
             join::check_new(&peers, &flags).await.map_err(rejected)?;
-            return Ok(Introduction::default());
+            return Ok(JoinInfo::default());
         }
         let join::Place { joining, members, has_run, .. } =
             join::find_place(&peers, &flags).await.map_err(rejected)?;
         let others = members.iter().filter(|member| member.id != joining.member);
         let others = others.map(|member| (member.id, member.peer_urls.clone())).collect();
-        Ok(Introduction { joining: Some(joining), members: others, returns_to: has_run.then_some(members) })
+        Ok(JoinInfo { joining: Some(joining), members: others, returns_to: has_run.then_some(members) })
     })
 }
 
@@ -84,13 +84,13 @@ pub(super) async fn as_learner(
     urls: &[String],
     fenced: Option<MemberId>,
     known: &[Member],
-) -> Option<Introduction> {
+) -> Option<JoinInfo> {
     let peers = HttpPeers::new(options.limits.dialing.clone());
     let (joining, members) = service::stateful_set::find_learner(&peers, urls, fenced, known).await?;
     tracing::info!("local-member-id" = %joining.member, "rejoining as a learner");
     let others = members.into_iter().filter(|other| other.id != joining.member);
     let members = others.map(|other| (other.id, other.peer_urls)).collect();
-    Some(Introduction { joining: Some(joining), members, returns_to: None })
+    Some(JoinInfo { joining: Some(joining), members, returns_to: None })
 }
 
 /// The member lists of the peers that respond at `urls`.

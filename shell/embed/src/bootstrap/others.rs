@@ -48,7 +48,7 @@ impl<'a> Others<'a> {
     pub fn explain_wait(&self, names: &str, peers: &[Peer]) -> String {
         let is_waiting = |peer: &Peer| matches!(peer.status, Status::Waiting(_));
         let knows_cluster = |peer: &Peer| peer.status == Status::Waiting(Waiting::ToRejoin);
-        match &self.search.blindness {
+        match &self.search.lookup_error {
             _ if peers.iter().all(is_waiting) && peers.iter().any(knows_cluster) => format!(
                 "this member has no data, and waits for {names}. No member has usable data, but some know of an earlier \
                  cluster; to start empty or from a backup, empty their data directories and restart them"

@@ -1,8 +1,8 @@
 //! What precedes boot: the checks for a copied or fenced directory, `--auto-rejoin` and `--initial-restore-url`.
 
-use crate::bootstrap::joining::{self, Introduction};
+use crate::bootstrap::joining::{self, JoinInfo};
 use crate::bootstrap::others::Others;
-use crate::bootstrap::rejoin_client::Setback;
+use crate::bootstrap::rejoin_client::RejoinError;
 use crate::bootstrap::waiting::WaitingServer;
 use crate::bootstrap::{copy, fence, removal, survivor};
 use crate::stateful_set::StatefulSet;
@@ -124,7 +124,7 @@ enum Role {
     /// As the only member of a new cluster.
     Founder,
     /// As a new learner.
-    Learner(Introduction),
+    Learner(JoinInfo),
 }
 
 impl Role {
@@ -140,7 +140,7 @@ impl Role {
                 options.boot.token += &format!("-{:016x}", u64::from_be_bytes(nonce));
                 options.boot.initial_cluster =
                     vec![(options.boot.name.clone(), options.advertise_peer_urls.clone())];
-                Some(Introduction::default())
+                Some(JoinInfo::default())
             }
         };
         Ok(())
@@ -230,7 +230,7 @@ impl Rejoin {
             let fenced = fenced.as_ref().and_then(|fence| fence.own);
             let is_pod = options.extensions.settings.stateful_set.is_some();
             let attempt = if !is_own_cluster(options, urls, &known)? {
-                Err(Setback::OtherCluster)
+                Err(RejoinError::OtherCluster)
             } else if is_pod
                 && let Some(added) = runtime.block_on(joining::as_learner(options, urls, fenced, &known))
             {
@@ -248,7 +248,7 @@ impl Rejoin {
             };
             let error = self.explain(&setback);
             // A pod needs no credentials: if it keeps waiting, the leader adds it.
-            if !is_pod && matches!(&setback, Setback::Rpc(error) if error.is_access_denied()) {
+            if !is_pod && matches!(&setback, RejoinError::Rpc(error) if error.is_access_denied()) {
                 return Err(StartError::Flags(format!("cannot rejoin: {error}")));
             }
             if server.set_reason(&format!("waiting to rejoin: {error}")) {

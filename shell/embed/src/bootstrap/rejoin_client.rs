@@ -1,6 +1,6 @@
 //! `--auto-rejoin` as a client of the other members: it drives [`membership::replace`] for this one.
 
-use crate::bootstrap::joining::Introduction;
+use crate::bootstrap::joining::JoinInfo;
 use crate::bootstrap::rejoin::Rejoin;
 use client::{Client, Credentials, PasswordFile};
 use gostd::arg::to_path;
@@ -17,7 +17,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why an attempt to rejoin failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Setback {
+pub(super) enum RejoinError {
     #[error("no voter responds at the peer URLs of --initial-cluster")]
     NoPeer,
     #[error(
@@ -41,7 +41,7 @@ impl Rejoin {
         urls: &[String],
         fenced: Option<MemberId>,
         known: &[Member],
-    ) -> Result<Introduction, Setback> {
+    ) -> Result<JoinInfo, RejoinError> {
         let client = self.client(known.iter())?;
         loop {
             let survey = client.survey(PROBE_TIMEOUT).await?;
@@ -50,7 +50,7 @@ impl Rejoin {
             if replacement.old.is_none()
                 && let Some(twin) = members.iter().find(|member| member.name == self.0.name)
             {
-                return Err(Setback::Flags(format!(
+                return Err(RejoinError::Flags(format!(
                     "member {} has this name at other peer URLs; if it is gone, run etcdctl member replace --peer-urls",
                     MemberId(twin.id)
                 )));
@@ -71,7 +71,7 @@ impl Rejoin {
                     let others = members.iter().filter(|other| other.id != member.0);
                     let members =
                         others.map(|other| (MemberId(other.id), other.peer_ur_ls.clone())).collect();
-                    return Ok(Introduction {
+                    return Ok(JoinInfo {
                         joining: Some(Joining { cluster, member }),
                         members,
                         returns_to: None,
@@ -98,7 +98,7 @@ impl Rejoin {
         }
     }
 
-    async fn try_promote(&self, own: &Member, known: &[Member]) -> Result<(), Setback> {
+    async fn try_promote(&self, own: &Member, known: &[Member]) -> Result<(), RejoinError> {
         let client = self.client(known.iter())?;
         let survey = client.survey(PROBE_TIMEOUT).await?;
         let members = &survey.list.members;
@@ -111,15 +111,15 @@ impl Rejoin {
     }
 
     /// A client of the voters among `known`.
-    fn client<'a>(&self, known: impl Iterator<Item = &'a Member>) -> Result<Client, Setback> {
+    fn client<'a>(&self, known: impl Iterator<Item = &'a Member>) -> Result<Client, RejoinError> {
         let voters = known.filter(|member| !member.is_learner);
         let mut endpoints: Vec<_> = voters.flat_map(|voter| voter.client_urls.clone()).collect();
         endpoints.sort_unstable();
         endpoints.dedup();
         if endpoints.is_empty() {
-            return Err(Setback::NoPeer);
+            return Err(RejoinError::NoPeer);
         }
-        Ok(Client::new(client::Config { endpoints, ..self.client_config().map_err(Setback::Flags)? })?)
+        Ok(Client::new(client::Config { endpoints, ..self.client_config().map_err(RejoinError::Flags)? })?)
     }
 
     /// Builds the client configuration. It reads the files on each call, so that rotated secrets take effect.
@@ -157,17 +157,17 @@ impl Rejoin {
     }
 
     /// The text of `setback`, with the remedy if the credentials were rejected.
-    pub(super) fn explain(&self, setback: &Setback) -> String {
+    pub(super) fn explain(&self, setback: &RejoinError) -> String {
         match setback {
-            Setback::Rpc(error) if error.is_access_denied() => {
+            RejoinError::Rpc(error) if error.is_access_denied() => {
                 self.password().ok().flatten().and_then(|file| file.explain(error)).unwrap_or_else(|| {
                     format!("{error}; --auto-rejoin-user or --auto-rejoin-cert-file must name a user with the root role")
                 })
             }
-            Setback::Rpc(error) if error.to_string().contains("unhealthy cluster") => {
+            RejoinError::Rpc(error) if error.to_string().contains("unhealthy cluster") => {
                 format!("{error}: etcd adds a member only while all others are up; start or remove the one that is down")
             }
-            Setback::Rpc(error) if ["deadline exceeded", "no leader"].iter().any(|it| error.to_string().contains(it)) => format!(
+            RejoinError::Rpc(error) if ["deadline exceeded", "no leader"].iter().any(|it| error.to_string().contains(it)) => format!(
                 "{error}: the other members have no quorum, or their client URLs are unreachable; start those that are \
                  down, or if their data is lost, name a survivor with --auto-rejoin-survivor (recovery.survivor in the Helm chart)"
             ),

@@ -1,6 +1,6 @@
 //! Opens the runtime, and starts and stops the threads of each boot: the backend's writer, the scrub and the index file's writer.
 
-use crate::bootstrap::joining::Introduction;
+use crate::bootstrap::joining::JoinInfo;
 use crate::configure::options::Options;
 use crate::drive::backend_thread::{self, BackendQueue};
 use crate::drive::raft_loop::Driver;
@@ -20,7 +20,7 @@ use vfs::{Disk, Job};
 /// Opens the data directory at the start of the process.
 pub(crate) fn open(
     options: &Options,
-    introduction: &Introduction,
+    introduction: &JoinInfo,
     disk: Arc<dyn Disk>,
     overload: &Overload,
 ) -> Result<Runtime, BootError> {

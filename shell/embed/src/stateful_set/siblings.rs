@@ -12,7 +12,7 @@ use tokio::runtime::{Builder, LocalOptions};
 pub(crate) struct Search {
     pub siblings: Vec<Sibling>,
     /// The API server's error, if DNS has shown nothing either.
-    pub blindness: Option<Unreadable>,
+    pub lookup_error: Option<Unreadable>,
 }
 
 impl StatefulSet {
@@ -21,7 +21,7 @@ impl StatefulSet {
         let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default())?;
         let (spec, absent) = runtime.block_on(async { tokio::join!(self.read(), self.absent()) });
         let siblings = self.pods.siblings(spec.clone().ok(), listed, absent.as_deref().unwrap_or_default());
-        Ok(Search { siblings, blindness: spec.err().filter(|_| absent.is_none()) })
+        Ok(Search { siblings, lookup_error: spec.err().filter(|_| absent.is_none()) })
     }
 
     /// Returns the ordinals of the pods that have no DNS record in the headless Service. Returns `None` while this pod's own

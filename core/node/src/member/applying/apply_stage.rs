@@ -40,7 +40,7 @@ enum Then {
 /// The requests that wait for a defragmentation.
 #[derive(Default)]
 struct Defragmentations {
-    under_way: Vec<RequestId>,
+    in_progress: Vec<RequestId>,
     /// Requests for the next defragmentation, which has not started yet.
     waiting: Vec<RequestId>,
     /// The compacted revision when the last waiting request arrived.
@@ -55,7 +55,7 @@ pub struct ApplyStage {
     settings: Settings,
     waiting: VecDeque<Entry>,
     tasks: Vec<Task>,
-    commits_under_way: usize,
+    commits_in_flight: usize,
     /// Time at which the oldest change in the buffer was made, in nanoseconds; `None` while it is empty.
     dirty_since: Option<u64>,
     compactions: Compactions,
@@ -108,7 +108,7 @@ impl ApplyStage {
             settings,
             waiting: VecDeque::new(),
             tasks: Vec::new(),
-            commits_under_way: 0,
+            commits_in_flight: 0,
             dirty_since: None,
             compactions: Compactions::default(),
             growth: None,
@@ -260,7 +260,7 @@ impl ApplyStage {
 
     /// Whether a compaction or a defragmentation is about to free space.
     pub fn has_maintenance(&self) -> bool {
-        self.compactions.will_free_pages() || !self.defragmentations.under_way.is_empty()
+        self.compactions.will_free_pages() || !self.defragmentations.in_progress.is_empty()
     }
 
     /// The entries up to `commit` were committed before this member had them, or before it started.
@@ -295,7 +295,7 @@ impl ApplyStage {
     /// When [`ApplyStage::tick`] is due, in nanoseconds.
     pub fn wake_at(&self) -> Option<u64> {
         // A commit in progress needs no timer: its completion wakes the stage.
-        let cut_at = self.dirty_since.filter(|_| self.commits_under_way == 0);
+        let cut_at = self.dirty_since.filter(|_| self.commits_in_flight == 0);
         let cut_at = cut_at.map(|since| since + self.settings.limits.interval_ns);
         cut_at.into_iter().chain(self.compactions.wake_at()).min()
     }
@@ -347,17 +347,17 @@ impl ApplyStage {
     }
 
     pub fn is_defragmenting(&self) -> bool {
-        !self.defragmentations.under_way.is_empty() || !self.defragmentations.waiting.is_empty()
+        !self.defragmentations.in_progress.is_empty() || !self.defragmentations.waiting.is_empty()
     }
 
     fn start_defragmentation(&mut self) {
-        let Defragmentations { under_way, waiting, after_revision, is_requested } =
+        let Defragmentations { in_progress, waiting, after_revision, is_requested } =
             &mut self.defragmentations;
-        if under_way.is_empty()
+        if in_progress.is_empty()
             && !waiting.is_empty()
             && self.compactions.are_submitted_up_to(*after_revision)
         {
-            *under_way = std::mem::take(waiting);
+            *in_progress = std::mem::take(waiting);
             if std::mem::take(is_requested)
                 && let Some(growth) = &mut self.growth
             {
@@ -370,7 +370,7 @@ impl ApplyStage {
 
     /// Replies to the requests that waited for the defragmentation, and starts one for those that came meanwhile.
     fn end_defragmentation(&mut self, outcome: Result<Answer, Failure>) -> Vec<Reply> {
-        let done = std::mem::take(&mut self.defragmentations.under_way);
+        let done = std::mem::take(&mut self.defragmentations.in_progress);
         self.growth.iter_mut().for_each(Growth::copy_ended);
         self.start_defragmentation();
         done.into_iter().map(|id| Reply { id, result: outcome.clone() }).collect()
@@ -385,7 +385,7 @@ impl ApplyStage {
     pub fn backend_event(&mut self, event: backend::Event) -> Vec<Reply> {
         match event {
             backend::Event::Committed { file, index } => {
-                self.commits_under_way -= 1;
+                self.commits_in_flight -= 1;
                 let (before, has_maintenance) = (Sizes::of(&self.applier), self.has_maintenance());
                 self.applier.committed(file, index);
                 if let Some(growth) = self.growth.as_mut().filter(|_| has_maintenance) {
@@ -438,8 +438,8 @@ impl ApplyStage {
 
     /// Requests an image of the applied state for a peer's snapshot, unless one is pending or an entry is partly applied.
     pub fn begin_image(&mut self) {
-        let is_under_way = self.barriers.iter().any(|barrier| matches!(barrier.then, Then::TakeImage(_)));
-        if self.image.is_none() && !is_under_way && !self.applier.is_amid_entry() {
+        let is_in_progress = self.barriers.iter().any(|barrier| matches!(barrier.then, Then::TakeImage(_)));
+        if self.image.is_none() && !is_in_progress && !self.applier.is_amid_entry() {
             let (index, term) = self.applier.applied();
             let snapshot = Box::new(self.make_snapshot(index, term));
             let answers = self.put_barrier(Then::TakeImage(snapshot));
@@ -498,19 +498,19 @@ impl ApplyStage {
 
     /// Whether all frozen buffers are committed.
     pub fn is_settled(&self) -> bool {
-        self.commits_under_way == 0
+        self.commits_in_flight == 0
     }
 
     /// Its part of [`crate::Member::queues`].
     pub fn queues(&self) -> Queues {
         let bytes = |entry: &Entry| entry.data.as_ref().map_or(0, |data| data.len() as u64);
-        let Defragmentations { under_way, waiting, .. } = &self.defragmentations;
+        let Defragmentations { in_progress, waiting, .. } = &self.defragmentations;
         Queues {
             committed_bytes: self.waiting.iter().rev().skip(1).map(bytes).sum(),
             buffered_bytes: self.applier.buffered_bytes(),
             buffered_bytes_max: self.settings.limits.bytes_hard as u64,
-            commits: self.commits_under_way,
-            waiting_requests: self.barriers.len() + under_way.len() + waiting.len(),
+            commits: self.commits_in_flight,
+            waiting_requests: self.barriers.len() + in_progress.len() + waiting.len(),
             maintenance_tasks: self.tasks.iter().filter(|task| !matches!(task, Task::Commit(_))).count(),
             ..Queues::default()
         }
@@ -594,7 +594,7 @@ impl ApplyStage {
         let is_large = self.applier.buffered_operations() >= limits.operations
             || self.applier.buffered_bytes() >= limits.bytes_soft as u64;
         // Changes that arrive during a commit wait for it to finish, unless the buffer is full.
-        if self.commits_under_way == 0 && (is_old || is_large || self.growth_wait().is_some())
+        if self.commits_in_flight == 0 && (is_old || is_large || self.growth_wait().is_some())
             || self.is_buffer_full()
         {
             self.cut();
@@ -609,7 +609,7 @@ impl ApplyStage {
         }
         let frozen = self.applier.freeze();
         self.dirty_since = None;
-        self.commits_under_way += 1;
+        self.commits_in_flight += 1;
         self.tasks.push(Task::Commit(frozen));
     }
 

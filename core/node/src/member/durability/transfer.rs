@@ -21,7 +21,7 @@ pub(crate) struct Transfers {
     /// Messages of Raft that wait for an image of the database.
     waiting: Vec<Message>,
     /// The receivers, each with the index after which replication continues.
-    under_way: Vec<(MemberId, LogIndex)>,
+    in_progress: Vec<(MemberId, LogIndex)>,
     delivered: Vec<Delivered>,
     /// The last entry of the newest image.
     image_index: LogIndex,
@@ -94,7 +94,7 @@ impl Transfers {
         // The member acknowledges nothing. If the quorum needs it, only this tells a new leader how far the log is committed.
         replica.raft.learn_commit(index, term);
         let is_served = self.waiting.iter().any(|other| other.to == to.0)
-            || self.under_way.iter().any(|(other, _)| *other == to);
+            || self.in_progress.iter().any(|(other, _)| *other == to);
         if !is_served
             && self.failed.get(&to).is_none_or(|failed| failed.pause == Pause::Over)
             && !replica.is_stopping()
@@ -123,7 +123,7 @@ impl Transfers {
             if message.term == 0 || status.role == Role::Leader && status.term.0 == message.term {
                 // Raft continues after the snapshot that it knows of, which is older than the image.
                 let known = message.snapshot.as_ref().unwrap_or(&snapshot).metadata.index;
-                self.under_way.push((MemberId(message.to), LogIndex(known)));
+                self.in_progress.push((MemberId(message.to), LogIndex(known)));
                 let message = Message { snapshot: Some(snapshot.clone()), ..message };
                 let outgoing = OutgoingSnapshot { message, file: file.clone() };
                 replica.outbox.push(Output::SendSnapshot(Box::new(outgoing)));
@@ -132,8 +132,8 @@ impl Transfers {
     }
 
     pub fn snapshot_sent(&mut self, replica: &mut Replica, to: MemberId, is_delivered: bool) {
-        if let Some(position) = self.under_way.iter().position(|(other, _)| *other == to) {
-            let (_, index) = self.under_way.swap_remove(position);
+        if let Some(position) = self.in_progress.iter().position(|(other, _)| *other == to) {
+            let (_, index) = self.in_progress.swap_remove(position);
             if is_delivered {
                 let log_end = replica.raft.status().last;
                 self.delivered.retain(|before| before.to != to);
@@ -184,7 +184,7 @@ impl Transfers {
             let receiver = members.iter().find(|member| member.id == delivered.to.0);
             receiver.is_some_and(|receiver| delivered.needs_log(now, receiver.matched))
         });
-        let Transfers { waiting, under_way, delivered, .. } = &*self;
+        let Transfers { waiting, in_progress, delivered, .. } = &*self;
         if !waiting.is_empty() {
             return LogIndex(0);
         }
@@ -201,7 +201,7 @@ impl Transfers {
         if replica.raft.status().role != Role::Leader {
             return caught_up;
         }
-        let of_sent = under_way
+        let of_sent = in_progress
             .iter()
             .map(|(_, index)| *index)
             .chain(delivered.iter().map(|delivered| delivered.index));

@@ -15,11 +15,11 @@ use types::{LogIndex, MemberId, RequestId};
 const RETRY_NS: u64 = 500_000_000;
 
 /// Nanoseconds, plus four election timeouts, after which the client has timed out: twice the request timeout.
-const PATIENCE_NS: u64 = 10_000_000_000;
+const ABANDON_AFTER_NS: u64 = 10_000_000_000;
 
 struct Round {
     /// The contexts of its attempts; a response to any of them counts.
-    names: Vec<Bytes>,
+    contexts: Vec<Bytes>,
     reads: Vec<RequestId>,
     begun_at: u64,
     /// The commit index when the round began.
@@ -29,9 +29,9 @@ struct Round {
 
 impl Round {
     fn record_retry(&self, replica: &mut Replica, now: u64) {
-        let id = self.names.last().map(|name| id_of(name)).unwrap_or_default();
+        let id = self.contexts.last().map(|name| id_of(name)).unwrap_or_default();
         replica.events.push(Event::ReadIndexRetried { id, after: Duration::from_nanos(RETRY_NS) });
-        let timeout = PATIENCE_NS / 2 + 2 * replica.settings.timing.election_ns();
+        let timeout = ABANDON_AFTER_NS / 2 + 2 * replica.settings.timing.election_ns();
         if (self.asked_at + 1..=now).contains(&(self.begun_at + timeout)) {
             replica.events.push(Event::ReadIndexTimedOut(Duration::from_nanos(timeout)));
         }
@@ -91,7 +91,7 @@ impl Reads {
 
     /// Takes all reads if the round in flight has outlasted every client's timeout, as without a leader.
     fn give_up(&mut self, now: u64, election_ns: u64) -> Vec<RequestId> {
-        let is_hopeless = |round: &mut Round| round.begun_at + PATIENCE_NS + 4 * election_ns <= now;
+        let is_hopeless = |round: &mut Round| round.begun_at + ABANDON_AFTER_NS + 4 * election_ns <= now;
         let Some(round) = self.round.take_if(is_hopeless) else {
             // Apply can be stuck behind a hung disk while rounds succeed.
             let stuck = self.confirmed.extract_if(.., |(_, round)| is_hopeless(round));
@@ -127,20 +127,20 @@ impl Reads {
         let name = Bytes::copy_from_slice(&name.0.to_be_bytes());
         let waiting = &mut self.waiting;
         let round = self.round.get_or_insert_with(|| Round {
-            names: Vec::new(),
+            contexts: Vec::new(),
             reads: std::mem::take(waiting),
             begun_at: now,
             floor,
             asked_at: now,
         });
-        round.names.push(name.clone());
+        round.contexts.push(name.clone());
         round.asked_at = now;
         name
     }
 
     /// If `state` is a response to the round in flight: the commit index when that began.
     pub fn floor_of(&self, state: &ReadState) -> Option<LogIndex> {
-        self.round.as_ref().filter(|round| round.names.contains(&state.context)).map(|round| round.floor)
+        self.round.as_ref().filter(|round| round.contexts.contains(&state.context)).map(|round| round.floor)
     }
 
     /// Removes and returns all pending reads.
@@ -151,7 +151,7 @@ impl Reads {
 
     /// Takes a ReadIndex response; returns when its round began, if that was still in flight.
     pub fn answered(&mut self, state: &ReadState) -> Option<u64> {
-        let round = self.round.take_if(|round| round.names.contains(&state.context))?;
+        let round = self.round.take_if(|round| round.contexts.contains(&state.context))?;
         let begun_at = round.begun_at;
         self.confirmed.push((state.index, round));
         Some(begun_at)
@@ -205,8 +205,8 @@ mod tests {
         reads.push(RequestId(1));
         reads.ask(5, RequestId(10), LogIndex(0));
         reads.push(RequestId(2));
-        assert_eq!(reads.give_up(PATIENCE_NS + 8, 1), []);
-        assert_eq!(reads.give_up(PATIENCE_NS + 9, 1), [RequestId(1), RequestId(2)]);
+        assert_eq!(reads.give_up(ABANDON_AFTER_NS + 8, 1), []);
+        assert_eq!(reads.give_up(ABANDON_AFTER_NS + 9, 1), [RequestId(1), RequestId(2)]);
         assert!(!reads.wants_to_ask(u64::MAX));
     }
 
@@ -216,8 +216,8 @@ mod tests {
         reads.push(RequestId(1));
         let name = reads.ask(0, RequestId(10), LogIndex(0));
         reads.answered(&state(7, &name));
-        assert_eq!(reads.give_up(PATIENCE_NS, 1), []);
-        assert_eq!(reads.give_up(PATIENCE_NS + 4, 1), [RequestId(1)]);
+        assert_eq!(reads.give_up(ABANDON_AFTER_NS, 1), []);
+        assert_eq!(reads.give_up(ABANDON_AFTER_NS + 4, 1), [RequestId(1)]);
     }
 
     #[test]
