@@ -468,6 +468,11 @@ impl Applier {
         let oldest = self.frozen.pop_front().expect("a commit belongs to a frozen buffer");
         assert_eq!(oldest.consistent.index, index, "commits keep their order");
         self.frozen_bytes -= oldest.bytes();
+        assert!(index >= self.durable, "C5: the consistent index never decreases");
+        assert!(
+            !self.frozen.is_empty() || self.frozen_bytes == 0,
+            "C7: only frozen buffers count toward the limit"
+        );
         self.durable = index;
         self.set_file(file);
     }

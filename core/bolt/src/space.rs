@@ -64,6 +64,7 @@ impl Space {
     /// # Errors
     /// A page that was freed twice, so that two trees used it.
     pub fn begin(&mut self, pins: &[TxId]) -> Result<(), PageId> {
+        assert!(pins.is_sorted(), "the search for a page's readers needs sorted pins");
         for group in &mut self.pending {
             let below = pins.partition_point(|pin| *pin < group.freed_by);
             if group.pins_below == Some(below) {

@@ -280,6 +280,7 @@ impl Unread {
         }
         self.places.drain(..revisions.len());
         self.len -= len;
+        assert_eq!(self.places.is_empty(), self.len == 0, "C21: a response has the length that it announced");
         Ok(())
     }
 }

@@ -92,6 +92,8 @@ impl Raft {
         let term = if is_granted { request.term } else { self.term };
         self.send(Message { term, reject: !is_granted, ..message(response, request.from) });
         if is_granted && kind == MessageType::MsgVote {
+            assert_eq!(request.term, self.term, "a vote is cast in the current term");
+            assert!(self.vote == 0 || self.vote == request.from, "a member casts one vote per term");
             self.election_elapsed = 0;
             self.vote = request.from;
             self.vote_cast();

@@ -267,6 +267,7 @@ impl Log {
 
     /// Removes the entries from `from` on.
     fn truncate(&mut self, from: u64) {
+        assert!(from > self.committed, "a committed entry is never overwritten");
         if from > self.last() {
             return;
         }
@@ -399,6 +400,7 @@ impl Log {
 
     /// Hands out the entries to persist.
     pub fn take_entries_to_persist(&mut self) -> Vec<Entry> {
+        assert!(self.durable <= self.persisting, "C3: an entry is written before it counts as durable");
         let skip = self.position(self.persisting + 1);
         self.persisting = self.last();
         self.entries.range(skip..).cloned().collect()
@@ -502,6 +504,7 @@ impl Log {
 
     fn evict_one(&mut self) -> bool {
         let Some(entry) = self.entries.pop_front() else { return false };
+        assert!(entry.index <= self.durable, "C16: only an entry that the WAL has leaves the cache");
         self.cached_bytes -= memory_bytes(&entry);
         self.cached_first += 1;
         true
@@ -563,6 +566,10 @@ impl Log {
     /// Notes that these entries, the next ones, are on their way to apply.
     fn hand_to_apply(&mut self, entries: &[Entry]) {
         let Some(last) = entries.last() else { return };
+        assert_eq!(entries[0].index, self.applying + 1, "apply gets each entry once, in order");
+        assert!(last.index <= self.committed, "C3: apply gets only committed entries");
+        let is_safe = |entry: &Entry| entry.index <= self.durable || !is_conf_change(entry);
+        assert!(entries.iter().all(is_safe), "C3: a configuration change is durable before it is applied");
         let encoded: u64 = entries.iter().map(encoded_bytes).sum();
         let payload: u64 = entries.iter().map(payload_bytes).sum();
         self.batches.push_back(Batch { last: last.index, encoded_bytes: encoded, payload_bytes: payload });

@@ -421,6 +421,7 @@ impl Raft {
             return None;
         }
         let is_vote_new = self.is_vote_new();
+        assert!(hard_state.commit >= self.taken_hard_state.commit, "the commit index never decreases");
         self.taken_hard_state = hard_state;
         let entries = self.log.take_entries_to_persist();
         let snapshot = self.log.take_snapshot_to_persist();
@@ -599,6 +600,7 @@ impl Raft {
 
     /// Enters `term`, and clears the state of the previous term or role.
     pub(crate) fn reset(&mut self, term: u64) {
+        assert!(term >= self.term, "the term never decreases");
         if self.term != term {
             self.term = term;
             self.vote = 0;

@@ -440,6 +440,7 @@ impl Hub {
             self.groups.insert(id, group);
             return;
         };
+        assert_eq!(there.next, group.next, "C17: merging groups neither skips nor repeats a revision");
         let (larger_id, larger, smaller) =
             if there.len() < group.len() { (id, group, there) } else { (there_id, there, group) };
         if let Some(places) = self.places(larger.owner) {

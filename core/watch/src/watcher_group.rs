@@ -131,6 +131,8 @@ impl WatcherGroup {
     /// # Errors
     /// The backend is unreadable or corrupt.
     pub fn read(&mut self, view: &View, until: i64) -> Result<()> {
+        assert!(until <= view.revision(), "C17: watchers get only published revisions");
+        assert!(self.touched.is_empty(), "C17: earlier events are delivered before later ones are read");
         let (mut records, mut bytes, mut last, mut failure) = (0, 0, 0, None);
         let (mut event_bytes, mut is_merged, mut is_oversized) = (0, false, false);
         let rest = view.data().scan(Revision::new(self.next, 0), &mut |key, value| {

@@ -167,6 +167,10 @@ impl Replica {
 
     pub fn assert_invariants(&self, status: &Status) {
         let (consistent, applied) = (self.apply.applier().durable_index(), self.applied());
+        assert!(
+            self.apply.last_snapshot() <= consistent,
+            "C2: a snapshot is recorded after the backend has reached it"
+        );
         assert!(consistent <= applied, "the backend holds only applied entries");
         assert!(applied <= status.commit, "only committed entries are applied");
         assert!(status.commit <= status.last, "committed entries are in the Raft log");

@@ -99,6 +99,7 @@ impl Hub {
     ) -> Result<()> {
         let Some(mut group) = self.groups.remove(&id) else { return Ok(()) };
         let from = group.next;
+        assert!(from <= until, "a group gets a turn only if it lacks a revision");
         // As in etcd, a synced watcher also gets events that were just compacted.
         let is_live = from == self.live;
         let history_from = if is_live { view.history_from() } else { view.compact_revision() };
@@ -136,6 +137,10 @@ impl Hub {
             for id in watchers {
                 let Some(watcher) = self.watchers.get_mut(id) else { continue };
                 let Some(stream) = self.streams.get_mut(&watcher.stream) else { continue };
+                assert!(
+                    from >= watcher.spec.start_revision,
+                    "C17: a watcher gets no event from before its start"
+                );
                 let is_admitted = stream.admits(piece);
                 let should_queue = if stream.is_full {
                     stream.watchers.len() > FEW_WATCHERS

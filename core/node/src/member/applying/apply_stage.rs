@@ -371,6 +371,7 @@ impl ApplyStage {
     /// Replies to the requests that waited for the defragmentation, and starts one for those that came meanwhile.
     fn end_defragmentation(&mut self, outcome: Result<Answer, Failure>) -> Vec<Reply> {
         let done = std::mem::take(&mut self.defragmentations.in_progress);
+        assert!(!done.is_empty(), "C6: the writer ends only a defragmentation that it was given");
         self.growth.iter_mut().for_each(Growth::copy_ended);
         self.start_defragmentation();
         done.into_iter().map(|id| Reply { id, result: outcome.clone() }).collect()
@@ -426,6 +427,7 @@ impl ApplyStage {
     pub fn take_snapshot(&mut self) -> Option<raftpb::Snapshot> {
         let durable = self.applier.durable_index();
         self.snapshot.take_if(|pending| pending.index <= durable).map(|pending| {
+            assert!(pending.index >= self.last_snapshot, "C2: the snapshot index never decreases");
             self.last_snapshot = pending.index;
             pending.snapshot
         })
@@ -443,7 +445,7 @@ impl ApplyStage {
             let (index, term) = self.applier.applied();
             let snapshot = Box::new(self.make_snapshot(index, term));
             let answers = self.put_barrier(Then::TakeImage(snapshot));
-            assert!(answers.is_empty(), "whoever waits for a commit is answered when it is done");
+            assert!(answers.is_empty(), "earlier barriers were passed when their commit finished");
         }
     }
 
@@ -467,7 +469,13 @@ impl ApplyStage {
         while let Some(barrier) = self.barriers.pop_front_if(|barrier| barrier.index <= durable) {
             match barrier.then {
                 Then::Answer(id) => replies.push(Reply { id, result: Ok(self.empty_answer()) }),
-                Then::TakeImage(snapshot) => self.image = Some((*snapshot, self.applier.file().clone())),
+                Then::TakeImage(snapshot) => {
+                    assert_eq!(
+                        snapshot.metadata.index, durable.0,
+                        "C8: an image is at the index that it claims"
+                    );
+                    self.image = Some((*snapshot, self.applier.file().clone()));
+                }
             }
         }
         replies
@@ -638,6 +646,10 @@ impl ApplyStage {
     }
 
     fn make_snapshot(&self, index: LogIndex, term: Term) -> raftpb::Snapshot {
+        assert!(
+            !self.applier.is_amid_entry(),
+            "C27: a snapshot has the v2 store and the members after a whole entry"
+        );
         let cluster = self.applier.cluster();
         let conf_state: ConfState = cluster.conf_state();
         raftpb::Snapshot {

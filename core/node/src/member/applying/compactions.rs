@@ -84,7 +84,15 @@ impl Compactions {
         now: u64,
     ) -> Option<Compaction> {
         let Running::InIndex { accepted, part, held } = &mut self.running else { return None };
-        let Accepted { revision, previous, first_revision, .. } = *accepted;
+        let Accepted { revision, previous, first_revision, entry } = *accepted;
+        assert!(
+            revision <= applier.compact_revision(),
+            "C4: readers learn of a compaction before the index drops anything"
+        );
+        assert!(
+            entry <= applier.frozen_index(),
+            "C6: the commit of a compaction's entry precedes its deletes"
+        );
         let since = held.take().map_or(now, |(since, _)| since);
         if must_wait || applier.delays_compaction(revision, now - since >= HOLD_NS_MAX) {
             *held = Some((since, now));
