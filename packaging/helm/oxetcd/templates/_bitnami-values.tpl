@@ -10,11 +10,15 @@
 {{- $values := .Values -}}
 {{- $settings := include "oxetcd.settings" . | fromJson -}}
 
-{{- /* Both charts have these two keys, and Go etcd would exit at this chart's flags. */}}
-{{- if regexMatch "(^|/)(bitnami[a-z]*|milvusdb|openebs|coreos|etcd-development)/etcd$" $values.image.repository }}
+{{- /* Go etcd would exit at this chart's flags. An oxetcd image may be retagged with its name, so one of Bitnami's keys must be set too. */}}
+{{- $isForBitnami := false }}
+{{- range list "replicaCount" "image.registry" "auth.rbac" "auth.client" "persistence.enabled" "autoCompactionMode" "extraEnvVars" }}
+  {{- if include "oxetcd.valueAt" (list $ .) }}{{ $isForBitnami = true }}{{ end }}
+{{- end }}
+{{- if and $isForBitnami (regexMatch "(^|/)(bitnami[a-z]*|milvusdb|openebs|coreos|etcd-development)/etcd$" $values.image.repository) }}
   image.repository: {{ $values.image.repository }} is Go etcd; set it to oxetcd's image
 {{- end }}
-{{- if regexMatch "^v?3\\.[0-9]+\\.[0-9]+(-debian-[0-9]+)?(-r[0-9]+)?$" ($values.image.tag | default "") }}
+{{- if and $isForBitnami (regexMatch "^v?3\\.[0-9]+\\.[0-9]+(-debian-[0-9]+)?(-r[0-9]+)?$" ($values.image.tag | default "")) }}
   image.tag: {{ $values.image.tag }} is Go etcd's; set image.tag=""
 {{- end }}
 

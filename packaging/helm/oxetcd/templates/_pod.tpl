@@ -7,8 +7,9 @@ enableServiceLinks: false
 {{- /* A parent's values for Bitnami's chart may have `enabled` here. */}}
 securityContext: {{ omit (.Values.podSecurityContext | default dict) "enabled" | toJson }}
 {{- $pullSecrets := list }}
-{{- range concat ((.Values.global).imagePullSecrets | default list) (.Values.image.pullSecrets | default list) }}
-{{- $pullSecrets = append $pullSecrets (kindIs "map" . | ternary . (dict "name" .)).name }}
+{{- $global := (.Values.global).imagePullSecrets }}
+{{- range concat (kindIs "slice" $global | ternary $global list) (.Values.image.pullSecrets | default list) }}
+{{- $pullSecrets = append $pullSecrets (include "oxetcd.ifString" (kindIs "map" . | ternary . (dict "name" .)).name) }}
 {{- end }}
 {{- with $pullSecrets | compact | uniq }}
 imagePullSecrets:
@@ -26,7 +27,7 @@ imagePullSecrets:
 {{/* global.imageRegistry replaces the repository's registry. A parent's image.registry only supplies a missing one. */}}
 {{- define "oxetcd.image" -}}
 {{- $own := regexFind "^(localhost|[^/]*[.:][^/]*)/" .Values.image.repository -}}
-{{- $registry := coalesce (.Values.global).imageRegistry $own .Values.image.registry "" | default "" | trimSuffix "/" -}}
+{{- $registry := coalesce (include "oxetcd.ifString" (.Values.global).imageRegistry) $own .Values.image.registry "" | default "" | trimSuffix "/" -}}
 {{- list $registry (trimPrefix $own .Values.image.repository) | compact | join "/" }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
 

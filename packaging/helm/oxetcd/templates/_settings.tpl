@@ -32,10 +32,11 @@
 
 {{/* The chart's own variables in the pod template. Unlike a flag, one that an older image does not know is ignored. */}}
 {{- define "oxetcd.variables" -}}
-{{- /* --stateful-set needs --auto-rejoin, and the pod's name in --name and in the peer URL. extraArgs may override them. */}}
+{{- /* --stateful-set needs --auto-rejoin, and the pod's name in --name and in the peer URL. extraArgs or a configuration file may override them. */}}
 {{- $settings := include "oxetcd.settings" . | fromJson }}
 {{- $rejoins := not (has (lower $settings.ETCD_AUTO_REJOIN) (list "false" "f" "0")) }}
-{{- if and $rejoins (eq $settings.ETCD_NAME "$(POD_NAME)") (contains "://$(POD_NAME)." $settings.ETCD_INITIAL_ADVERTISE_PEER_URLS) }}
+{{- $hasPodName := and (eq $settings.ETCD_NAME "$(POD_NAME)") (contains "://$(POD_NAME)." $settings.ETCD_INITIAL_ADVERTISE_PEER_URLS) }}
+{{- if and $rejoins $hasPodName (not $settings.ETCD_CONFIG_FILE) }}
 - {name: ETCD_STATEFUL_SET, value: {{ include "oxetcd.name" . | quote }}}
 {{- with include "oxetcd.otherTokenPath" . }}
 - {name: ETCD_STATEFUL_SET_TOKEN_DIR, value: {{ . }}}
@@ -91,8 +92,9 @@
   {{- $name := include "oxetcd.variableOf" . -}}
   {{- if and (regexMatch $fixed .) (hasKey $variables $name) }}{{ fail (printf "the chart needs its own %s; remove %s from extraEnv" . $name) }}{{ end -}}
 {{- end -}}
+{{- $podNameFields := list "metadata.name" "metadata.labels['statefulset.kubernetes.io/pod-name']" -}}
 {{- range .Values.extraEnv -}}
-  {{- if and (eq .name "POD_NAME") (ne (dig "valueFrom" "fieldRef" "fieldPath" "" .) "metadata.name") -}}
+  {{- if and (eq .name "POD_NAME") (not (has (dig "valueFrom" "fieldRef" "fieldPath" "" .) $podNameFields)) -}}
     {{- fail "the chart sets POD_NAME to the pod's name; remove it from extraEnv" -}}
   {{- end -}}
 {{- end -}}

@@ -8,7 +8,9 @@
 
 {{/* The class for new claims. "-" stands for the empty name, which turns dynamic provisioning off. */}}
 {{- define "oxetcd.storageClass" -}}
-{{- coalesce .Values.persistence.storageClass (.Values.global).storageClass (.Values.global).defaultStorageClass | default "" -}}
+{{- $global := include "oxetcd.ifString" (.Values.global).storageClass -}}
+{{- $default := include "oxetcd.ifString" (.Values.global).defaultStorageClass -}}
+{{- coalesce .Values.persistence.storageClass $global $default | default "" -}}
 {{- end -}}
 
 {{/* The values that the immutable claim template requires, unless they are set. Takes the root context and the StatefulSet. */}}

@@ -37,5 +37,8 @@ serviceAccount: [annotations]
 {{- range splitList "\n" . | uniq }}{{ with trim . }}{{ print "\n- " . }}{{ end }}{{ end -}}
 {{- end -}}
 
+{{/* The value if it is a string, otherwise empty. Other charts share `global`, and may give its keys other types. */}}
+{{- define "oxetcd.ifString" }}{{ if kindIs "string" . }}{{ . }}{{ end }}{{ end -}}
+
 {{/* A value as text. Helm reads numbers as floats, and would print a large one with an exponent. */}}
 {{- define "oxetcd.text" }}{{ if kindIs "float64" . }}{{ int64 . }}{{ else if not (kindIs "invalid" .) }}{{ . }}{{ end }}{{ end -}}

@@ -22,6 +22,7 @@ pub const REJECTED: &[(&str, &str)] = &[
     ("metrics.prometheusRule.enable=true", "has no value metrics.prometheusRule.enable"),
     ("extraEnv[0].name=ETCD_DATA_DIR,extraEnv[0].value=/data", "remove ETCD_DATA_DIR from extraEnv"),
     ("extraArgs={--log-level=warn},extraEnv[0].name=ETCD_LOG_LEVEL", "remove one"),
+    ("extraEnv[0].name=POD_NAME,extraEnv[0].value=other", "the chart sets POD_NAME"),
 ];
 
 /// The same for a subchart, on top of `tests/chart/parent.yaml`.
@@ -35,6 +36,7 @@ pub const REJECTED_IN_PARENT: &[(&str, &str)] = &[
     ("etcd.persistence.enabled=false", "always uses volume claims"),
     ("etcd.service.port=4001", "set it to 2379"),
     ("etcd.image.repository=bitnamilegacy/etcd", "is Go etcd"),
+    ("etcd.image.tag=3.5.18-r1", "is Go etcd"),
     ("etcd.existingConfigmap=mine", "existingConfigmap: this chart has no such setting"),
     ("etcd.tls.client.enable=true", "enable"),
 ];
@@ -91,6 +93,24 @@ pub const RENDERED: &[Rendered] = &[
         lacks: &["ETCD_INITIAL_CLUSTER", "ETCD_STATEFUL_SET"],
     },
     Rendered { values: "extraArgs={--auto-rejoin=false}", has: &[], lacks: &["ETCD_STATEFUL_SET"] },
+    Rendered { values: "extraArgs={--config-file=/etcd.yaml}", has: &[], lacks: &["ETCD_STATEFUL_SET"] },
+    Rendered {
+        values: "extraEnv[0].name=ETCD_CONFIG_FILE,extraEnv[0].value=/etcd.yaml",
+        has: &[],
+        lacks: &["ETCD_STATEFUL_SET"],
+    },
+    Rendered {
+        values: "extraEnv[0].name=POD_NAME,extraEnv[0].valueFrom.fieldRef.fieldPath=metadata.labels['statefulset.kubernetes.io/pod-name']",
+        has: &[STATEFUL_SET, "{fieldPath: metadata.name}"],
+        lacks: &["metadata.labels"],
+    },
+    // Other charts give these global values other types.
+    Rendered { values: "global.imagePullSecrets=x", has: &[], lacks: &["imagePullSecrets"] },
+    Rendered {
+        values: "global.imagePullSecrets.name=x,global.imageRegistry.name=x,global.storageClass.name=x,global.defaultStorageClass.name=x",
+        has: &["image: \"localhost/oxetcd:"],
+        lacks: &["imagePullSecrets", "storageClassName"],
+    },
     Rendered {
         values: "restore.url=file:///backup/snap.db,backup.existingClaim=snapshots",
         has: &["ETCD_INITIAL_RESTORE_URL: \"file:///backup/snap.db\"", "mountPath: /backup"],
@@ -121,4 +141,11 @@ pub const RENDERED_IN_PARENT: &[Rendered] = &[
         lacks: &["\"enabled\""],
     },
     Rendered { values: "etcd.enabled=false", has: &[], lacks: &["kind:"] },
+    // A retagged oxetcd image, without the keys that show a Bitnami release.
+    Rendered {
+        values: "etcd.image.repository=coreos/etcd,etcd.image.tag=3.7.5,etcd.image.registry=null,etcd.replicaCount=null,\
+                 etcd.auth.rbac=null,etcd.persistence.enabled=null,etcd.autoCompactionMode=null,etcd.extraEnvVars=null",
+        has: &["/coreos/etcd:3.7.5"],
+        lacks: &[],
+    },
 ];
