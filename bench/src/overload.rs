@@ -166,9 +166,15 @@ impl Cluster {
             let mut offender = offender::start(work, &target.with_source(source));
             let _still_running = timeout(length_max, offender.finish()).await;
             sleep_until(began + self.scale.length * 2 / 5).await;
-            let (top, target) = (self.top.clone(), target.clone());
-            let listing = spawn_blocking(move || top.find(&target, source)).await?;
-            anyhow::Ok((offender.tally(), listing))
+            loop {
+                let (top, target) = (self.top.clone(), target.clone());
+                let listing = spawn_blocking(move || top.find(&target, source)).await?;
+                // On a slow machine, a short load has cost less than the victim did in top's whole window. So it continues.
+                if listing.is_named || self.scale.checks_timing || began.elapsed() >= FULL.length {
+                    return anyhow::Ok((offender.tally(), listing));
+                }
+                tokio::time::sleep(self.scale.length).await;
+            }
         })?;
         let ended = Instant::now();
         self.settle();
