@@ -21,6 +21,8 @@ const RENEWALS_PER_TTL: u32 = 3;
 const TTL_MAX: Duration = Duration::from_secs(9_000_000_000);
 /// How long a keep-alive waits for its first response, in addition to the dial timeout.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(1);
+/// How long it waits if there is no dial timeout, as in clientv3.
+const FIRST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 impl Client {
     /// Grants a lease.
@@ -66,9 +68,11 @@ impl Client {
 
     /// Keeps a lease alive for as long as the caller awaits [`KeepAlive::next`] in a loop.
     pub fn keep_alive(&self, id: i64) -> KeepAlive {
-        let now = Instant::now();
-        let ends_at = now + self.config.dial_timeout + FIRST_ANSWER_MAX;
-        KeepAlive { renewals: self.renewals(), id, renew_at: now, ends_at }
+        let first_timeout = match self.config.dial_timeout {
+            Duration::ZERO => FIRST_TIMEOUT_DEFAULT,
+            dial_timeout => dial_timeout + FIRST_ANSWER_MAX,
+        };
+        KeepAlive { renewals: self.renewals(), id, renew_at: Instant::now(), first_timeout, ends_at: None }
     }
 }
 
@@ -78,9 +82,10 @@ pub struct KeepAlive {
     renewals: Renewals,
     id: i64,
     renew_at: Instant,
+    first_timeout: Duration,
     /// When the lease expires unless it is renewed. The TTL counts from the request, so this is never later than on the server.
-    /// Before the first response, it is the deadline for that response.
-    ends_at: Instant,
+    /// Before the first response, it is the deadline for that response; before the first request, `None`.
+    ends_at: Option<Instant>,
 }
 
 impl KeepAlive {
@@ -91,14 +96,15 @@ impl KeepAlive {
             sleep_until(self.renew_at).await;
             self.renewals.request(self.id);
         }
+        let ends_at = *self.ends_at.get_or_insert_with(|| Instant::now() + self.first_timeout);
         // As in clientv3, errors are retried until the lease expires.
-        while Instant::now() < self.ends_at {
-            let Ok((response, asked_at)) = timeout_at(self.ends_at, self.renewals.next()).await.ok()? else {
+        while Instant::now() < ends_at {
+            let Ok((response, asked_at)) = timeout_at(ends_at, self.renewals.next()).await.ok()? else {
                 continue;
             };
             let ttl = Duration::from_secs(u64::try_from(response.ttl).unwrap_or(0)).min(TTL_MAX);
             self.renew_at = asked_at + ttl / RENEWALS_PER_TTL;
-            self.ends_at = asked_at + ttl;
+            self.ends_at = Some(asked_at + ttl);
             return (!ttl.is_zero()).then_some(response);
         }
         None

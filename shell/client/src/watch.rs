@@ -65,6 +65,10 @@ impl Watcher {
             };
             match stream.receive().await {
                 Ok(response) => {
+                    if response.canceled {
+                        // The server keeps the stream open and silent, so another call would wait forever.
+                        self.stream = None;
+                    }
                     if let Some(response) = self.progress.take(response)? {
                         return Ok(response);
                     }

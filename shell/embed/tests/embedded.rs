@@ -185,3 +185,28 @@ fn a_member_can_try_to_join_from_async_code() {
     std::thread::spawn(move || peer.incoming().for_each(drop));
     assert!(matches!(run(async { builder_with(&data, &flags).start() }), Err(StartError::Join(_))));
 }
+
+#[test]
+fn a_cancelled_watch_keeps_failing_instead_of_hanging() {
+    use proto::etcdserverpb::{CompactionRequest, WatchCreateRequest};
+    let data = new_directory("cancelled-watch");
+    let etcd = builder(&data).start().unwrap();
+    run(async {
+        let endpoints = vec![etcd.client_addresses()[0].to_string()];
+        let client = Client::new(Config { endpoints, ..Config::default() }).unwrap();
+        client.put(PutRequest { key: "k".into(), ..PutRequest::default() }).await.unwrap();
+        client.compact(CompactionRequest { revision: 2, physical: true }).await.unwrap();
+        let request = WatchCreateRequest { key: "k".into(), start_revision: 1, ..Default::default() };
+        let mut watcher = client.watch(request, client::WithoutLeader::Retry).await.unwrap();
+        for _ in 0..2 {
+            let next =
+                tokio::time::timeout(std::time::Duration::from_secs(30), watcher.next()).await.unwrap();
+            assert!(
+                matches!(next, Err(client::Error::WatchCanceled { compact_revision: 2, .. })),
+                "{next:?}"
+            );
+        }
+    });
+    drop(etcd);
+    std::fs::remove_dir_all(data).unwrap();
+}

@@ -51,3 +51,19 @@ async fn a_keep_alive_ends_with_its_lease_when_nobody_responds() {
     assert!(keep_alive.next().await.is_some());
     assert_eq!(keep_alive.next().await, None);
 }
+
+#[tokio::test]
+async fn without_a_dial_timeout_a_keep_alive_waits_for_a_slow_first_response() {
+    let member = Member::start(|_| Act::Serve(Duration::from_millis(1100), 60)).await;
+    let client = Client::new(client::Config { dial_timeout: Duration::ZERO, ..config(&[&member]) }).unwrap();
+    assert!(client.keep_alive(7).next().await.is_some());
+}
+
+#[tokio::test]
+async fn the_timeout_of_the_first_renewal_begins_with_its_request() {
+    let (member, dial_timeout) = (Member::start(|_| SERVE).await, Duration::from_secs(3));
+    let mut keep_alive =
+        Client::new(client::Config { dial_timeout, ..config(&[&member]) }).unwrap().keep_alive(7);
+    tokio::time::sleep(dial_timeout + Duration::from_millis(1100)).await;
+    assert!(keep_alive.next().await.is_some());
+}
