@@ -59,11 +59,13 @@ pub(crate) fn read(args: &[String], settings: &mut Settings) -> Result<Outcome, 
 }
 
 /// oxetcd's own comma-separated flags. Repeating one adds to the list: a dropped recipient could not decrypt the backup.
+/// An empty value clears it.
 const JOINED_LISTS: [&str; 2] = ["backup-recipients", "client-rate-limits"];
 
 /// The text of a flag after the command line has given it `value`.
 fn joined(earlier: &Setting, value: &str) -> String {
-    if earlier.origin != Origin::CommandLine || !JOINED_LISTS.contains(&earlier.flag.name) {
+    if value.is_empty() || earlier.origin != Origin::CommandLine || !JOINED_LISTS.contains(&earlier.flag.name)
+    {
         return value.to_owned();
     }
     // A later `KEY=VALUE` overrides an earlier one with the same key.

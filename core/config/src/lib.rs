@@ -196,5 +196,8 @@ const FILE_COUNTS: &str = "loaded server configuration, other configuration comm
 
 /// Whether the value of a flag is kept out of the log. A mistaken `--backup-*` flag may hold credentials or a private key.
 pub fn is_secret(flag: &str) -> bool {
-    matches!(flag, "discovery-password" | "backup-url" | "backup-recipients" | "initial-restore-url")
+    matches!(
+        flag,
+        "discovery-password" | "backup-url" | "backup-recipients" | "initial-restore-url" | "standby-url"
+    )
 }

@@ -208,7 +208,19 @@ fn keys_of_go_stay_strict() {
 #[test]
 fn repeated_lists_are_joined() {
     for name in ["backup-recipients", "client-rate-limits"] {
-        let args = ["a,b=1", "", "b=2,c"].map(|value| format!("--{name}={value}"));
+        let args = ["cleared", "", "a,b=1", "b=2,c"].map(|value| format!("--{name}={value}"));
         assert_eq!(start(name, &args, &[], "").unwrap().0, Value::Text("a,b=2,c".to_owned()));
+    }
+}
+
+#[test]
+fn the_url_of_an_archive_is_not_logged() {
+    for name in ["backup-url", "initial-restore-url", "standby-url"] {
+        let variable = config::find_flag(name).unwrap().env_name().unwrap();
+        let (_, notices) =
+            config::parse(&[], &[(variable.clone(), "s3://id:secret@bucket".into())], &|_| Ok(String::new()))
+                .unwrap();
+        let logged = common::print(&notices).join("\n");
+        assert!(logged.contains(&variable) && !logged.contains("secret"), "{logged}");
     }
 }

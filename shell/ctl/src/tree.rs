@@ -269,6 +269,8 @@ mod tests {
             ("member re 1", "etcdctl member remove"),
             ("member r 1", "etcdctl member remove"),
             ("member pr 1", "etcdctl member promote"),
+            ("standby s", "etcdctl standby status"),
+            ("standby sw", "etcdctl standby switchover"),
             ("member pru", "etcdctl member prune"),
             ("do cancel", "etcdctl downgrade cancel"),
             ("s save f", "etcdctl snapshot save"),

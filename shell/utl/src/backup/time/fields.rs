@@ -75,10 +75,16 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// `2026-01-31`, perhaps with `T` and a time.
+    /// `2026-01-31`, perhaps with a separator such as `T` and a time.
     fn take_date(&mut self, word: &'a str) -> Option<()> {
-        let (date, time) =
-            word.split_once(['T', 't', '_']).map_or((word, None), |(date, time)| (date, Some(time)));
+        let (date, time) = word.split_at_checked("2026-01-31".len())?;
+        let time = match time.as_bytes() {
+            [] => None,
+            [b'0'..=b'9', ..] => return None,
+            // In `2026-01-31+01:00`, a zone follows the date.
+            [b'+' | b'-', ..] if time.len() <= "+01:00".len() => return None,
+            _ => Some(time.get(1..)?),
+        };
         let (year, rest) = date.split_once('-')?;
         let (month, day) = rest.split_once('-')?;
         once(&mut self.year, number(year, 4)?)?;
