@@ -76,6 +76,7 @@ impl Responses for WatchReplies {
                 Ok(piece)
             })?;
             self.replies.send_long(message.reserved()).await?;
+            self.count_sent(part.len());
         }
         Ok(())
     }
