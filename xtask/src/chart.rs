@@ -13,7 +13,7 @@ use std::process::Command;
 /// What `cargo xtask chart` runs.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Scenarios of docs/kubernetes.md, such as `scaling` or only `scaling/rendered`; by default all.
+    /// Scenarios of docs/internals/chart-tests.md, such as `scaling` or only `scaling/rendered`; by default all.
     scenarios: Vec<String>,
     /// Tests this image archive of `cargo xtask dist` instead of one with the test build.
     #[arg(long)]

@@ -213,6 +213,16 @@ pub fn releases() -> anyhow::Result<()> {
     tally::run_tests(test.args(["--", "releases::", "release_rules::", "differ::random_scripts_leave"]))
 }
 
+/// Upgrades a cluster and its standby from the last release under load, and rolls them back.
+///
+/// # Errors
+/// As [`test()`], and when the machine cannot run the test.
+pub fn upgrade() -> anyhow::Result<()> {
+    let mut test = prepare()?;
+    test.env("OXETCD_PREVIOUS_BIN", crate::runbooks::last_release()?).env("CI", "true");
+    tally::run_tests(test.args(["--", "backup::upgrade::", "--nocapture"]))
+}
+
 fn tests() -> Command {
     process::cargo(&["test", "--workspace", "--profile", process::PROFILE, "--test=interop"])
 }

@@ -144,6 +144,8 @@ enum Task {
     },
     /// Runs mixed clusters, migrations and rollbacks with eight releases of Go etcd, from 3.4.23 on.
     Releases,
+    /// Upgrades a cluster with a backup and a standby from the last release of oxetcd under load, and rolls it back.
+    Upgrade,
     /// Flips bits in stopped members, and kills members and alternates them with Go etcd; no wrong response or false alarm is allowed.
     BitFlips(bit_flips::Options),
     /// Runs seeded mixes of clients against the etcd of ./build (or OXETCD_BIN) and Go etcd in memory cgroups. Needs root.
@@ -252,6 +254,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         }
         Task::Switchovers { count, seconds, bound_ms } => interop::switchovers(count, seconds, bound_ms),
         Task::Releases => interop::releases(),
+        Task::Upgrade => interop::upgrade(),
         Task::BitFlips(options) => bit_flips::run(&options),
         Task::Mixes(options) => mixes::run(&options),
         Task::Footprint(options) => footprint::run(&options),

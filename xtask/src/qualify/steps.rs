@@ -22,6 +22,7 @@ pub const STEPS: &[Step] = &[
     step("switchovers", 45, &["cargo xtask switchovers"]),
     step("restores", 60, &["cargo xtask restores --seed $SEED"]),
     step("releases", 90, &["cargo xtask releases"]),
+    step("upgrade", 60, &["cargo xtask upgrade"]),
     step("bit-flips", 90, &["cargo xtask bit-flips --seed $SEED"]),
     step("client-matrix", 45, &["cargo xtask client-matrix"]),
     step("robustness", 120, &["cargo xtask robustness"]),
@@ -58,6 +59,15 @@ mod tests {
                 Some(task) => assert!(Arguments::try_parse_from(task.split(' ')).is_ok(), "{command}"),
                 None => assert!(process::root().join(command.trim_end_matches(" .")).is_file(), "{command}"),
             }
+        }
+    }
+
+    #[test]
+    fn the_manual_lists_every_step() {
+        let page = std::fs::read_to_string(process::root().join("docs/guarantees.md")).unwrap();
+        let (_, table) = page.split_once("## What a release is tested with").unwrap();
+        for Step { name, .. } in STEPS {
+            assert!(table.contains(&format!("`{name}`")), "{name}");
         }
     }
 

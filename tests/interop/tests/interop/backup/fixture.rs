@@ -67,8 +67,12 @@ impl<'a> Archive<'a> {
 
     /// Runs `etcdutl backup`, which must remove its temporary files.
     pub fn run(&self, subcommand: &str, flags: &[&str]) -> Outcome {
+        self.run_with(&ours("etcdutl"), subcommand, flags)
+    }
+
+    pub fn run_with(&self, etcdutl: &Path, subcommand: &str, flags: &[&str]) -> Outcome {
         let temporary = Scratch::new("backup-tmp");
-        let mut command = Command::new(ours("etcdutl"));
+        let mut command = Command::new(etcdutl);
         command.args(["backup", subcommand, &self.url]).args(flags).envs(self.credentials.clone());
         command.env("TMPDIR", temporary.path()).current_dir(temporary.path());
         let outcome = self.programs.run_command(&mut command);

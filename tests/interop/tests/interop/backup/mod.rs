@@ -15,3 +15,4 @@ mod standby;
 mod switchover;
 mod switchover_load;
 mod timelines;
+mod upgrade;
