@@ -1,5 +1,5 @@
 // Command kubernetes migrates the etcd cluster of a real kube-apiserver to oxetcd and back under load.
-// `cargo xtask kubernetes` runs it; docs/kubeadm.md lists what it checks.
+// `cargo xtask kubernetes` runs it; docs/internals/chart-tests.md lists what it checks.
 package main
 
 import (
