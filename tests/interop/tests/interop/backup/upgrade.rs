@@ -21,7 +21,7 @@ use tokio::task::spawn_local;
 const WRITERS: u32 = 8;
 /// Enough for each member to take a Raft snapshot between two swaps.
 const PUTS_PER_SWAP: usize = 250;
-const FLAGS: &[&str] = &["--snapshot-count=200", "--backup-base-interval=3s"];
+const FLAGS: &[&str] = &["--initial-cluster-state=new", "--snapshot-count=200", "--backup-base-interval=3s"];
 
 /// The revision of a put, and its key.
 type Change = (i64, String);
