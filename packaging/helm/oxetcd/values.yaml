@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these; values.schema.json checks them.
+# values.schema.json checks these values. docs/kubernetes.md describes how to install and operate the chart.
 
 # global.imageRegistry, global.imagePullSecrets, global.storageClass and global.defaultStorageClass are used too.
 
