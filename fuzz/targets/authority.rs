@@ -13,7 +13,7 @@ mod scanner;
 #[allow(dead_code, reason = "timeouts are not fuzzed")]
 mod targets;
 
-use authority::OddNames;
+use authority::HeaderRewriter;
 use fuzz::{Input, Outcome};
 use scanner::{HEADER_BYTES, Scanner, kind};
 use std::collections::BTreeMap;
@@ -92,7 +92,7 @@ fn any_authority(form: u8, value: &[u8]) -> Outcome {
 /// However the bytes are cut, the same comes out, and h2 accepts any path of visible or non-ASCII bytes.
 fn http2_paths(step: usize, bytes: &[u8]) -> Outcome {
     let escape = |bytes: &[u8], step: usize| {
-        let mut names = OddNames::default();
+        let mut names = HeaderRewriter::default();
         names.escape_paths();
         filter_with(names, bytes, step)
     };
@@ -138,10 +138,10 @@ fn http1_targets(step: usize, length: u8, bytes: &[u8]) -> Outcome {
 
 /// What the filter gives for `bytes`, which arrive and leave `step` at a time.
 fn filter(bytes: &[u8], step: usize) -> Vec<u8> {
-    filter_with(OddNames::default(), bytes, step)
+    filter_with(HeaderRewriter::default(), bytes, step)
 }
 
-fn filter_with(mut names: OddNames, bytes: &[u8], step: usize) -> Vec<u8> {
+fn filter_with(mut names: HeaderRewriter, bytes: &[u8], step: usize) -> Vec<u8> {
     let mut passed = Vec::new();
     for piece in bytes.chunks(step).chain([&[][..]]) {
         if names.is_done() {
