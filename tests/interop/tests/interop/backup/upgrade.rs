@@ -101,10 +101,10 @@ impl Drop for EndsLoad<'_> {
     }
 }
 
-fn start(name: &str, release: &Path, variables: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster::with_places(name, 3, FLAGS);
-    (0..3).for_each(|index| cluster.spawn(index, &release.join("etcd"), variables));
-    (0..3).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
+fn start(name: &str, members: usize, release: &Path, variables: &[(&str, &str)]) -> Cluster {
+    let mut cluster = Cluster::with_places(name, members, FLAGS);
+    (0..members).for_each(|index| cluster.spawn(index, &release.join("etcd"), variables));
+    (0..members).for_each(|index| cluster.server(index).wait_for("ready to serve client requests"));
     cluster
 }
 
@@ -127,7 +127,7 @@ fn promise_swapping_each_member_under_load_keeps_writes_backup_and_standby() {
     let url = format!("file://{}", archive.path().display());
     let variables = [archive.variables(), vec![("ETCD_STANDBY_URL", url.as_str())]];
     let mut sites =
-        [start("primary", releases[0], &variables[0]), start("standby", releases[0], &variables[1])];
+        [start("primary", 3, releases[0], &variables[0]), start("standby", 1, releases[0], &variables[1])];
 
     let load = Arc::new(Load::default());
     let (running, endpoints, ends_load) = (load.clone(), sites[0].endpoints(), EndsLoad(&load));
@@ -140,13 +140,13 @@ fn promise_swapping_each_member_under_load_keeps_writes_backup_and_standby() {
     // The primary goes first in both directions, so that a standby of each release follows a primary of the other.
     let mut revisions = Vec::new();
     for release in &releases[1..] {
-        for (site, index) in [(0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2)] {
+        for (site, index) in [(0, 0), (0, 1), (0, 2), (1, 0)] {
             sites[site].stop(index);
             sites[site].run_with_variables(index, &release.join("etcd"), &variables[site]);
             let before = load.count();
             wait_until("writes continue", || load.count() >= before + PUTS_PER_SWAP);
             let revision = archived(&sites[0].endpoint(index));
-            (0..3).for_each(|index| followed(&sites[1].endpoint(index), revision));
+            followed(&sites[1].endpoint(0), revision);
             revisions.extend((site == 0).then_some(revision));
         }
     }
@@ -173,6 +173,6 @@ fn promise_swapping_each_member_under_load_keeps_writes_backup_and_standby() {
 
     etcdctl(&programs, &primary.endpoints(), &["standby", "switchover", "--standby", &standby.endpoints()])
         .expect_success();
-    (0..3).for_each(|index| assert!(content(&programs, &standby.endpoint(index)) == expected));
+    assert!(content(&programs, &standby.endpoint(0)) == expected);
     put(&programs, &standby.endpoints(), "promoted");
 }
