@@ -44,6 +44,9 @@ impl Outbox {
     }
 }
 
+/// The `--backup-max-lag` that a standby allows for without a note.
+const MAX_LAG_NS_ASSUMED: u64 = 5_000_000_000;
+
 /// Identifies a set of voters, given in ascending order.
 pub(super) fn hash_of(voters: impl Iterator<Item = types::MemberId>) -> u64 {
     stdx::fnv::fnv1a_64(&voters.flat_map(|id| id.0.to_le_bytes()).collect::<Vec<_>>())
@@ -81,6 +84,9 @@ impl Archiver {
             self.notes.add(note);
         }
         self.notes.corrections = plain;
+        if self.settings.max_lag_ns > MAX_LAG_NS_ASSUMED {
+            self.notes.add(Note::MaxLag(self.settings.max_lag_ns / 1000));
+        }
         if !self.is_alone {
             self.notes.add(Note::Archives { member: self.settings.member.0, voters: self.voters });
         }

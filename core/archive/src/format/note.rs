@@ -91,6 +91,8 @@ pub(crate) enum Note {
         voters: u64,
     },
     Left(Departure),
+    /// A member archives with this `--backup-max-lag`, in microseconds, which is above the default.
+    MaxLag(u64),
 }
 
 impl Note {
@@ -115,6 +117,7 @@ impl Note {
             Self::Stored { index, time_us, size, digest } => {
                 format!("stored_{index}_{time_us}_{size}_{digest}")
             }
+            Self::MaxLag(lag_us) => format!("lag_{lag_us}"),
             Self::V2 => "v2".into(),
             Self::Ended => "ended".into(),
             Self::HandedOver(revision) => format!("handed_{revision}"),
@@ -167,6 +170,7 @@ impl Note {
             "stored" => {
                 Self::Stored { index: next(it)?, time_us: next(it)?, size: next(it)?, digest: next(it)? }
             }
+            "lag" => Self::MaxLag(next(it)?),
             "v2" => Self::V2,
             "ended" => Self::Ended,
             "handed" => Self::HandedOver(next(it)?),
@@ -214,6 +218,11 @@ impl Notes {
 
     pub fn heartbeats(&self) -> impl Iterator<Item = Heartbeat> {
         self.0.iter().filter_map(|note| if let Note::Alive(beat) = note { Some(*beat) } else { None })
+    }
+
+    /// The longest `--backup-max-lag` that a member has announced; 0 if none has.
+    pub fn max_lag_us(&self) -> u64 {
+        self.0.iter().map(|note| if let Note::MaxLag(lag_us) = note { *lag_us } else { 0 }).max().unwrap_or(0)
     }
 
     pub fn corrections(&self) -> impl Iterator<Item = Correction> {

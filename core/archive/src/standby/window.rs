@@ -144,7 +144,9 @@ impl Window {
                 QUIET_NS_DEFAULT.max(step_us.saturating_mul(6000))
             }
         };
-        quiet_ns.max(QUIET_NS_MIN)
+        // A busy primary writes no heartbeat, and their interval is capped, so heartbeats do not reveal a long `--backup-max-lag`.
+        // A change just before the first heartbeat, which is due after two lags, postpones the next object by another.
+        quiet_ns.max(QUIET_NS_MIN).saturating_add(self.notes.max_lag_us().saturating_mul(3000))
     }
 
     /// Whether the log ends because members have shut down. A write that any client has seen was applied by some voter,
