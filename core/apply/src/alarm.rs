@@ -81,7 +81,7 @@ impl Applier {
                 }
                 vec![wanted]
             }
-            Ok(AlarmAction::Deactivate) if !self.is_final(wanted) && self.alarms.remove(&wanted) => {
+            Ok(AlarmAction::Deactivate) if self.alarms.remove(&wanted) => {
                 self.buffer.delete(Bucket::Alarm, wanted.encode());
                 self.alarm_changed(wanted);
                 vec![wanted]

@@ -283,7 +283,11 @@ impl Applier {
         } else if let Some(checkpoint) = request.lease_checkpoint {
             Some(Ok(self.lease_checkpoint(&checkpoint)))
         } else if let Some(alarm) = request.alarm {
-            Some(self.alarm(&alarm))
+            Some(if self.is_late_abort(&alarm, request.id) {
+                Ok(self.answer(Vec::new()))
+            } else {
+                self.alarm(&alarm)
+            })
         } else if let Some(outcome) = self.auth_request(index, &identity, &request) {
             Some(outcome)
         } else {

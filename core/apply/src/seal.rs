@@ -66,6 +66,17 @@ pub fn completion(standby: u32) -> AlarmRequest {
     AlarmRequest { action: AlarmAction::Activate.into(), member_id: member, alarm: kind }
 }
 
+/// Requests that raise the seals and the handover among `alarms` again. They change nothing here. Go etcd and 0.3.0 skip a
+/// handover entry and obey a late abort, and have the same alarms as this release after these requests.
+pub fn restatement(alarms: &BTreeSet<Alarm>) -> Vec<AlarmRequest> {
+    let activate = |alarm: &Alarm| AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: alarm.member,
+        alarm: alarm.kind,
+    };
+    alarms.iter().filter(|alarm| alarm.is_seal()).map(activate).collect()
+}
+
 /// The ID of the seal that the request `id` proposes. No proposal is repeated, so a lifted seal never returns.
 pub fn id_of(id: RequestId) -> u32 {
     fold(id.0)
@@ -94,6 +105,14 @@ pub fn handover_entry(id: RequestId, seal: u32, standby: u32) -> Bytes {
         .into()
 }
 
+/// The entry that lifts `seal` unless a handover precedes it. It differs from an `alarm disarm` only in repeating its ID in the
+/// legacy field `id`, which every release reads and none sets alongside a header.
+pub fn abort_entry(id: RequestId, seal: u32) -> Bytes {
+    let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
+    let alarm = Some(request(AlarmAction::Deactivate, seal));
+    InternalRaftRequest { header, id: id.0, alarm, ..InternalRaftRequest::default() }.encode_to_vec().into()
+}
+
 impl Applier {
     /// Whether a switchover has sealed the cluster.
     #[inline]
@@ -114,8 +133,10 @@ impl Applier {
         Ok(self.answer(Vec::new()))
     }
 
-    /// Whether `alarm` is a seal that a handover has made final.
-    pub(crate) fn is_final(&self, alarm: Alarm) -> bool {
-        alarm.value_after(SEAL).is_some() && handed_to(&self.alarms).is_some()
+    /// Whether `request` is an [`abort_entry`] that follows a handover. A plain disarm, which a member of another release can
+    /// propose, must take effect even then: that member applies the writes that follow it (contract C23).
+    pub(crate) fn is_late_abort(&self, request: &AlarmRequest, legacy_id: u64) -> bool {
+        let is_of_seal = Alarm { member: request.member_id, kind: request.alarm }.value_after(SEAL).is_some();
+        legacy_id != 0 && is_of_seal && handed_to(&self.alarms).is_some()
     }
 }

@@ -142,7 +142,11 @@ async fn hand_over(host: &impl Host, seal: u32, standby: u32) -> Result<()> {
     read::linearizable_view(host).await?;
     check_no_v2_data(host)?;
     let id = host.next_id();
-    let reply = host.submit(id, Submission::Propose(seal::handover_entry(id, seal, standby)));
+    propose_entry(host, id, seal::handover_entry(id, seal, standby)).await
+}
+
+async fn propose_entry(host: &impl Host, id: types::RequestId, entry: bytes::Bytes) -> Result<()> {
+    let reply = host.submit(id, Submission::Propose(entry));
     let result = timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)?;
     result.map(drop).map_err(propose::write_error)
 }
@@ -152,8 +156,9 @@ async fn hand_over(host: &impl Host, seal: u32, standby: u32) -> Result<()> {
 async fn lift_seals(host: &impl Host) -> Result<()> {
     standby::reject_standby(host)?;
     let seals = seal::seals(&read::linearizable_view(host).await?.state.alarms);
-    for id in seals {
-        propose::internal(host, Command::Alarm, &seal::request(AlarmAction::Deactivate, id)).await?;
+    for seal in seals {
+        let id = host.next_id();
+        propose_entry(host, id, seal::abort_entry(id, seal)).await?;
     }
     Ok(())
 }
@@ -163,7 +168,9 @@ async fn complete(host: &impl Host) -> Result<()> {
     let alarms = read::linearizable_view(host).await?.state.alarms.clone();
     let standby = seal::handed_to(&alarms).ok_or_else(|| refusal("it was not handed over"))?;
     if !seal::is_complete(&alarms) {
-        propose::internal(host, Command::Alarm, &seal::completion(standby)).await?;
+        for request in seal::restatement(&alarms).into_iter().chain([seal::completion(standby)]) {
+            propose::internal(host, Command::Alarm, &request).await?;
+        }
     }
     Ok(())
 }

@@ -11,3 +11,13 @@ mod steps;
 
 pub use messages::{Report, Request};
 pub use steps::{Error, Outcome, Primary, Site, Sites, Step, abort, run};
+
+/// The name to show for an alarm that a member has listed. Go etcd and oxetcd 0.3.0 list a seal as CORRUPT, with a reserved member ID
+/// (`docs/internals/formats/standby.md`).
+pub fn alarm_name(listed: &str, member: u64) -> &str {
+    if listed == "CORRUPT" && (0x5ea1_ed00..=0x5ea1_ed02).contains(&(member >> 32)) {
+        "SEALED"
+    } else {
+        listed
+    }
+}

@@ -137,7 +137,8 @@ pub(crate) fn vitals_of(status: &pb::StatusResponse) -> Vitals {
 /// The alarm and its member in a Status error such as `memberID:42 alarm:NOSPACE`. The ID 0 is left out there.
 pub(crate) fn parse_alarm(error: &str) -> Option<(String, u64)> {
     let field = |name| error.split_whitespace().find_map(|word| word.strip_prefix(name));
-    Some((field("alarm:")?.to_owned(), field("memberID:").and_then(|id| id.parse().ok()).unwrap_or(0)))
+    let member = field("memberID:").and_then(|id| id.parse().ok()).unwrap_or(0);
+    Some((switchover::alarm_name(field("alarm:")?, member).to_owned(), member))
 }
 
 /// Far more than a member sends.

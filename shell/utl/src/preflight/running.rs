@@ -93,7 +93,7 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<(ClusterFacts, Topolo
         .map(|alarm| {
             let member = names.get(&alarm.member_id).cloned();
             (
-                alarm.alarm().as_str_name().to_owned(),
+                switchover::alarm_name(alarm.alarm().as_str_name(), alarm.member_id).to_owned(),
                 member.unwrap_or_else(|| MemberId(alarm.member_id).to_string()),
             )
         })

@@ -42,7 +42,7 @@ impl OrphanedAlarms {
                 inherited.remove(&Alarm { member: raised.member_id, kind: raised.alarm });
             }
         }
-        // No alarm entry raises a handover, so it is as old as its seals.
+        // A handover begins without an alarm entry, so it counts as being as old as its seals.
         if apply::seal::seals(&inherited).is_empty()
             || apply::seal::seals(&inherited) != apply::seal::seals(active)
         {
@@ -69,7 +69,7 @@ impl OrphanedAlarms {
                 && cluster.member(id).is_none()
                 && (cluster.is_removed(id) || self.inherited.contains(alarm))
         };
-        // In descending order, because a seal stays while its handover is there.
+        // In descending order, because after a restart a handover is recognized as inherited only by its seal.
         let seals: Vec<_> = self.inherited.iter().rev().filter(|alarm| alarm.is_seal()).copied().collect();
         let orphans: Vec<_> = active.iter().filter(is_orphaned).map(|alarm| MemberId(alarm.member)).collect();
         for seal in seals {

@@ -47,18 +47,20 @@ pub(super) fn check_waiting(exam: &mut Exam) {
 }
 
 fn sealed(cluster: &Cluster) -> Option<Finding> {
+    let reports_seal = |error: &String| {
+        error.contains("is sealed")
+            || crate::top::parse_alarm(error).is_some_and(|(name, _)| name == "SEALED")
+    };
     let is_sealed = |member: &&Member| {
         member.metric("oxetcd_sealed") == Some(1.0)
-            || member
-                .status
-                .is_some_and(|status| status.errors.iter().any(|error| error.contains("is sealed")))
+            || member.status.is_some_and(|status| status.errors.iter().any(reports_seal))
     };
     let members: Vec<_> = cluster.examined().filter(is_sealed).collect();
     let message = "a switchover has sealed the cluster, so writes and linearizable reads fail".to_owned();
     (!members.is_empty()).then(|| {
         Finding::critical(Check::State, "cluster-sealed", message).about(&members).advise(
             "If the standby has taken over, use that and stop these members. Otherwise run etcdctl standby switchover \
-             again, or with --abort",
+             again, or with --abort; both need oxetcd 0.4.0 or later on these members",
         )
     })
 }

@@ -276,3 +276,44 @@ fn a_primary_that_was_started_empty_is_not_sealed_for_the_standby_of_its_old_his
     let outcome = switchover(&programs, &first.endpoint(), &second.endpoint(), &[]);
     ["another history", "Nothing was changed"].into_iter().for_each(|words| fails_with(&outcome, words));
 }
+
+#[test]
+fn a_seal_that_is_disarmed_through_go_etcd_is_lifted_on_all_members() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let archive = Archive::on_disk(&programs);
+    let mut cluster = Cluster::with_places("primary", 3, &["--initial-cluster-state=new"]);
+    start_all(&mut cluster, &archive);
+    let [own, go] = [0, 2].map(|index| cluster.endpoint(index));
+    let seal = step(&own, &json!("seal"))["seals"][0].clone();
+    // Go etcd skips the handover.
+    cluster.stop(2);
+    cluster.run(2, &programs.path("etcd-3.7"), &[]);
+    step(&own, &json!({ "hand_over": { "seal": seal, "standby": 7 } }));
+    step(&own, &json!("complete"));
+    ask(&programs, &go, &["alarm", "list"]);
+    let doctor = etcdctl(&programs, &go, &["doctor"]).stdout;
+    let preflight =
+        programs.run_command(Command::new(ours("etcdutl")).args(["preflight", "--endpoints", &go])).stdout;
+
+    ask(&programs, &go, &["alarm", "disarm"]);
+    put(&programs, &go, "k");
+    wait_until("oxetcd applies the put", || revision(&own) == 2);
+    assert_eq!(content(&programs, &own), content(&programs, &go));
+    for advice in [doctor, preflight] {
+        assert!(advice.contains("switchover") && !advice.contains("disarm"), "{advice}");
+    }
+}
+
+#[test]
+fn a_primary_with_a_long_backup_lag_does_not_count_as_lost_between_uploads() {
+    let Some(programs) = Programs::find(PROGRAMS) else { return };
+    let (archive, first, second) =
+        (Archive::on_disk(&programs), Place::new("primary"), Place::new("standby"));
+    let _primary = archive.start(&first, &["--backup-max-lag=10m"]);
+    let _standby = archive.start_standby(&second, &[]);
+    followed(&second.endpoint(), 1);
+    let error = etcdctl(&programs, &second.endpoint(), &["standby", "promote"]).stderr;
+    let seconds =
+        error.split_once("counts as lost after ").and_then(|(_, rest)| rest.split_once('s')?.0.parse().ok());
+    assert!(seconds >= Some(3 * 600), "{error}");
+}
