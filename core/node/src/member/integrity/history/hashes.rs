@@ -248,6 +248,15 @@ impl Round {
         let tick_ns = replica.settings.timing.tick_ns;
         let (took, Point { index, revision, .. }) = (now.saturating_sub(self.began_at), self.point);
         let (mut hopeless, logged) = (Vec::new(), if is_serving { FAILURES_LOGGED } else { FAILURES_MAX });
+        if results.own.is_none() && !is_serving {
+            // A round asks one oxetcd peer, but without this member's own hash it would have failed with any of them. Counting it
+            // for all keeps the wait of a starting member from growing with the size of the cluster.
+            for (_, peer) in peers.iter_mut().filter(|(id, _)| !self.request.peers.contains(id)) {
+                if peer.link.is_some() && !peer.shares_lineage(&replica.apply.digest) {
+                    peer.hashes.fail(false, now, took, tick_ns);
+                }
+            }
+        }
         for &(id, boot, link) in &self.peers {
             let Some(peer) = peers.get_mut(&id).filter(|peer| peer.boot() == boot) else { continue };
             let theirs = results.peers.iter().find(|hash| hash.member == id);
