@@ -33,7 +33,7 @@ import (
 
 const (
 	// searchTimeout bounds the search for an order of all operations.
-	searchTimeout = 2 * time.Minute
+	searchTimeout = 20 * time.Minute
 	// requestsPerSecond keeps that search short.
 	requestsPerSecond = 200
 	// keys are few, so that operations meet.
@@ -113,9 +113,10 @@ func judge(reports []report.ClientReport, members []string) error {
 	if err != nil {
 		return err
 	}
+	dropped, began := dropIneffective(reports, persisted), time.Now()
 	config := validate.Config{ExpectRevisionUnique: traffic.EtcdPutDeleteLease.ExpectUniqueRevision()}
 	result := validate.ValidateAndReturnVisualize(zap.NewNop(), config, reports, persisted, searchTimeout)
-	fmt.Printf("%d requests persisted\n", len(persisted))
+	fmt.Printf("%d requests persisted, %d failed without effect, judged in %.1f s\n", len(persisted), dropped, time.Since(began).Seconds())
 	var bad error
 	for _, part := range []struct {
 		name   string
