@@ -22,7 +22,8 @@ use stdx::prng::Prng;
 
 const MS: u64 = 1_000_000;
 /// What an fsync may take: a busy volume, a rebuild of shared storage, and a disk that hangs.
-const DELAYS_NS: [u64; 4] = [300 * MS, 2300 * MS, 2300 * MS, 1000 * SECOND_NS];
+const DELAYS_NS: [u64; 4] = [300 * MS, 2300 * MS, 2300 * MS, HUNG_NS];
+const HUNG_NS: u64 = 1000 * SECOND_NS;
 /// The time that the members get to find a leader, and in which priorities and slow disks would move it.
 const SETTLE_SECONDS: u64 = 45;
 /// The time that a put may take afterwards: it may wait for two fsyncs, and its member for two more.
@@ -89,7 +90,7 @@ impl Cluster {
         if self.leader().is_some() {
             self.hold(&frozen, self.now + SECOND_NS)?;
         }
-        let expected = reference::run(self, &frozen);
+        let expected = reference::run(self, self.without_hung_go_leader(&frozen).as_ref().unwrap_or(&frozen));
         frozen.bug = bug;
         let first_term = self.highest_term();
         for second in 0..SETTLE_SECONDS {
@@ -125,6 +126,17 @@ impl Cluster {
             ..=TERMS_MAX => Ok(()),
             terms => Err(self.explain_frozen(&frozen, &format!("{terms} terms have begun"))),
         }
+    }
+
+    /// Unlike plain Raft, a leader of Go etcd sends nothing while its disk hangs. So if the leader plays Go etcd and hangs, only what
+    /// the others achieve without it is required. Returns the faults with that leader cut off.
+    fn without_hung_go_leader(&self, frozen: &Frozen) -> Option<Frozen> {
+        let leader = self
+            .leader()
+            .filter(|place| self.nodes[*place].is_silent && frozen.disks[*place] == Some(HUNG_NS))?;
+        let mut cut = frozen.cut.clone();
+        cut.extend((0..self.nodes.len()).flat_map(|other| [(leader, other), (other, leader)]));
+        Some(Frozen { disks: frozen.disks.clone(), cut, bug: None })
     }
 
     /// Ends the changes, and keeps what is wrong now. Then it adds one or two faults.
