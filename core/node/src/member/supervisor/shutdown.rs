@@ -50,7 +50,11 @@ fn finish(replica: &mut Replica, event: Event) {
 pub(crate) fn leave_if_removed(replica: &mut Replica, now: u64) {
     if replica.timers.get(Timer::Leave).is_none() && replica.cluster().is_removed(replica.settings.own) {
         replica.timers.set(Timer::Leave, now + LEAVE_NS);
-        arbiter::transfer(replica, Motive::Leaving);
+        // A last voter leads as soon as it learns that the removal is committed. A transfer could overtake that news: in its new
+        // term the voter would ignore this member's heartbeats, and need this member's vote forever.
+        if replica.cluster().voters().count() > 1 {
+            arbiter::transfer(replica, Motive::Leaving);
+        }
     }
     if replica.timers.is_expired(Timer::Leave, now) {
         replica.supervisor.report(Evidence::Removed);

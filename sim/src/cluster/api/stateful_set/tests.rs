@@ -57,3 +57,9 @@ fn planted_bugs_are_found_by_their_symptom() {
         assert!(is_found, "{bug:?}");
     }
 }
+
+/// The leader of two voters is removed while the network drops messages.
+#[test]
+fn the_last_voter_learns_that_its_leader_was_removed() {
+    assert!(run(1_492_523_085, None).unwrap().contains_key("removals by the operator"));
+}
