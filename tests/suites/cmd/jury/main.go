@@ -32,8 +32,8 @@ import (
 )
 
 const (
-	// searchTimeout bounds the search for an order of all operations.
-	searchTimeout = 20 * time.Minute
+	// searchTimeout bounds the search for an order of all operations, and so its memory, which can grow by gigabytes per minute.
+	searchTimeout = 2 * time.Minute
 	// requestsPerSecond keeps that search short.
 	requestsPerSecond = 200
 	// keys are few, so that operations meet.
@@ -114,6 +114,7 @@ func judge(reports []report.ClientReport, members []string) error {
 		return err
 	}
 	dropped, began := dropIneffective(reports, persisted), time.Now()
+	delayFailed(reports, persisted)
 	config := validate.Config{ExpectRevisionUnique: traffic.EtcdPutDeleteLease.ExpectUniqueRevision()}
 	result := validate.ValidateAndReturnVisualize(zap.NewNop(), config, reports, persisted, searchTimeout)
 	fmt.Printf("%d requests persisted, %d failed without effect, judged in %.1f s\n", len(persisted), dropped, time.Since(began).Seconds())

@@ -61,3 +61,49 @@ func dropIneffective(reports []report.ClientReport, persisted []model.EtcdReques
 	}
 	return dropped
 }
+
+// identify returns a value that is equal for a client's write and its WAL entry. Each put has a value of its own.
+func identify(request model.EtcdRequest) (id any, isUnique bool) {
+	if write, ok := asRepeatable(request); ok {
+		return write, false
+	}
+	if request.Type == model.Txn {
+		for _, op := range request.Txn.AllOperations() {
+			if op.Type == model.PutOperation {
+				return model.PutOptions{Key: op.Put.Key, Value: op.Put.Value}, true
+			}
+		}
+	}
+	return nil, false
+}
+
+// delayFailed lets each failed write begin no earlier than the puts that precede it in the WAL.
+//
+// A write that timed out at a paused member takes effect seconds later. The validator would place it at once, and backtrack through
+// all orders of the operations in between. A later start only takes explanations away.
+func delayFailed(reports []report.ClientReport, persisted []model.EtcdRequest) {
+	began, earliest, latest := map[any]int64{}, map[any]int64{}, int64(0)
+	for _, client := range reports {
+		for _, op := range client.KeyValue {
+			if id, isUnique := identify(op.Input.(model.EtcdRequest)); isUnique {
+				began[id] = op.Call
+			}
+		}
+	}
+	for _, request := range persisted {
+		id, _ := identify(request)
+		if _, isKnown := earliest[id]; id != nil && !isKnown {
+			earliest[id], latest = latest, max(latest, began[id])
+		}
+	}
+	for _, client := range reports {
+		for i := range client.KeyValue {
+			op := &client.KeyValue[i]
+			if id, _ := identify(op.Input.(model.EtcdRequest)); op.Output.(model.MaybeEtcdResponse).Error != "" {
+				// The validator ignores when a failed write returned, and no operation follows it in its stream.
+				op.Call = max(op.Call, earliest[id])
+				op.Return = max(op.Return, op.Call+1)
+			}
+		}
+	}
+}
