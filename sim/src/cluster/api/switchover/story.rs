@@ -114,6 +114,12 @@ impl TwoSites {
         let shared = self.shared.clone();
         self.heal();
         self.await_state("a command does not end", |_| shared.commands.get() + shared.requests.get() == 0)?;
+        // An fsync that stalled before the faults ended can still cause a leadership transfer.
+        let committed = self.cluster.checker.last_committed();
+        self.await_state("an fsync does not end", |sites| {
+            let mut machines = sites.cluster.nodes.iter().flat_map(|node| &node.machine);
+            machines.all(|machine| machine.member().raft().durable_index().0 >= committed)
+        })?;
         self.await_state("the primary does not recover", Self::is_primary_up)?;
         let index = self.cluster.checker.last_committed();
         self.await_state("a standby does not follow again", |sites| sites.standbys_follow(index))
