@@ -110,8 +110,14 @@ impl Cluster {
             "runs with an election"
         });
         for key in ["first", "second"] {
+            let hung_leader = self.leader().filter(|place| frozen.disks[*place] == Some(HUNG_NS));
+            let term = self.highest_term();
             self.put_everywhere(key)?;
             self.hold(&frozen, self.now + PUT_SECONDS * SECOND_NS)?;
+            // A slow follower can take over from a hung leader only once it has caught up, which may be now that the load has ended.
+            if hung_leader.is_some() && self.highest_term() > term {
+                self.hold(&frozen, self.now + PUT_SECONDS * SECOND_NS)?;
+            }
             let served = self.served(key)?;
             // After an election it is chance who leads, and so who is served.
             let is_enough =
