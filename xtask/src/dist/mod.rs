@@ -180,12 +180,12 @@ pub fn etcd_tag() -> anyhow::Result<String> {
     ))
 }
 
-/// Builds this machine's static, stripped binaries for a test, and returns their directory.
+/// Builds this machine's binaries exactly as they are released, and returns their directory.
 ///
 /// # Errors
 /// When the build fails.
 pub fn binaries() -> anyhow::Result<PathBuf> {
-    build(Arch::HOST, &Options { no_pgo: true, ..Options::default() })
+    build(Arch::HOST, &Options::default())
 }
 
 /// Compiles the programs as for a release, into [`host_directory`], and leaves their symbols in them.
