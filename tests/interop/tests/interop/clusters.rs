@@ -472,3 +472,21 @@ fn kills_and_pauses_under_load_lose_nothing() {
     println!("havoc: {}", witness.judge());
     check_hashes(&programs, &cluster);
 }
+
+/// No member is left that could tell it of the commit.
+#[test]
+fn the_last_voter_remembers_an_acknowledged_removal_after_a_kill() {
+    let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
+    let flags = ["--strict-reconfig-check=false", "--backend-batch-interval=1h"];
+    for (name, etcd) in [("last-voter-go", programs.path("etcd-3.7")), ("last-voter", ours("etcd"))] {
+        let mut cluster = Cluster::start(name, &[&*etcd; 2], &flags);
+        let leader = cluster.leader(&programs);
+        let (endpoint, follower) = (cluster.endpoint(leader), 1 - leader);
+        let id = id_of(&programs, &endpoint, cluster.name(follower));
+        ask(&programs, &endpoint, &["member", "remove", &id]);
+        cluster.kill(leader);
+        cluster.kill(follower);
+        cluster.run(leader, &etcd, &[]);
+        assert_eq!(ask(&programs, &endpoint, &["put", "k", "v"]).trim(), "OK", "{name}");
+    }
+}

@@ -33,6 +33,7 @@ struct Barrier {
 /// What happens after a [`Barrier`].
 enum Then {
     Answer(RequestId),
+    Reply(Reply),
     /// Pin the committed state as the image of this snapshot for a peer.
     TakeImage(Box<raftpb::Snapshot>),
 }
@@ -163,7 +164,9 @@ impl ApplyStage {
             let before = self.applier.buffered_operations();
             let is_resumed = self.applier.is_amid_entry();
             let Some(entry) = self.unfinished.take().or_else(|| self.waiting.pop_front()) else { break };
+            let may_end_alone = entry.r#type() == EntryType::EntryConfChange && self.has_other_voters();
             let reply = if is_resumed { self.applier.go_on()? } else { self.applier.apply(&entry)? };
+            let earlier_replies = replies.len();
             if let Some(reply) = reply {
                 if let Err(refusal) = reply.result {
                     self.record_failure(&entry, refusal);
@@ -181,6 +184,9 @@ impl ApplyStage {
             if self.applier.buffered_operations() > 0 {
                 self.dirty_since.get_or_insert(now);
             }
+            if may_end_alone && !self.has_other_voters() {
+                self.commit_removal(replies.split_off(earlier_replies));
+            }
             self.cut_if_due(now);
             self.snapshot_if_due(now);
             if is_resumed {
@@ -192,6 +198,18 @@ impl ApplyStage {
             }
         }
         Ok(replies)
+    }
+
+    fn has_other_voters(&self) -> bool {
+        self.applier.cluster().voters().any(|voter| voter.id != self.settings.own)
+    }
+
+    /// Commits the removal of the only other voter at once, and holds its reply until then, as etcd does. The WAL lacks the commit
+    /// index, so after a crash this member would otherwise wait forever for the removed member's vote.
+    fn commit_removal(&mut self, replies: Vec<Reply>) {
+        self.cut();
+        let index = self.applier.applied().0;
+        self.barriers.extend(replies.into_iter().map(|reply| Barrier { index, then: Then::Reply(reply) }));
     }
 
     /// Returns false if the next entry needs a release marker that is neither among the waiting entries nor in `later`,
@@ -469,6 +487,7 @@ impl ApplyStage {
         while let Some(barrier) = self.barriers.pop_front_if(|barrier| barrier.index <= durable) {
             match barrier.then {
                 Then::Answer(id) => replies.push(Reply { id, result: Ok(self.empty_answer()) }),
+                Then::Reply(reply) => replies.push(reply),
                 Then::TakeImage(snapshot) => {
                     assert_eq!(
                         snapshot.metadata.index, durable.0,

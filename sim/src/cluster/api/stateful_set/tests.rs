@@ -63,3 +63,10 @@ fn planted_bugs_are_found_by_their_symptom() {
 fn the_last_voter_learns_that_its_leader_was_removed() {
     assert!(run(1_492_523_085, None).unwrap().contains_key("removals by the operator"));
 }
+
+/// It is killed 50 ms after the removal, before the next periodic backend commit.
+#[test]
+fn the_last_voter_remembers_the_removal_of_the_other() {
+    let counts = run(1_492_523_134, None).unwrap();
+    assert!(counts.contains_key("removals by the operator") && counts.contains_key("SIGKILLs"));
+}
