@@ -473,20 +473,22 @@ fn kills_and_pauses_under_load_lose_nothing() {
     check_hashes(&programs, &cluster);
 }
 
-/// No member is left that could tell it of the commit.
+/// Half of the old voters return, and none of the others can tell them of the commit.
 #[test]
-fn the_last_voter_remembers_an_acknowledged_removal_after_a_kill() {
+fn an_acknowledged_removal_lowers_the_quorum_after_a_kill_too() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7", "etcdctl-3.7"]) else { return };
     let flags = ["--strict-reconfig-check=false", "--backend-batch-interval=1h"];
-    for (name, etcd) in [("last-voter-go", programs.path("etcd-3.7")), ("last-voter", ours("etcd"))] {
-        let mut cluster = Cluster::start(name, &[&*etcd; 2], &flags);
+    let (own, theirs) = (ours("etcd"), programs.path("etcd-3.7"));
+    for (name, etcd, voters) in [("removal-go", &theirs, 2), ("removal-2", &own, 2), ("removal-4", &own, 4)] {
+        let mut cluster = Cluster::start(name, &vec![&**etcd; voters], &flags);
         let leader = cluster.leader(&programs);
-        let (endpoint, follower) = (cluster.endpoint(leader), 1 - leader);
-        let id = id_of(&programs, &endpoint, cluster.name(follower));
+        let order: Vec<_> = (leader..voters).chain(0..leader).collect();
+        let endpoint = cluster.endpoint(leader);
+        let id = id_of(&programs, &endpoint, cluster.name(order[voters - 1]));
         ask(&programs, &endpoint, &["member", "remove", &id]);
-        cluster.kill(leader);
-        cluster.kill(follower);
-        cluster.run(leader, &etcd, &[]);
+        order.iter().rev().for_each(|index| cluster.kill(*index));
+        order[1..voters / 2].iter().for_each(|index| cluster.spawn(*index, etcd, &[]));
+        cluster.run(leader, etcd, &[]);
         assert_eq!(ask(&programs, &endpoint, &["put", "k", "v"]).trim(), "OK", "{name}");
     }
 }

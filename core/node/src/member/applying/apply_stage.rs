@@ -164,7 +164,7 @@ impl ApplyStage {
             let before = self.applier.buffered_operations();
             let is_resumed = self.applier.is_amid_entry();
             let Some(entry) = self.unfinished.take().or_else(|| self.waiting.pop_front()) else { break };
-            let may_end_alone = entry.r#type() == EntryType::EntryConfChange && self.has_other_voters();
+            let voters_before = (entry.r#type() == EntryType::EntryConfChange).then(|| self.other_voters());
             let reply = if is_resumed { self.applier.go_on()? } else { self.applier.apply(&entry)? };
             let earlier_replies = replies.len();
             if let Some(reply) = reply {
@@ -184,7 +184,7 @@ impl ApplyStage {
             if self.applier.buffered_operations() > 0 {
                 self.dirty_since.get_or_insert(now);
             }
-            if may_end_alone && !self.has_other_voters() {
+            if voters_before.is_some_and(|before| self.other_voters() < before) {
                 self.commit_removal(replies.split_off(earlier_replies));
             }
             self.cut_if_due(now);
@@ -200,12 +200,12 @@ impl ApplyStage {
         Ok(replies)
     }
 
-    fn has_other_voters(&self) -> bool {
-        self.applier.cluster().voters().any(|voter| voter.id != self.settings.own)
+    fn other_voters(&self) -> usize {
+        self.applier.cluster().voters().filter(|voter| voter.id != self.settings.own).count()
     }
 
-    /// Commits the removal of the only other voter at once, and holds its reply until then, as etcd does. The WAL lacks the commit
-    /// index, so after a crash this member would otherwise wait forever for the removed member's vote.
+    /// Commits the removal of another voter at once, and holds its reply until then, as etcd does. The WAL lacks the commit
+    /// index, so after a crash this member would otherwise need a quorum of the old voters, which may no longer exist.
     fn commit_removal(&mut self, replies: Vec<Reply>) {
         self.cut();
         let index = self.applier.applied().0;
