@@ -219,17 +219,17 @@ impl<'a, H: Host, P: Peers, K: Kubernetes> Pod<'a, H, P, K> {
                     .delay(Outcome::Blocked, &format!("the cluster has no quorum: {}", error.message));
             }
         }
-        let members = self.members();
+        let (members, leader) = (self.members(), self.host.leader());
         let healthy = self.healthy(&members).await;
         // Read the spec after the member list. With an older spec, a pod that has just joined would look surplus.
         let spec = match self.read().await {
             Ok(spec) => spec,
             Err(outcome) => return outcome,
         };
-        if members != self.members() {
+        // A new leader may not replicate to the surplus member yet, which would then miss its removal and keep its clients waiting.
+        if members != self.members() || leader != self.host.leader() {
             return Outcome::Underway;
         }
-        let leader = self.host.leader();
         match self.pods.next(spec, &members, &healthy, leader) {
             Ok(Step::MoveLeader(to)) => {
                 self.host.transfer_leader(to);

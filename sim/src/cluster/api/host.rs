@@ -49,6 +49,8 @@ pub struct SimHost {
     /// The tasks that wait for anything here.
     waiting: RefCell<BTreeSet<TaskId>>,
     pub serves_clients: Cell<bool>,
+    /// How often it has asked a peer for the member list, with which a health check begins.
+    pub member_list_requests: Cell<u64>,
     pub is_installing: Cell<bool>,
     /// The whole process is paused, not only the thread of the member.
     pub frozen_until: Cell<u64>,
@@ -97,6 +99,7 @@ impl SimHost {
             replies: RefCell::default(),
             waiting: RefCell::default(),
             serves_clients: Cell::default(),
+            member_list_requests: Cell::default(),
             is_installing: Cell::default(),
             frozen_until: Cell::default(),
             silent_until: Cell::default(),

@@ -47,6 +47,7 @@ impl SimHost {
 /// For a new member on the same side of any partition.
 impl Peers for SimHost {
     async fn members(&self, url: &str) -> Option<(ClusterId, Vec<Member>)> {
+        self.member_list_requests.update(|count| count + 1);
         let view = self.ask_peer(url, async |peer| peer.published()).await.ok()??;
         Some((self.settings().cluster, view.state.cluster.members().cloned().collect()))
     }

@@ -85,15 +85,23 @@ impl Process {
     pub async fn run(self: Rc<Self>, host: Rc<SimHost>) {
         self.task.set(Some(host.world.executor.current()));
         let mut work = pin!(host.run(Box::pin(self.follow(&host))));
+        let mut checked_under = None;
         poll_fn(|cx| {
-            let queued = host.queue.borrow().len();
+            let (queued, requests) = (host.queue.borrow().len(), host.member_list_requests.get());
             let poll = work.as_mut().poll(cx);
+            if host.member_list_requests.get() > requests {
+                checked_under = host.leader();
+            }
             for input in &host.queue.borrow()[queued..] {
                 if let Input::ProposeChange { change, .. } = input
                     && let Change::Remove(id) = **change
                 {
                     let checks = self.shared.checks.borrow();
                     checks.check_removal(&self, id).unwrap_or_else(|what| host.world.violate(what));
+                    if checked_under != host.leader() {
+                        host.world
+                            .violate(format!("{id} is removed after health checks under another leader"));
+                    }
                     let leader = checks.members.iter().find(|member| Some(member.id) == host.leader());
                     if leader.is_some_and(|leader| leader.ordinal == OUTSIDER) && !self.is_signalled.get() {
                         host.world.reach("removals in place of the outsider");
