@@ -1,5 +1,7 @@
-use super::{Bug, run};
+use super::{Bug, Release, run};
+use crate::cluster::{SECOND_NS, Text};
 use crate::sweep::{assert_occurred, sweep};
+use membership::Change;
 
 const SEEDS: u64 = 32;
 const SITUATIONS: [&str; 26] = [
@@ -64,9 +66,43 @@ fn the_last_voter_learns_that_its_leader_was_removed() {
     assert!(run(1_492_523_085, None).unwrap().contains_key("removals by the operator"));
 }
 
-/// It is killed 50 ms after the removal, before the next periodic backend commit.
+/// Runs `story` on `count` clusters of two voters. It gets the leader's place and returns that of the voter that must lead in the end.
+fn with_two_voters(count: usize, story: impl Fn(&mut Release, usize) -> Result<usize, Text>) {
+    let releases = (1..).map(|seed| (seed, Release::new(seed, None)));
+    let pairs = releases.filter(|(_, it)| it.cluster.nodes.len() == 2 && it.shared.slowness == 1);
+    for (seed, mut release) in pairs.take(count) {
+        let fail = |Text(what)| format!("seed {seed}: {what}");
+        release.run_for(10 * SECOND_NS).map_err(fail).unwrap();
+        let leader = release.cluster.leader().unwrap();
+        let survivor = story(&mut release, leader).map_err(fail).unwrap();
+        release.run_for(10 * SECOND_NS).map_err(fail).unwrap();
+        release.shared.world.shut_down();
+        assert_eq!(release.cluster.leader(), Some(survivor), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_last_voter_leads_although_messages_of_its_removed_leader_are_lost() {
+    with_two_voters(48, |release, leader| {
+        release.request(Change::Remove(release.cluster.nodes[leader].id))?;
+        release.cluster.plan.lost = 250;
+        Ok(1 - leader)
+    });
+}
+
+/// It crashes before its next periodic backend commit.
 #[test]
 fn the_last_voter_remembers_the_removal_of_the_other() {
-    let counts = run(1_492_523_134, None).unwrap();
-    assert!(counts.contains_key("removals by the operator") && counts.contains_key("SIGKILLs"));
+    for is_leader_removed in [false, true] {
+        with_two_voters(8, |release, leader| {
+            let survivor = if is_leader_removed { 1 - leader } else { leader };
+            let id = release.cluster.nodes[1 - survivor].id;
+            release.request(Change::Remove(id))?;
+            release.run_for(SECOND_NS / 10)?;
+            assert!(release.shared.is_removed(id));
+            release.cluster.crash(survivor);
+            release.cluster.serve_hosts()?;
+            Ok(survivor)
+        });
+    }
 }
