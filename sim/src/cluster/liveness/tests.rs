@@ -22,6 +22,12 @@ fn members_serve_wherever_plain_raft_does() {
     assert!(total["runs in which plain Raft serves nobody"] < SEEDS / 2, "{total:?}");
 }
 
+/// All fsyncs take 2.3 s and one voter is cut off from the leader. One follower stores an entry an fsync before the others.
+#[test]
+fn equally_slow_disks_keep_their_leader() {
+    assert!(run(2_351_644_464).unwrap().contains_key("all disks slow"));
+}
+
 #[test]
 fn safeguards_that_act_without_evidence_are_found() {
     // Each by the fault that it makes worse. These seeds are clean without the bug, as the first test shows.

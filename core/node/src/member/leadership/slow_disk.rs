@@ -33,6 +33,8 @@ pub(crate) struct SlowDisk {
     term: Term,
     sample: Option<Sample>,
     unapplied: Option<Unapplied>,
+    /// The last entry of the log, and when it was appended.
+    newest: (LogIndex, u64),
     /// The start and the number of the slow samples in a row.
     streak: Option<(u64, u32)>,
     transferred_at: Option<u64>,
@@ -63,6 +65,7 @@ impl SlowDisk {
         let leads_others = status.role == Role::Leader && !replica.raft.is_sole_voter();
         if !leads_others || std::mem::replace(&mut self.term, status.term) != status.term {
             (self.sample, self.unapplied, self.streak) = (None, None, None);
+            self.newest = (status.last, now);
             return;
         }
         let stall = self.measure_stall(replica, &status, now);
@@ -110,9 +113,14 @@ impl SlowDisk {
 
     /// The entry that clients have waited for since the last one was applied, with its age, if it waits for a disk.
     fn measure_stall(&mut self, replica: &Replica, status: &Status, now: u64) -> Option<(LogIndex, u64)> {
+        if self.newest.0 != status.last {
+            self.newest = (status.last, now);
+        }
         let applied = replica.applied();
         if self.unapplied.as_ref().is_none_or(|entry| entry.index <= applied) {
-            let entry = Unapplied { index: status.last, appended_at: now, alternative_ns: None };
+            // It may have waited behind the previous one. Timed from now, a slow follower would seem to have stored it at once.
+            let (index, appended_at) = self.newest;
+            let entry = Unapplied { index, appended_at, alternative_ns: None };
             self.unapplied = (status.last > applied).then_some(entry);
         }
         let Unapplied { index, appended_at, .. } = *self.unapplied.as_ref()?;
