@@ -72,12 +72,13 @@ impl Workload for MemberWorkload {
             let mut session = Session::open(disk, &start, history)?;
             session.run(requests, u64::MAX)?;
             match ending {
-                // The next process cannot learn of the failure. The caller still checks what a restart recovers.
-                Ending::Kill if disk.has_failed_sync() => {
-                    return Err(Stop::Halted("killed after a failed fsync".to_owned()));
-                }
                 Ending::Kill => drop(session),
                 Ending::Stop => drop(session.stop()?),
+            }
+            // A kill waits for no fsync, and a shutdown not for that of a compaction. The next process cannot learn of the
+            // failure. The caller still checks what a restart recovers.
+            if disk.has_failed_sync() {
+                return Err(Stop::Halted("ended after a failed fsync".to_owned()));
             }
         }
         Ok(())

@@ -36,6 +36,12 @@ fn a_kill_right_after_a_failed_fsync_is_survived() {
 }
 
 #[test]
+fn a_shutdown_during_a_failing_fsync_is_survived() {
+    let workload = MemberWorkload::new(2_351_641_897, 30);
+    unwrap(&workload, enumerate_faults(&workload, &FaultPlan::ALL, &mut |_, _| {}));
+}
+
+#[test]
 fn the_same_seed_gives_the_same_bytes_and_another_seed_others() {
     let digest = |seed| {
         let workload = MemberWorkload::new(seed, 25);
