@@ -170,7 +170,7 @@ impl Follower {
             None => self.bootstrap(host),
             Some(at) => self.follow(&record, at, is_survey, host),
         };
-        // A timeline that it has just moved to is still to be looked at.
+        // A timeline that it has just moved to, or that has grown meanwhile, is still to be looked at.
         let is_complete = is_survey && self.window.as_ref().is_none_or(Window::is_listed);
         self.conclude(outcome, is_complete.then_some(now), host);
         self.sent.is_some()

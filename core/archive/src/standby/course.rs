@@ -42,7 +42,7 @@ impl Follower {
     /// Looks beyond the log of `window`, which has ended, or has this `obstacle`.
     pub(super) fn find_way(
         &mut self,
-        window: &Window,
+        window: &mut Window,
         record: &Record,
         obstacle: Option<Error>,
         host: &dyn FollowerHost,
@@ -78,6 +78,14 @@ impl Follower {
             return obstacle.map_or(Ok(()), |error| Err(error.and("waiting for a newer base").into()));
         }
         let own = History::outline(&*self.store, name)?;
+        // Other timelines are compared with the standby's last entry, so it first reads what was archived since `window`
+        // was listed.
+        if obstacle.is_none() && !own.timeline.after(window.end().link.index.max(at.index)).is_empty() {
+            self.note_listed(own.end());
+            window.forget();
+            (self.look_at, self.survey_at) = (0, 0);
+            return Ok(());
+        }
         let (mut line, mut proof, mut rival) = (vec![own.clone()], Proof::NoConflict, None);
         for other in newer {
             let other = History::outline(&*self.store, other)?;

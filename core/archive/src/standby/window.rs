@@ -64,7 +64,7 @@ impl Window {
         !self.ends.is_empty()
     }
 
-    /// Objects may have been deleted.
+    /// Discards a listing that is out of date. Objects may also have been deleted.
     pub fn forget(&mut self) {
         self.timeline.segments.clear();
         self.ends.clear();

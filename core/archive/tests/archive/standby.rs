@@ -250,6 +250,31 @@ fn a_standby_stops_where_a_clone_has_written_its_timeline() {
 }
 
 #[test]
+fn a_log_that_grows_between_two_listings_is_read_before_a_newer_timeline_is_judged() {
+    let (mut world, mut second) = pair();
+    let before = world.store.objects.lock().clone();
+    world.write_for(20);
+    world.pass(6);
+    // A member has begun a timeline ahead of the standby, while its peers still extended the old one.
+    let last = world.store.names(".log").pop().unwrap();
+    let mut after = std::mem::replace(&mut *world.store.objects.lock(), before);
+    after.insert(last.replacen("000001-", "000002-", 1), after[&last].clone());
+    *world.store.in_flight.lock() = after;
+
+    second.host.now += SECOND;
+    second.standby.ask();
+    second.follower.step(&second.host);
+    let source = second.status().source;
+    assert_eq!((source.problem, source.other_revision), (None, 0));
+    // A promotion must wait for the rest.
+    assert!(source.checked_at < Some(second.host.now));
+    assert_eq!(source.listed.1, world.revision());
+
+    second.pass(10);
+    assert_eq!((second.status().state, second.content()), (State::Following, world.content()));
+}
+
+#[test]
 fn a_drill_beside_a_running_primary_is_no_fork() {
     let (mut world, mut second) = pair();
     let mut drill = World::new(|it| (it.store, it.config.now_ms) = (world.store.clone(), 7));

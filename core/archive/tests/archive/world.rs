@@ -32,6 +32,8 @@ pub enum Fault {
 #[derive(Default)]
 pub struct Memory {
     pub objects: Mutex<BTreeMap<String, Vec<u8>>>,
+    /// Uploads that complete just before the next listing of the timelines.
+    pub in_flight: Mutex<BTreeMap<String, Vec<u8>>>,
     pub fault: Mutex<Fault>,
     pub warnings: Mutex<String>,
     /// Listings and uploads, which S3 bills alike.
@@ -91,6 +93,7 @@ impl Memory {
 impl Store for Memory {
     fn directories(&self) -> StoreResult<Vec<String>> {
         *self.billed.lock() += 1;
+        self.objects.lock().append(&mut self.in_flight.lock());
         let mut all: Vec<String> =
             self.names("").iter().map(|name| name.split('/').next().unwrap().into()).collect();
         all.dedup();

@@ -31,8 +31,8 @@ const SITUATIONS: [&str; 23] = [
 
 #[test]
 fn a_switchover_loses_no_write_and_only_one_site_serves() {
-    // A restart between the handover and its upload, and a timeline that begins behind the standby.
-    let total = sweep("--switchover", (1..=SEEDS).chain([385, 644, 488, 1117]), |seed| {
+    // A restart between the handover and its upload, and timelines that begin behind and ahead of the standby.
+    let total = sweep("--switchover", (1..=SEEDS).chain([385, 644, 488, 1117, 2_351_642_532]), |seed| {
         run(seed, None).map(|summary| summary.counts)
     });
     assert_occurred(&total, [Fault::Down, Fault::Flaky, Fault::LosesResponses].map(Fault::name));
