@@ -90,6 +90,12 @@ pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> V
             }
             _ => false,
         };
+    // A cluster that left its timeline to another may be the original, and may have run on after its last heartbeat.
+    let has_left = |own: usize, other: usize| {
+        let mut ancestry =
+            (0..all.len()).filter(|it| *it == own || lineage.descent(own, *it) != Descent::None);
+        ancestry.any(|it| all[it].notes.departures(all[other].name()).next().is_some())
+    };
     let gives_way =
         |own: usize, other: usize| match (lineage.descent(other, own), lineage.descent(own, other)) {
             _ if all[own].name() == all[other].name() => precedes_fork(own, other),
@@ -98,7 +104,7 @@ pub(crate) fn by_time(all: &[History], lineage: &Lineage, places: &[Place]) -> V
             // If both cover the time, one of the clocks was wrong.
             (Descent::Replaces, _) => !covers(own),
             // A copy that had ended by then, while the original went on.
-            (_, Descent::Rivals) => !covers(own) && covers(other),
+            (_, Descent::Rivals) => !covers(own) && covers(other) && !has_left(own, other),
             _ => false,
         };
     // Oldest first: descent is transitive, so a successor that is removed has no predecessor left.
