@@ -246,6 +246,10 @@ impl World {
         self.pass(3, 2 * SETTLE_SECONDS)?;
         let ended = self.now;
         self.halt(copy);
+        if self.sites[self.production].has_changed_timeline_since(&self.sites[copy]) {
+            // Production has noticed the clone, but its next heartbeat may still be to come.
+            self.check_is_production_or_refused(ended - SECOND_NS)?;
+        }
         self.pass(2 * SETTLE_SECONDS, 2 * SETTLE_SECONDS)?;
         (self.newest, self.has_had_rivals) = (Newest::Either, true);
         self.check_restores()?;
@@ -326,7 +330,7 @@ mod tests {
         // A wrong clock at a base or between two writers, an upload that ends late, and a wrong clock on the oldest retained base.
         let rare = [229, 429, 10_047, 10_067, 10_252, 10_274, 30_131, 77_120_106];
         // Two wrong clocks that showed the same times, heartbeats on either side of a step, a clone's base in the original's
-        // timeline, and a timeline whose notes expire.
+        // timeline, a timeline whose notes expire, and a cloned cluster whose heartbeat is not yet due or has a doubtful time.
         let rarer = [
             93_001_413,
             93_001_970,
@@ -347,6 +351,8 @@ mod tests {
             612_290_529,
             812_290_007,
             912_290_302,
+            74,
+            2_351_643_518,
         ];
         let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);

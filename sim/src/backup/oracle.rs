@@ -258,14 +258,18 @@ impl World {
 
     /// Production ran during `times`, so a restore without `--timeline` gives its state or fails.
     pub(super) fn check_no_other_cluster_is_restored(&mut self, times: Range<u64>) -> Result<(), String> {
-        let all = self.timelines()?;
         for _ in 0..3 {
             let at = times.start + self.rng.below(times.end - times.start) / 1000 * 1000;
-            if let Ok((state, restoration)) = restore(&self.store, &all, Target::Time(wall_us(at)))
-                && state_at(&self.sites[self.production], at) != Some(&state)
-            {
-                return Err(format!("time {} ms: {restoration:?} is not production's state", at / 1_000_000));
-            }
+            self.check_is_production_or_refused(at)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_is_production_or_refused(&self, at: u64) -> Result<(), String> {
+        if let Ok((state, restoration)) = restore(&self.store, &self.timelines()?, Target::Time(wall_us(at)))
+            && state_at(&self.sites[self.production], at) != Some(&state)
+        {
+            return Err(format!("time {} ms: {restoration:?} is not production's state", at / 1_000_000));
         }
         Ok(())
     }
