@@ -620,9 +620,10 @@ impl ApplyStage {
         let is_old = now >= since + limits.interval_ns;
         let is_large = self.applier.buffered_operations() >= limits.operations
             || self.applier.buffered_bytes() >= limits.bytes_soft as u64;
-        // Changes that arrive during a commit wait for it to finish, unless the buffer is full.
-        if self.commits_in_flight == 0 && (is_old || is_large || self.growth_wait().is_some())
-            || self.is_buffer_full()
+        // Changes that arrive during a commit wait for it to finish, even if the buffer is full. Otherwise each finished commit
+        // would make room for just one of its own size, and a queue of small commits, with two fsyncs each, would never drain.
+        if self.commits_in_flight == 0
+            && (is_old || is_large || self.is_buffer_full() || self.growth_wait().is_some())
         {
             self.cut();
         }
