@@ -36,6 +36,12 @@ fn members_of_many_seeds_live_and_lose_nothing() {
     assert!(total.answers > 100 * SEEDS, "{total:?}");
 }
 
+/// The write buffer stays full while flushes and snapshots split it. The machine asserts the bound.
+#[test]
+fn the_queue_of_commits_stays_short_under_lasting_overload() {
+    assert!(check(3_036_720_710).answers > 0);
+}
+
 #[test]
 fn the_same_seed_lives_the_same_lives() {
     for seed in 1..=10 {

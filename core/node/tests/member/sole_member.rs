@@ -249,6 +249,7 @@ fn proposals_are_refused_while_too_much_waits_for_a_slow_database() {
     let waiting = count(Option::is_none);
     assert_eq!(waiting, 5001, "as many as may wait");
     assert!(refused > 900 && refused + waiting < 6000, "{refused} refused");
+    assert_eq!(machine.member.queues().commits, 1, "a full buffer waits for the commit in progress");
     machine.is_writer_stalled = false;
     machine.after_commit_interval();
     assert!(matches!(propose(&mut machine), Some(Ok(_))), "nothing waits any more");
