@@ -61,7 +61,9 @@ fn snapshots_are_restored_by_each_tool_and_served_by_each_server() {
     let Some(programs) = Programs::find(&names) else { return };
     for (program, ctl) in [(ours("etcd"), "etcdctl-3.7"), (programs.path("etcd-3.7"), "etcdctl")] {
         let place = Place::new("snapshot");
-        let server = place.start(&program, &[]);
+        let mut server = place.start(&program, &[]);
+        // If Go etcd's first attempt comes before its first backend commit, it has no storage version for 4 s.
+        server.wait_for("updated storage version");
         let endpoint = place.endpoint();
         programs.probe(&["fill", "--endpoint", &endpoint, "--seed", "9", "--ops", "300", "--compact"]);
         let before = programs.probe(&["dump", "--endpoint", &endpoint]);
