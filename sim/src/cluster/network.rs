@@ -207,12 +207,22 @@ impl Cluster {
             return self.lose(message, from);
         }
         // A proposal that came twice would be carried out twice; no connection delivers a message twice.
-        let is_doubled = kind != MessageType::MsgProp && self.rng.chance(self.plan.duplicated, 1000);
+        let is_doubled = kind != MessageType::MsgProp
+            && self.rng.chance(self.plan.duplicated, 1000)
+            && !self.is_circulating(&message);
+        assert!(self.wire.len() < 1_000_000, "messages multiply without bound, such as {message:?}");
         for _ in 0..1 + u64::from(is_doubled) {
             let at = self.now + self.plan.delay.draw(&mut self.rng);
             self.mail(at, Parcel::Message(message.clone(), from));
         }
         self.summary.duplicated += u64::from(is_doubled);
+    }
+
+    /// Two followers that take each other for the leader forward a ReadIndex request back and forth until one learns better.
+    /// Duplicates at every hop would multiply it exponentially, which no real connection does.
+    fn is_circulating(&self, message: &Message) -> bool {
+        let is_copy = |parcel: &&Parcel| matches!(parcel, Parcel::Message(other, _) if other == message);
+        message.r#type() == MessageType::MsgReadIndex && self.wire.values().filter(is_copy).count() >= 8
     }
 
     /// Tells every member who is connected to it, if that has changed, and what releases the others have.
