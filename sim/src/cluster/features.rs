@@ -18,7 +18,7 @@ pub struct Drawn {
     slow_disk_transfer: bool,
     pub auto_maintenance: bool,
     batch_interval: Duration,
-    raft_cache_bytes_max: Option<u64>,
+    pub raft_cache_bytes_max: Option<u64>,
     scrub: Option<ScrubPace>,
     has_index_file: bool,
     /// `--auto-rejoin`.

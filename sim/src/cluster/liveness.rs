@@ -30,6 +30,7 @@ const SETTLE_SECONDS: u64 = 45;
 const PUT_SECONDS: u64 = 12;
 /// Terms that may begin after the freeze.
 const TERMS_MAX: u64 = 6;
+const NO_SNAPSHOTS: (u64, u64) = (1_000_000, 0);
 
 /// A safeguard that acts without evidence, which this mode must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +67,7 @@ fn run_with(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
     }
     let members = if rng.chance(1, 3) { 5 } else { 3 };
     // A snapshot or a new WAL segment takes several fsyncs, which plain Raft does not have.
-    let snapshots = (1_000_000, 0);
+    let snapshots = NO_SNAPSHOTS;
     let plan =
         Plan { members, clients: 1, has_false_alarms: false, features, snapshots, ..Plan::draw(&mut rng) };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
@@ -77,10 +78,15 @@ fn run_with(seed: u64, bug: Option<Bug>) -> Result<Counts, String> {
 }
 
 impl Cluster {
-    fn run_frozen(&mut self, bug: Option<Bug>) -> Result<(), Text> {
+    fn begin_steadily(&mut self) -> Result<(), Text> {
         self.begin_calmly()?;
         (self.plan.lost, self.plan.duplicated, self.plan.delay) = (0, 0, Plan::good_network());
         self.pace = Pace { stall_one_in: u64::MAX, ..Pace::steady() };
+        Ok(())
+    }
+
+    fn run_frozen(&mut self, bug: Option<Bug>) -> Result<(), Text> {
+        self.begin_steadily()?;
         if self.rng.chance(1, 2) {
             let until = self.now + self.rng.below(6 * SECOND_NS);
             self.disturb_until(until)?;

@@ -1,4 +1,5 @@
 use super::*;
+use crate::machine::Delay;
 use crate::sweep::{assert_occurred, sweep};
 
 const SEEDS: u64 = 120;
@@ -38,4 +39,86 @@ fn safeguards_that_act_without_evidence_are_found() {
         let is_found = found.any(|what| what.contains("plain Raft serves") && what.contains(fault));
         assert!(is_found, "{bug:?} is not found");
     }
+}
+
+#[derive(Clone, Copy)]
+enum Lagging {
+    One,
+    /// It is cut off from both others, until a minute after the disk has hung.
+    OneForLong,
+    All,
+}
+
+/// Followers miss entries that the leader no longer has in memory. They return after its disk has hung.
+fn hang_during_catch_up(seed: u64, lagging: Lagging, snapshots: (u64, u64)) -> Result<(), Text> {
+    let (mut rng, mut features) = (Prng::new(seed), Drawn::default());
+    (features.raft_cache_bytes_max, features.catch_up_bytes_max) = (Some(1), Some(0));
+    features.has_silent_member = seed.is_multiple_of(2);
+    let plan =
+        Plan { members: 3, clients: 1, has_false_alarms: false, features, snapshots, ..Plan::draw(&mut rng) };
+    let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+    cluster.begin_steadily()?;
+    (cluster.fault_at, cluster.clients.have_stopped) = (None, true);
+    cluster.holders.stop();
+    cluster.nodes.iter_mut().flat_map(|node| &mut node.machine).for_each(|it| it.set_pace(cluster.pace));
+    cluster.run_until(cluster.now + SECOND_NS)?;
+
+    let leader = cluster.leader().unwrap();
+    let followers = [(leader + 1) % 3, (leader + 2) % 3];
+    let [first, absent, other] = [leader, followers[0], followers[1]].map(|place| cluster.nodes[place].id);
+    cluster.connections_at = cluster.now;
+    match lagging {
+        Lagging::One => cluster.cut = [(first, absent)].into(),
+        Lagging::OneForLong => {
+            cluster.cut = [(first, absent), (absent, first), (other, absent), (absent, other)].into()
+        }
+        Lagging::All => cluster.plan.lost = 1000,
+    }
+    for round in 0..10 {
+        cluster.put_everywhere(&format!("missed {round}"))?;
+        cluster.run_until(cluster.now + 30 * MS)?;
+    }
+    let hung = Delay { min_ns: HUNG_NS, max_ns: HUNG_NS };
+    let pace = Pace { log_sync: hung, backend_sync: hung, ..cluster.pace };
+    cluster.nodes[leader].machine.as_mut().unwrap().set_pace(pace);
+    cluster.put_everywhere("hung")?;
+    let absent_ns = if matches!(lagging, Lagging::OneForLong) { 60 * SECOND_NS } else { 50 * MS };
+    cluster.run_until(cluster.now + absent_ns)?;
+    cluster.cut.clear();
+    (cluster.plan.lost, cluster.connections_at) = (0, cluster.now);
+
+    cluster.run_until(cluster.now + 7 * SECOND_NS)?;
+    cluster.put_everywhere("probe")?;
+    cluster.run_until(cluster.now + 2 * SECOND_NS)?;
+    if cluster.served("probe")?.is_superset(&followers.into()) {
+        return Ok(());
+    }
+    Err(cluster.explain(String::new().into(), "the followers are a quorum, and do not serve"))
+}
+
+fn assert_followers_take_over(lagging: Lagging, snapshots: (u64, u64)) {
+    for seed in 1..=12 {
+        hang_during_catch_up(seed, lagging, snapshots)
+            .unwrap_or_else(|Text(what)| panic!("seed {seed}: {what}"));
+    }
+}
+
+#[test]
+fn a_hung_leader_is_replaced_while_a_follower_waits_for_its_wal() {
+    assert_followers_take_over(Lagging::One, NO_SNAPSHOTS);
+}
+
+#[test]
+fn a_hung_leader_is_replaced_while_all_followers_wait_for_its_wal() {
+    assert_followers_take_over(Lagging::All, NO_SNAPSHOTS);
+}
+
+#[test]
+fn a_hung_leader_is_replaced_while_a_follower_waits_for_its_snapshot() {
+    assert_followers_take_over(Lagging::One, (5, 0));
+}
+
+#[test]
+fn a_hung_leader_is_replaced_as_soon_as_a_lagging_follower_returns() {
+    assert_followers_take_over(Lagging::OneForLong, NO_SNAPSHOTS);
 }

@@ -23,7 +23,8 @@ pub(crate) enum Motive<'a> {
     /// This entry was committed election timeouts ago, and the leader's WAL still lacks it.
     HungDisk(LogIndex),
     /// The leader cannot get `entry` committed or applied. If that `is_overdue`, its client has timed out.
-    Stalled { entry: LogIndex, is_overdue: bool },
+    /// `is_hung` says whether the leader's WAL fsync hangs.
+    Stalled { entry: LogIndex, is_overdue: bool, is_hung: bool },
     /// These followers have a higher priority than the leader, and are fit to lead.
     Outranked(&'a [MemberId]),
     /// This follower has a higher priority than the leader, or has handed over to one that strands a voter.
@@ -116,7 +117,10 @@ fn best_follower(replica: &Replica, motive: Motive<'_>) -> Option<MemberId> {
     };
     let qualifies = |peer: &&Progress| match motive {
         Motive::SlowDisk(entry) | Motive::HungDisk(entry) => peer.matched >= entry.0,
-        Motive::Stalled { entry, .. } => could_commit(replica, peer, entry, Link::Up),
+        // A transfer completes only once the target has the whole Raft log.
+        Motive::Stalled { entry, is_hung, .. } => {
+            peer.matched >= entry.0 && could_commit(replica, peer, entry, is_hung, Link::Up)
+        }
         Motive::Outranked(ids) => ids.contains(&MemberId(peer.id)),
         _ => true,
     };
@@ -133,20 +137,23 @@ fn followers(replica: &Replica) -> impl Iterator<Item = &Progress> {
 }
 
 /// Whether some follower may be able to commit `entry`, on which this leader is stalled, over links that nobody tells.
-pub(crate) fn others_might_commit(replica: &Replica, entry: LogIndex) -> bool {
-    followers(replica).any(|peer| could_commit(replica, peer, entry, Link::Unknown))
+pub(crate) fn others_might_commit(replica: &Replica, entry: LogIndex, is_hung: bool) -> bool {
+    followers(replica).any(|peer| could_commit(replica, peer, entry, is_hung, Link::Unknown))
 }
 
-/// Whether `follower` has `entry`, and links of the `least` grade to a quorum whose disks may work. A voter that the leader
-/// reaches has shown that by acknowledging the entry. Of the others nothing is known.
-fn could_commit(replica: &Replica, follower: &Progress, entry: LogIndex, least: Link) -> bool {
+/// Whether `follower` belongs to a quorum whose disks may work, with links of the `least` grade to its other voters.
+///
+/// A voter shows that its disk works by acknowledging `entry`. A missing acknowledgement says nothing if the leader cannot send
+/// the entry: it does not reach the voter, or its own disk `is_hung` and the voter first needs older entries or a snapshot from it.
+fn could_commit(replica: &Replica, follower: &Progress, entry: LogIndex, is_hung: bool, least: Link) -> bool {
     let (own, from) = (replica.settings.own, MemberId(follower.id));
     let voters = || replica.raft.progress().iter().filter(|peer| !peer.is_learner);
     let would_acknowledge = |voter: &&Progress| {
         let id = MemberId(voter.id);
         let is_unreached = id != own && replica.connected_since(id).is_none();
-        (voter.matched >= entry.0 || is_unreached)
+        let is_starved = is_hung && (voter.waits_for_disk || voter.state == ProgressState::Snapshot);
+        (voter.matched >= entry.0 || is_unreached || is_starved)
             && (id == from || replica.peers.link(own, from, id) >= least)
     };
-    follower.matched >= entry.0 && voters().filter(would_acknowledge).count() > voters().count() / 2
+    would_acknowledge(&follower) && voters().filter(would_acknowledge).count() > voters().count() / 2
 }

@@ -54,6 +54,8 @@ struct Unapplied {
     appended_at: u64,
     /// Its age when a follower was first seen to have it, and maybe a quorum to commit it with.
     alternative_ns: Option<u64>,
+    /// How many voters have it, and its age when the last of them was seen to.
+    acknowledged: (usize, u64),
 }
 
 impl SlowDisk {
@@ -76,7 +78,8 @@ impl SlowDisk {
             (Some(finding), _) => Some(finding),
             (None, Some((entry, age))) if self.has_alternative(replica, age) && age >= hung_ns => {
                 self.is_silent = self.is_hung;
-                Some((Motive::Stalled { entry, is_overdue: age >= REQUEST_NS + hung_ns }, age))
+                let is_overdue = age >= REQUEST_NS + hung_ns;
+                Some((Motive::Stalled { entry, is_overdue, is_hung: self.is_hung }, age))
             }
             (None, _) => None,
         };
@@ -92,7 +95,7 @@ impl SlowDisk {
         self.is_silent &= replica.raft.status().transferee.is_none();
     }
 
-    /// Whether the leader does what Go etcd does during every fsync: it neither ticks nor sends. If Go followers are a quorum
+    /// Whether the leader does what Go etcd does during every fsync: it neither ticks nor sends. If the followers are a quorum
     /// without it, they elect another leader. If they are not, their pre-votes fail and nothing changes.
     pub fn is_silent(&self) -> bool {
         self.is_silent
@@ -120,7 +123,7 @@ impl SlowDisk {
         if self.unapplied.as_ref().is_none_or(|entry| entry.index <= applied) {
             // It may have waited behind the previous one. Timed from now, a slow follower would seem to have stored it at once.
             let (index, appended_at) = self.newest;
-            let entry = Unapplied { index, appended_at, alternative_ns: None };
+            let entry = Unapplied { index, appended_at, alternative_ns: None, acknowledged: (0, 0) };
             self.unapplied = (status.last > applied).then_some(entry);
         }
         let Unapplied { index, appended_at, .. } = *self.unapplied.as_ref()?;
@@ -132,8 +135,15 @@ impl SlowDisk {
     /// first by a little, and that does not count.
     fn has_alternative(&mut self, replica: &Replica, age: u64) -> bool {
         let Some(entry) = self.unapplied.as_mut().filter(|_| age >= SLOW_NS) else { return false };
-        let is_possible = arbiter::others_might_commit(replica, entry.index);
-        entry.alternative_ns = entry.alternative_ns.or(Some(age)).filter(|_| is_possible);
+        let voters = replica.raft.progress().iter().filter(|peer| !peer.is_learner);
+        let count = voters.filter(|voter| voter.matched >= entry.index.0).count();
+        if count > entry.acknowledged.0 {
+            entry.acknowledged = (count, age);
+        }
+        // The voter that completes the quorum may return long after this disk has hung. Its absence says nothing about disks.
+        let needed_ns = if self.is_hung { entry.acknowledged.1 } else { age };
+        let is_possible = arbiter::others_might_commit(replica, entry.index, self.is_hung);
+        entry.alternative_ns = entry.alternative_ns.or(Some(needed_ns)).filter(|_| is_possible);
         entry.alternative_ns.is_some_and(|since| age >= SLOW_FACTOR * since)
     }
 
