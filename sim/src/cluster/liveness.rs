@@ -51,6 +51,15 @@ struct Frozen {
     bug: Option<Bug>,
 }
 
+impl Frozen {
+    /// The same faults, with the member at `place` cut off.
+    fn without(&self, place: usize) -> Self {
+        let mut cut = self.cut.clone();
+        cut.extend((0..self.disks.len()).flat_map(|other| [(place, other), (other, place)]));
+        Self { disks: self.disks.clone(), cut, bug: None }
+    }
+}
+
 /// Runs the cluster of `seed`.
 ///
 /// # Errors
@@ -96,7 +105,10 @@ impl Cluster {
         if self.leader().is_some() {
             self.hold(&frozen, self.now + SECOND_NS)?;
         }
-        let expected = reference::run(self, self.without_hung_go_leader(&frozen).as_ref().unwrap_or(&frozen));
+        let mut expected = reference::run(self, &frozen);
+        let hung_leader = self.leader().filter(|place| frozen.disks[*place] == Some(HUNG_NS));
+        let mut without_leader =
+            hung_leader.map(|place| (place, reference::run(self, &frozen.without(place))));
         frozen.bug = bug;
         let first_term = self.highest_term();
         for second in 0..SETTLE_SECONDS {
@@ -105,6 +117,9 @@ impl Cluster {
                 self.put_everywhere("load")?;
             }
             self.hold(&frozen, self.now + SECOND_NS)?;
+            if let Some((_, outcome)) = without_leader.take_if(|(place, _)| self.needs_disk_to_send(*place)) {
+                expected = outcome;
+            }
         }
         if expected.served.is_empty() {
             self.count("runs in which plain Raft serves nobody");
@@ -140,15 +155,12 @@ impl Cluster {
         }
     }
 
-    /// Unlike plain Raft, a leader of Go etcd sends nothing while its disk hangs. So if the leader plays Go etcd and hangs, only what
-    /// the others achieve without it is required. Returns the faults with that leader cut off.
-    fn without_hung_go_leader(&self, frozen: &Frozen) -> Option<Frozen> {
-        let leader = self
-            .leader()
-            .filter(|place| self.nodes[*place].is_silent && frozen.disks[*place] == Some(HUNG_NS))?;
-        let mut cut = frozen.cut.clone();
-        cut.extend((0..self.nodes.len()).flat_map(|other| [(leader, other), (other, leader)]));
-        Some(Frozen { disks: frozen.disks.clone(), cut, bug: None })
+    /// Plain Raft replicates from memory while its disk hangs. A leader of Go etcd sends nothing then, and ours cannot read evicted
+    /// entries from its WAL. Of such a cluster, only what the others achieve without the leader is required.
+    fn needs_disk_to_send(&self, place: usize) -> bool {
+        let node = &self.nodes[place];
+        let mut followers = node.machine.iter().flat_map(|machine| machine.member().raft().progress());
+        node.is_silent || followers.any(|follower| follower.waits_for_disk)
     }
 
     /// Ends the changes, and keeps what is wrong now. Then it adds one or two faults.
