@@ -79,6 +79,10 @@ fn hang_during_catch_up(seed: u64, lagging: Lagging, snapshots: (u64, u64)) -> R
         cluster.run_until(cluster.now + 30 * MS)?;
     }
     let hung = Delay { min_ns: HUNG_NS, max_ns: HUNG_NS };
+    // The backend hangs first, so that a snapshot needs a commit.
+    cluster.nodes[leader].machine.as_mut().unwrap().set_pace(Pace { backend_sync: hung, ..cluster.pace });
+    cluster.put_everywhere("buffered")?;
+    cluster.run_until(cluster.now + 30 * MS)?;
     let pace = Pace { log_sync: hung, backend_sync: hung, ..cluster.pace };
     cluster.nodes[leader].machine.as_mut().unwrap().set_pace(pace);
     cluster.put_everywhere("hung")?;
@@ -116,6 +120,7 @@ fn a_hung_leader_is_replaced_while_all_followers_wait_for_its_wal() {
 #[test]
 fn a_hung_leader_is_replaced_while_a_follower_waits_for_its_snapshot() {
     assert_followers_take_over(Lagging::One, (5, 0));
+    assert_followers_take_over(Lagging::OneForLong, (5, 0));
 }
 
 #[test]
