@@ -354,7 +354,9 @@ mod tests {
             74,
             2_351_643_518,
         ];
-        let total = sweep("--backup", (1..=40).chain(rare).chain(rarer), super::run);
+        // The branch with fewer entries has the higher revision.
+        let forked = [149_383_187];
+        let total = sweep("--backup", (1..=40).chain(rare).chain(rarer).chain(forked), super::run);
         assert_occurred(&total, ["runs with compression", "runs with encryption", "runs with retention"]);
         assert_occurred(
             &total,
