@@ -376,7 +376,7 @@ impl Member {
                 return self.wind_down(now);
             }
             self.feed_raft(now);
-            let has_news = self.take_from_raft();
+            let has_news = self.take_from_raft(now);
             // Followers learn the commit index first, so that all members apply at the same time.
             if !self.replica.outbox.is_empty() && self.replica.apply.has_entries() {
                 return;
@@ -436,7 +436,7 @@ impl Member {
         self.proposals.propose_parked(&mut self.replica, now);
         loop {
             self.replica.raft.flush(raft::CommitUpdates::All);
-            self.take_from_raft();
+            self.take_from_raft(now);
             if !self.persistence.advance(&mut self.replica, &mut self.transfers, now) {
                 break;
             }
@@ -477,7 +477,7 @@ impl Member {
     }
 
     /// Routes Raft's messages, committed entries, WAL work and read indexes. Returns whether there were any.
-    fn take_from_raft(&mut self) -> bool {
+    fn take_from_raft(&mut self, now: u64) -> bool {
         let replica = &mut self.replica;
         let mut messages = replica.raft.take_messages();
         self.slow_disk.withhold(replica, &mut messages);
@@ -489,7 +489,7 @@ impl Member {
         has_news |= !committed.is_empty();
         self.lost_log.iter_mut().for_each(|lost_log| lost_log.take_committed(&committed));
         replica.apply.take(committed);
-        has_news |= self.persistence.take_from_raft(replica, &mut self.transfers);
+        has_news |= self.persistence.take_from_raft(replica, &mut self.transfers, now);
         for state in self.replica.raft.take_reads() {
             has_news = true;
             self.take_read_index(&state);

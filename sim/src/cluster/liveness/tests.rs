@@ -49,20 +49,26 @@ enum Lagging {
     All,
 }
 
-/// Followers miss entries that the leader no longer has in memory. They return after its disk has hung.
-fn hang_during_catch_up(seed: u64, lagging: Lagging, snapshots: (u64, u64)) -> Result<(), Text> {
+/// An idle cluster of three that keeps no durable entry in memory.
+fn with_empty_cache(seed: u64, snapshots: (u64, u64), segment_bytes: u64) -> Result<Cluster, Text> {
     let (mut rng, mut features) = (Prng::new(seed), Drawn::default());
     (features.raft_cache_bytes_max, features.catch_up_bytes_max) = (Some(1), Some(0));
     features.has_silent_member = seed.is_multiple_of(2);
     let plan =
         Plan { members: 3, clients: 1, has_false_alarms: false, features, snapshots, ..Plan::draw(&mut rng) };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
+    cluster.shape.flags.segment_size_bytes = segment_bytes;
     cluster.begin_steadily()?;
     (cluster.fault_at, cluster.clients.have_stopped) = (None, true);
     cluster.holders.stop();
     cluster.nodes.iter_mut().flat_map(|node| &mut node.machine).for_each(|it| it.set_pace(cluster.pace));
     cluster.run_until(cluster.now + SECOND_NS)?;
+    Ok(cluster)
+}
 
+/// Followers miss entries that the leader no longer has in memory. They return after its disk has hung.
+fn hang_during_catch_up(seed: u64, lagging: Lagging, snapshots: (u64, u64)) -> Result<(), Text> {
+    let mut cluster = with_empty_cache(seed, snapshots, 4 << 20)?;
     let leader = cluster.leader().unwrap();
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     let [first, absent, other] = [leader, followers[0], followers[1]].map(|place| cluster.nodes[place].id);
@@ -126,4 +132,38 @@ fn a_hung_leader_is_replaced_while_a_follower_waits_for_its_snapshot() {
 #[test]
 fn a_hung_leader_is_replaced_as_soon_as_a_lagging_follower_returns() {
     assert_followers_take_over(Lagging::OneForLong, NO_SNAPSHOTS);
+}
+
+/// One read of the WAL returns 1 MiB. With only one or two of them per fsync, a follower never catches up with faster writes.
+#[test]
+fn a_slow_wal_does_not_limit_a_catch_up_to_one_read_per_fsync() {
+    let catch_up = || -> Result<(), Text> {
+        let mut cluster = with_empty_cache(1, (1_000_000, 5000), 32 << 20)?;
+        // In order, as over TCP.
+        cluster.plan.delay = Delay { min_ns: MS / 4, max_ns: MS / 4 };
+        let leader = cluster.leader().unwrap();
+        let follower = (leader + 1) % 3;
+        let last =
+            |cluster: &Cluster, place: usize| cluster.nodes[place].machine.as_ref().unwrap().last_index();
+        cluster.cut = [(cluster.nodes[leader].id, cluster.nodes[follower].id)].into();
+        for _ in 0..24 {
+            let put = Clients::put(&"large".into(), &vec![7; 600 << 10].into());
+            cluster.nodes[leader].machine.as_mut().unwrap().propose(&put);
+            cluster.poll(leader)?;
+            cluster.run_until(cluster.now + 50 * MS)?;
+        }
+        let missed = last(&cluster, leader);
+        assert!(last(&cluster, follower).0 + 24 <= missed.0);
+        cluster.cut.clear();
+        let frozen = Frozen { disks: vec![Some(300 * MS); 3], cut: BTreeSet::new(), bug: None };
+        for _ in 0..50 {
+            cluster.hold(&frozen, cluster.now + MS)?;
+            cluster.put_everywhere("load")?;
+            cluster.hold(&frozen, cluster.now + 49 * MS)?;
+        }
+        assert_eq!(cluster.summary.snapshots, 0, "the entries must come from the WAL");
+        assert!(last(&cluster, follower) >= missed, "{} of {missed} entries", last(&cluster, follower));
+        Ok(())
+    };
+    catch_up().unwrap_or_else(|Text(what)| panic!("{what}"));
 }

@@ -14,6 +14,9 @@ use std::sync::Arc;
 use types::LogIndex;
 use vfs::Effect;
 
+/// After an fsync, reads of the WAL go before the next batch for half as long as it took, and at most this long.
+const READS_FIRST_NS_MAX: u64 = 100_000_000;
+
 /// What the WAL waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wait {
@@ -35,6 +38,7 @@ pub(crate) struct Persistence {
     /// When the fsync that has finished since the last pass was handed to the driver.
     last_began_at: Option<u64>,
     last_fsync_ns: u64,
+    reads_first_until: u64,
 }
 
 impl Persistence {
@@ -47,6 +51,7 @@ impl Persistence {
             began_at: None,
             last_began_at: None,
             last_fsync_ns: 0,
+            reads_first_until: 0,
         }
     }
 
@@ -74,6 +79,7 @@ impl Persistence {
     pub fn load(&mut self, now: u64) -> WalLoad {
         if let Some(began_at) = self.last_began_at.take() {
             self.last_fsync_ns = now.saturating_sub(began_at);
+            self.reads_first_until = now + READS_FIRST_NS_MAX.min(self.last_fsync_ns / 2);
         }
         WalLoad { is_busy: !self.is_idle(), last_fsync_ns: self.last_fsync_ns }
     }
@@ -83,8 +89,9 @@ impl Persistence {
     }
 
     /// Takes what Raft wants written or read back; returns whether there was anything.
-    pub fn take_from_raft(&mut self, replica: &mut Replica, transfers: &mut Transfers) -> bool {
-        let mut has_news = false;
+    pub fn take_from_raft(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
+        // With one read per batch, a follower would never catch up while batches are larger than a read, as on a slow disk.
+        let mut has_news = now < self.reads_first_until && self.take_read(replica);
         // What arrives during one batch becomes the next.
         if self.stage.is_idle()
             && replica.raft.needs_persist()
@@ -100,11 +107,13 @@ impl Persistence {
             }
         }
         // Queued after the batch, so that constant writes do not starve a lagging follower.
-        if let Some(read) = replica.raft.take_disk_read() {
-            has_news = true;
-            self.submit(LogTask::Read(read));
-        }
-        has_news
+        self.take_read(replica) || has_news
+    }
+
+    fn take_read(&mut self, replica: &mut Replica) -> bool {
+        let Some(read) = replica.raft.take_disk_read() else { return false };
+        self.submit(LogTask::Read(read));
+        true
     }
 
     /// Takes the result of [`Output::PerformLog`].
