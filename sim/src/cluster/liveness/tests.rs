@@ -26,7 +26,26 @@ fn members_serve_wherever_plain_raft_does() {
 /// All fsyncs take 2.3 s and one voter is cut off from the leader. One follower stores an entry an fsync before the others.
 #[test]
 fn equally_slow_disks_keep_their_leader() {
-    assert!(run(2_351_644_464).unwrap().contains_key("all disks slow"));
+    let keeps_leader = |seed: u64| -> Result<bool, Text> {
+        let mut cluster = idle_cluster(seed, Drawn::default(), NO_SNAPSHOTS, 4 << 20)?;
+        let (leader, term, count) = (cluster.leader().unwrap(), cluster.highest_term(), cluster.nodes.len());
+        let [one, other] = [leader, (leader + 1) % count].map(|place| cluster.nodes[place].id);
+        cluster.cut = [(one, other), (other, one)].into();
+        let frozen = Frozen { disks: vec![Some(2300 * MS); count], cut: BTreeSet::new(), bug: None };
+        cluster.hold(&frozen, cluster.now + 2 * SECOND_NS)?;
+        // The leader needs an fsync for each entry. The follower gets both in one resent append.
+        cluster.plan.lost = 1000;
+        for key in ["first", "second"] {
+            cluster.put_everywhere(key)?;
+            cluster.hold(&frozen, cluster.now + 10 * MS)?;
+        }
+        cluster.plan.lost = 0;
+        cluster.hold(&frozen, cluster.now + 10 * SECOND_NS)?;
+        assert!(cluster.served("second")?.contains(&leader));
+        Ok(cluster.highest_term() == term)
+    };
+    let moved = (1..=32).filter(|seed| !keeps_leader(*seed).unwrap_or_else(|Text(what)| panic!("{what}")));
+    assert_eq!(moved.collect::<Vec<_>>(), [0; 0], "the leadership has moved with these seeds");
 }
 
 #[test]
@@ -51,9 +70,19 @@ enum Lagging {
 
 /// An idle cluster of three that keeps no durable entry in memory.
 fn with_empty_cache(seed: u64, snapshots: (u64, u64), segment_bytes: u64) -> Result<Cluster, Text> {
-    let (mut rng, mut features) = (Prng::new(seed), Drawn::default());
+    let mut features = Drawn::default();
     (features.raft_cache_bytes_max, features.catch_up_bytes_max) = (Some(1), Some(0));
     features.has_silent_member = seed.is_multiple_of(2);
+    idle_cluster(seed, features, snapshots, segment_bytes)
+}
+
+fn idle_cluster(
+    seed: u64,
+    features: Drawn,
+    snapshots: (u64, u64),
+    segment_bytes: u64,
+) -> Result<Cluster, Text> {
+    let mut rng = Prng::new(seed);
     let plan =
         Plan { members: 3, clients: 1, has_false_alarms: false, features, snapshots, ..Plan::draw(&mut rng) };
     let mut cluster = Cluster::with_plan(seed, rng, plan, None);
