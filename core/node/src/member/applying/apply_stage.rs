@@ -204,7 +204,7 @@ impl ApplyStage {
         self.applier.cluster().voters().filter(|voter| voter.id != self.settings.own).count()
     }
 
-    /// Commits the removal of another voter at once, and holds its reply until then, as etcd does. The WAL lacks the commit
+    /// Commits the removal of another voter at once, and holds its reply until then, as etcd does. The WAL fsyncs no commit
     /// index, so after a crash this member would otherwise need a quorum of the old voters, which may no longer exist.
     fn commit_removal(&mut self, replies: Vec<Reply>) {
         self.cut();

@@ -9,7 +9,8 @@ use crate::member::io::{Note, Output};
 use crate::member::leadership::ticker::WalLoad;
 use crate::member::replica::Replica;
 use crate::member::supervisor::Evidence;
-use proto::raftpb::Snapshot;
+use prost::Message as _;
+use proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, Snapshot};
 use std::sync::Arc;
 use types::LogIndex;
 use vfs::Effect;
@@ -39,6 +40,8 @@ pub(crate) struct Persistence {
     last_began_at: Option<u64>,
     last_fsync_ns: u64,
     reads_first_until: u64,
+    /// A member's removal is committed, and the WAL lacks its commit index.
+    has_unsaved_removal: bool,
 }
 
 impl Persistence {
@@ -52,6 +55,7 @@ impl Persistence {
             last_began_at: None,
             last_fsync_ns: 0,
             reads_first_until: 0,
+            has_unsaved_removal: false,
         }
     }
 
@@ -88,13 +92,20 @@ impl Persistence {
         self.stage.submit(task);
     }
 
+    /// A commit index usually goes to the WAL with the next entries. That of a removal must not wait: the removed member acknowledges
+    /// the removal without waiting for this one, which after a kill would need a quorum of the old voters.
+    pub fn note_committed(&mut self, entries: &[Entry]) {
+        self.has_unsaved_removal |= entries.iter().any(is_removal);
+    }
+
     /// Takes what Raft wants written or read back; returns whether there was anything.
     pub fn take_from_raft(&mut self, replica: &mut Replica, transfers: &mut Transfers, now: u64) -> bool {
         // With one read per batch, a follower would never catch up while batches are larger than a read, as on a slow disk.
         let mut has_news = now < self.reads_first_until && self.take_read(replica);
         // What arrives during one batch becomes the next.
+        let saves_removal = self.stage.is_idle() && std::mem::take(&mut self.has_unsaved_removal);
         if self.stage.is_idle()
-            && replica.raft.needs_persist()
+            && (saves_removal || replica.raft.needs_persist())
             && let Some(persist) = replica.raft.take_persist()
         {
             has_news = true;
@@ -105,6 +116,10 @@ impl Persistence {
                 // The batch has only responses, which depend on state that is already durable.
                 persisted(replica, transfers, persist.completion);
             }
+        }
+        if saves_removal {
+            // The write precedes the messages of this pass, which announce the commit. It survives a kill without an fsync.
+            has_news |= self.step(replica, transfers, Ok(()));
         }
         // Queued after the batch, so that constant writes do not starve a lagging follower.
         self.take_read(replica) || has_news
@@ -169,6 +184,12 @@ impl Persistence {
         }
         has_news
     }
+}
+
+fn is_removal(entry: &Entry) -> bool {
+    entry.r#type() == EntryType::EntryConfChange
+        && ConfChange::decode(entry.data.clone().unwrap_or_default())
+            .is_ok_and(|change| change.r#type() == ConfChangeType::ConfChangeRemoveNode)
 }
 
 fn take_event(replica: &mut Replica, transfers: &mut Transfers, event: LogEvent) {

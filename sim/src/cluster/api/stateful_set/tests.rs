@@ -1,5 +1,6 @@
 use super::{Bug, Release, run};
 use crate::cluster::{SECOND_NS, Text};
+use crate::machine::{Delay, Pace};
 use crate::sweep::{assert_occurred, sweep};
 use membership::Change;
 
@@ -101,6 +102,28 @@ fn the_last_voter_remembers_the_removal_of_the_other() {
             release.run_for(SECOND_NS / 10)?;
             assert!(release.shared.is_removed(id));
             release.cluster.crash(survivor);
+            release.cluster.serve_hosts()?;
+            Ok(survivor)
+        });
+    }
+}
+
+/// The removed member may have responded by then, because it does not wait for the other's disk.
+#[test]
+fn the_last_voter_remembers_the_removal_when_killed_during_its_backend_commit() {
+    for is_leader_removed in [false, true] {
+        with_two_voters(8, |release, leader| {
+            let survivor = if is_leader_removed { 1 - leader } else { leader };
+            let id = release.cluster.nodes[1 - survivor].id;
+            let slow = Delay { min_ns: SECOND_NS, max_ns: SECOND_NS };
+            let pace = Pace { backend_sync: slow, ..release.cluster.pace };
+            release.cluster.nodes[survivor].machine.as_mut().unwrap().set_pace(pace);
+            release.request(Change::Remove(id))?;
+            release.run_for(SECOND_NS / 10)?;
+            assert!(release.shared.is_removed(id));
+            let (now, node) = (release.cluster.now, &mut release.cluster.nodes[survivor]);
+            node.end(node.disk.kill(), Some(now + 3 * SECOND_NS));
+            release.cluster.clients.node_ended(survivor, now);
             release.cluster.serve_hosts()?;
             Ok(survivor)
         });
