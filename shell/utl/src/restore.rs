@@ -1,9 +1,9 @@
 //! `snapshot restore`: the data directory of a new member from a snapshot.
 
-use crate::cli::{Command, Failure, Flag, Invocation, Progress};
+use crate::cli::{Command, Failure, Flag, Invocation, Progress, warn};
 use crate::log;
 use config::{Founder, Url};
-use node::{Copied, RestoreConfig, RestoreError, Restored, restore_snapshot};
+use node::{Copied, RestoreConfig, RestoreError, Restored, RestoredFile, SnapshotFile, restore_file};
 use os::RealDisk;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -50,11 +50,23 @@ pub fn restore(invocation: &Invocation) -> Result<(), Failure> {
         ("data-dir", log::path(&config.data_dir)),
         ("snap-dir", log::path(&config.data_dir.join("member/snap"))),
     ];
-    let restored = make(config)?;
-    log_members(&restored);
+    let restored = report_file(make(config)?);
     let fields: Vec<_> = places.into_iter().chain([("revision", restored.revision.to_string())]).collect();
     log::info("restored snapshot", &fields);
     Ok(())
+}
+
+/// Logs the new members, and warns of a seal.
+pub(crate) fn report_file(RestoredFile { restored, was_sealed, .. }: RestoredFile) -> Restored {
+    log_members(&restored);
+    if was_sealed {
+        // A server with --initial-restore-url looks for these words.
+        warn(
+            "Warning: a switchover had sealed the cluster of this snapshot, so another site may have later writes; \
+             the restored cluster accepts writes too",
+        );
+    }
+    restored
 }
 
 pub(crate) fn log_members(Restored { cluster, members, .. }: &Restored) {
@@ -103,12 +115,15 @@ pub(crate) fn read(invocation: &Invocation) -> Result<RestoreConfig, Failure> {
     })
 }
 
-fn make(config: RestoreConfig) -> Result<Restored, Failure> {
+fn make(config: RestoreConfig) -> Result<RestoredFile, Failure> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new());
     let shared = disk.clone();
     let mut progress = Progress::new("restoring the snapshot");
     let report = move |Copied { bytes, of_bytes }| progress.show(bytes, of_bytes);
-    let job = Job::new(move |cx| async move { restore_snapshot(&cx, shared, config, report).await });
+    let job =
+        Job::new(
+            move |cx| async move { restore_file(&cx, shared, config, SnapshotFile::Original, report).await },
+        );
     drive(&*disk, job).inspect_err(log_remedy).map_err(Failure::error)
 }
 

@@ -72,6 +72,27 @@ pub struct Restored {
     pub revision: i64,
 }
 
+/// The file that [`restore_file`] reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SnapshotFile {
+    /// The user's file, which is copied.
+    Original,
+    /// A bare database that the caller has put into the data directory after [`RestoreConfig::check`]. It is moved, and may be
+    /// gone after an error.
+    Staged,
+}
+
+/// The result of [`restore_file`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RestoredFile {
+    /// The new member.
+    pub restored: Restored,
+    /// A switchover had sealed the snapshot's cluster, so another site may have later writes. The new cluster is not sealed.
+    pub was_sealed: bool,
+}
+
 /// How much of the snapshot has been copied.
 #[derive(Clone, Copy, Debug)]
 pub struct Copied {
@@ -138,17 +159,32 @@ impl From<vfs::Error> for RestoreError {
 ///
 /// # Errors
 /// [`RestoreError`]; the disk is then as it was.
+pub async fn restore_file(
+    cx: &Cx,
+    disk: Arc<dyn Disk>,
+    mut config: RestoreConfig,
+    file: SnapshotFile,
+    report: impl FnMut(Copied) + Send,
+) -> Result<RestoredFile, RestoreError> {
+    let moves_database = file == SnapshotFile::Staged;
+    config.checks_digest &= !moves_database;
+    restore_with(cx, disk, config, Additions { moves_database, ..Additions::default() }, report).await
+}
+
+/// [`restore_file`] of a [`SnapshotFile::Original`], for callers that report no seal.
+///
+/// # Errors
+/// As [`restore_file`].
 pub async fn restore_snapshot(
     cx: &Cx,
     disk: Arc<dyn Disk>,
     config: RestoreConfig,
     report: impl FnMut(Copied) + Send,
 ) -> Result<Restored, RestoreError> {
-    restore_with(cx, disk, config, Additions::default(), report).await
+    Ok(restore_file(cx, disk, config, SnapshotFile::Original, report).await?.restored)
 }
 
-/// [`restore_snapshot`] for a bare database that the caller has built in the data directory after
-/// [`RestoreConfig::check`]. The file is moved, not copied.
+/// [`restore_file`] of a [`SnapshotFile::Staged`], for callers that report no seal.
 ///
 /// # Errors
 /// [`RestoreError`]; the file may be gone.
@@ -157,8 +193,7 @@ pub async fn restore_database(
     disk: Arc<dyn Disk>,
     config: RestoreConfig,
 ) -> Result<Restored, RestoreError> {
-    let additions = Additions { moves_database: true, ..Additions::default() };
-    restore_with(cx, disk, RestoreConfig { checks_digest: false, ..config }, additions, |_| {}).await
+    Ok(restore_file(cx, disk, config, SnapshotFile::Staged, |_| {}).await?.restored)
 }
 
 /// [`restore_database`] for a point in a continuous backup, which has these `contents`.
@@ -176,7 +211,8 @@ pub async fn restore_point(
 ) -> Result<Restored, RestoreError> {
     let additions =
         Additions { moves_database: true, point: Some(contents.fingerprint()), ..Additions::default() };
-    restore_with(cx, disk, RestoreConfig { checks_digest: false, ..config }, additions, |_| {}).await
+    let config = RestoreConfig { checks_digest: false, ..config };
+    Ok(restore_with(cx, disk, config, additions, |_| {}).await?.restored)
 }
 
 /// What a backup has that a snapshot file lacks.
@@ -187,7 +223,7 @@ pub(crate) struct Additions {
     pub entries: Vec<raftpb::Entry>,
     /// Start from an empty database instead.
     pub skips_database: bool,
-    /// See [`restore_database`].
+    /// See [`SnapshotFile::Staged`].
     pub moves_database: bool,
     /// See [`restore_point`].
     pub point: Option<u64>,
@@ -199,7 +235,7 @@ pub(crate) async fn restore_with(
     config: RestoreConfig,
     additions: Additions,
     report: impl FnMut(Copied) + Send,
-) -> Result<Restored, RestoreError> {
+) -> Result<RestoredFile, RestoreError> {
     let mut identity = Identity::of_founder(&config.name, &config.initial_cluster, &config.token)?;
     if let Some(point) = additions.point {
         let words = [identity.cluster.0, point, config.revisions_added].map(u64::to_le_bytes);
@@ -228,8 +264,9 @@ pub(crate) async fn restore_with(
         new_dirs.sort();
         new_dirs.iter().rev().for_each(|dir| drop(disk.remove_dir_if_empty(dir)));
     }
-    let revision = made?;
-    Ok(Restored { member: identity.member, cluster: identity.cluster, members: identity.founders, revision })
+    let (revision, was_sealed) = made?;
+    let Identity { member, cluster, founders: members, .. } = identity;
+    Ok(RestoredFile { restored: Restored { member, cluster, members, revision }, was_sealed })
 }
 
 fn check_free(disk: &dyn Disk, config: &RestoreConfig, paths: &Paths) -> Result<(), RestoreError> {
@@ -280,7 +317,7 @@ fn check_unused(disk: &dyn Disk, paths: &Paths, own: &[PathBuf]) -> Result<(), R
     Ok(())
 }
 
-/// Creates all files of the member, and lists them in `new_files`. Returns the newest revision.
+/// Creates all files of the member, and lists them in `new_files`. Returns the newest revision, and whether the snapshot was sealed.
 async fn make(
     cx: &Cx,
     disk: &Arc<dyn Disk>,
@@ -289,7 +326,7 @@ async fn make(
     (source, additions): (Source, Additions),
     report: impl FnMut(Copied) + Send,
     new_files: &mut Vec<PathBuf>,
-) -> Result<i64, RestoreError> {
+) -> Result<(i64, bool), RestoreError> {
     let paths = &Paths::new(&config.data_dir, config.wal_dir.as_deref());
     let mut made = make_dirs(&**disk, &paths.snap)?;
     made.extend(make_dirs(&**disk, paths.above_wal())?);
@@ -325,9 +362,13 @@ async fn make(
     let (mut batch, cluster) =
         membership_changes(&scan, &identity.founders).map_err(|error| unusable(error.to_string()))?;
     // As in etcd, a snapshot keeps its alarms. A seal concerns only the cluster that was sealed.
-    let is_dropped =
-        |key: &[u8]| additions.point.is_some() || apply::Alarm::from_key(key).is_some_and(|it| it.is_seal());
-    drop_alarms(&db.root(), &mut batch, is_dropped).map_err(BootError::from)?;
+    let name = Bucket::Alarm.name().as_bytes();
+    let alarms = alarm_keys(&db.root()).map_err(BootError::from)?;
+    let is_seal = |key: &Bytes| apply::Alarm::from_key(key).is_some_and(|it| it.is_seal());
+    let was_sealed = alarms.iter().any(is_seal);
+    for key in alarms.into_iter().filter(|key| additions.point.is_some() || is_seal(key)) {
+        batch.delete(name, key);
+    }
     let index = identity.founders.len() as u64;
     let meta = Bucket::Meta.name().as_bytes();
     let number = |value: u64| Bytes::copy_from_slice(&value.to_be_bytes());
@@ -366,7 +407,7 @@ async fn make(
         new_files.extend(segments.iter().map(|name| paths.wal.join(name.to_string())));
     }
     logged?;
-    Ok(revision)
+    Ok((revision, was_sealed))
 }
 
 async fn make_log(
@@ -404,20 +445,14 @@ fn check_content(root: &bolt::Root, scan: &Scan) -> Option<String> {
     missing.or_else(|| scan.bad.clone()).or_else(|| check_versions(scan))
 }
 
-fn drop_alarms(
-    root: &bolt::Root,
-    batch: &mut bolt::Batch,
-    is_dropped: impl Fn(&[u8]) -> bool,
-) -> bolt::Result<()> {
-    let name = Bucket::Alarm.name().as_bytes();
-    let Some(bucket) = root.bucket(name) else { return Ok(()) };
+fn alarm_keys(root: &bolt::Root) -> bolt::Result<Vec<Bytes>> {
+    let mut keys = Vec::new();
+    let Some(bucket) = root.bucket(Bucket::Alarm.name().as_bytes()) else { return Ok(keys) };
     let mut cursor = bucket.cursor(&[]);
     while let Some((key, _)) = cursor.next()? {
-        if is_dropped(key) {
-            batch.delete(name, Bytes::copy_from_slice(key));
-        }
+        keys.push(Bytes::copy_from_slice(key));
     }
-    Ok(())
+    Ok(keys)
 }
 
 /// Raises the revision and has the member compact there at its start.

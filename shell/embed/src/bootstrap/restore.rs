@@ -76,22 +76,30 @@ impl Restore {
             ))
         })?;
         let _task = os::progress::Task::of_child(&child);
-        let (mut failure, mut was_sealed) = (None::<String>, false);
+        let (mut failure, mut seal_warning) = (None::<String>, None);
         for line in BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n') {
             let line = String::from_utf8_lossy(&line?).into_owned();
             tracing::info!(line, "etcdutl backup restore");
-            was_sealed |= line.starts_with("Warning: a switchover had sealed");
+            if line.starts_with("Warning: a switchover had sealed") {
+                seal_warning = Some(line.clone());
+            }
             match (&mut failure, line.strip_prefix("Error: ")) {
                 (Some(failure), _) => *failure += &format!(" {}", line.trim()),
                 (None, first) => failure = first.map(str::to_owned),
             }
         }
         let status = child.wait()?;
-        if status.success() && was_sealed && !self.names_a_point() {
-            return Err(io::Error::other(
+        if let Some(warning) = seal_warning.filter(|_| status.success() && !self.names_a_point()) {
+            // A snapshot file has no timelines to choose from.
+            let remedy = if warning.contains("of this snapshot") {
+                self.by_hand("", options)
+            } else {
+                "give --initial-restore-timeline".to_owned()
+            };
+            return Err(io::Error::other(format!(
                 "a switchover has sealed this cluster, so another site has probably taken over; start this member as a \
-                 standby of that site, or give --initial-restore-timeline to restore the old cluster",
-            ));
+                 standby of that site. To restore the old cluster instead, {remedy}"
+            )));
         }
         if status.success() {
             return Ok(());
@@ -107,9 +115,14 @@ impl Restore {
                 text.replace(&format!("remove --{name},"), &format!("remove --initial-restore-{name},"))
             });
         }
+        format!("{failure}: {}", self.by_hand(" --skip-hash-check", options))
+    }
+
+    /// Tells the operator how to run the same restore with `extra_flags`.
+    fn by_hand(&self, extra_flags: &str, options: &Options) -> String {
         let flags = self.0.iter().map(|it| it.to_string_lossy().into_owned()).take_while(|it| it != "--");
         format!(
-            "{failure}: stop this member, run `etcdutl backup restore URL --skip-hash-check --data-dir={} {}` on its \
+            "stop this member, run `etcdutl backup restore URL{extra_flags} --data-dir={} {}` on its \
              volume, for instance as the command of a Job, and start it again",
             options.boot.data_dir.display(),
             Vec::from_iter(member_flags(options).into_iter().chain(flags)).join(" ")

@@ -6,7 +6,7 @@ use crate::cli::{Failure, Invocation, Progress};
 use crate::{log, restore};
 use archive::{Store, StoreError};
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
-use node::{RestoreConfig, RestoreError};
+use node::{RestoreConfig, RestoreError, SnapshotFile};
 use objects::Target;
 use os::RealDisk;
 use std::fs::{File, OpenOptions};
@@ -119,7 +119,9 @@ fn has_right_digest(file: &File, database_bytes: u64) -> io::Result<bool> {
 /// Moves the database at `config.snapshot` into a new data directory.
 fn create_member(target: &Target, config: RestoreConfig, scratch: &Scratch) -> Result<(), Failure> {
     let data_dir = log::path(&config.data_dir);
-    let job = Job::new(async move |cx| node::restore_database(&cx, Arc::new(RealDisk::new()), config).await);
+    let job = Job::new(async move |cx| {
+        node::restore_file(&cx, Arc::new(RealDisk::new()), config, SnapshotFile::Staged, |_| {}).await
+    });
     let restored = scratch
         .uninterrupted(|| Progress::during("writing the data directory", || drive(&RealDisk::new(), job)))
         .map_err(|error| match error {
@@ -128,7 +130,7 @@ fn create_member(target: &Target, config: RestoreConfig, scratch: &Scratch) -> R
             }
             other => Failure::error(other),
         })?;
-    restore::log_members(&restored);
+    let restored = restore::report_file(restored);
     log::info("restored snapshot", &[("data-dir", data_dir), ("revision", restored.revision.to_string())]);
     Ok(())
 }

@@ -140,6 +140,8 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
     restored.start(&ours("etcd"), &[&url, "--initial-restore-timeline=1"]).kill();
     std::fs::remove_dir_all(restored.data()).unwrap();
 
+    a_sealed_snapshot_is_not_restored_silently(&programs, &snapshot, &restored);
+
     let go = first.start(&programs.path("etcd-3.7"), &[]);
     assert_eq!(ask(&programs, &primary, &[ROOT, "get", "k"]), "k\nv\n");
     fails_with(&etcdctl(&programs, &primary, &[ROOT, "put", "k", "v"]), "corrupt cluster");
@@ -160,6 +162,24 @@ fn a_switchover_needs_root_is_final_and_leaves_files_that_go_etcd_opens() {
         server.kill();
         std::fs::remove_dir_all(restored.data()).unwrap();
     }
+}
+
+fn a_sealed_snapshot_is_not_restored_silently(programs: &Programs, snapshot: &str, place: &Place) {
+    let url = format!("file://{snapshot}");
+    for command in [["snapshot", "restore", snapshot], ["backup", "restore", &url]] {
+        let mut restore = Command::new(ours("etcdutl"));
+        let outcome = programs.run_command(restore.args(command).args(super::fixture::member_flags(place)));
+        assert!(outcome.stderr.contains("another site may have later writes"), "{}", outcome.stderr);
+        outcome.expect_success();
+        std::fs::remove_dir_all(place.data()).unwrap();
+    }
+    let mut server = place.command(&ours("etcd"), &[&format!("--initial-restore-url={url}")]);
+    fails_with(
+        &programs.run_command(&mut server),
+        "To restore the old cluster instead, stop this member, run",
+    );
+    assert!(!place.data().join("member").exists());
+    std::fs::remove_dir_all(place.data()).unwrap();
 }
 
 #[test]
