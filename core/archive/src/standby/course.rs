@@ -194,6 +194,17 @@ impl Follower {
 }
 
 pub(super) fn describe(rival: &History, at: &Position) -> String {
+    // Whichever of a cluster and its clone uploads first keeps their timeline, so the standby may have followed the clone.
+    let own = TimelineName::parse(&at.timeline);
+    if let Some(left) = own.and_then(|own| rival.notes.departures(own).find(|it| it.index < at.index)) {
+        return format!(
+            "two clusters have written timeline {}, and this standby's entries after Raft index {} may be a clone's; the other \
+             cluster went on with timeline {}. Stop the clone, and start a standby on an empty data directory",
+            at.timeline,
+            left.index,
+            rival.name()
+        );
+    }
     let origin = match restored_revision(rival) {
         Some(revision) => format!("was restored or promoted from revision {revision}"),
         None => format!(

@@ -275,6 +275,21 @@ fn a_log_that_grows_between_two_listings_is_read_before_a_newer_timeline_is_judg
 }
 
 #[test]
+fn a_standby_that_has_followed_the_clone_of_an_idle_primary_says_so() {
+    let (mut primary, mut second) = pair();
+    let mut clone = World::new(|it| (it.store, it.config.now_ms) = (primary.store.clone(), 7));
+    clone.node.now.set(primary.node.now.get());
+    clone.boot(primary.disk());
+    clone.write_for(10);
+    clone.pass(5);
+    second.pass(2);
+    primary.node.now.set(clone.node.now.get());
+    primary.pass(70);
+    second.pass(10);
+    second.assert_stopped(State::Forked, "may be a clone's");
+}
+
+#[test]
 fn a_drill_beside_a_running_primary_is_no_fork() {
     let (mut world, mut second) = pair();
     let mut drill = World::new(|it| (it.store, it.config.now_ms) = (world.store.clone(), 7));
