@@ -93,8 +93,8 @@ impl fmt::Display for Error {
                  the seal."
             }
             Primary::HandedOver => {
-                "The primary was handed over and stays sealed. To finish, run the command without --abort and with the same \
-                 standby. If that standby is lost, restore the primary's backup as a new cluster."
+                "The primary was handed over and stays sealed. Unless the switchover is complete, run the command without \
+                 --abort and with the same standby. If that standby is lost, restore the primary's backup as a new cluster."
             }
         };
         write!(f, "{}\n{state}", self.cause)

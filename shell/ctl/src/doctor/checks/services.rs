@@ -56,11 +56,14 @@ fn sealed(cluster: &Cluster) -> Option<Finding> {
             || member.status.is_some_and(|status| status.errors.iter().any(reports_seal))
     };
     let members: Vec<_> = cluster.examined().filter(is_sealed).collect();
-    let message = "a switchover has sealed the cluster, so writes and linearizable reads fail".to_owned();
+    let message =
+        "a switchover has sealed the cluster, so writes fail, and on oxetcd also linearizable reads"
+            .to_owned();
     (!members.is_empty()).then(|| {
         Finding::critical(Check::State, "cluster-sealed", message).about(&members).advise(
             "If the standby has taken over, use that and stop these members. Otherwise run etcdctl standby switchover \
-             again, or with --abort; both need oxetcd 0.4.0 or later on these members",
+             again, or with --abort; both need oxetcd 0.4.0 or later on these members. If they were restored from a \
+             sealed snapshot, restore it again with oxetcd's etcdutl, which drops the seal",
         )
     })
 }
