@@ -171,7 +171,7 @@ fn a_sealed_snapshot_is_not_restored_silently(programs: &Programs, snapshot: &st
         let outcome = programs.run_command(restore.args(command).args(super::fixture::member_flags(place)));
         assert!(outcome.stderr.contains("another site may have later writes"), "{}", outcome.stderr);
         outcome.expect_success();
-        std::fs::remove_dir_all(place.data()).unwrap();
+        std::fs::remove_dir_all(place.data()).expect("the restore has made the directory");
     }
     let mut server = place.command(&ours("etcd"), &[&format!("--initial-restore-url={url}")]);
     fails_with(
@@ -179,7 +179,7 @@ fn a_sealed_snapshot_is_not_restored_silently(programs: &Programs, snapshot: &st
         "To restore the old cluster instead, stop this member, run",
     );
     assert!(!place.data().join("member").exists());
-    std::fs::remove_dir_all(place.data()).unwrap();
+    std::fs::remove_dir_all(place.data()).expect("the server has made the directory");
 }
 
 #[test]
