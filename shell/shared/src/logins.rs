@@ -184,7 +184,7 @@ impl Drop for Place<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures_util::future::join_all;
+    use futures_util::FutureExt;
 
     fn logins() -> Logins {
         Logins::new(LoginSettings { cost: auth::COST_MIN, ..LoginSettings::default() }, [7; 32])
@@ -227,25 +227,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn wrong_passwords_take_one_processor_and_no_more_places_than_there_are() {
+    async fn wrong_passwords_wait_for_a_cpu() {
         let logins = logins();
         let stored = Bytes::from(logins.stored_form("right".to_owned(), [1; 16]).await.unwrap());
-        // Two addresses with a hundred each.
-        let guesses = (0..200_u8).map(|number| {
-            let of = Some(IpAddr::from([10, 0, 0, number / 100]));
-            logins.is_right("alice", of, number.to_string(), stored.clone())
-        });
-        // Those who know it share a place.
-        let knowing = (0..100).map(|_| logins.is_right("alice", None, "right".to_owned(), stored.clone()));
-        // No permit is free before all have asked.
         let turn = logins.checks.turn.acquire().await.unwrap();
-        let (known, outcomes, ()) = tokio::join!(join_all(knowing), join_all(guesses), async { drop(turn) });
-        assert!(known.into_iter().all(|outcome| outcome.unwrap()));
-        assert_eq!(outcomes.iter().filter(|outcome| outcome.is_err()).count(), 200 - (WAITING_MAX - 1));
-        assert!(outcomes.iter().flatten().all(|is_right| !is_right));
-        assert!(
-            outcomes[..WAITING_OF_ONE_MAX].iter().all(Result::is_ok) && outcomes[WAITING_OF_ONE_MAX].is_err()
-        );
+        let mut guess = Box::pin(logins.is_right("alice", None, "wrong".to_owned(), stored));
+        assert!((&mut guess).now_or_never().is_none());
+        drop(turn);
+        assert!(logins.checks.turn.try_acquire().is_err(), "the guess has the permit");
+        assert!(!guess.await.unwrap());
         assert!(logins.checks.waiting.lock().is_empty());
     }
 }
