@@ -85,7 +85,7 @@ pub trait Clock {
 
 /// Passwords and tokens: the parts of authentication that need randomness, keys or another thread.
 pub trait Authenticator {
-    /// Whether `password`, sent from `address`, matches the `stored` hash of `user`. Fails if too many logins wait.
+    /// Whether `password`, sent from `address`, matches the `stored` hash of `user`.
     fn verify_password(
         &self,
         user: &str,

@@ -40,5 +40,5 @@ pub use job::Job;
 pub use names::{addresses, name_of, own_address, resolve, services};
 pub use purge::purge_heap;
 pub use sampler::{Sample, Sampler};
-pub use workers::{thread_count, workers};
+pub use workers::{cpu_count, thread_count, workers};
 pub use write_back::SteadyWriteBack;

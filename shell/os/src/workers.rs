@@ -11,9 +11,13 @@ const MEMORY_BYTES_PER_THREAD: u64 = 64 << 20;
 
 /// The size of a pool of busy threads: one per CPU that the affinity mask and the cgroup allow, and fewer with little memory.
 pub fn thread_count() -> usize {
+    threads_for(cpu_count(), crate::memory::limit_bytes())
+}
+
+/// The CPUs that the affinity mask and the cgroup allow; at least one.
+pub fn cpu_count() -> usize {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let cpus = Cgroup::default().cpus(&read_file).map_or(cpus, |quota| quota.min(cpus));
-    threads_for(cpus, crate::memory::limit_bytes())
+    Cgroup::default().cpus(&read_file).map_or(cpus, |quota| quota.min(cpus))
 }
 
 fn threads_for(cpus: usize, memory_bytes: u64) -> usize {

@@ -10,11 +10,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The most password checks that may be queued: a few seconds of one CPU at the default bcrypt cost.
-const WAITING_MAX: usize = 128;
-/// The most queued checks from one address, so that a client that guesses passwords cannot lock others out.
-const WAITING_OF_ONE_MAX: usize = 64;
-
 /// How clients authenticate.
 #[derive(Clone, Debug)]
 pub struct LoginSettings {
@@ -54,12 +49,15 @@ pub enum TokenKind {
 
 #[derive(Debug)]
 struct Checks {
-    /// Allows one bcrypt verification at a time, which leaves the other CPUs to other requests.
+    /// The number of CPUs, and of permits in each semaphore.
+    cpus: usize,
+    /// Allows one bcrypt computation per CPU. More would finish no sooner, and would delay other requests.
     turn: Arc<Semaphore>,
-    /// Allows the hashing of one new password at a time.
-    turn_of_new: Arc<Semaphore>,
-    /// Logins that wait.
+    /// Logins queue by address before they queue for `turn`, so that a client that guesses passwords cannot lock others
+    /// out. The queues need no limit: a waiting RPC is charged to its client's memory.
     waiting: Waiting,
+    /// The queue of new passwords.
+    turn_of_new: Semaphore,
     /// For each user, the HMAC of the stored hash and the password of the last successful login. A repeated login skips
     /// bcrypt. A password change invalidates the entry, because it changes the stored hash.
     right: Mutex<HashMap<String, hmac::Tag>>,
@@ -70,10 +68,15 @@ struct Checks {
 impl Logins {
     /// Without any login yet; `key` must be drawn at random for each process.
     pub fn new(settings: LoginSettings, key: [u8; 32]) -> Self {
+        Self::with_cpus(settings, key, os::cpu_count())
+    }
+
+    fn with_cpus(settings: LoginSettings, key: [u8; 32], cpus: usize) -> Self {
         let checks = Checks {
-            turn: Arc::new(Semaphore::new(1)),
-            turn_of_new: Arc::new(Semaphore::new(1)),
+            cpus,
+            turn: Arc::new(Semaphore::new(cpus)),
             waiting: Mutex::default(),
+            turn_of_new: Semaphore::new(cpus),
             right: Mutex::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, &key),
         };
@@ -89,7 +92,7 @@ impl Logins {
     /// thread, unless the user's last successful login had the same password and hash.
     ///
     /// # Errors
-    /// `too many requests` if too many checks are queued.
+    /// None: a login waits until it is checked or cancelled.
     pub async fn is_right(
         &self,
         user: &str,
@@ -105,7 +108,12 @@ impl Logins {
         if self.has_seen(user, &digest) {
             return Ok(true);
         }
-        let _place = Place::take(&self.checks.waiting, (of, digest.as_ref().to_vec()))?;
+        let place = Place::take(&self.checks, of);
+        let _turn_of_address = place.turn.acquire().await.expect("it is never closed");
+        // Identical logins that queued behind a successful one do not wait for other addresses again.
+        if self.has_seen(user, &digest) {
+            return Ok(true);
+        }
         let turn = self.checks.turn.clone().acquire_owned().await.expect("it is never closed");
         // A concurrent login may have verified the same password during the wait.
         if self.has_seen(user, &digest) {
@@ -128,14 +136,16 @@ impl Logins {
     /// `PASSWORD_TOO_LONG` above 72 bytes.
     pub async fn stored_form(&self, password: String, salt: [u8; 16]) -> Result<String, Error> {
         let cost = self.settings.cost;
-        let turn = self.checks.turn_of_new.clone().acquire_owned().await.expect("it is never closed");
+        // New passwords queue like one more address, so that a bulk import does not hold up logins.
+        let _turn_of_new = self.checks.turn_of_new.acquire().await.expect("it is never closed");
+        let turn = self.checks.turn.clone().acquire_owned().await.expect("it is never closed");
         let hashed = aside(turn, move || auth::hash(password.as_bytes(), cost, salt)).await;
         hashed.map_err(|auth::TooLong| error::PASSWORD_TOO_LONG.into())
     }
 }
 
 /// Runs bcrypt on a blocking thread. The work keeps its permit even if the RPC is cancelled: otherwise a client could
-/// occupy every CPU by starting and cancelling logins.
+/// start any number of threads by cancelling its logins.
 async fn aside<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     work: impl FnOnce() -> T + Send + 'static,
@@ -147,36 +157,41 @@ async fn aside<T: Send + 'static>(
     unwind::spawn_blocking(work).await.expect("checking a password does not panic")
 }
 
-/// The number of waiting logins by address and digest. Identical logins count as one toward the limits.
-type Waiting = Mutex<HashMap<(Option<IpAddr>, Vec<u8>), usize>>;
+/// The queue of each address that has a login in progress.
+type Waiting = Mutex<HashMap<Option<IpAddr>, Queue>>;
+
+#[derive(Debug)]
+struct Queue {
+    turn: Arc<Semaphore>,
+    logins: usize,
+}
 
 /// A login's entry in `Waiting`, released on drop.
 struct Place<'a> {
     waiting: &'a Waiting,
-    login: (Option<IpAddr>, Vec<u8>),
+    address: Option<IpAddr>,
+    turn: Arc<Semaphore>,
 }
 
 impl<'a> Place<'a> {
-    fn take(waiting: &'a Waiting, login: (Option<IpAddr>, Vec<u8>)) -> Result<Self, Error> {
-        let mut known = waiting.lock();
-        let of_one = known.keys().filter(|(of, _)| *of == login.0).count();
-        if !known.contains_key(&login) && (known.len() >= WAITING_MAX || of_one >= WAITING_OF_ONE_MAX) {
-            return Err(error::TOO_MANY_REQUESTS.into());
-        }
-        *known.entry(login.clone()).or_default() += 1;
-        drop(known);
-        Ok(Self { waiting, login })
+    fn take(checks: &'a Checks, address: Option<IpAddr>) -> Self {
+        let empty = || Queue { turn: Arc::new(Semaphore::new(checks.cpus)), logins: 0 };
+        let mut queues = checks.waiting.lock();
+        let queue = queues.entry(address).or_insert_with(empty);
+        queue.logins += 1;
+        let turn = queue.turn.clone();
+        drop(queues);
+        Self { waiting: &checks.waiting, address, turn }
     }
 }
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        let mut known = self.waiting.lock();
-        if let Some(count) = known.get_mut(&self.login) {
-            *count -= 1;
-            if *count == 0 {
-                known.remove(&self.login);
-            }
+        let mut queues = self.waiting.lock();
+        let queue = queues.get_mut(&self.address).expect("a queue lasts as long as its logins");
+        queue.logins -= 1;
+        if queue.logins == 0 {
+            queues.remove(&self.address);
         }
     }
 }
@@ -185,9 +200,10 @@ impl Drop for Place<'_> {
 mod tests {
     use super::*;
     use futures_util::FutureExt;
+    use futures_util::future::join_all;
 
     fn logins() -> Logins {
-        Logins::new(LoginSettings { cost: auth::COST_MIN, ..LoginSettings::default() }, [7; 32])
+        Logins::with_cpus(LoginSettings { cost: auth::COST_MIN, ..LoginSettings::default() }, [7; 32], 1)
     }
 
     #[tokio::test]
@@ -224,6 +240,49 @@ mod tests {
         drop(go_on);
         assert!(!is_free);
         assert!(aside(turn().await, || true).await);
+    }
+
+    #[tokio::test]
+    async fn many_users_behind_one_address_all_log_in() {
+        let logins = logins();
+        let mut users = Vec::new();
+        for name in (0..150).map(|number| format!("user{number}")) {
+            users.push((Bytes::from(logins.stored_form(name.clone(), [1; 16]).await.unwrap()), name));
+        }
+        let all =
+            users.iter().map(|(stored, name)| logins.is_right(name, None, name.clone(), stored.clone()));
+        assert!(join_all(all).await.into_iter().all(Result::unwrap));
+    }
+
+    #[tokio::test]
+    async fn a_login_overtakes_the_guesses_of_another_address() {
+        let logins = logins();
+        let stored = Bytes::from(logins.stored_form("right".to_owned(), [1; 16]).await.unwrap());
+        let finished = Mutex::new(Vec::new());
+        let login = async |host: u8, password: &str| {
+            let address = Some(IpAddr::from([10, 0, 0, host]));
+            let is_right = logins.is_right("alice", address, password.to_owned(), stored.clone()).await;
+            finished.lock().push(is_right.unwrap());
+        };
+        let turn = logins.checks.turn.acquire().await.unwrap();
+        let mut all = join_all((0..20).map(|_| login(1, "wrong")).chain([login(2, "right")]));
+        assert!((&mut all).now_or_never().is_none());
+        drop(turn);
+        all.await;
+        assert!(finished.lock()[..3].contains(&true));
+    }
+
+    #[tokio::test]
+    async fn one_address_gets_every_cpu_and_cancelled_logins_leave_the_queue() {
+        let logins = Logins::with_cpus(LoginSettings::default(), [7; 32], 4);
+        let turns = logins.checks.turn.acquire_many(4).await.unwrap();
+        let mut all = join_all((0..9).map(|_| logins.is_right("alice", None, String::new(), Bytes::new())));
+        assert!((&mut all).now_or_never().is_none());
+        drop(turns);
+        assert_eq!(logins.checks.turn.available_permits(), 0);
+        drop(all);
+        assert_eq!(logins.checks.turn.available_permits(), 4);
+        assert!(logins.checks.waiting.lock().is_empty());
     }
 
     #[tokio::test]

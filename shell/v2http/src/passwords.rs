@@ -1,4 +1,4 @@
-//! Runs bcrypt off the network threads, one password at a time.
+//! Runs bcrypt off the network threads, one password per CPU at a time.
 //!
 //! v2 clients send their password with every request, so a verified one is remembered as a keyed digest.
 
@@ -36,7 +36,7 @@ impl Bcrypt {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).ok();
         Self {
             queue: Semaphore::new(QUEUE_MAX),
-            turn: Arc::new(Semaphore::new(1)),
+            turn: Arc::new(Semaphore::new(os::cpu_count())),
             key,
             verified: Mutex::default(),
         }
