@@ -19,6 +19,7 @@ const (
 
 // kubeadm changes the node's own static pod from Go etcd to oxetcd and back, as docs/kubeadm.md says.
 func kubeadm(r *release) {
+	awaitNoMountedClaims()
 	identity, err := tls.LoadX509KeyPair(pki+"healthcheck-client.crt", pki+"healthcheck-client.key")
 	check(err)
 	ca, err := os.ReadFile(pki + "ca.crt")
@@ -56,4 +57,17 @@ func kubeadm(r *release) {
 		stall, _ := r.load.resetStall()
 		say("  static pod with etcd %s: all %d acknowledged writes are there; down for %.0f s", stage.version, acknowledged, stall.Seconds())
 	}
+}
+
+// awaitNoMountedClaims waits for the pods of earlier scenarios to end. The kubelet fetches their PVCs one at a time, in the loop
+// that also releases the static pod's volumes. While etcd is down, each fetch takes a minute to time out.
+func awaitNoMountedClaims() {
+	await("the pods with PVCs to end", func() error {
+		claims, err := try("", "kubectl", "get", "pods", "--all-namespaces",
+			"--output=jsonpath={.items[*].spec.volumes[*].persistentVolumeClaim.claimName}")
+		if err == nil && claims != "" {
+			return fmt.Errorf("pods still mount %s", claims)
+		}
+		return err
+	})
 }
