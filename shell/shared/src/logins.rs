@@ -258,18 +258,20 @@ mod tests {
     async fn a_login_overtakes_the_guesses_of_another_address() {
         let logins = logins();
         let stored = Bytes::from(logins.stored_form("right".to_owned(), [1; 16]).await.unwrap());
-        let finished = Mutex::new(Vec::new());
-        let login = async |host: u8, password: &str| {
+        let enqueue = |host: u8, password: &str| {
             let address = Some(IpAddr::from([10, 0, 0, host]));
-            let is_right = logins.is_right("alice", address, password.to_owned(), stored.clone()).await;
-            finished.lock().push(is_right.unwrap());
+            let mut login = Box::pin(logins.is_right("alice", address, password.to_owned(), stored.clone()));
+            assert!((&mut login).now_or_never().is_none());
+            login
         };
         let turn = logins.checks.turn.acquire().await.unwrap();
-        let mut all = join_all((0..20).map(|_| login(1, "wrong")).chain([login(2, "right")]));
-        assert!((&mut all).now_or_never().is_none());
+        let mut guesses: Vec<_> = (0..20).map(|_| enqueue(1, "wrong")).collect();
+        let login = enqueue(2, "right");
         drop(turn);
-        all.await;
-        assert!(finished.lock()[..3].contains(&true));
+        assert!(!guesses.remove(0).await.unwrap());
+        // The other guesses are never polled again, so one that is ahead of the login blocks it forever.
+        let login = tokio::time::timeout(std::time::Duration::from_secs(60), login);
+        assert!(login.await.expect("only one guess is ahead of the login").unwrap());
     }
 
     #[tokio::test]
