@@ -12,6 +12,8 @@ pub struct Batch {
     bytes: Option<Bytes>,
     /// The end offset of each event.
     ends: Vec<usize>,
+    /// The number of revisions that have an event here.
+    pub(crate) revisions: usize,
     /// For a result of `lend`: the original batch, which holds the offsets.
     lender: Option<Arc<Batch>>,
 }
@@ -40,7 +42,7 @@ impl Batch {
     /// The same events in the same buffer. `owner` is dropped with the last reference to the result's bytes.
     pub fn lend(self: &Arc<Self>, owner: impl Send + 'static) -> Arc<Self> {
         let bytes = self.bytes.clone().map(|bytes| Bytes::from_owner(Loan { bytes, _owner: owner }));
-        Arc::new(Self { bytes, ends: Vec::new(), lender: Some(self.clone()) })
+        Arc::new(Self { bytes, ends: Vec::new(), revisions: self.revisions, lender: Some(self.clone()) })
     }
 
     /// An upper bound of one piece of an [`EventReader`](crate::EventReader).
@@ -103,6 +105,9 @@ pub(crate) struct Builder {
     ends: Vec<usize>,
     /// Bytes that were counted and not kept.
     dropped: usize,
+    /// See [`Batch::revisions`].
+    pub revisions: usize,
+    last_revision: i64,
 }
 
 /// A change of a key, as it is stored.
@@ -117,6 +122,23 @@ pub(crate) enum Change<'a> {
 impl Builder {
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
+    }
+
+    pub fn encoded_len(&self) -> usize {
+        self.dropped + self.bytes.len()
+    }
+
+    /// Counts the revision of an event that was pushed.
+    pub fn count_revision(&mut self, revision: i64) {
+        self.revisions += usize::from(std::mem::replace(&mut self.last_revision, revision) != revision);
+    }
+
+    /// Appends the events of later revisions.
+    pub fn append(&mut self, batch: &Batch) {
+        let start = self.encoded_len();
+        self.bytes.extend_from_slice(batch.bytes().expect("only small batches are joined"));
+        self.ends.extend(batch.ends().iter().map(|end| start + end));
+        self.revisions += batch.revisions;
     }
 
     /// Appends an event; `previous` is an encoded `KeyValue`. Returns its length in bytes.
@@ -164,9 +186,9 @@ impl Builder {
 
     /// Takes the events that were pushed since the last call.
     pub fn take(&mut self) -> Arc<Batch> {
-        let Self { mut bytes, ends, dropped } = std::mem::take(self);
+        let Self { mut bytes, ends, dropped, revisions, .. } = std::mem::take(self);
         bytes.shrink_to_fit();
-        Arc::new(Batch { bytes: (dropped == 0).then(|| bytes.into()), ends, lender: None })
+        Arc::new(Batch { bytes: (dropped == 0).then(|| bytes.into()), ends, revisions, lender: None })
     }
 }
 

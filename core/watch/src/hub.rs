@@ -1,17 +1,22 @@
 //! The watch streams and watchers of one thread. The crate documentation describes the design.
 
 mod delivery;
+mod first_response;
 mod lag;
+mod progress;
+mod retention;
+mod step;
 
 pub use lag::StreamLag;
 
 use crate::Wants;
 use crate::event::Batch;
-use crate::lane::{GroupId, Lane};
+use crate::lane::{GroupId, Lane, Mode};
 use crate::long::LongEvents;
 use crate::stream::Stream;
 use crate::watcher_group::{WatcherGroup, WatcherId};
 use bytes::{Bytes, BytesMut};
+use first_response::FirstResponses;
 use mvcc::{KeyRange, Result, View};
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::sync::Arc;
@@ -117,7 +122,7 @@ pub struct Counts {
     pub streams: usize,
     /// Watchers of all streams.
     pub watchers: usize,
-    /// Unsynced watchers: those that have not reached the hub's revision.
+    /// Slow watchers: those that are unsynced, or held up by their stream.
     pub watchers_behind: usize,
 }
 
@@ -145,30 +150,37 @@ struct Watcher {
     stream: StreamId,
     spec: Spec,
     place: Place,
+    mode: Mode,
     /// Events were sent since the last tick.
     is_busy: bool,
 }
 
 /// All watchers of a thread.
 ///
-/// Invariants: each group is in one lane, at the revision that it needs next; a synced group is in the shared lane; no
-/// group is empty; a watcher is in exactly the group that its place names, or waits in its stream.
+/// Invariants: each group is in one lane, at the revision that it needs next; a group beyond the hub's revision is synced
+/// and in the shared lane; no group is empty; a watcher is in exactly the group that its place names, and has its mode, or
+/// waits in its stream.
 pub struct Hub {
     /// The view that events are read from. `rest` drops it while there are no watchers, because it pins backend pages.
     view: Option<View>,
+    /// Older views, oldest first, with events that a compaction has deleted before synced watchers got them.
+    retained: VecDeque<View>,
     revision: i64,
     streams: BTreeMap<StreamId, Stream>,
     watchers: BTreeMap<WatcherId, Watcher>,
     groups: BTreeMap<GroupId, WatcherGroup>,
     /// The groups that any stream may join. They never wait for a client.
     shared: Lane,
-    /// Watchers in groups beyond `revision`.
+    /// Watchers in the synced groups of `shared`.
     synced: usize,
+    /// Watchers that a compaction has cancelled.
+    ended: usize,
+    first_responses: FirstResponses,
     /// Watchers whose start revision was in the future when they were created.
     future_starts: BTreeSet<(StreamId, i64, WatcherId)>,
     /// The next revision of the live group, whose watchers keep up with the published views.
     live: i64,
-    /// Streams that have room, but whose messages were queued because a step reached `STEP_MESSAGES_MAX`.
+    /// Streams that have room, but whose messages were queued because a step reached `PIECE_MESSAGES_MAX`.
     deferred: VecDeque<StreamId>,
     /// Streams that have room again, with queued messages or groups of their own.
     resumed: VecDeque<StreamId>,
@@ -192,11 +204,14 @@ impl Hub {
             live: view.revision() + 1,
             revision: view.revision(),
             view: Some(view),
+            retained: VecDeque::new(),
             streams: BTreeMap::new(),
             watchers: BTreeMap::new(),
             groups: BTreeMap::new(),
             shared: Lane::default(),
             synced: 0,
+            ended: 0,
+            first_responses: FirstResponses::default(),
             future_starts: BTreeSet::new(),
             deferred: VecDeque::new(),
             resumed: VecDeque::new(),
@@ -229,7 +244,7 @@ impl Hub {
     /// Streams and watchers at this moment.
     pub fn counts(&self) -> Counts {
         let watchers = self.watchers.len();
-        Counts { streams: self.streams.len(), watchers, watchers_behind: watchers - self.synced }
+        Counts { streams: self.streams.len(), watchers, watchers_behind: watchers - self.synced - self.ended }
     }
 
     /// How many records, ranges and watchers the hub has handled so far: its cost, independent of any clock.
@@ -248,11 +263,17 @@ impl Hub {
         if view.revision() < self.revision {
             return;
         }
-        let passed = self.shared.places.range(self.revision + 1..view.revision() + 1);
-        self.synced -= passed.filter_map(|(_, id)| self.groups.get(id)).map(WatcherGroup::len).sum::<usize>();
         self.revision = view.revision();
-        self.view = Some(view);
-        if !self.shared.places.contains_key(&self.live) {
+        let history_from = view.history_from();
+        if let Some(old) = self.view.replace(view).filter(|old| old.history_from() < history_from) {
+            self.retain(old);
+        }
+        self.find_live();
+    }
+
+    /// If the live group has lost its last watcher, the watchers at the hub's revision take its place.
+    fn find_live(&mut self) {
+        if !self.shared.synced.contains_key(&self.live) {
             self.live = self.revision + 1;
         }
     }
@@ -265,6 +286,7 @@ impl Hub {
         assert!(self.is_empty(), "watchers never go back");
         (self.revision, self.live) = (view.revision(), view.revision() + 1);
         self.view = Some(view);
+        self.release_history();
     }
 
     /// Drops the view, so that the backend can reuse its pages. The caller must supply a new view before it creates a
@@ -275,6 +297,7 @@ impl Hub {
     pub fn rest(&mut self) {
         assert!(self.is_empty(), "watchers need a view");
         self.view = None;
+        self.release_history();
     }
 
     /// Adds a stream.
@@ -336,7 +359,12 @@ impl Hub {
             self.future_starts.insert((stream, spec.start_revision, id));
         }
         let spec = Spec { watch_id, ..spec };
-        self.watchers.insert(id, Watcher { stream, spec, place: Place::Waiting(next), is_busy: false });
+        let mode = if next > self.revision { Mode::Synced } else { Mode::Unsynced };
+        if mode == Mode::Unsynced {
+            state.unsynced += 1;
+            self.first_responses.begin(id);
+        }
+        self.watchers.insert(id, Watcher { stream, spec, place: Place::Waiting(next), mode, is_busy: false });
         self.join(id, next, None);
         Ok(watch_id)
     }
@@ -353,30 +381,6 @@ impl Hub {
         known.inspect(|id| self.drop_watcher(*id)).is_some()
     }
 
-    /// Requests a progress notification for the whole stream. A step sends it after the events up to the current
-    /// revision. The request is dropped if the stream is then blocked or unsynced, has a watcher with a future start
-    /// revision, or has no watchers.
-    pub fn ask_progress(&mut self, stream: StreamId) {
-        self.ask(stream, |stream| stream.asks = true);
-    }
-
-    /// Schedules the stream's periodic progress notifications. A step sends one to each synced watcher that has asked
-    /// for them and has had no event since the last tick.
-    pub fn tick(&mut self, stream: StreamId) {
-        self.ask(stream, |stream| stream.is_ticked = true);
-    }
-
-    fn ask(&mut self, id: StreamId, mark: impl FnOnce(&mut Stream)) {
-        let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.watchers.is_empty()) else {
-            return;
-        };
-        if !stream.asks && !stream.is_ticked {
-            self.asking.push(id);
-        }
-        stream.asked_at = self.revision;
-        mark(stream);
-    }
-
     /// Resumes delivery to a stream that was full.
     pub fn resume(&mut self, stream: StreamId) {
         let Some(state) = self.streams.get_mut(&stream) else { return };
@@ -387,9 +391,12 @@ impl Hub {
     /// Arranges the next work for a stream, if it has room.
     fn schedule(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| !stream.is_full) else { return };
+        if stream.asks && !std::mem::replace(&mut stream.is_asking, true) {
+            self.asking.push(id);
+        }
         let waiting =
             if stream.has_pending() { BTreeSet::new() } else { std::mem::take(&mut stream.waiting) };
-        let has_lane = waiting.len() > FEW_WATCHERS || !stream.lane.places.is_empty();
+        let has_lane = waiting.len() > FEW_WATCHERS || !stream.lane.is_empty();
         if (has_lane || stream.has_pending()) && !std::mem::replace(&mut stream.is_scheduled, true) {
             self.resumed.push_back(id);
         }
@@ -401,20 +408,20 @@ impl Hub {
     }
 
     /// The groups, by next revision, of a stream's lane or of the shared lane; `None` if the stream is closed.
-    fn places(&mut self, owner: Option<StreamId>) -> Option<&mut BTreeMap<i64, GroupId>> {
+    fn places(&mut self, owner: Option<StreamId>, mode: Mode) -> Option<&mut BTreeMap<i64, GroupId>> {
         match owner {
-            Some(stream) => Some(&mut self.streams.get_mut(&stream)?.lane.places),
-            None => Some(&mut self.shared.places),
+            Some(stream) => Some(self.streams.get_mut(&stream)?.lane.places(mode)),
+            None => Some(self.shared.places(mode)),
         }
     }
 
     /// Adds a watcher to the group that needs `next` in the lane of `owner`.
     fn join(&mut self, id: WatcherId, next: i64, owner: Option<StreamId>) {
-        let unused = self.next_number();
-        let Some(places) = self.places(owner) else { return };
+        let (unused, mode) = (self.next_number(), self.watchers[&id].mode);
+        let Some(places) = self.places(owner, mode) else { return };
         let group_id = *places.entry(next).or_insert(unused);
-        self.groups.entry(group_id).or_insert_with(|| WatcherGroup::new(next, owner));
-        self.synced += usize::from(next > self.revision);
+        let group = self.groups.entry(group_id).or_insert_with(|| WatcherGroup::new(next, owner, mode));
+        self.synced += usize::from(group.keeps_up());
         self.add_to_group(id, group_id);
     }
 
@@ -433,9 +440,14 @@ impl Hub {
         }
         if group.next > self.revision {
             group.owner = None;
+            if std::mem::replace(&mut group.mode, Mode::Synced) == Mode::Unsynced {
+                group.watchers().for_each(|watcher| self.set_mode(watcher, Mode::Synced));
+            }
+        }
+        if group.keeps_up() {
             self.synced += group.len();
         }
-        let there = self.places(group.owner).and_then(|places| places.insert(group.next, id));
+        let there = self.places(group.owner, group.mode).and_then(|places| places.insert(group.next, id));
         let Some((there_id, there)) = there.and_then(|id| self.groups.remove_entry(&id)) else {
             self.groups.insert(id, group);
             return;
@@ -443,14 +455,26 @@ impl Hub {
         assert_eq!(there.next, group.next, "C17: merging groups neither skips nor repeats a revision");
         let (larger_id, larger, smaller) =
             if there.len() < group.len() { (id, group, there) } else { (there_id, there, group) };
-        if let Some(places) = self.places(larger.owner) {
+        if let Some(places) = self.places(larger.owner, larger.mode) {
             places.insert(larger.next, larger_id);
         }
         self.groups.insert(larger_id, larger);
         smaller.watchers().for_each(|watcher| self.add_to_group(watcher, larger_id));
     }
 
+    fn set_mode(&mut self, id: WatcherId, mode: Mode) {
+        let Some(watcher) = self.watchers.get_mut(&id).filter(|watcher| watcher.mode != mode) else { return };
+        watcher.mode = mode;
+        let Some(stream) = self.streams.get_mut(&watcher.stream) else { return };
+        match mode {
+            Mode::Synced => stream.unsynced -= 1,
+            Mode::Unsynced => stream.unsynced += 1,
+        }
+    }
+
     fn drop_watcher(&mut self, id: WatcherId) {
+        self.set_mode(id, Mode::Synced);
+        self.first_responses.finish(id);
         let Some(Watcher { stream, place, spec, .. }) = self.watchers.remove(&id) else { return };
         self.work += 1;
         self.future_starts.remove(&(stream, spec.start_revision, id));
@@ -458,13 +482,14 @@ impl Hub {
             stream.waiting.remove(&id);
             stream.ended -= usize::from(place == Place::Ended);
         }
+        self.ended -= usize::from(place == Place::Ended);
         let Place::In(group_id) = place else { return };
         let Some(group) = self.groups.get_mut(&group_id) else { return };
         group.remove(id, stream, &spec);
-        self.synced -= usize::from(group.next > self.revision);
+        self.synced -= usize::from(group.keeps_up());
         if group.len() == 0
             && let Some(group) = self.groups.remove(&group_id)
-            && let Some(places) = self.places(group.owner)
+            && let Some(places) = self.places(group.owner, group.mode)
         {
             places.remove(&group.next);
         }

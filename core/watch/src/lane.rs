@@ -5,21 +5,55 @@ use std::collections::BTreeMap;
 /// A group's number in its hub.
 pub(crate) type GroupId = u64;
 
+/// How the events of a watcher are grouped into responses. The names are etcd's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// One response per revision, even if several revisions are waiting: some clients read only the first event.
+    Synced,
+    /// Many revisions per response, until the watcher has reached the newest revision.
+    Unsynced,
+}
+
+/// The groups of each mode, by the revision that they need next.
 #[derive(Debug, Default)]
 pub(crate) struct Lane {
-    /// The groups, by the revision that they need next.
-    pub places: BTreeMap<i64, GroupId>,
-    is_turn_of_oldest: bool,
+    pub synced: BTreeMap<i64, GroupId>,
+    pub unsynced: BTreeMap<i64, GroupId>,
+    turns: u8,
 }
 
 impl Lane {
-    /// Removes a group that has yet to read `revision`, alternating between the oldest and the newest. Returns it with
-    /// the last revision that it may read without overtaking another group.
-    pub fn take_turn(&mut self, revision: i64) -> Option<(GroupId, i64)> {
-        self.is_turn_of_oldest = !self.is_turn_of_oldest;
-        let mut behind = self.places.range(..=revision);
-        let (&from, &id) = if self.is_turn_of_oldest { behind.next() } else { behind.next_back() }?;
-        self.places.remove(&from);
-        Some((id, self.places.range(from..).next().map_or(revision, |(place, _)| revision.min(place - 1))))
+    pub fn places(&mut self, mode: Mode) -> &mut BTreeMap<i64, GroupId> {
+        match mode {
+            Mode::Synced => &mut self.synced,
+            Mode::Unsynced => &mut self.unsynced,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.synced.is_empty() && self.unsynced.is_empty()
+    }
+
+    /// Removes a group that has yet to read `revision`, and returns it with the last revision that it may read without
+    /// overtaking another group. The modes alternate, and within each the oldest and the newest group do.
+    ///
+    /// Synced groups ahead of `live` wait for it, so that the watchers of a stream get their events in revision order.
+    pub fn take_turn(&mut self, revision: i64, live: i64) -> Option<(GroupId, i64)> {
+        self.turns = self.turns.wrapping_add(1);
+        let (is_turn_of_unsynced, is_turn_of_oldest) = (self.turns & 1 == 0, self.turns & 2 == 0);
+        let mut modes = [(Mode::Synced, revision.min(live)), (Mode::Unsynced, revision)];
+        modes.rotate_left(usize::from(is_turn_of_unsynced));
+        for (mode, newest) in modes {
+            let places = self.places(mode);
+            let mut behind = places.range(..=newest);
+            let Some((&from, &id)) = (if is_turn_of_oldest { behind.next() } else { behind.next_back() })
+            else {
+                continue;
+            };
+            places.remove(&from);
+            let until = places.range(from..).next().map_or(revision, |(place, _)| revision.min(place - 1));
+            return Some((id, until));
+        }
+        None
     }
 }

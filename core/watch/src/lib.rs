@@ -11,7 +11,10 @@
 //!
 //! Watchers at the same place form a *group* and share one read: each record is matched once, and each event is encoded
 //! once for all watchers with the same range and options. Groups merge when they reach the same place. The *live* group
-//! gets the new revisions; the others lag (etcd calls them unsynced) or wait for a future revision.
+//! gets the new revisions; the others are behind it or wait for a future revision.
+//!
+//! As in etcd, a *synced* watcher gets one message per revision. A watcher is *unsynced*, and gets many revisions per
+//! message, if it starts in the past or stays far behind, until it has caught up.
 //!
 //! Guarantees for each watcher (contract C17): events arrive in revision order, without duplicates or gaps. All events
 //! of a revision are in one message, unless the client allows fragments. A progress notification at revision `r`

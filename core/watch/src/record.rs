@@ -55,6 +55,7 @@ impl<'a> Record<'a> {
         } else {
             None
         };
+        events.count_revision(revision);
         events.push(change, previous)
     }
 }

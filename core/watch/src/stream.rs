@@ -12,6 +12,10 @@ pub(crate) struct Stream {
     pub watchers: BTreeMap<i64, WatcherId>,
     /// How many of them a compaction has cancelled.
     pub ended: usize,
+    /// How many of the others are unsynced.
+    pub unsynced: usize,
+    /// By how many the late messages to its synced watchers have recently outnumbered the timely ones.
+    late_messages: usize,
     next_watch_id: i64,
     pub is_full: bool,
     /// Watchers that left their group because the stream was blocked.
@@ -28,6 +32,8 @@ pub(crate) struct Stream {
     piece: u64,
     /// It has requested the progress of the whole stream.
     pub asks: bool,
+    /// It is in the hub's list of streams that wait for progress.
+    pub is_asking: bool,
     /// Its watchers are due a progress notification.
     pub is_ticked: bool,
     /// The hub's revision at the last progress request or tick. The notification must have at least this revision.
@@ -46,8 +52,24 @@ impl Stream {
         }
     }
 
+    /// Counts a message that reached a synced watcher `lag` revisions late; returns whether that watcher becomes unsynced.
+    ///
+    /// A full stream is no evidence of a slow client: one batch of writes can fill it before the socket was written.
+    pub fn falls_behind(&mut self, lag: i64) -> bool {
+        if lag < LATE_REVISIONS_MIN {
+            self.late_messages = self.late_messages.saturating_sub(1);
+            return false;
+        }
+        self.late_messages = LATE_MESSAGES_MAX.min(self.late_messages + 1);
+        self.late_messages == LATE_MESSAGES_MAX
+    }
+
     pub fn has_pending(&self) -> bool {
         !self.pending.is_empty()
+    }
+
+    pub fn is_last_pending(&self, watcher: WatcherId) -> bool {
+        self.pending.back().is_some_and(|(last, _)| *last == watcher)
     }
 
     /// Whether a new message must wait.
@@ -93,3 +115,6 @@ impl Stream {
 
 /// The queue's limit grows with the watchers, so that the number of times a large revision is read does not.
 const PENDING_BYTES_PER_WATCHER: usize = 1024;
+/// Both are far above the 128 queued responses at which etcd makes a watcher unsynced.
+const LATE_REVISIONS_MIN: i64 = 1000;
+const LATE_MESSAGES_MAX: usize = 1000;

@@ -1,6 +1,7 @@
 //! A group of watchers that need the same revision next, and so share one read of history.
 
 use crate::event::{Batch, Builder};
+use crate::lane::Mode;
 use crate::ranges::Ranges;
 use crate::record::Record;
 use crate::{Spec, StreamId, Wants};
@@ -20,6 +21,7 @@ pub(crate) struct WatcherGroup {
     pub next: i64,
     /// The stream whose lane it is in; `None` in the shared lane.
     pub owner: Option<StreamId>,
+    pub mode: Mode,
     interests: Vec<Interest>,
     /// Unused indexes of `interests`.
     free: Vec<u32>,
@@ -42,12 +44,27 @@ struct Interest {
     events: Builder,
 }
 
+/// How much history a step has read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Scanned {
+    records: usize,
+    /// Of the records and their events.
+    bytes: usize,
+}
+
+impl Scanned {
+    pub fn is_enough(self) -> bool {
+        self.records >= RECORDS_MAX || self.bytes >= BYTES_MAX
+    }
+}
+
 impl WatcherGroup {
     /// An empty group that needs revision `next`.
-    pub fn new(next: i64, owner: Option<StreamId>) -> Self {
+    pub fn new(next: i64, owner: Option<StreamId>, mode: Mode) -> Self {
         Self {
             next,
             owner,
+            mode,
             interests: Vec::new(),
             free: Vec::new(),
             ranges: Ranges::default(),
@@ -62,6 +79,11 @@ impl WatcherGroup {
     /// Number of watchers.
     pub fn len(&self) -> usize {
         self.watchers
+    }
+
+    /// Whether its watchers are synced, and do not wait for their client.
+    pub fn keeps_up(&self) -> bool {
+        self.mode == Mode::Synced && self.owner.is_none()
     }
 
     /// Number of watchers of one stream.
@@ -126,28 +148,29 @@ impl WatcherGroup {
     }
 
     /// Reads one piece of history, at most through revision `until`, and advances `next` past it. [`Self::take_events`]
-    /// then returns the events.
+    /// then returns the events. The piece of a synced group ends with its first revision that has events.
     ///
     /// # Errors
     /// The backend is unreadable or corrupt.
-    pub fn read(&mut self, view: &View, until: i64) -> Result<()> {
+    pub fn read(&mut self, view: &View, until: i64, scanned: &mut Scanned) -> Result<()> {
         assert!(until <= view.revision(), "C17: watchers get only published revisions");
         assert!(self.touched.is_empty(), "C17: earlier events are delivered before later ones are read");
-        let (mut records, mut bytes, mut last, mut failure) = (0, 0, 0, None);
+        let (before, is_synced, mut last, mut failure) = (*scanned, self.mode == Mode::Synced, 0, None);
         let (mut event_bytes, mut is_merged, mut is_oversized) = (0, false, false);
         let rest = view.data().scan(Revision::new(self.next, 0), &mut |key, value| {
             let Some(record) = Record::of(key, value) else { return ControlFlow::Continue(()) };
             // A piece never ends within a revision (contract C17).
-            let is_enough = (records >= RECORDS_MAX || bytes >= BYTES_MAX) && record.revision.main > last;
+            let is_enough =
+                (scanned.is_enough() || is_synced && event_bytes > 0) && record.revision.main > last;
             if is_enough || record.revision.main > until || failure.is_some() {
                 return ControlFlow::Break(());
             }
-            is_merged |= records > 0 && record.revision.main > last;
+            is_merged |= event_bytes > 0 && record.revision.main > last;
             last = record.revision.main;
-            records += 1;
+            scanned.records += 1;
             match self.encode_record(view, &record) {
                 Ok(written) => {
-                    bytes += value.len() + written;
+                    scanned.bytes += value.len() + written;
                     event_bytes += written;
                 }
                 Err(error) => failure = Some(error),
@@ -162,8 +185,10 @@ impl WatcherGroup {
         if is_oversized {
             // The large revision gets a message of its own. Those before it fit, so this recurses once.
             self.forget();
-            return self.read(view, last - 1);
+            *scanned = before;
+            return self.read(view, last - 1, scanned);
         }
+        let until = if is_synced && event_bytes > 0 { last } else { until };
         self.next = rest.map_or(until + 1, |rest| rest.main.min(until + 1));
         Ok(())
     }
@@ -203,8 +228,10 @@ impl WatcherGroup {
 
 /// A piece ends at the first revision boundary after this many records, or after `BYTES_MAX` bytes of records and
 /// events (contract C9). A client that does not read holds one piece.
-pub(crate) const RECORDS_MAX: usize = 1024;
+pub(crate) const RECORDS_MAX: usize = REVISIONS_MAX;
+/// The most revisions in one response. Source: etcd's `watchBatchMaxRevs`.
+pub(crate) const REVISIONS_MAX: usize = 1000;
 pub(crate) const BYTES_MAX: usize = 256 << 10;
-/// Bytes of events in a message of several revisions. etcd sends a synced watcher one revision at a time, so merging must not
-/// push a revision that fits a client's receive limit (4 MiB by default in gRPC) over it.
+/// Bytes of events in a piece of several revisions. Merging must not push a revision that fits a client's
+/// receive limit (4 MiB by default in gRPC) over it.
 const MERGED_BYTES_MAX: usize = 2 * BYTES_MAX;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt};
+use futures_util::{FutureExt, SinkExt, StreamExt};
 use grpc::{Body, HttpConnection, HttpResponse, Upgraded, text_error};
 use http::header::{
     AUTHORIZATION, CONNECTION, COOKIE, HeaderName, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
@@ -99,7 +99,7 @@ async fn serve(
     let bytes_max = Some(connection.message_received_max());
     let config = WebSocketConfig::default()
         .read_buffer_size(READ_BUFFER_BYTES)
-        .write_buffer_size(0)
+        .write_buffer_size(WRITE_BUFFER_BYTES)
         .max_message_size(bytes_max)
         .max_frame_size(bytes_max);
     let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
@@ -117,7 +117,12 @@ async fn serve(
         let response = call::answer(&path, &head, body.boxed_unsync(), connection, dialect).await;
         let mut lines = Lines { body: response.into_body(), held: Vec::new() };
         while let Some(line) = lines.next().await {
-            outgoing.send(Message::text(line)).await?;
+            outgoing.feed(Message::text(line)).await?;
+            // The lines that are ready share a socket write.
+            while let Some(Some(line)) = lines.next().now_or_never() {
+                outgoing.feed(Message::text(line)).await?;
+            }
+            outgoing.flush().await?;
         }
         outgoing.close().await
     };
@@ -152,7 +157,10 @@ impl Lines {
             searched = self.held.len();
             match self.body.frame().await {
                 Some(Ok(frame)) => self.held.extend_from_slice(&frame.into_data().unwrap_or_default()),
-                Some(Err(_)) => return None,
+                Some(Err(_)) => {
+                    self.held.clear();
+                    return None;
+                }
                 None if self.held.is_empty() => return None,
                 None => return String::from_utf8(std::mem::take(&mut self.held)).ok(),
             }
@@ -164,6 +172,7 @@ impl Lines {
 const KEY_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// Most messages of a client are short, and there may be many clients.
 const READ_BUFFER_BYTES: usize = 4 << 10;
+const WRITE_BUFFER_BYTES: usize = 8 << 10;
 /// How long a client may take to close its side.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -24,13 +24,15 @@ pub struct WatchReplies {
     message_bytes_max: usize,
     /// Bytes of events that the usage report does not have yet.
     uncounted: Cell<usize>,
+    /// Its position in the last [`Coalescer`] that it used.
+    slot: Cell<usize>,
 }
 
 impl WatchReplies {
     pub(crate) fn new(local: &Rc<Local>, replies: Replies) -> Self {
         let message_bytes_max = local.member().limits.request_bytes_max + MESSAGE_OVERHEAD_BYTES;
         replies.yield_when_stalled(grpc::WATCH_GRACE);
-        Self { local: local.clone(), replies, message_bytes_max, uncounted: Cell::new(0) }
+        Self { local: local.clone(), replies, message_bytes_max, uncounted: Cell::new(0), slot: Cell::new(0) }
     }
 
     /// Accounts for events, many at a time.
@@ -55,7 +57,7 @@ impl Responses for WatchReplies {
         if let Content::Events { batch, .. } = &message.content {
             self.count_sent(batch.encoded_len());
         }
-        let _gone = coalescer.send(stream, &self.replies, message, header, self.message_bytes_max);
+        let _gone = coalescer.send(stream, self, message, header);
     }
 
     async fn send_long(&self, response: LongResponse) -> Result<(), Status> {
@@ -96,55 +98,61 @@ impl Responses for WatchReplies {
     }
 }
 
-/// Packs consecutive small responses to one stream into one DATA frame, which costs both ends less than a frame each.
+/// Packs the small responses of one delivery step into a few DATA frames per stream, which costs both ends less than a
+/// frame each.
 #[derive(Default)]
 pub struct Coalescer {
-    /// The stream of the last message.
-    stream: Option<StreamId>,
-    held: Option<(Replies, Vec<Frame>)>,
-    held_bytes: usize,
+    streams: Vec<Held>,
+}
+
+/// The responses that wait for one stream. Dropping them sends them.
+struct Held {
+    stream: StreamId,
+    replies: Replies,
+    frames: Vec<Frame>,
+    bytes: usize,
 }
 
 impl Coalescer {
-    /// As [`send`], but may hold the response until [`Coalescer::flush`].
+    /// As [`send`], but may hold the response until the coalescer is dropped.
     fn send(
         &mut self,
         stream: StreamId,
-        replies: &Replies,
+        to: &WatchReplies,
         message: Message,
         header: Header,
-        bytes_max: usize,
     ) -> Result<(), Status> {
-        if self.stream.replace(stream) == Some(stream)
-            && let Content::Events { batch, .. } = &message.content
+        let Some(held) = self.streams.get_mut(to.slot.get()).filter(|held| held.stream == stream) else {
+            to.slot.set(self.streams.len());
+            self.streams.push(Held { stream, replies: to.replies.clone(), frames: Vec::new(), bytes: 0 });
+            // Held responses cause no backpressure, so the first one tests whether the client has room and memory.
+            return send(&to.replies, message, header, to.message_bytes_max);
+        };
+        if let Content::Events { batch, .. } = &message.content
             && let Some(events) = batch.bytes().filter(|events| events.len() <= COPIED_BYTES_MAX)
         {
             let response = head(message.watch_id, header.at(message.revision));
-            self.held_bytes += response.encoded_len() + events.len();
-            self.held
-                .get_or_insert_with(|| (replies.clone(), Vec::new()))
-                .1
-                .push(with_events(&response, events.clone())?);
-            if self.held_bytes >= HELD_BYTES_MAX {
-                self.flush();
+            held.bytes += response.encoded_len() + events.len();
+            held.frames.push(with_events(&response, events.clone())?);
+            if held.bytes >= HELD_BYTES_MAX {
+                held.flush();
             }
             return Ok(());
         }
-        self.flush();
-        send(replies, message, header, bytes_max)
-    }
-
-    /// Sends what is held.
-    fn flush(&mut self) {
-        if let Some((replies, frames)) = self.held.take() {
-            self.held_bytes = 0;
-            // The stream's own task notices a client that is gone.
-            let _gone = replies.send_together(frames);
-        }
+        held.flush();
+        send(&to.replies, message, header, to.message_bytes_max)
     }
 }
 
-impl Drop for Coalescer {
+impl Held {
+    fn flush(&mut self) {
+        self.bytes = 0;
+        // The stream's own task notices a client that is gone.
+        let _gone = self.replies.send_together(std::mem::take(&mut self.frames));
+    }
+}
+
+impl Drop for Held {
     fn drop(&mut self) {
         self.flush();
     }

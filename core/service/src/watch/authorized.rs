@@ -139,6 +139,10 @@ impl AuthorizedHub {
         self.hub.rest();
     }
 
+    pub fn release_history(&mut self) {
+        self.hub.release_history();
+    }
+
     pub fn take_fetch(&mut self) -> Option<mvcc::Fetch> {
         self.hub.take_fetch()
     }

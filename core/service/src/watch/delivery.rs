@@ -3,23 +3,25 @@
 use super::loans::Loans;
 use super::{Activity, Responses, WatchHost};
 use crate::Error;
+use crate::wait::timeout;
 use std::rc::Rc;
 use std::time::Duration;
 use watch::{Content, Room};
 
 /// Runs while the thread has streams, and yields between steps (contract C9).
 ///
-/// Each message to a watcher costs CPU time. After expensive steps the task pauses, so that several revisions share a
-/// message.
+/// A *round* lasts until the hub has nothing to do. It costs a socket write for each stream with events. After a round with
+/// many streams the task pauses, so that the responses of several revisions share a write.
 pub(super) async fn run(host: Rc<impl WatchHost>) {
     let (host, sessions) = (&*host, host.sessions());
-    let mut paused_until = 0;
+    let (mut paused_until, mut round, mut retention) = (0, 1, Retention::default());
     loop {
         let (began, mut sent) = (host.now(), Sent::default());
-        let outcome = step(host, &mut sent);
+        let outcome = step(host, round, &mut sent);
+        let retained_for = retention.limit(host);
         let took = host.since(began);
         host.observe(Activity::Delivered(sent.events, took));
-        paused_until = (paused_until.max(began) + nanoseconds(pause_after(took, sent)))
+        paused_until = (paused_until.max(began) + nanoseconds(pause_after(took, sent.streams)))
             .min(began + nanoseconds(took + PAUSE_MAX));
         match outcome {
             Ok(true) => {
@@ -36,9 +38,14 @@ pub(super) async fn run(host: Rc<impl WatchHost>) {
                 sessions.end_all(&Error::internal(error));
             }
         }
-        if !sessions.await_work().await {
+        let has_streams = match retained_for {
+            Some(rest) => timeout(host, rest, sessions.await_work()).await.unwrap_or(true),
+            None => sessions.await_work().await,
+        };
+        if !has_streams {
             return;
         }
+        round += 1;
         let pause = Duration::from_nanos(paused_until.saturating_sub(host.now()));
         if pause > PAUSE_MIN {
             host.sleep(pause).await;
@@ -46,13 +53,34 @@ pub(super) async fn run(host: Rc<impl WatchHost>) {
     }
 }
 
+/// The compacted history that the hub keeps, and since when.
+#[derive(Default)]
+struct Retention(Option<(i64, u64)>);
+
+impl Retention {
+    /// Releases that history after `RETENTION_MAX`. Until then, returns the time that is left.
+    fn limit(&mut self, host: &impl WatchHost) -> Option<Duration> {
+        let mut hub = host.sessions().hub.borrow_mut();
+        let hub = hub.as_mut()?;
+        self.0.take_if(|(revision, _)| Some(*revision) != hub.retained_history());
+        let (_, since) = *self.0.get_or_insert((hub.retained_history()?, host.now()));
+        let rest = RETENTION_MAX.saturating_sub(host.since(since));
+        if rest.is_zero() {
+            hub.release_history();
+            return None;
+        }
+        Some(rest)
+    }
+}
+
 #[derive(Clone, Copy, Default)]
 struct Sent {
-    messages: u32,
+    /// Streams that got their first message of the round.
+    streams: u32,
     events: u64,
 }
 
-fn step<H: WatchHost>(host: &H, sent: &mut Sent) -> mvcc::Result<bool> {
+fn step<H: WatchHost>(host: &H, round: u64, sent: &mut Sent) -> mvcc::Result<bool> {
     let (mut hub, outlets) = (host.sessions().hub.borrow_mut(), host.sessions().outlets.borrow());
     let Some(hub) = hub.as_mut() else { return Ok(false) };
     let (header, mut batch) = (host.header(), <H::Responses as Responses>::Batch::default());
@@ -64,28 +92,27 @@ fn step<H: WatchHost>(host: &H, sent: &mut Sent) -> mvcc::Result<bool> {
         if let Content::Events { batch, .. } = &message.content {
             sent.events += batch.len() as u64;
         }
-        sent.messages = sent.messages.saturating_add(1);
+        sent.streams += u32::from(outlet.round.replace(round) != round);
         outlet.take(&mut batch, stream, message, header)
     });
     host.observe(Activity::Counts(hub.counts()));
     has_more
 }
 
-/// The pause after a step that took `took`. Batching saves only the cost of sending, so the duration is capped by an
-/// estimate of that cost. Preemption, disk waits and reads of history must not lengthen the pause.
-fn pause_after(took: Duration, Sent { messages, events }: Sent) -> Duration {
-    let events = u32::try_from(events).unwrap_or(u32::MAX).min(messages.saturating_mul(COUNTED_EVENTS_MAX));
-    took.min(EVENT_COST_MAX * events) * PAUSE_FACTOR
+/// The pause after a step that took `took`. Batching saves only socket writes, so the duration is capped by an
+/// estimate of their cost. Preemption, disk waits and reads of history must not lengthen the pause.
+fn pause_after(took: Duration, streams: u32) -> Duration {
+    took.min(STREAM_COST_MAX * streams) * PAUSE_FACTOR
 }
 
 fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).expect("no step takes centuries")
 }
 
-/// The most events per message that count toward the pause. Those of a longer message are shared, not copied.
-const COUNTED_EVENTS_MAX: u32 = 16;
-/// The most that sending one event to one watcher is taken to cost.
-const EVENT_COST_MAX: Duration = Duration::from_micros(3);
+/// How long a synced watcher whose client does not read may keep the pages of compacted history from being reused.
+const RETENTION_MAX: Duration = Duration::from_secs(2);
+/// The most that one write to a stream is taken to cost.
+const STREAM_COST_MAX: Duration = Duration::from_micros(5);
 /// The pause after a step, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 4;
 /// The longest pause, however many watchers there are.
@@ -100,9 +127,8 @@ mod tests {
     #[test]
     fn a_stalled_step_does_not_delay_later_events() {
         let stall = Duration::from_millis(25);
-        let pause = |messages, events| pause_after(stall, Sent { messages, events });
-        assert!(pause(1, 1024) < PAUSE_MIN);
-        assert!(pause(500, 500) < stall / 4);
-        assert_eq!(pause(1000, 10_000), stall * PAUSE_FACTOR);
+        assert!(pause_after(stall, 10) < PAUSE_MIN);
+        assert!(pause_after(stall, 300) < stall / 4);
+        assert_eq!(pause_after(stall, 10_000), stall * PAUSE_FACTOR);
     }
 }

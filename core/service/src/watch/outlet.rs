@@ -24,6 +24,8 @@ pub(super) struct Outlet<R> {
     pub queue: RefCell<VecDeque<(Duration, Message)>>,
     /// The hub sends nothing until it is resumed.
     pub is_full: Cell<bool>,
+    /// The last round of delivery in which it got a message.
+    pub round: Cell<u64>,
     /// Why the stream must end.
     failure: RefCell<Option<Error>>,
     /// The waker of the stream's task.
@@ -53,6 +55,7 @@ impl<R: Responses> Outlet<R> {
             client: None,
             queue: RefCell::default(),
             is_full: Cell::default(),
+            round: Cell::default(),
             failure: RefCell::default(),
             waker: Cell::default(),
         }

@@ -29,17 +29,14 @@ impl Hub {
         after: Option<StreamId>,
         mut visit: impl FnMut(StreamLag<'a>),
     ) -> Option<StreamId> {
-        let has_unsynced_group = self.shared.places.range(..self.live).next().is_some();
+        let has_unsynced_group =
+            !self.shared.unsynced.is_empty() || self.shared.synced.range(..self.live).next().is_some();
         let mut work = 0;
         for (id, stream) in
             self.streams.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
         {
             work += 1;
-            if has_unsynced_group
-                || stream.is_full
-                || !stream.waiting.is_empty()
-                || !stream.lane.places.is_empty()
-            {
+            if has_unsynced_group || stream.is_full || !stream.waiting.is_empty() || !stream.lane.is_empty() {
                 work += stream.watchers.len().min(2 * SAMPLE_MAX);
                 self.lag_of(*id, stream).into_iter().for_each(&mut visit);
             }
@@ -65,7 +62,7 @@ impl Hub {
         let watchers = if stream.watchers.len() <= SAMPLE_MAX {
             newest().filter_map(|watcher| self.revisions_behind(watcher)).count()
         } else {
-            let groups = self.shared.places.range(self.live..).take(SAMPLE_MAX);
+            let groups = self.shared.synced.range(self.live..).take(SAMPLE_MAX);
             let synced: usize =
                 groups.filter_map(|(_, group)| Some(self.groups.get(group)?.len_of(id))).sum();
             stream.watchers.len().saturating_sub(synced + stream.ended)
@@ -78,7 +75,7 @@ impl Hub {
         let next = match watcher.place {
             Place::Waiting(next) => next,
             Place::In(group) => {
-                self.groups.get(&group).filter(|group| group.next < self.live || group.owner.is_some())?.next
+                self.groups.get(&group).filter(|group| group.next < self.live || !group.keeps_up())?.next
             }
             Place::Ended => return None,
         };

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod grouping;
 mod scale;
 
 use backend::{Bucket, Buffer, Compaction, Consistent, Data, Event, FileState, Task, Writer, WriterStep};
@@ -167,6 +168,8 @@ struct Client {
     told: i64,
     events: Vec<(i64, mvccpb::Event)>,
     is_compacted: bool,
+    /// It did not start in the past. No run is long enough to make it unsynced.
+    is_synced: bool,
 }
 
 impl Client {
@@ -188,6 +191,7 @@ impl Client {
                     let revision = event.kv.as_ref().unwrap().mod_revision;
                     assert!(revision > self.told, "an event at {revision} comes behind {}", self.told);
                     assert!(revision <= message.revision);
+                    assert!(!self.is_synced || revision == message.revision, "one response per revision");
                     self.events.push((revision, event));
                 }
                 self.told = message.revision;
@@ -264,7 +268,14 @@ impl World {
         };
         let from = if start_revision == 0 { newest + 1 } else { start_revision };
         let watch_id = self.hub.create(stream, spec.clone()).unwrap();
-        let client = Client { spec, from, told: from - 1, events: Vec::new(), is_compacted: false };
+        let client = Client {
+            spec,
+            from,
+            told: from - 1,
+            events: Vec::new(),
+            is_compacted: false,
+            is_synced: from > newest,
+        };
         let old = self.clients.insert((stream, watch_id), client);
         assert!(old.is_none(), "ids are not given twice");
     }
@@ -308,6 +319,7 @@ fn run(seed: u64) -> (usize, usize) {
                 let revision = newest - random.below(10).cast_signed().min(newest - 1);
                 world.fixture.compact(revision, random.chance(1, 2));
             }
+            9 if random.chance(1, 8) => world.hub.release_history(),
             // Every fifth seed has streams with enough watchers for a queue and a lane of their own.
             10 | 11 => {
                 (0..if seed.is_multiple_of(5) { 12 } else { 1 }).for_each(|_| world.create(&mut random))
@@ -347,7 +359,8 @@ fn run(seed: u64) -> (usize, usize) {
     }
     let events = world.clients.values().map(|client| client.events.len()).sum();
     let compacted = world.clients.values().filter(|client| client.is_compacted).count();
-    assert_eq!(world.hub.counts().watchers_behind, compacted);
+    assert_eq!(world.hub.counts().watchers_behind, 0);
+    assert_eq!(world.hub.retained_history(), None);
     (events, compacted)
 }
 
@@ -489,7 +502,7 @@ fn a_large_revision_is_not_merged_with_its_neighbours() {
     };
     let told = |range| replay(&fixture, range, 7).iter().map(revisions).collect::<Vec<_>>();
     assert_eq!(told(KeyRange::all()), [vec![7, 8], vec![9; 7], vec![10, 11]]);
-    assert_eq!(told(KeyRange::new(&"k6".into(), &"l".into())), [vec![7, 8], vec![9; 3]]);
+    assert_eq!(told(KeyRange::new(&"k5".into(), &"l".into())), [vec![7, 8], vec![9; 4]]);
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn one_revision_and_progress_take_linear_work() {
         crowd.streams.iter().for_each(|stream| crowd.hub.tick(*stream));
         crowd.expect_one_each(|content| *content == Content::Progress);
         crowd.put(usize::MAX, 1);
-        assert_eq!(crowd.hub.counts().watchers_behind, crowd.count);
+        assert_eq!(crowd.hub.counts().watchers_behind, 0, "events that the next step sends are no lag");
         crowd.expect_one_each(is_one_event);
         assert_eq!(crowd.hub.counts().watchers_behind, 0);
         let before = crowd.hub.work();

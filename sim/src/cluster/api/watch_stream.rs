@@ -23,6 +23,7 @@ use watch::{Content, Message, StreamId};
 
 /// Begins every value that is written after the revocation of all permissions to watch it.
 pub const FORBIDDEN: &str = "forbidden";
+const ETCD_QUEUE_MAX: usize = 128;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(700);
 
 /// The client's end. Dropping it cancels the RPC.
@@ -39,6 +40,7 @@ struct Pipe {
     unread: RefCell<VecDeque<(WatchResponse, Charge)>>,
     /// Unread responses at which the client has no room.
     window: usize,
+    responses: Cell<usize>,
     watchers: RefCell<BTreeMap<i64, Watcher>>,
     /// The create requests without a response.
     creating: RefCell<VecDeque<WatchCreateRequest>>,
@@ -51,6 +53,8 @@ struct Watcher {
     range: mvcc::KeyRange,
     /// It has all events up to this revision.
     revision: i64,
+    /// It did not start in the past.
+    is_synced: bool,
 }
 
 impl WatchStream {
@@ -63,6 +67,7 @@ impl WatchStream {
             requests: RefCell::default(),
             unread: RefCell::default(),
             window,
+            responses: Cell::default(),
             watchers: RefCell::default(),
             creating: RefCell::default(),
             is_closed: Cell::default(),
@@ -164,6 +169,7 @@ impl Pipe {
 
     fn push(&self, response: WatchResponse) {
         self.judge(&response).unwrap_or_else(|what| self.world.violate(what));
+        self.responses.update(|responses| responses + 1);
         let charge = Charge::new(self.account.clone(), response.encoded_len() as u64);
         self.unread.borrow_mut().push_back((response, charge));
     }
@@ -183,8 +189,10 @@ impl Pipe {
         events.iter().try_for_each(|kv| check_permitted(kv))?;
         if response.created {
             let request = self.creating.borrow_mut().pop_front().ok_or("a watcher is created unasked")?;
+            let is_synced = !(1..=revision).contains(&request.start_revision);
             let revision = if request.start_revision > 0 { request.start_revision - 1 } else { revision };
-            let watcher = Watcher { range: mvcc::KeyRange::new(&request.key, &request.range_end), revision };
+            let watcher =
+                Watcher { range: mvcc::KeyRange::new(&request.key, &request.range_end), revision, is_synced };
             watchers.extend((!response.canceled).then_some((id, watcher)));
             return Ok(());
         }
@@ -216,6 +224,13 @@ impl Pipe {
         if got.iter().any(|event| *event <= last || *event > revision) {
             return Err(format!(
                 "a watcher at revision {last} gets the events {got:?} with revision {revision}"
+            ));
+        }
+        // In etcd too, a stream that has had more responses than its queue holds may have fallen behind.
+        let is_caught_up = watcher.is_synced && self.responses.get() < ETCD_QUEUE_MAX;
+        if is_caught_up && got.iter().any(|event| *event != revision) {
+            return Err(format!(
+                "a synced watcher gets the events {got:?} in the response of revision {revision}"
             ));
         }
         let history = self.world.history.borrow();
