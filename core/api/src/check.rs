@@ -167,8 +167,7 @@ fn is_far_smaller(smaller: usize, larger: usize) -> bool {
 
 /// Deleted keys, as a map from the start to the end of ranges that neither overlap nor touch.
 ///
-/// An open-ended delete covers every key from its start. This differs deliberately from etcd, which overlooks such a
-/// delete here and then loses the key in a compaction (docs/compat.md, transactions).
+/// As in etcd, an open-ended delete counts as empty, so a transaction can delete all keys and put new ones.
 #[derive(Default)]
 struct Deletes<'a> {
     ranges: BTreeMap<&'a [u8], End<'a>>,
@@ -176,10 +175,7 @@ struct Deletes<'a> {
 
 /// Where a range ends, in byte order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum End<'a> {
-    At(&'a [u8], Side),
-    Never,
-}
+struct End<'a>(&'a [u8], Side);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Side {
@@ -188,25 +184,24 @@ enum Side {
 }
 
 impl<'a> Deletes<'a> {
-    /// Adds the range of a request, in the forms of [`mvcc::KeyRange::new`].
+    /// Adds the range of a request.
     fn insert_range(&mut self, key: &'a [u8], range_end: &'a [u8]) {
         match range_end {
-            [] => self.insert(key, End::At(key, Side::After)),
-            [0] => self.insert(key, End::Never),
+            [] => self.insert(key, End(key, Side::After)),
             _ if range_end <= key => {}
-            _ => self.insert(key, End::At(range_end, Side::Before)),
+            _ => self.insert(key, End(range_end, Side::Before)),
         }
     }
 
     fn insert(&mut self, mut start: &'a [u8], mut end: End<'a>) {
         if let Some((&first, &last)) = self.ranges.range(..=start).next_back()
-            && last >= End::At(start, Side::Before)
+            && last >= End(start, Side::Before)
         {
             start = first;
             end = end.max(last);
         }
         while let Some((&first, &last)) = self.ranges.range(start..).next()
-            && End::At(first, Side::Before) <= end
+            && End(first, Side::Before) <= end
         {
             self.ranges.remove(first);
             end = end.max(last);
@@ -242,7 +237,7 @@ impl<'a> Deletes<'a> {
         // Two runs in order, which the sort merges.
         all.sort();
         all.dedup_by(|(start, end), (_, last)| {
-            let touches = *last >= End::At(start, Side::Before);
+            let touches = *last >= End(start, Side::Before);
             if touches {
                 *last = (*last).max(*end);
             }
@@ -254,9 +249,8 @@ impl<'a> Deletes<'a> {
 
 fn is_before(key: &[u8], end: End<'_>) -> bool {
     match end {
-        End::At(at, Side::Before) => key < at,
-        End::At(at, Side::After) => key <= at,
-        End::Never => true,
+        End(at, Side::Before) => key < at,
+        End(at, Side::After) => key <= at,
     }
 }
 
@@ -299,13 +293,13 @@ mod tests {
         check(vec![put_op("a"), put_op("b")], Ok(()));
         check(vec![put_op("a"), put_op("a")], duplicate);
         check(vec![put_op("b"), delete_op("a", "c")], duplicate);
-        check(vec![delete_op("a", "\0"), put_op("z")], duplicate);
+        check(vec![delete_op("a", "\0"), put_op("z")], Ok(()));
         check(vec![delete_op("a", "c"), delete_op("b", "d")], Ok(()));
         check(vec![txn_op(vec![put_op("a")], vec![put_op("a")])], Ok(()));
         check(vec![txn_op(vec![put_op("a")], vec![]), txn_op(vec![put_op("a")], vec![])], duplicate);
         check(vec![put_op("a"), txn_op(vec![delete_op("a", "b")], vec![])], duplicate);
         check(vec![txn_op(vec![delete_op("a", "")], vec![]), txn_op(vec![put_op("a")], vec![])], duplicate);
-        check(vec![txn_op(vec![delete_op("a", "\0")], vec![]), txn_op(vec![put_op("b")], vec![])], duplicate);
+        check(vec![txn_op(vec![delete_op("a", "\0")], vec![]), txn_op(vec![put_op("b")], vec![])], Ok(()));
         check(vec![delete_op("b", "a"), put_op("a")], Ok(()));
     }
 
@@ -315,11 +309,13 @@ mod tests {
         check(vec![txn_op(vec![put_op("b")], vec![]), txn_op(vec![delete_op("a", "\0")], vec![])], Ok(()));
     }
 
-    /// The rule as etcd has it, in the plainest form, but for open ends.
+    /// The rule as etcd has it, in the plainest form.
     fn expected_writes(operations: &[RequestOp]) -> Option<(Vec<Bytes>, Vec<KeyRange>)> {
         let (mut puts, mut deletes) = (Vec::new(), Vec::new());
         for operation in operations {
-            if let Some(Request::RequestDeleteRange(inner)) = &operation.request {
+            if let Some(Request::RequestDeleteRange(inner)) = &operation.request
+                && inner.range_end != "\0"
+            {
                 deletes.push(KeyRange::new(&inner.key, &inner.range_end));
             }
         }
