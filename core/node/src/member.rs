@@ -242,6 +242,12 @@ impl Member {
         }
     }
 
+    /// See [`crate::Completion::Withdrawn`].
+    pub fn withdraw(&mut self, id: RequestId) {
+        self.proposals.withdraw(id);
+        self.handle(Input::Wake);
+    }
+
     /// Works until nothing more can be done without an input, then returns the outputs one by one. `now` is in
     /// nanoseconds of the caller's monotonic clock.
     pub fn poll_output(&mut self, now: u64) -> Option<Output> {
@@ -456,7 +462,8 @@ impl Member {
         replica.exchange_status(now);
         self.proposals.propose_parked(replica, now);
         self.following.propose_due(replica);
-        self.changes.propose_changes(replica, now);
+        self.changes.propose_changes(replica, &self.proposals, now);
+        self.proposals.forget_old_withdrawals();
         self.internal.propose_due(replica, &mut self.primary_lessor, now);
         if let Some(maintenance) = &mut self.maintenance {
             maintenance.check_if_due(replica, now);

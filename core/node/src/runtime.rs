@@ -229,6 +229,7 @@ impl Runtime {
         let State::Running(member) = &mut self.state else { return };
         match completion {
             Completion::Wal(result) => member.handle(Input::LogPerformed(result)),
+            Completion::Withdrawn(id) => member.withdraw(id),
             Completion::Hashes(results) => member.take_hash_results(results),
             // Corruption fails the writer too, but leads to a repair instead of an exit.
             Completion::WriterFailed(reason) if member.corruption().is_none() => {

@@ -46,21 +46,19 @@ changes! {
 /// Exchanges a password for a token. The password never enters the Raft log.
 pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateRequest) -> Result<Answer> {
     let AuthenticateRequest { name, password } = request;
+    let mut verified = None;
     loop {
-        let auth = read::linearizable_view(caller.host()).await?.state.auth.clone();
-        let stored = auth.stored_password(&name).cloned().inspect_err(|refusal| {
-            if auth.is_enabled() {
-                caller.record(Event::LoginRejected(&name, &(*refusal).into()));
-            }
-        })?;
-        if !caller.verify_password(&name, caller.address, password.clone(), stored).await? {
+        let (stored, auth_revision) = stored_password(caller.host(), &name).await?;
+        if verified.as_ref() != Some(&stored)
+            && !caller.verify_password(&name, caller.address, password.clone(), stored.clone()).await?
+        {
             caller.record(Event::WrongPassword(&name));
             return Err(error::AUTHENTICATION_FAILED.into());
         }
+        verified = Some(stored);
         let answer = match caller.settings().tokens {
             TokenKind::Jwt => {
-                let token =
-                    caller.sign_jwt(&Identity { user: name.clone(), auth_revision: auth.revision() })?;
+                let token = caller.sign_jwt(&Identity { user: name.clone(), auth_revision })?;
                 let body = AuthenticateResponse { header: None, token }.encode_to_vec().into();
                 Answer { revision: caller.view()?.state.store.revision(), body }
             }
@@ -72,11 +70,23 @@ pub async fn authenticate(caller: &Caller<impl Host>, request: AuthenticateReque
                 propose::internal(caller.host(), Command::Authenticate, &login).await?
             }
         };
-        // If the auth store has changed meanwhile, so may the password: verify it again.
-        if caller.view()?.state.auth.revision() == auth.revision() {
+        // If the auth store has changed meanwhile, so may the password.
+        if caller.view()?.state.auth.revision() == auth_revision {
             return Ok(answer);
         }
     }
+}
+
+/// The hash of a user's password and the auth revision. A login that waits for bcrypt must not keep the auth store itself,
+/// of which every change makes a copy.
+async fn stored_password(host: &impl Host, user: &str) -> Result<(Bytes, u64)> {
+    let auth = &read::linearizable_view(host).await?.state.auth;
+    let stored = auth.stored_password(user).cloned().inspect_err(|refusal| {
+        if auth.is_enabled() {
+            host.record(Event::LoginRejected(user, &(*refusal).into()));
+        }
+    })?;
+    Ok((stored, auth.revision()))
 }
 
 /// The plaintext password if the entry needs it, which it does before cluster version 3.5. etcd 3.4 ignores the hash,

@@ -170,10 +170,11 @@ impl<H: Host> Caller<H> {
     /// thread (contract C21).
     pub(crate) async fn propose_deferring(
         &self,
+        id: types::RequestId,
         command: Command,
         request: &impl Message,
     ) -> Result<(Answer, Option<Box<DeferredResponse>>)> {
-        let (identity, id) = (self.identity(&*self.view()?).await?, self.next_id());
+        let identity = self.identity(&*self.view()?).await?;
         let claim = self.overload().responses.claim(id);
         let answer = propose::propose(self.host(), id, identity, command, request, |_| false).await;
         let (keys, response) = claim.take();

@@ -140,6 +140,14 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
         submission: Submission,
     ) -> impl Future<Output = std::result::Result<Answer, Failure>>;
 
+    /// Passes [`node::Completion::Withdrawn`] to the member.
+    fn withdraw(&self, _id: RequestId) {}
+
+    /// Whether the transport has a connection to `peer`.
+    fn is_connected(&self, _peer: MemberId) -> bool {
+        true
+    }
+
     /// Asks Raft for a leadership transfer.
     fn transfer_leader(&self, to: MemberId);
 

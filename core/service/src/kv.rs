@@ -219,7 +219,7 @@ pub async fn stream_delete_range(
     check::delete_range(request)?;
     caller.catch_up_before_rejection(Access::Delete(request)).await?;
     let memory = Forecast::of_delete(request).reserve(caller, Access::Delete(request), copied_max).await?;
-    write(caller, Command::DeleteRange, request, copied_max, memory).await
+    write(caller, caller.next_id(), Command::DeleteRange, request, copied_max, memory).await
 }
 
 /// Runs a transaction: on one view if it only reads, else through the Raft log.
@@ -243,20 +243,21 @@ pub async fn stream_txn(
         return response;
     }
     let memory = reserve_txn(caller, request, copied_max).await?;
-    write(caller, Command::Txn, message, copied_max, memory).await
+    write(caller, caller.next_id(), Command::Txn, message, copied_max, memory).await
 }
 
 /// Splits [`txn`] for a write into two steps: this function validates and reserves memory, and the returned future
 /// proposes when it is first polled. That future may outlive the RPC.
 pub(crate) async fn admit_txn<H: Host>(
     caller: &Caller<H>,
+    id: types::RequestId,
     message: TxnMessage,
 ) -> Result<impl Future<Output = Result<Answer>> + use<H>> {
     let request = message.request()?;
     check_quota(caller.host(), txn_cost(request)).await?;
     check::txn(request, caller.settings().txn_ops_max)?;
     let (memory, caller) = (reserve_txn(caller, request, usize::MAX).await?, caller.clone());
-    Ok(async move { write(&caller, Command::Txn, &message, usize::MAX, memory).await?.into_answer() })
+    Ok(async move { write(&caller, id, Command::Txn, &message, usize::MAX, memory).await?.into_answer() })
 }
 
 async fn reserve_txn(
@@ -273,12 +274,13 @@ async fn reserve_txn(
 /// reservation for that response.
 async fn write(
     caller: &Caller<impl Host>,
+    id: types::RequestId,
     command: Command,
     request: &impl Message,
     copied_max: usize,
     mut memory: Reservation,
 ) -> Result<Response> {
-    let (answer, deferred) = caller.propose_deferring(command, request).await?;
+    let (answer, deferred) = caller.propose_deferring(id, command, request).await?;
     let Some(deferred) = deferred else { return Ok(Response::Whole(answer)) };
     let DeferredResponse { pending, view } = *deferred;
     assert!(answer.body.is_empty(), "a response is either in the reply or deferred");

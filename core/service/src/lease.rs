@@ -43,7 +43,7 @@ pub async fn grant(caller: &Caller<impl Host>, mut request: LeaseGrantRequest) -
 /// Revokes a lease; apply checks the permissions for its keys.
 pub async fn revoke(caller: &Caller<impl Host>, request: LeaseRevokeRequest) -> Result<Answer> {
     caller.permit_any_user().await?;
-    Ok(caller.propose_deferring(Command::LeaseRevoke, &request).await?.0)
+    Ok(caller.propose_deferring(caller.next_id(), Command::LeaseRevoke, &request).await?.0)
 }
 
 /// The remaining TTL of a lease, from the leader; -1 if there is no such lease.

@@ -55,7 +55,7 @@ struct Claim<H> {
 enum State {
     Nothing,
     /// The transaction that writes the key is in flight.
-    Proposed(Pin<Box<dyn Future<Output = Result<TxnResponse>>>>),
+    Proposed(types::RequestId, Pin<Box<dyn Future<Output = Result<TxnResponse>>>>),
     /// That transaction has timed out.
     Unknown,
     Queued,
@@ -76,14 +76,15 @@ impl<H: Host> Place<H> {
             success: vec![op(Request::RequestPut(put)), op(Request::RequestRange(oldest(&prefix)))],
             failure: vec![op(Request::RequestRange(get(&key))), op(Request::RequestRange(oldest(&prefix)))],
         };
-        let (proposal, proposer) = (kv::admit_txn(caller, request.into()).await?, caller.clone());
+        let id = caller.next_id();
+        let (proposal, proposer) = (kv::admit_txn(caller, id, request.into()).await?, caller.clone());
         // The token may expire during the wait. Apply still checks the user's permissions.
         let user = caller.credentials.known_user(caller.host());
         let credentials =
             user.map_or(caller.credentials.clone(), |user| Credentials::Certificate(user.into()));
         let mut place = Self {
             claim: Claim { caller: Caller { credentials, ..caller.clone() }, prefix, key, is_private },
-            state: State::Proposed(Box::pin(async move { txn_response(&proposer, proposal.await?) })),
+            state: State::Proposed(id, Box::pin(async move { txn_response(&proposer, proposal.await?) })),
             lease,
             revision: 0,
             header: None,
@@ -91,7 +92,7 @@ impl<H: Host> Place<H> {
             is_first: false,
             is_adopted: false,
         };
-        let State::Proposed(proposal) = &mut place.state else { unreachable!("it was just made so") };
+        let State::Proposed(_, proposal) = &mut place.state else { unreachable!("it was just made so") };
         let response = proposal.await;
         place.state = match &response {
             Ok(_) => State::Queued,
@@ -157,6 +158,10 @@ impl<H: Host> Drop for Place<H> {
             return;
         }
         let Claim { caller, prefix, key, is_private } = &self.claim;
+        // The cleanup still waits for the reply, which tells whether the key was written.
+        if let State::Proposed(id, _) = state {
+            caller.withdraw(id);
+        }
         let claim = Claim {
             caller: caller.clone(),
             prefix: prefix.clone(),
@@ -176,7 +181,7 @@ impl<H: Host> Claim<H> {
     async fn give_up(self, state: State, revision: i64) {
         let mut revision = match state {
             State::Nothing => return,
-            State::Proposed(proposal) => match proposal.await {
+            State::Proposed(_, proposal) => match proposal.await {
                 Ok(response) if response.succeeded => response.header.map(|header| header.revision),
                 Err(error) if is_outcome_unknown(&error) => None,
                 _ => return,

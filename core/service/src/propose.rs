@@ -39,13 +39,13 @@ pub(crate) async fn propose(
     let settings = host.settings();
     let data = api::proposal(id, identity, command, request, settings.request_bytes_max)?;
     let (mut pending, began) = (Pending::new(host), host.now());
-    let mut reply = pin!(host.submit(id, Submission::Propose(data)));
+    let mut reply = pin!(submit(host, id, Submission::Propose(data)));
     let result = match timeout(host, settings.request_timeout, &mut reply).await {
         Some(result) => result,
         // Not `host.view()?`: its `no leader` error would tell the client that the write was not proposed (contract
         // C26).
         None if host.published().is_some_and(|view| is_in_progress(&view)) => reply.await,
-        None => return Err(error::TIMEOUT.into()),
+        None => return Err(timeout_error(host, began).into()),
     };
     pending.has_result = true;
     let is_applied = matches!(result, Ok(_) | Err(Failure::Refused(_)));
@@ -58,6 +58,48 @@ pub(crate) async fn propose(
         seal::confirm_unsealed(host)?;
     }
     Ok(answer)
+}
+
+/// As [`Host::submit`] for a write, which is withdrawn if this future is dropped before the reply.
+pub(crate) async fn submit(
+    host: &impl Host,
+    id: RequestId,
+    write: Submission,
+) -> std::result::Result<Answer, Failure> {
+    let mut withdrawal = Withdrawal { host, id: Some(id) };
+    let reply = host.submit(id, write).await;
+    withdrawal.id = None;
+    reply
+}
+
+struct Withdrawal<'a, H: Host> {
+    host: &'a H,
+    id: Option<RequestId>,
+}
+
+impl<H: Host> Drop for Withdrawal<'_, H> {
+    fn drop(&mut self) {
+        if let Some(id) = self.id {
+            self.host.withdraw(id);
+        }
+    }
+}
+
+/// The error for a write that has timed out, with the likely cause as etcd names it.
+fn timeout_error(host: &impl Host, began: u64) -> api::ApiError {
+    let (Some(view), own) = (host.published(), host.settings().id) else { return error::TIMEOUT };
+    let Some(leader) = view.leader else { return error::TIMEOUT };
+    let until_election = host.since(began).saturating_sub(host.since_leader_change());
+    if !until_election.is_zero() && until_election < 2 * host.settings().election_timeout {
+        return error::TIMEOUT_LEADER_FAILED;
+    }
+    let voters = || view.state.cluster.voters();
+    let is_connected = if leader == own {
+        2 * voters().filter(|voter| voter.id == own || host.is_connected(voter.id)).count() > voters().count()
+    } else {
+        host.is_connected(leader)
+    };
+    if is_connected { error::TIMEOUT } else { error::TIMEOUT_CONNECTION_LOST }
 }
 
 /// Whether apply rejects the command after a seal, so that a success precedes the seal.
@@ -73,7 +115,7 @@ fn is_stopped_by_seal(command: Command) -> bool {
 pub async fn change(host: &impl Host, change: Change) -> Result<()> {
     let removes_itself = matches!(change, Change::Remove(id) if id == host.settings().id);
     let leader = host.leader();
-    let reply = host.submit(host.next_id(), Submission::ProposeChange(Box::new(change)));
+    let reply = submit(host, host.next_id(), Submission::ProposeChange(Box::new(change)));
     let lost = async {
         host.leader_change(leader).await;
         host.sleep(host.settings().request_timeout).await;

@@ -97,7 +97,8 @@ pub async fn status(caller: &Caller<impl Host>) -> Result<Status> {
 pub(crate) async fn commit(host: &impl Host, standby: &Standby, mut promotion: Promotion) -> Result<()> {
     promotion.source = standby.source;
     let id = host.next_id();
-    let reply = host.submit(id, Submission::Propose(apply::standby::promotion_entry(id, promotion)));
+    let reply =
+        propose::submit(host, id, Submission::Propose(apply::standby::promotion_entry(id, promotion)));
     match timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)? {
         Ok(_) => Ok(()),
         // A concurrent request came first.

@@ -146,7 +146,7 @@ async fn hand_over(host: &impl Host, seal: u32, standby: u32) -> Result<()> {
 }
 
 async fn propose_entry(host: &impl Host, id: types::RequestId, entry: bytes::Bytes) -> Result<()> {
-    let reply = host.submit(id, Submission::Propose(entry));
+    let reply = propose::submit(host, id, Submission::Propose(entry));
     let result = timeout(host, host.settings().request_timeout, reply).await.ok_or(error::TIMEOUT)?;
     result.map(drop).map_err(propose::write_error)
 }

@@ -160,7 +160,7 @@ async fn submit(host: &impl V2Host, request: Request) -> Result<Outcome> {
     let (id, v2) = (host.next_id(), host.v2());
     let data = Request { id: id.0, ..request }.encode_to_vec().into();
     let (awaited, mut pending) = (v2.await_outcome(id), propose::Pending::new(host));
-    let reply = host.submit(id, Submission::Propose(data)).await;
+    let reply = propose::submit(host, id, Submission::Propose(data)).await;
     pending.has_result = true;
     reply.map_err(propose::write_error)?;
     awaited.take().ok_or_else(|| error::TIMEOUT.into())

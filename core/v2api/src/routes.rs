@@ -11,6 +11,15 @@ pub trait Passwords {
     fn hash(&self, password: String) -> Pending<'_, Result<String, String>>;
     /// Checks a password against its hash. An error means that it could not be checked.
     fn verify(&self, password: Vec<u8>, hash: String) -> Pending<'_, Result<bool, String>>;
+    /// As [`Passwords::verify`], for an implementation that caches or logs by user.
+    fn verify_user(
+        &self,
+        _user: String,
+        password: Vec<u8>,
+        hash: String,
+    ) -> Pending<'_, Result<bool, String>> {
+        self.verify(password, hash)
+    }
 }
 
 /// What a member remembers between requests.

@@ -39,15 +39,12 @@ pub(crate) async fn answer(
         "/etcdserverpb.KV/Range" => connection.yield_when_stalled(charge.account(), grpc::READ_GRACE),
         _ => {}
     }
+    // As in etcd, a client that closes its side has cancelled the request.
+    connection.end_with_client();
     let requests = Requests::new(body, connection.clone());
     let answered = match route.flow {
         Flow::Unary => unary(route, &head.headers, requests, &connection, charge, dialect).await,
-        Flow::UnaryWaits => {
-            connection.end_with_client();
-            unary(route, &head.headers, requests, &connection, charge, dialect).await
-        }
         Flow::Answers | Flow::Both => {
-            connection.end_with_client();
             stream(route, &head.headers, requests, &connection, charge, dialect).await
         }
     };

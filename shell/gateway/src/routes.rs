@@ -15,8 +15,6 @@ pub(crate) struct Route {
 pub(crate) enum Flow {
     /// One message each.
     Unary,
-    /// The same, but the answer may take for ever.
-    UnaryWaits,
     /// One request, many answers.
     Answers,
     /// Many of both.
@@ -89,13 +87,9 @@ const ROUTES: &[Route] = &[
     unary("/v3/auth/role/delete", "/etcdserverpb.Auth/RoleDelete"),
     unary("/v3/auth/role/grant", "/etcdserverpb.Auth/RoleGrantPermission"),
     unary("/v3/auth/role/revoke", "/etcdserverpb.Auth/RoleRevokePermission"),
-    Route { path: "/v3/lock/lock", method: "/v3lockpb.Lock/Lock", flow: Flow::UnaryWaits },
+    unary("/v3/lock/lock", "/v3lockpb.Lock/Lock"),
     unary("/v3/lock/unlock", "/v3lockpb.Lock/Unlock"),
-    Route {
-        path: "/v3/election/campaign",
-        method: "/v3electionpb.Election/Campaign",
-        flow: Flow::UnaryWaits,
-    },
+    unary("/v3/election/campaign", "/v3electionpb.Election/Campaign"),
     unary("/v3/election/proclaim", "/v3electionpb.Election/Proclaim"),
     unary("/v3/election/leader", "/v3electionpb.Election/Leader"),
     Route { path: "/v3/election/observe", method: "/v3electionpb.Election/Observe", flow: Flow::Answers },

@@ -8,7 +8,7 @@ mod pod;
 mod proposer;
 pub mod stats;
 
-pub use logins::{LoginSettings, Logins, TokenKind};
+pub use logins::{Abandoned, LoginSettings, Logins, TokenKind};
 pub use member::{Clock, Limits, Member, Memory};
 pub use pod::PodStatus;
 pub use proposer::{Proposer, ToNode};

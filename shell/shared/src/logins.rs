@@ -33,7 +33,7 @@ impl Default for LoginSettings {
 pub struct Logins {
     /// The flags.
     pub settings: LoginSettings,
-    checks: Checks,
+    checks: Arc<Checks>,
 }
 
 /// The kinds of `--auth-token`.
@@ -58,11 +58,81 @@ struct Checks {
     waiting: Waiting,
     /// The queue of new passwords.
     turn_of_new: Semaphore,
-    /// For each user, the HMAC of the stored hash and the password of the last successful login. A repeated login skips
-    /// bcrypt. A password change invalidates the entry, because it changes the stored hash.
-    right: Mutex<HashMap<String, hmac::Tag>>,
+    /// The last successful login of each user. A repeated one skips bcrypt.
+    right: Mutex<HashMap<String, Verified>>,
     /// The random HMAC key, which makes the cached digests useless outside this process.
     key: hmac::Key,
+}
+
+#[derive(Debug)]
+struct Verified {
+    /// The HMAC of the stored hash and the password, so a password change invalidates it.
+    digest: hmac::Tag,
+    /// Another password was tried, and no bcrypt run has paid for that yet. A client learns from the speed of the response
+    /// whether its password is the cached one, so it could otherwise guess as fast as it can send.
+    is_contested: bool,
+}
+
+impl Checks {
+    /// Compares with the cache without a turn, which is allowed for one wrong password per bcrypt run.
+    fn is_known_at_once(&self, user: &str, digest: &hmac::Tag) -> bool {
+        let mut right = self.right.lock();
+        let Some(verified) = right.get_mut(user) else { return false };
+        verified.is_contested |= verified.digest.as_ref() != digest.as_ref();
+        !verified.is_contested
+    }
+
+    /// Checks a password, and runs bcrypt unless it is cached. The caller has a turn.
+    fn verify(&self, user: &str, digest: hmac::Tag, password: &[u8], stored: &[u8]) -> bool {
+        if self.right.lock().get(user).is_some_and(|verified| verified.digest.as_ref() == digest.as_ref()) {
+            return true;
+        }
+        let is_right = auth::is_right(password, stored);
+        let mut right = self.right.lock();
+        if is_right {
+            if right.len() >= VERIFIED_MAX {
+                right.clear();
+            }
+            right.insert(user.to_owned(), Verified { digest, is_contested: false });
+        } else if let Some(verified) = right.get_mut(user) {
+            verified.is_contested = false;
+        }
+        is_right
+    }
+}
+
+/// Bounds the entries of deleted users.
+const VERIFIED_MAX: usize = 100_000;
+
+/// What is known of a login whose client has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Abandoned {
+    /// It was still waiting for a CPU.
+    Unchecked,
+    /// Its password is wrong.
+    WrongPassword,
+}
+
+/// Reports a login that is dropped before its caller has the result.
+struct Attempt<F: Fn(&str, Abandoned)> {
+    user: String,
+    unreported: Option<Abandoned>,
+    report: F,
+}
+
+impl<F: Fn(&str, Abandoned)> Attempt<F> {
+    fn finish(&mut self) {
+        self.unreported = None;
+    }
+}
+
+impl<F: Fn(&str, Abandoned)> Drop for Attempt<F> {
+    fn drop(&mut self) {
+        if let Some(outcome) = self.unreported {
+            (self.report)(&self.user, outcome);
+        }
+    }
 }
 
 impl Logins {
@@ -80,7 +150,7 @@ impl Logins {
             right: Mutex::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, &key),
         };
-        Self { settings, checks }
+        Self { settings, checks: Arc::new(checks) }
     }
 
     /// Whether a verified certificate names a user.
@@ -88,8 +158,7 @@ impl Logins {
         self.settings.by_certificate
     }
 
-    /// Whether `password`, sent from the address `of`, matches the `stored` hash of `user`. Runs bcrypt on another
-    /// thread, unless the user's last successful login had the same password and hash.
+    /// As [`Logins::verify`], without a report of abandoned logins.
     ///
     /// # Errors
     /// None: a login waits until it is checked or cancelled.
@@ -100,34 +169,46 @@ impl Logins {
         password: String,
         stored: Bytes,
     ) -> Result<bool, Error> {
+        Ok(self.verify(user, of, password.into_bytes(), stored, |_, _| {}).await)
+    }
+
+    /// Whether `password`, sent from the address `of`, matches the `stored` hash of `user`. Runs bcrypt on another
+    /// thread, unless the user's last successful login had the same password and hash. If the future is dropped, `report`
+    /// gets the user, unless the password turns out to be right.
+    pub async fn verify(
+        &self,
+        user: &str,
+        of: Option<IpAddr>,
+        password: Vec<u8>,
+        stored: Bytes,
+        report: impl Fn(&str, Abandoned) + Send + 'static,
+    ) -> bool {
         let mut digest = hmac::Context::with_key(&self.checks.key);
-        for part in [&(stored.len() as u64).to_be_bytes(), &stored[..], password.as_bytes()] {
+        for part in [&(stored.len() as u64).to_be_bytes(), &stored[..], &password[..]] {
             digest.update(part);
         }
         let digest = digest.sign();
-        if self.has_seen(user, &digest) {
-            return Ok(true);
+        if self.checks.is_known_at_once(user, &digest) {
+            return true;
         }
+        let mut attempt = Attempt { user: user.to_owned(), unreported: Some(Abandoned::Unchecked), report };
         let place = Place::take(&self.checks, of);
         let _turn_of_address = place.turn.acquire().await.expect("it is never closed");
         // Identical logins that queued behind a successful one do not wait for other addresses again.
-        if self.has_seen(user, &digest) {
-            return Ok(true);
+        if self.checks.is_known_at_once(user, &digest) {
+            attempt.finish();
+            return true;
         }
         let turn = self.checks.turn.clone().acquire_owned().await.expect("it is never closed");
-        // A concurrent login may have verified the same password during the wait.
-        if self.has_seen(user, &digest) {
-            return Ok(true);
-        }
-        let is_right = aside(turn, move || auth::is_right(password.as_bytes(), &stored)).await;
-        if is_right {
-            self.checks.right.lock().insert(user.to_owned(), digest);
-        }
-        Ok(is_right)
-    }
-
-    fn has_seen(&self, user: &str, digest: &hmac::Tag) -> bool {
-        self.checks.right.lock().get(user).is_some_and(|right| right.as_ref() == digest.as_ref())
+        let checks = self.checks.clone();
+        let check = move || {
+            let is_right = checks.verify(&attempt.user, digest, &password, &stored);
+            attempt.unreported = (!is_right).then_some(Abandoned::WrongPassword);
+            (is_right, attempt)
+        };
+        let (is_right, mut attempt) = aside(turn, check).await;
+        attempt.finish();
+        is_right
     }
 
     /// The bcrypt hash of a new password; `salt` must be random.
@@ -220,6 +301,40 @@ mod tests {
         assert!(is_right("old", &old).await);
         drop(turn);
         assert!(!is_right("old", &new).await && is_right("new", &new).await);
+    }
+
+    #[tokio::test]
+    async fn the_cache_tells_a_guesser_nothing_without_a_turn() {
+        let logins = logins();
+        let stored = Bytes::from(logins.stored_form("right".to_owned(), [1; 16]).await.unwrap());
+        let log_in = |user, password: &str| logins.is_right(user, None, password.to_owned(), stored.clone());
+        assert!(log_in("alice", "right").await.unwrap() && log_in("bob", "right").await.unwrap());
+        let turn = logins.checks.turn.acquire().await.unwrap();
+        assert!(log_in("alice", "wrong").now_or_never().is_none());
+        assert!(log_in("alice", "right").now_or_never().is_none(), "the second guess waits like a wrong one");
+        assert!(log_in("bob", "right").now_or_never().is_some());
+        drop(turn);
+        assert!(log_in("alice", "right").await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn logins_whose_clients_leave_are_reported_unless_they_are_right() {
+        let logins = Logins::with_cpus(LoginSettings::default(), [7; 32], 1);
+        let stored = Bytes::from(logins.stored_form("right".to_owned(), [1; 16]).await.unwrap());
+        // The result if it is there at once, and the reports.
+        let abandon = |password: &str| {
+            let (sender, reports) = std::sync::mpsc::channel();
+            let report = move |_: &str, outcome| sender.send(outcome).unwrap();
+            let result = logins.verify("alice", None, password.into(), stored.clone(), report).now_or_never();
+            (result, Vec::from_iter(reports))
+        };
+        let turn = logins.checks.turn.acquire().await.unwrap();
+        assert_eq!(abandon("wrong"), (None, vec![Abandoned::Unchecked]));
+        drop(turn);
+        let (result, reports) = abandon("wrong");
+        assert_eq!(reports, Vec::from_iter(result.is_none().then_some(Abandoned::WrongPassword)));
+        assert_eq!(abandon("right").1, []);
+        assert_eq!(abandon("right"), (Some(true), Vec::new()), "the abandoned check has filled the cache");
     }
 
     #[tokio::test]

@@ -9,11 +9,13 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use http_body_util::BodyExt;
 use net::{Body, HttpConnection, HttpRequest, HttpResponse};
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How long a client may stall while it sends a body or receives a response.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A request's body, its decoded form, its Raft entry and the WAL batch.
 const BODY_COPIES: u64 = 4;
@@ -23,13 +25,13 @@ const BODY_COPIES: u64 = 4;
 pub struct Api {
     client_cert_auth: bool,
     state: v2api::State,
-    passwords: passwords::Bcrypt,
+    logins: passwords::SharedLogins,
 }
 
 impl Api {
     /// With `client_cert_auth`, the CN of a client certificate names a v2 user.
     pub fn new(client_cert_auth: bool) -> Self {
-        Self { client_cert_auth, state: v2api::State::default(), passwords: passwords::Bcrypt::new() }
+        Self { client_cert_auth, state: v2api::State::default(), logins: passwords::new_logins() }
     }
 }
 
@@ -75,10 +77,14 @@ pub async fn handle_within(
         body: body.as_deref().map_err(String::as_str),
         now: os::clock::wall_ns().cast_signed(),
     };
+    let passwords = &passwords::Bcrypt { logins: &api.logins, connection };
     let reply = loop {
-        let exchange =
-            v2api::Exchange { request: request(), backend, passwords: &api.passwords, state: &api.state };
-        let reply = exchange.respond().await;
+        let exchange = v2api::Exchange { request: request(), backend, passwords, state: &api.state };
+        let reply = tokio::select! {
+            biased;
+            reply = exchange.respond() => reply,
+            never = end_with_client_if_leaderless(connection, backend) => match never {},
+        };
         let bytes = reply.body.len() as u64;
         if !is_repeatable || memory.try_cover(bytes) != Err(Rejection::Memory) {
             memory.force(bytes);
@@ -110,6 +116,17 @@ pub async fn handle_within(
         response = response.header(name, value);
     }
     Ok(response.body(body).unwrap_or_else(|error| net::text_error(500, &error.to_string())))
+}
+
+/// etcd responds to a v2 client that has closed only its side, as `nc` does, and that looks like a hang-up. So a request ends
+/// with its client only once it waits for a leader, which might apply it after that client's next write.
+async fn end_with_client_if_leaderless(connection: &HttpConnection, backend: &dyn Backend) -> Infallible {
+    loop {
+        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+        if backend.status().leader == 0 {
+            connection.end_with_client();
+        }
+    }
 }
 
 /// A response body that counts against the budget until the connection has sent it.

@@ -1,101 +1,75 @@
-//! Runs bcrypt off the network threads, one password per CPU at a time.
-//!
-//! v2 clients send their password with every request, so a verified one is remembered as a keyed digest.
+//! The password checks of a v2 request, which queue and are cached like v3 logins.
 
-use aws_lc_rs::{hmac, rand::SystemRandom};
-use parking_lot::Mutex;
-use std::collections::HashMap;
-use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use net::HttpConnection;
+use shared::{Abandoned, LoginSettings, Logins};
+use std::pin::pin;
+use std::time::Duration;
 use v2api::{Passwords, Pending};
 
 /// etcd's cost for v2 users; `--bcrypt-cost` does not apply.
 const COST: u32 = 10;
-/// The most requests that wait for bcrypt.
-const QUEUE_MAX: usize = 1024;
-/// The most remembered passwords.
-const CACHE_MAX: usize = 10_000;
+/// How long a check may wait before a client that has closed its side counts as gone.
+const HALF_CLOSE_GRACE: Duration = Duration::from_secs(2);
 
-pub(crate) struct Bcrypt {
-    queue: Semaphore,
-    turn: Arc<Semaphore>,
-    /// `None` if the system has no entropy; nothing is remembered then.
-    key: Option<hmac::Key>,
-    /// The digest of the right password, by bcrypt hash.
-    verified: Mutex<HashMap<String, hmac::Tag>>,
+/// The queues and the cache of one member, or why there are none.
+pub(crate) type SharedLogins = Result<Logins, String>;
+
+pub(crate) fn new_logins() -> SharedLogins {
+    Ok(Logins::new(LoginSettings { cost: COST, ..LoginSettings::default() }, random_bytes()?))
 }
 
-impl std::fmt::Debug for Bcrypt {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Bcrypt").finish_non_exhaustive()
-    }
+fn random_bytes<const N: usize>() -> Result<[u8; N], String> {
+    let mut bytes = [0; N];
+    os::entropy::fill(&mut bytes).map_err(|error| format!("cannot read random bytes: {error}"))?;
+    Ok(bytes)
 }
 
-impl Bcrypt {
-    pub fn new() -> Self {
-        let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new()).ok();
-        Self {
-            queue: Semaphore::new(QUEUE_MAX),
-            turn: Arc::new(Semaphore::new(os::cpu_count())),
-            key,
-            verified: Mutex::default(),
-        }
-    }
-
-    async fn turn(&self) -> Result<OwnedSemaphorePermit, String> {
-        let _place =
-            self.queue.try_acquire().map_err(|_| "too many password checks are pending; retry later")?;
-        self.turn.clone().acquire_owned().await.map_err(|error| error.to_string())
-    }
+pub(crate) struct Bcrypt<'a> {
+    pub logins: &'a SharedLogins,
+    pub connection: &'a HttpConnection,
 }
 
-/// The turn lasts as long as the work, even if the client leaves, and is then returned.
-async fn run<T: Send + 'static>(
-    turn: OwnedSemaphorePermit,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<(T, OwnedSemaphorePermit), String> {
-    unwind::spawn_blocking(move || (work(), turn)).await.map_err(|error| error.to_string())
-}
-
-impl Passwords for Bcrypt {
+impl Passwords for Bcrypt<'_> {
     fn hash(&self, password: String) -> Pending<'_, Result<String, String>> {
         Box::pin(async move {
-            let mut salt = [0; 16];
-            os::entropy::fill(&mut salt).map_err(|error| format!("cannot generate a salt: {error}"))?;
-            let (hash, _turn) =
-                run(self.turn().await?, move || auth::hash(password.as_bytes(), COST, salt)).await?;
-            hash.map_err(|auth::TooLong| "bcrypt: password length exceeds 72 bytes".to_owned())
+            let hash = self.logins.as_ref()?.stored_form(password, random_bytes()?).await;
+            hash.map_err(|_too_long| "bcrypt: password length exceeds 72 bytes".to_owned())
         })
     }
 
     fn verify(&self, password: Vec<u8>, hash: String) -> Pending<'_, Result<bool, String>> {
+        self.verify_user(String::new(), password, hash)
+    }
+
+    fn verify_user(
+        &self,
+        user: String,
+        password: Vec<u8>,
+        hash: String,
+    ) -> Pending<'_, Result<bool, String>> {
         Box::pin(async move {
-            let digest = self.key.as_ref().map(|key| hmac::sign(key, &password));
-            let is_known = || {
-                self.verified
-                    .lock()
-                    .get(&hash)
-                    .zip(digest)
-                    .is_some_and(|(known, given)| known.as_ref() == given.as_ref())
-            };
-            if is_known() {
-                return Ok(true);
-            }
-            let turn = self.turn().await?;
-            // Another request may have verified it meanwhile.
-            if is_known() {
-                return Ok(true);
-            }
-            let stored = hash.clone();
-            let (is_right, _turn) = run(turn, move || auth::is_right(&password, stored.as_bytes())).await?;
-            if is_right {
-                let mut verified = self.verified.lock();
-                if verified.len() == CACHE_MAX {
-                    verified.clear();
+            let address = self.connection.peer.address.map(|address| address.ip());
+            let mut check =
+                pin!(self.logins.as_ref()?.verify(&user, address, password, hash.into(), log_failure));
+            let is_right = match tokio::time::timeout(HALF_CLOSE_GRACE, &mut check).await {
+                Ok(is_right) => is_right,
+                Err(_) => {
+                    self.connection.end_with_client();
+                    check.await
                 }
-                verified.extend(digest.map(|digest| (hash, digest)));
+            };
+            if !is_right {
+                log_failure(&user, Abandoned::WrongPassword);
             }
             Ok(is_right)
         })
+    }
+}
+
+fn log_failure(user: &str, outcome: Abandoned) {
+    if outcome == Abandoned::WrongPassword {
+        tracing::warn!("user-name" = user, "incorrect password");
+    } else {
+        tracing::warn!("user-name" = user, "client left before its password was checked");
     }
 }

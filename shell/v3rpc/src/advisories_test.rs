@@ -138,3 +138,21 @@ async fn the_peer_port_promotes_and_renews_only_for_permitted_users() {
         assert_eq!(response.body, expected, "{route:?}");
     }
 }
+
+#[tokio::test]
+async fn a_login_that_waits_for_bcrypt_keeps_no_auth_store() {
+    let mut harness = guarded().await;
+    let root = harness.user("root");
+    let add = AuthUserAddRequest { name: "bob".into(), password: "right".into(), ..Default::default() };
+    harness.run(user_add(add, root.clone())).await.unwrap();
+    let store = std::sync::Arc::downgrade(&root.view().unwrap().state.auth);
+    let (holders, mut waiting) = (store.strong_count(), Vec::new());
+    while waiting.len() < 20 {
+        let request = AuthenticateRequest { name: "bob".into(), password: "wrong".into() };
+        let mut login = Box::pin(auth::authenticate(request, harness.caller.clone()));
+        if login.as_mut().poll(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_pending() {
+            waiting.push(login);
+        }
+    }
+    assert_eq!(store.strong_count(), holders);
+}

@@ -56,11 +56,7 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         Event::HistoryHashed(took) => stats.history_hashes.observe(nanoseconds(took)),
         Event::InvalidToken if INVALID_TOKENS.admits() => tracing::warn!("invalid auth token"),
         Event::InvalidToken => {}
-        Event::WrongPassword(user) => {
-            tracing::info!("user-name" = user, "invalid password");
-            let error = "auth: authentication failed, invalid user ID or password";
-            tracing::warn!(user, error, "invalid authentication was requested");
-        }
+        Event::WrongPassword(user) => log_wrong_password(user),
         Event::LoginRejected(user, error) if REJECTED_LOGINS.admits() => {
             let user: String = user.chars().take(USER_CHARS_MAX).collect();
             tracing::warn!(user, error = &*error.message, "invalid authentication was requested");
@@ -68,6 +64,21 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         Event::LoginRejected(..) => {}
         Event::TransferStarted(to) => log_transfer_started(own, to),
         Event::TransferFinished(to, took) => log_transfer_finished(own, to, took),
+    }
+}
+
+fn log_wrong_password(user: &str) {
+    tracing::info!("user-name" = user, "invalid password");
+    let error = "auth: authentication failed, invalid user ID or password";
+    tracing::warn!(user, error, "invalid authentication was requested");
+}
+
+pub(crate) fn log_abandoned_login(user: &str, outcome: shared::Abandoned) {
+    static UNCHECKED_LOGINS: Sampler = Sampler::new();
+    if outcome == shared::Abandoned::WrongPassword {
+        log_wrong_password(user);
+    } else if UNCHECKED_LOGINS.admits() {
+        tracing::warn!(user, "client left before its password was checked");
     }
 }
 

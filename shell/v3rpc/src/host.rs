@@ -83,6 +83,14 @@ impl Host for Local {
         waiting
     }
 
+    fn withdraw(&self, id: RequestId) {
+        self.member().proposer.complete(node::Completion::Withdrawn(id));
+    }
+
+    fn is_connected(&self, peer: MemberId) -> bool {
+        self.member().stats.peers.iter().any(|(id, stats)| *id == peer && stats.is_active.get() > 0)
+    }
+
     fn transfer_leader(&self, to: MemberId) {
         self.member().proposer.push(ToNode::TransferLeader(to));
     }
@@ -189,7 +197,11 @@ impl Authenticator for Local {
         password: String,
         stored: Bytes,
     ) -> service::Result<bool> {
-        self.member().logins.is_right(user, address, password, stored).await
+        Ok(self
+            .member()
+            .logins
+            .verify(user, address, password.into_bytes(), stored, events::log_abandoned_login)
+            .await)
     }
 
     async fn hash_password(&self, password: String) -> service::Result<String> {

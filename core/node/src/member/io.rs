@@ -317,6 +317,11 @@ impl Timing {
     pub(crate) fn election_ns(&self) -> u64 {
         self.tick_ns.saturating_mul(self.election_ticks)
     }
+
+    /// Nanoseconds that a request may wait for a leader. Source: etcd's `ReqTimeout`.
+    pub(crate) fn request_timeout_ns(&self) -> u64 {
+        self.election_ns().saturating_mul(2).saturating_add(5_000_000_000)
+    }
 }
 
 impl Default for Timing {

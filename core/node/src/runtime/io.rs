@@ -96,6 +96,9 @@ pub enum Completion {
         /// [`crate::Features::raft_cache_bytes_max`].
         raft_cache_bytes_max: u64,
     },
+    /// The client of a proposal or membership change has left. If the request has reached no leader yet, it never will:
+    /// it could overwrite what that client writes next. This may arrive before the request itself.
+    Withdrawn(types::RequestId),
 }
 
 /// What a runtime reports for the server log.

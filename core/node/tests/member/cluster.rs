@@ -271,9 +271,12 @@ fn a_change_that_nobody_waits_for_any_more_is_not_made() {
     };
     let wishes = [pending(), pending()];
     one.run();
-    one.pass_to(4 * SECOND);
-    assert!(!wishes.iter().any(|id| one.refused.contains(id)));
     one.pass_to(6 * SECOND);
+    assert!(!wishes.iter().any(|id| one.refused.contains(id)));
+    one.member.withdraw(wishes[1]);
+    one.run();
+    assert_eq!(wishes.map(|id| one.refused.contains(&id)), [false, true]);
+    one.pass_to(8 * SECOND);
     assert!(wishes.iter().all(|id| one.refused.contains(id)));
 }
 
@@ -450,11 +453,49 @@ fn a_proposal_waits_for_a_leader() {
     };
     let old = propose(&mut one);
     one.pass_to(6 * SECOND);
+    assert!(!one.refused.contains(&old), "etcd's request timeout is 7 s");
+    one.pass_to(8 * SECOND);
     assert_eq!(one.refused.last(), Some(&old), "nobody waits for it any more");
     propose(&mut one);
     one.member.handle(Input::Message(Box::new(heartbeat())));
     one.run();
     assert_eq!(one.count(MessageType::MsgProp), 1);
+}
+
+#[test]
+fn a_withdrawn_proposal_reaches_no_leader() {
+    let mut one = One::boot();
+    let [parked, overtaken, undelivered, kept] = [(); 4].map(|()| one.member.request_ids().next_id());
+    let entry = |id: types::RequestId| {
+        let header = Some(RequestHeader { id: id.0, ..RequestHeader::default() });
+        bytes::Bytes::from(InternalRaftRequest { header, ..InternalRaftRequest::default() }.encode_to_vec())
+    };
+    let forwarded = |one: &mut One| {
+        one.run();
+        Vec::from_iter(one.sent.drain(..).filter(|message| message.r#type() == MessageType::MsgProp))
+    };
+    let data_of = |messages: &[Message]| {
+        Vec::from_iter(
+            messages.iter().flat_map(|message| &message.entries).flat_map(|entry| entry.data.clone()),
+        )
+    };
+    for id in [parked, undelivered, kept] {
+        one.member.handle(Input::Propose { id, data: entry(id) });
+    }
+    one.run();
+    one.member.withdraw(parked);
+    one.member.withdraw(overtaken);
+    one.member.handle(Input::Message(Box::new(heartbeat())));
+    one.member.handle(Input::Propose { id: overtaken, data: entry(overtaken) });
+    let lost = forwarded(&mut one);
+    assert_eq!(data_of(&lost), [entry(undelivered), entry(kept)]);
+    assert!(one.refused.contains(&parked) && one.refused.contains(&overtaken));
+
+    one.member.withdraw(undelivered);
+    one.run();
+    lost.into_iter().for_each(|message| one.member.handle(Input::Undelivered(Box::new(message))));
+    one.member.handle(Input::Message(Box::new(Message { from: member_id("m3").0, term: 3, ..heartbeat() })));
+    assert_eq!(data_of(&forwarded(&mut one)), [entry(kept)]);
 }
 
 #[test]

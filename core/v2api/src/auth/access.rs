@@ -52,7 +52,7 @@ impl Exchange<'_> {
         }
         let Some((name, password)) = basic_credentials(self.request.authorization) else { return Ok(None) };
         let Some(user) = self.user(&name, Read::Local).await? else { return Ok(None) };
-        let is_right = self.passwords.verify(password, user.password.clone()).await;
+        let is_right = self.passwords.verify_user(name, password, user.password.clone()).await;
         Ok(is_right.map_err(v2store::Error::internal)?.then_some(user))
     }
 }

@@ -30,6 +30,8 @@ pub enum Bug {
     ProgressSkipsRevocation,
     /// Memory is not returned when its client is gone.
     MemoryLeaks,
+    /// A write that waits for a leader is proposed after its client has left.
+    WriteOutlivesClient,
 }
 
 impl Bug {
@@ -43,6 +45,7 @@ impl Bug {
         Self::LeaderChangedForWrite,
         Self::ProgressSkipsRevocation,
         Self::MemoryLeaks,
+        Self::WriteOutlivesClient,
     ];
 
     /// Its name on the command line.
@@ -56,6 +59,7 @@ impl Bug {
             Self::LeaderChangedForWrite => "leader-changed-for-write",
             Self::ProgressSkipsRevocation => "progress-skips-revocation",
             Self::MemoryLeaks => "memory-leaks",
+            Self::WriteOutlivesClient => "write-outlives-client",
         }
     }
 }

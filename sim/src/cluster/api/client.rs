@@ -132,7 +132,9 @@ impl Client {
             }
             handler.await
         }));
-        let result = unless(served, give_up(host)).await.flatten();
+        let is_impatient =
+            phase == Phase::Chaos && method == "Put" && host.leader().is_none() && world.below(2) == 0;
+        let result = unless(served, give_up(host, is_impatient)).await.flatten();
         let rpc = world.rpcs.borrow_mut().remove(&task).expect("a task sends one RPC at a time");
         host.check_full_memory(&rpc, began, result.as_ref().and_then(|result| result.as_ref().err()));
         let error = match result {
@@ -191,7 +193,10 @@ fn path_of(method: &str) -> &'static str {
 }
 
 /// The client's deadline, or the keepalive of its transport.
-async fn give_up(host: &SimHost) {
+async fn give_up(host: &SimHost, is_impatient: bool) {
+    if is_impatient {
+        return host.sleep(Duration::from_millis(100)).await;
+    }
     for _ in 0..DEADLINE_SECONDS {
         host.sleep(Duration::from_secs(1)).await;
         if host.silent_until.get() > host.now() {

@@ -4,6 +4,7 @@ use super::host::SimHost;
 use super::world::Phase;
 use crate::cluster::{Cluster, Text};
 use crate::machine::Seen;
+use node::{Completion, Input};
 use std::rc::Rc;
 
 const APPLY_STEP_NS: u64 = 5_000_000;
@@ -83,11 +84,22 @@ impl Cluster {
             if node.is_stopping || node.is_gone {
                 host.serves_clients.set(false);
             }
+            if let Some(machine) = &mut node.machine {
+                host.note_leader(machine.member());
+                host.withdrawn.take().into_iter().for_each(|id| machine.complete(Completion::Withdrawn(id)));
+            }
             if let Some(machine) = node.machine.as_mut().filter(|_| node.paused_until <= self.now)
                 && !host.queue.borrow().is_empty()
             {
                 machine.pass_to(self.now);
-                host.queue.take().into_iter().for_each(|input| machine.tell(input));
+                for input in host.queue.take() {
+                    if let Input::Propose { id, .. } | Input::ProposeChange { id, .. } = input
+                        && machine.member().status().leader.is_none()
+                    {
+                        host.parked.borrow_mut().insert(id);
+                    }
+                    machine.tell(input);
+                }
                 self.poll(place)?;
             }
             // A step of a long entry takes CPU time, during which reads may pass it.

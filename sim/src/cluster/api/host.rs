@@ -45,6 +45,9 @@ pub struct SimHost {
     pub capabilities: service::v2::Capabilities,
     /// Inputs that the member has not taken yet.
     pub queue: RefCell<Vec<Input>>,
+    pub withdrawn: RefCell<Vec<RequestId>>,
+    /// Writes that the member has taken without a leader, and that have certainly not left it.
+    pub parked: RefCell<BTreeSet<RequestId>>,
     replies: RefCell<BTreeMap<RequestId, Option<Reply>>>,
     /// The tasks that wait for anything here.
     waiting: RefCell<BTreeSet<TaskId>>,
@@ -96,6 +99,8 @@ impl SimHost {
             v2: RefCell::new(member.applier().v2_shared().clone()),
             capabilities: service::v2::Capabilities::default(),
             queue: RefCell::default(),
+            withdrawn: RefCell::default(),
+            parked: RefCell::default(),
             replies: RefCell::default(),
             waiting: RefCell::default(),
             serves_clients: Cell::default(),
@@ -111,6 +116,7 @@ impl SimHost {
 
     /// Takes an output of its member.
     pub fn show(self: &Rc<Self>, seen: &Seen, member: &node::Member) {
+        self.note_leader(member);
         match seen {
             Seen::View(view) => self.publish(view, member),
             Seen::Replies(replies) => {
@@ -119,6 +125,12 @@ impl SimHost {
             Seen::ReadsReady(ids) => ids.iter().for_each(|id| self.complete(*id, Ok(Answer::default()))),
             Seen::Ready => self.serves_clients.set(true),
             Seen::Sent(_) | Seen::SentSnapshot(_) | Seen::OwnEntries { .. } => {}
+        }
+    }
+
+    pub fn note_leader(&self, member: &node::Member) {
+        if member.status().leader.is_some() {
+            self.parked.borrow_mut().clear();
         }
     }
 
@@ -188,6 +200,21 @@ impl SimHost {
     }
 }
 
+/// Records that a handler was dropped while its write waited for a leader.
+struct Awaited<'a> {
+    host: &'a SimHost,
+    id: RequestId,
+}
+
+impl Drop for Awaited<'_> {
+    fn drop(&mut self) {
+        if self.host.parked.borrow_mut().remove(&self.id) {
+            self.host.world.reach("abandoned write");
+            self.host.world.invariants.borrow_mut().abandoned.insert(self.id);
+        }
+    }
+}
+
 impl Clock for SimHost {
     fn now(&self) -> u64 {
         self.world.now()
@@ -251,9 +278,17 @@ impl Host for SimHost {
             Submission::Defragment => Input::Defragment(id),
         });
         self.replies.borrow_mut().insert(id, None);
+        let _awaited = Awaited { host: self, id };
         let reply = self.until(|| self.replies.borrow_mut().get_mut(&id)?.take()).await;
         self.replies.borrow_mut().remove(&id);
+        self.parked.borrow_mut().remove(&id);
         reply
+    }
+
+    fn withdraw(&self, id: RequestId) {
+        if self.world.bug != Some(Bug::WriteOutlivesClient) {
+            self.withdrawn.borrow_mut().push(id);
+        }
     }
 
     fn transfer_leader(&self, to: MemberId) {

@@ -24,6 +24,8 @@ pub struct Invariants {
     pub locks: BTreeSet<String>,
     /// Proposals whose client was invited to retry, with method and error.
     pub retryable: BTreeMap<RequestId, String>,
+    /// Writes whose client left while they waited for a leader.
+    pub abandoned: BTreeSet<RequestId>,
     /// The request in each entry that a leader has replicated.
     entries: BTreeMap<(LogIndex, Term), Option<RequestId>>,
 }
@@ -62,10 +64,14 @@ impl Invariants {
         }
     }
 
-    /// A retryable error means that the write is never committed (contract C26).
+    /// A write is never committed after a retryable error, or if it was abandoned before it left the member (contract C26).
     pub fn verify_retryable(&self, checker: &Checker) -> Result<(), String> {
         let mut committed =
             self.entries.iter().filter(|((index, term), _)| checker.is_committed(*index, *term));
+        let is_abandoned = |id: &Option<RequestId>| id.is_some_and(|id| self.abandoned.contains(&id));
+        if let Some(((index, _), _)) = committed.clone().find(|(_, id)| is_abandoned(id)) {
+            return Err(format!("entry {index} was proposed after its client had left"));
+        }
         match committed.find_map(|((index, _), id)| Some((index, self.retryable.get(id.as_ref()?)?))) {
             Some((index, what)) => {
                 Err(format!("{what}, which is retryable, but was committed as entry {index}"))

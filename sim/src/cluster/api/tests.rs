@@ -6,7 +6,8 @@ use crate::sweep::assert_occurred;
 use api::error;
 
 const SEEDS: u64 = 30;
-const SITUATIONS: [&str; 23] = [
+const SITUATIONS: [&str; 24] = [
+    "abandoned write",
     "changed memory limit",
     "lock herd",
     "large request among small ones",
@@ -76,6 +77,7 @@ fn planted_bugs_are_found_by_their_symptom() {
             Bug::LeaderChangedForWrite => "which is retryable, but was committed",
             Bug::ProgressSkipsRevocation => "after its permission was revoked",
             Bug::MemoryLeaks => "still holds",
+            Bug::WriteOutlivesClient => "after its client had left",
         };
         // These seeds are clean without the bug, as the first test shows.
         let is_found = (1..=SEEDS).any(|seed| run(seed, Some(bug)).is_err_and(|what| what.contains(symptom)));

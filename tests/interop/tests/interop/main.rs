@@ -61,6 +61,7 @@ mod restore_tools;
 mod returns;
 mod scrub;
 mod session;
+mod sloppy_clients;
 mod snapshot_get;
 mod snapshots;
 mod soak;

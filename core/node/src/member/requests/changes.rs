@@ -3,7 +3,7 @@
 use crate::member::event::Event;
 use crate::member::io::Failure;
 use crate::member::replica::Replica;
-use crate::member::requests::proposals::AGE_NS_MAX;
+use crate::member::requests::proposals::Proposals;
 use apply::Refusal;
 use membership::{Change, Connections, StrictRefusal};
 use raft::Role;
@@ -45,16 +45,17 @@ impl ConfChanges {
     }
 
     /// Proposes the next change once the previous one is applied, so that it is validated against the resulting membership.
-    pub fn propose_changes(&mut self, replica: &mut Replica, now: u64) {
-        // Drop changes whose clients have timed out, and no longer expect them to take effect.
-        for pending in &mut self.queue {
-            pending.since.get_or_insert(now);
-        }
-        let is_old =
-            |pending: &mut PendingConfChange| pending.since.is_some_and(|since| since + AGE_NS_MAX <= now);
-        while let Some(PendingConfChange { id, .. }) = self.queue.pop_front_if(is_old) {
-            replica.outbox.fail(id, Failure::NoLeader);
-        }
+    pub fn propose_changes(&mut self, replica: &mut Replica, proposals: &Proposals, now: u64) {
+        // Drop changes whose clients have left or timed out, and no longer expect them to take effect.
+        let age_max = replica.settings.timing.request_timeout_ns();
+        self.queue.retain_mut(|pending| {
+            let is_old = pending.since.get_or_insert(now).saturating_add(age_max) <= now;
+            let is_dropped = is_old || proposals.is_withdrawn(pending.id);
+            if is_dropped {
+                replica.outbox.fail(pending.id, Failure::NoLeader);
+            }
+            !is_dropped
+        });
         // Without a leader they wait for one, as in etcd.
         while replica.raft.status().leader.is_some()
             && replica.raft.takes_conf_change()

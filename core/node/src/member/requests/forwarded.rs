@@ -2,9 +2,6 @@
 
 use crate::member::io::Failure;
 use crate::member::replica::Replica;
-use bytes::Bytes;
-use prost::Message as _;
-use proto::etcdserverpb::InternalRaftRequest;
 use raft::Role;
 use std::collections::VecDeque;
 use types::{RequestId, Term};
@@ -33,13 +30,8 @@ impl Forwarded {
     }
 
     /// Forgets a proposal that has not reached the leader, and will go to the next.
-    pub fn came_back(&mut self, data: &Bytes) {
-        if self.proposals.is_empty() {
-            return;
-        }
-        let header = InternalRaftRequest::decode(data.clone()).ok().and_then(|request| request.header);
-        let is_it = |(_, id): &(Term, RequestId)| header.as_ref().is_some_and(|header| header.id == id.0);
-        if let Some(position) = self.proposals.iter().rposition(is_it) {
+    pub fn came_back(&mut self, id: RequestId) {
+        if let Some(position) = self.proposals.iter().rposition(|(_, forwarded)| *forwarded == id) {
             self.proposals.remove(position);
         }
     }

@@ -1,17 +1,22 @@
-//! Clients' proposals on their way into Raft. Without a leader they are parked until there is one, as in etcd.
+//! Clients' proposals on their way into Raft. Without a leader they are parked until there is one or their client
+//! leaves, as in etcd.
 
 use crate::member::io::Failure;
 use crate::member::replica::Replica;
 use crate::member::requests::forwarded::Forwarded;
 use bytes::Bytes;
+use prost::Message as _;
+use proto::etcdserverpb::RequestHeader;
 use proto::raftpb::{EntryType, Message};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use types::{MemberId, RequestId};
 
 /// The limit on the total size of parked proposals.
 const BYTES_MAX: usize = 64 << 20;
-/// Nanoseconds after which a parked proposal is dropped: its client has timed out, and no longer expects it to take effect.
-pub(crate) const AGE_NS_MAX: u64 = 5_000_000_000;
+/// Nanoseconds after which the parked proposal of a peer is dropped, since only that peer knows whether its client waits.
+const AGE_NS_MAX: u64 = 5_000_000_000;
+/// Withdrawn requests that are remembered, which is more than the transport can return.
+const WITHDRAWN_MAX: usize = 10_000;
 /// Nanoseconds until a leader that could not be reached is tried again.
 const RETRY_NS: u64 = 100_000_000;
 
@@ -23,21 +28,37 @@ pub(crate) struct Proposals {
     /// A forwarded membership change that waits for the previous one to reach this WAL, and since when.
     next_change: Option<(Message, Option<u64>)>,
     pub forwarded: Forwarded,
+    /// Requests whose client has left. Their proposal may be parked, on its way here, or about to return undelivered.
+    withdrawn: BTreeSet<RequestId>,
+}
+
+/// The fields of an entry that hold its request ID: the first in a v2 request, the second in a v3 request.
+#[derive(prost::Message)]
+struct EntryIds {
+    #[prost(uint64, tag = "1")]
+    id: u64,
+    #[prost(message, optional, tag = "100")]
+    header: Option<RequestHeader>,
+}
+
+fn request_of(data: &Bytes) -> RequestId {
+    let EntryIds { id, header } = EntryIds::decode(data.clone()).unwrap_or_default();
+    RequestId(header.map_or(id, |header| header.id))
 }
 
 #[derive(Debug)]
 struct Proposal {
-    /// The request to reply to; none for a proposal that came back undelivered.
-    id: Option<RequestId>,
+    id: RequestId,
     data: Bytes,
     /// When `propose_parked` first saw it; its timeout starts then.
     since: Option<u64>,
-    /// The leader that it has not reached, and when to try that one again.
+    /// The leader that it has not reached, and when to try that one again. Such a proposal may be a peer's, and gets no
+    /// reply.
     lost_to: Option<(MemberId, u64)>,
 }
 
 impl Proposals {
-    fn push(&mut self, id: Option<RequestId>, data: Bytes, lost_to: Option<MemberId>) -> bool {
+    fn push(&mut self, id: RequestId, data: Bytes, lost_to: Option<MemberId>) -> bool {
         if self.bytes + data.len() > BYTES_MAX {
             return false;
         }
@@ -47,8 +68,27 @@ impl Proposals {
         true
     }
 
+    /// See [`crate::Completion::Withdrawn`].
+    pub fn withdraw(&mut self, id: RequestId) {
+        self.withdrawn.insert(id);
+    }
+
+    pub fn is_withdrawn(&self, id: RequestId) -> bool {
+        self.withdrawn.contains(&id)
+    }
+
+    /// Bounds the memory of withdrawals, once all waiting requests were compared with them.
+    pub fn forget_old_withdrawals(&mut self) {
+        while self.withdrawn.len() > WITHDRAWN_MAX {
+            self.withdrawn.pop_first();
+        }
+    }
+
     /// Takes the proposal of a local client.
     pub fn propose(&mut self, replica: &mut Replica, id: RequestId, data: Bytes) {
+        if self.is_withdrawn(id) {
+            return replica.outbox.fail(id, Failure::NoLeader);
+        }
         let data = match replica.apply.applier().admit(data) {
             Ok(data) => data,
             Err(refusal) => return replica.outbox.fail(id, Failure::Refused(refusal)),
@@ -56,7 +96,7 @@ impl Proposals {
         match replica.may_propose().and_then(|()| replica.propose_data(data.clone())) {
             Ok(()) => self.forwarded.remember(replica, id),
             Err(failure) => {
-                if failure != Failure::NoLeader || !self.push(Some(id), data, None) {
+                if failure != Failure::NoLeader || !self.push(id, data, None) {
                     replica.outbox.fail(id, failure);
                 }
             }
@@ -94,9 +134,10 @@ impl Proposals {
     pub fn park_undelivered(&mut self, message: Message) {
         let normal = message.entries.into_iter().filter(|entry| entry.r#type() == EntryType::EntryNormal);
         for data in normal.filter_map(|entry| entry.data) {
-            self.forwarded.came_back(&data);
+            let id = request_of(&data);
+            self.forwarded.came_back(id);
             // If the queue is full the proposal is dropped, like any lost message.
-            self.push(None, data, Some(MemberId(message.to)));
+            self.push(id, data, Some(MemberId(message.to)));
         }
     }
 
@@ -116,7 +157,9 @@ impl Proposals {
         let has_nobody = ends && leader.is_none_or(|leader| leader == replica.settings.own);
         for mut proposal in std::mem::take(&mut self.queue) {
             let since = *proposal.since.get_or_insert(now);
-            if !ends && let Some((lost_to, again_at)) = &mut proposal.lost_to {
+            let (is_local, is_withdrawn) = (proposal.lost_to.is_none(), self.is_withdrawn(proposal.id));
+            let may_wait = !ends && !is_withdrawn;
+            if may_wait && let Some((lost_to, again_at)) = &mut proposal.lost_to {
                 if *again_at == 0 {
                     *again_at = now + RETRY_NS;
                 }
@@ -125,17 +168,23 @@ impl Proposals {
                     continue;
                 }
             }
-            let outcome =
-                if has_nobody { Err(Failure::Stopped) } else { replica.propose_data(proposal.data.clone()) };
-            if !ends && outcome == Err(Failure::NoLeader) && since + AGE_NS_MAX > now {
+            let outcome = if has_nobody {
+                Err(Failure::Stopped)
+            } else if is_withdrawn {
+                Err(Failure::NoLeader)
+            } else {
+                replica.propose_data(proposal.data.clone())
+            };
+            let age_max = if is_local { replica.settings.timing.request_timeout_ns() } else { AGE_NS_MAX };
+            if may_wait && outcome == Err(Failure::NoLeader) && since.saturating_add(age_max) > now {
                 self.queue.push_back(proposal);
                 continue;
             }
             self.bytes -= proposal.data.len();
-            match (outcome, proposal.id) {
-                (Ok(()), Some(id)) => self.forwarded.remember(replica, id),
-                (Err(failure), Some(id)) => replica.outbox.fail(id, failure),
-                (_, None) => {}
+            match outcome {
+                _ if !is_local => {}
+                Ok(()) => self.forwarded.remember(replica, proposal.id),
+                Err(failure) => replica.outbox.fail(proposal.id, failure),
             }
         }
     }
