@@ -125,9 +125,9 @@ impl Clients {
         Self { budget: Arc::new(MemoryBudget::new(self.budget.bytes()).with_larger_intake()), ..self }
     }
 
-    /// The default of `--max-leases` for a budget: leases then take about a quarter as much again.
+    /// The default of `--max-leases` for a budget: about as many as Go etcd, at 800 bytes each, holds in twice that memory.
     pub fn default_leases_max(budget_bytes: u64) -> u64 {
-        (budget_bytes >> 10).max(LEASES_MAX_MIN)
+        (budget_bytes / BUDGET_BYTES_PER_LEASE).max(LEASES_MAX_MIN)
     }
 
     /// Changes the limit on leases; `None` is no limit. Those that exist stay.
@@ -343,6 +343,7 @@ impl Client {
 
 /// Clients without a connection are forgotten once the table has this many entries.
 const IDLE_CLIENTS_MAX: usize = 1024;
+const BUDGET_BYTES_PER_LEASE: u64 = 384;
 /// The default of `--max-leases` for small budgets.
 const LEASES_MAX_MIN: u64 = 250_000;
 

@@ -61,7 +61,7 @@ fn a_member_and_a_proxy_follow_their_memory_limit() {
     for mib in [1024_u64, 256] {
         set_limit(&(mib << 20).to_string());
         let budget = format!("\"memory-budget-bytes\":{}", mib << 19);
-        member.wait_for(&format!("{budget},\"max-leases\":{}", (mib << 9).max(250_000)));
+        member.wait_for(&format!("{budget},\"max-leases\":{}", (mib << 19) / 384));
         proxy.wait_for(&budget);
         put(&place.endpoint()).expect_success();
     }

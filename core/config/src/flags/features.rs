@@ -349,7 +349,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "max-leases",
         Kind::Int,
         "0",
-        "Leases in the cluster at which this member rejects grants; 0 means one per KiB of the memory budget but at least 250,000, a negative value no limit.",
+        "Leases in the cluster at which this member rejects grants; 0 means one per 384 bytes of the memory budget but at least 250,000, a negative value no limit.",
     ),
     Flag::new(
         Section::Own,
