@@ -4,6 +4,7 @@ pub(crate) mod copy;
 pub(crate) mod discovery;
 pub(crate) mod fence;
 pub(crate) mod joining;
+pub(crate) mod locked;
 mod others;
 pub(crate) mod rejoin;
 mod rejoin_client;

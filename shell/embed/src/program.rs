@@ -1,18 +1,19 @@
 //! The `etcd` program: flags, logging, startup, signals and shutdown. `main` calls [`run`] and does nothing else.
 
+use crate::bootstrap::locked::start_when_unlocked;
 use crate::bootstrap::rejoin::is_of_removed_member;
 use crate::bootstrap::removal;
 use crate::configure::data_dir;
 use crate::configure::from_config::options;
 use crate::fail_points;
-use crate::running::{Ended, Running, StartError, start};
+use crate::running::{Ended, Running, StartError};
 use crate::v2_proxy;
 use config::{Action, Build, Config, Field, Notice};
 use log::{Log, Value};
 use os::signals::{Signal, Signals};
 use std::io::{Read as _, Write as _};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Runs the program with `args` (without its name) and the variables of its environment; returns the exit code.
 pub fn run(args: &[String], env: &[(String, String)], build: Build) -> i32 {
@@ -215,7 +216,7 @@ fn begin(
     }
     options.site.compiler = build.compiler;
     options.extensions.settings.waits_for_peers = true;
-    let running = match start(options) {
+    let running = match start_when_unlocked(&options) {
         Ok(running) => Arc::new(running),
         Err(error) if v2_proxy::is_fallback(config, &error) => {
             tracing::warn!("discovery cluster is full, falling back to proxy");
@@ -331,11 +332,7 @@ static RUNNING: OnceLock<Arc<Running>> = OnceLock::new();
 /// The signal that stops the program.
 static STOP_SIGNAL: OnceLock<Signal> = OnceLock::new();
 
-/// Signals within this time of the first count as duplicates: `timeout` and service managers signal the process and then its group.
-const SAME_SIGNAL: Duration = Duration::from_secs(1);
-
-/// Starts the thread that waits for signals. The first one shuts the member down gracefully. A later one makes the process exit
-/// at once, whereas Go etcd ignores it (docs/compat.md).
+/// Starts the thread that waits for a signal, and shuts the member down gracefully. As in Go etcd, later signals are ignored.
 fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -> std::io::Result<()> {
     let config = config.clone();
     let watch = move || {
@@ -351,15 +348,6 @@ fn watch_signals(signals: Signals, config: &Config, log: Log, grace: Duration) -
         let stopping = unwind::spawn_thread("stop", move || running.shut_down(grace));
         if stopping.is_err() {
             os::signals::end_by(first)
-        }
-        let first_at = Instant::now();
-        while let Ok(second) = signals.wait() {
-            if first_at.elapsed() < SAME_SIGNAL {
-                continue;
-            }
-            tracing::warn!(signal = second.name(), "received a second signal; exiting immediately");
-            log.flush();
-            os::signals::end_by(second)
         }
     };
     unwind::spawn_thread("signals", watch).map(drop)

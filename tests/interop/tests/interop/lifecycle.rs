@@ -76,9 +76,9 @@ fn a_signal_stops_the_server_in_order_and_ends_it() {
     }
 }
 
-/// etcd ignores it and waits for calls in flight, here a client that never ends its request.
+/// The shutdown waits for RPCs in flight, here a client that never ends its request.
 #[test]
-fn a_second_signal_ends_it_at_once() {
+fn a_repeated_signal_does_not_cut_the_shutdown_short() {
     let Some(_) = Programs::find(&["etcd"]) else { return };
     let place = Place::new("second");
     let mut server = place.start(&ours("etcd"), &[]);
@@ -97,14 +97,13 @@ fn a_second_signal_ends_it_at_once() {
     client.read_exact(&mut first).expect("the server answers with its settings");
     server.signal(Signal::TERM);
     server.wait_for("received signal; shutting down");
-    // At once it is the same wish, as when a process and its group are signalled.
+    // As `while kill $pid; do sleep 1; done` does.
+    std::thread::sleep(Duration::from_millis(1100));
     server.signal(Signal::TERM);
-    std::thread::sleep(Duration::from_millis(1100)); // what makes it another wish is the time
-    assert!(!server.log().contains("second signal"), "{}", server.log());
-    server.signal(Signal::TERM);
+    drop(client);
     let status = server.wait();
     assert_eq!(status.signal(), Some(15), "{status}");
-    assert!(server.log().contains("second signal"), "{}", server.log());
+    assert!(server.log().contains("closed etcd server"), "{}", server.log());
 }
 
 #[test]

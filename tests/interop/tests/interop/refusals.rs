@@ -1,6 +1,6 @@
 //! What cannot be served is refused: one line that says which and why, status 1, nothing touched.
 
-use interop::{Outcome, Place, Programs, contents, ours, skip};
+use interop::{Outcome, Place, Programs, Server, contents, ours, skip};
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -42,15 +42,19 @@ fn check_untouched(programs: &Programs, place: &Place, reason: &str) {
 }
 
 #[test]
-fn a_directory_in_use_is_refused() {
+fn a_directory_in_use_is_waited_for_unless_the_port_is_in_use_too() {
     let Some(programs) = Programs::find(&["etcd", "etcd-3.7"]) else { return };
     let place = Place::new("in-use");
     let elsewhere = Place::new("in-use-elsewhere");
     for program in [programs.path("etcd-3.7"), ours("etcd")] {
         let server = place.start(&program, &[]);
         let command = elsewhere.command_on(&ours("etcd"), &place.data(), &[]);
-        check_refused(&programs, command, &["in use by another process"]);
+        check_refused(&programs, place.command(&ours("etcd"), &[]), &["address already in use"]);
+        let mut successor = Server::spawn(command, elsewhere.path());
+        successor.wait_for("db file is flocked by another process");
         server.stop();
+        successor.wait_for("ready to serve client requests");
+        successor.stop();
     }
 }
 
@@ -113,7 +117,7 @@ fn a_full_disk_is_refused_and_a_disk_that_fills_up_stops_the_member_without_loss
 
     assert!(mounted("80m"));
     let _unmount = Unmount(&mount);
-    let mut server = interop::Server::start(place.command_on(&ours("etcd"), &data, &[]), place.path());
+    let mut server = Server::start(place.command_on(&ours("etcd"), &data, &[]), place.path());
     let endpoint = format!("--endpoints={}", place.endpoint());
     let value = "v".repeat(1 << 20);
     let mut acknowledged = 0;
@@ -132,7 +136,7 @@ fn a_full_disk_is_refused_and_a_disk_that_fills_up_stops_the_member_without_loss
     // More room: everything acknowledged is there.
     let remount = ["-o", "remount,size=400m"];
     assert!(Command::new("mount").args(remount).arg(&mount).status().is_ok_and(|status| status.success()));
-    let server = interop::Server::start(place.command_on(&ours("etcd"), &data, &[]), place.path());
+    let server = Server::start(place.command_on(&ours("etcd"), &data, &[]), place.path());
     let outcome = programs.run("etcdctl-3.7", &[&endpoint, "get", "k", "--prefix", "--keys-only"]);
     let keys = outcome.expect_success();
     for number in 0..acknowledged {

@@ -1,0 +1,38 @@
+//! Waiting for another process to release the data directory, as when a supervisor starts a member before the old one has exited.
+
+use crate::running::{Running, start};
+use crate::{Options, StartError};
+use node::BootError;
+use std::fs::{File, TryLockError};
+use std::path::Path;
+use std::time::Duration;
+
+/// As [`start`], but waits while the backend is locked. As in Go etcd, an address that is in use still fails at once.
+pub(crate) fn start_when_unlocked(options: &Options) -> Result<Running, StartError> {
+    let backend = options.boot.data_dir.join("member/snap/db");
+    let mut wal_retries = 0..WAL_RETRIES_MAX;
+    loop {
+        match start(options.clone()) {
+            Err(StartError::Boot(BootError::InUse(_))) => {
+                tracing::info!(path = %backend.display(), "db file is flocked by another process, or taking too long");
+            }
+            Err(StartError::Boot(BootError::Log(wal::Error::InUse { .. })))
+                if wal_retries.next().is_some() => {}
+            outcome => return outcome,
+        }
+        std::thread::sleep(POLL_INTERVAL);
+        while is_locked(&backend) {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+/// The next start reports any other error.
+fn is_locked(path: &Path) -> bool {
+    let file = File::options().write(true).open(path);
+    file.is_ok_and(|file| matches!(file.try_lock(), Err(TryLockError::WouldBlock)))
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A member that shuts down releases its WAL shortly after its backend. A lock that lasts is another member's.
+const WAL_RETRIES_MAX: usize = 10;
