@@ -20,6 +20,7 @@ mod queue;
 mod rate;
 mod reservation;
 mod shared;
+mod socket;
 mod write_window;
 
 pub use account::{Account, Charge};
@@ -32,6 +33,7 @@ pub use pool::{BUDGET_BYTES_MIN, MemoryBudget};
 pub use rate::{RateLimits, RateLimitsError};
 pub use reservation::{Hold, Incoming, Reservation};
 pub use shared::{SharedHold, SharedMemory};
+pub use socket::{BlockedOutput, SocketCharge};
 pub use write_window::QueuedWrite;
 
 /// Why a request is not admitted. Nothing of it has been proposed.

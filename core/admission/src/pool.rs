@@ -25,6 +25,10 @@ pub struct MemoryBudget {
     pub(crate) intake: Pool,
     /// The part of `work` that is [`crate::SharedMemory`].
     pub(crate) shared: AtomicU64,
+    /// The part of `work` that is [`crate::BlockedOutput`].
+    pub(crate) blocked: AtomicU64,
+    /// The part of `intake` that is [`crate::SocketCharge`].
+    pub(crate) sockets: AtomicU64,
     pub(crate) queue: Queue,
     peak: AtomicU64,
     is_memory_full: AtomicBool,
@@ -101,6 +105,8 @@ impl MemoryBudget {
             work: Pool::new(bytes.map_or(UNLIMITED, |bytes| bytes / 4 * 3)),
             intake: Pool::new(bytes.unwrap_or(UNLIMITED)),
             shared: AtomicU64::new(0),
+            blocked: AtomicU64::new(0),
+            sockets: AtomicU64::new(0),
             queue: Queue::default(),
             peak: AtomicU64::new(0),
             is_memory_full: AtomicBool::new(false),
@@ -142,6 +148,16 @@ impl MemoryBudget {
         self.intake.used()
     }
 
+    /// The part of the intake that is in the kernel's socket buffers, and so not in the process's anonymous memory.
+    pub fn socket_bytes(&self) -> u64 {
+        self.sockets.load(Relaxed)
+    }
+
+    /// Whether socket buffers take an eighth of the budget, so that no further output may queue up in them.
+    pub fn are_sockets_full(&self) -> bool {
+        self.socket_bytes() >= self.work.capacity() / 6
+    }
+
     /// What requests and responses may hold at present; less than usual if the process is short of memory.
     pub fn capacity_bytes(&self) -> u64 {
         self.work.capacity()
@@ -168,7 +184,8 @@ impl MemoryBudget {
         if !self.is_limited {
             return false;
         }
-        // The last eighth is for the kernel's socket buffers and the pages of the database that are being read.
+        // The last eighth is for the kernel's other memory and the pages of the database that are being read.
+        let used_bytes = used_bytes.saturating_add(self.socket_bytes());
         let room = (memory_bytes - memory_bytes / 8).saturating_sub(used_bytes);
         let is_short = self.work.resize(room / 4 * 3, WORK_BYTES_MIN)
             | self.intake.resize(room.saturating_sub(WORK_BYTES_MIN / 2), INTAKE_BYTES_MIN);
@@ -178,7 +195,7 @@ impl MemoryBudget {
 
     /// Decides [`MemoryBudget::is_memory_full`] for a process that uses `used_bytes` of `memory_bytes`, and returns it.
     pub fn check_stored(&self, memory_bytes: u64, used_bytes: u64) -> bool {
-        let stored = used_bytes.saturating_sub(self.used_bytes());
+        let stored = used_bytes.saturating_sub(self.used_bytes().saturating_sub(self.socket_bytes()));
         let is_full = self.is_limited && stored > memory_bytes / 4 * 3;
         self.is_memory_full.store(is_full, Relaxed);
         is_full

@@ -591,6 +591,11 @@ fn serve_monitoring(net: &NetPool, listeners: Vec<Listener>, site: &Arc<Site>) -
     net.serve(listeners, http_only(), move |_| {
         let (local, site) = (local(), site.clone());
         let mut services = Services::new();
+        let member = local.member().clone();
+        services.charge_sockets_to(move |peer| {
+            let origin = admission::Origin { address: peer.address, ..admission::Origin::default() };
+            member.overload.clients.open(origin, member.now())
+        });
         services.http(move |request, _| etcdhttp::handle_monitoring(request, local.clone(), site.clone()));
         services
     })?;

@@ -60,6 +60,11 @@ impl Accounts {
         &self.anonymous
     }
 
+    /// The account of the last user who has sent a token, or else the anonymous one.
+    pub fn latest(&self) -> Rc<Account> {
+        self.last.borrow().as_ref().map_or(&self.anonymous, |(_, account)| account).clone()
+    }
+
     /// The account of the user whose valid token is in `headers`.
     pub fn of_user(&self, headers: &HeaderMap) -> Option<Rc<Account>> {
         let admission = self.admission.as_ref()?;

@@ -5,12 +5,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admission::Reservation;
-use net::{Connection, ConnectionLimit, Drain, Peer, Version};
+use admission::{Account, Reservation};
+use net::{Connection, ConnectionLimit, Drain, HttpRequest, HttpResponse, LocalFuture, Peer, Version};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::accounts::Accounts;
 use crate::activity::Activity;
+use crate::eviction::READ_GRACE;
 use crate::http_connection::HttpConnection;
 use crate::http_streams::HttpStreams;
 use crate::http2;
@@ -102,23 +103,62 @@ fn has_room(services: &Services, peer: &Rc<Peer>, limit: Option<&ConnectionLimit
     has_memory && !limit.is_some_and(ConnectionLimit::is_nearly_reached)
 }
 
-/// Serves `connection` if the listener offers its protocol.
+/// What HTTP and TLS buffer in front of a full socket.
+fn blocked_bytes(peer: &Peer) -> u64 {
+    if peer.is_encrypted { 256 << 10 } else { 192 << 10 }
+}
+
+/// Serves `connection` within its client's share of the memory budget.
 pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits: &Limits) {
-    let Connection { io, version, negotiated_h2, peer, follower, counters, limit, .. } = connection;
-    let mut _memory = None;
-    if let Some(admission) = &services.admission {
-        let account = admission.open(&peer, None, false);
-        if let Err(rejection) = _memory.insert(Reservation::intake(&account)).try_add(connection_bytes(&peer))
-        {
-            admission.reject(&account, rejection);
-            return;
-        }
+    let (peer, buffers) = (connection.peer.clone(), connection.buffers.clone());
+    let is_translated = matches!(connection.version, Version::Http1(_));
+    let accounts = Accounts::new(services.admission.clone(), peer.clone(), is_translated);
+    let mut memory = Reservation::intake(accounts.anonymous());
+    let socket_account = services.socket_account.as_ref().map(|open| open(&peer));
+    let account = || socket_account.clone().unwrap_or_else(|| accounts.latest());
+    let mut outcome = memory.try_add(connection_bytes(&peer));
+    if outcome.is_ok() {
+        let serving = Box::pin(serve_protocol(connection, services, limits, accounts.clone(), account()));
+        outcome = buffers.charge_during(account, blocked_bytes(&peer), serving).await;
     }
+    if let Err(rejection) = outcome {
+        accounts.reject(accounts.anonymous(), rejection);
+    }
+}
+
+/// The metrics page is the one large response that reserves no memory, so that an overloaded member can be scraped. Once
+/// unread responses have filled the sockets, it waits and yields like any read.
+async fn scrape_within_budget(
+    request: HttpRequest,
+    http: Rc<HttpConnection>,
+    services: Rc<Services>,
+    account: Rc<Account>,
+) -> HttpResponse {
+    let mut memory = Reservation::new(&account);
+    let _fits_any_budget = memory.wait_for(blocked_bytes(&http.peer)).await;
+    http.yield_when_stalled(&account, READ_GRACE);
+    let response = services.answer_http(request, http).await;
+    // Released after the first write, by when a blocked socket is charged.
+    unwind::spawn_local(async move { drop(memory) });
+    response
+}
+
+/// Serves `connection` if the listener offers its protocol.
+async fn serve_protocol(
+    connection: Connection,
+    services: Rc<Services>,
+    limits: &Limits,
+    accounts: Rc<Accounts>,
+    socket_account: Rc<Account>,
+) {
+    let Connection { io, version, negotiated_h2, peer, follower, counters, limit, .. } = connection;
     let connect = {
         let (services, limits, peer) = (services.clone(), limits.clone(), peer.clone());
         let (drain, counters) = (follower.drain(), counters.clone());
         let (admission, client) = (services.admission.clone(), peer.clone());
-        let accounts = LazyCell::new(move || Accounts::new(admission, client, true));
+        let translated = accounts.anonymous().is_translated().then(|| accounts.clone());
+        let accounts =
+            LazyCell::new(move || translated.unwrap_or_else(|| Accounts::new(admission, client, true)));
         move || {
             HttpConnection::new(
                 services.clone(),
@@ -130,9 +170,7 @@ pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits
             )
         }
     };
-    let admission = services.admission.clone();
-    let activity =
-        || Activity::with_accounts(limits, counters, Accounts::new(admission, peer.clone(), false));
+    let activity = || Activity::with_accounts(limits, counters, accounts);
     // Boxed, so that a connection takes only the memory of its own protocol.
     match (version, limits.protocols) {
         (Version::Http2, protocols) if negotiated_h2 => {
@@ -148,7 +186,18 @@ pub(crate) async fn serve(connection: Connection, services: Rc<Services>, limits
                 let (services, peer) = (services.clone(), peer.clone());
                 http.keep_idle_while(move || has_room(&services, &peer, limit.as_ref()));
             }
-            let handler = |request| services.answer_http(request, http.clone());
+            let handler = |request: HttpRequest| -> LocalFuture<HttpResponse> {
+                if request.uri().path() == "/metrics" && socket_account.budget().are_sockets_full() {
+                    Box::pin(scrape_within_budget(
+                        request,
+                        http.clone(),
+                        services.clone(),
+                        socket_account.clone(),
+                    ))
+                } else {
+                    services.answer_http(request, http.clone())
+                }
+            };
             Box::pin(net::serve_http1(io, first, &http, limits.read_header_timeout, follower, handler)).await;
         }
         (version, _) => {

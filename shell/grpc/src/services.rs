@@ -32,7 +32,10 @@ pub struct Services {
     begin_span: Option<BeginSpan>,
     http: HttpHandler,
     pub(crate) admission: Option<Rc<dyn Admission>>,
+    pub(crate) socket_account: Option<OpenAccount>,
 }
+
+type OpenAccount = Box<dyn Fn(&Peer) -> Rc<Account>>;
 
 impl Services {
     /// No methods, and an HTTP handler that responds 404.
@@ -46,6 +49,7 @@ impl Services {
             begin_span: None,
             http,
             admission: None,
+            socket_account: None,
         }
     }
 
@@ -63,6 +67,12 @@ impl Services {
     /// Subjects every RPC to `admission`.
     pub fn admit_with(&mut self, admission: Rc<dyn Admission>) {
         self.admission = Some(admission);
+    }
+
+    /// Charges socket buffers to the account that `open` returns. For a server that must reject no connection, and so has no
+    /// [`Services::admit_with`].
+    pub fn charge_sockets_to(&mut self, open: impl Fn(&Peer) -> Rc<Account> + 'static) {
+        self.socket_account = Some(Box::new(open));
     }
 
     /// Adds a unary method: `/service/method` decodes a `Q`, calls `handler`, and sends its result.

@@ -13,6 +13,7 @@ use crate::connection_limit::ConnectionLimit;
 use crate::drain::{Follower, Phase};
 use crate::http1::Upgraded;
 use crate::pool::Counters;
+use crate::socket_buffers::SocketBuffers;
 
 /// What a client that speaks HTTP/2 sends first. Source: RFC 9113, section 3.4.
 pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -54,6 +55,8 @@ pub struct Connection {
     pub counters: Arc<Counters>,
     /// The limit that it counts towards, if a listener has accepted it.
     pub limit: Option<ConnectionLimit>,
+    /// The buffers of its socket.
+    pub buffers: SocketBuffers,
 }
 
 impl Connection {
@@ -82,6 +85,7 @@ impl Connection {
                     follower,
                     counters,
                     limit: None,
+                    buffers: SocketBuffers::default(),
                 });
             }
             Ok(Err(error)) => {

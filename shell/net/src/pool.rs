@@ -21,10 +21,11 @@ use crate::connection_limit::{ConnectionLimit, Permit, Reserve};
 use crate::drain::{Drain, Phase};
 use crate::error::Error;
 use crate::handshake_limit::HandshakeLimit;
-use crate::http1::Upgraded;
 use crate::listen::{Bound, Listener, Security, prepare_connection};
 use crate::mailbox::{Mailbox, MailboxReceiver, mailbox};
 use crate::secure::settle;
+use crate::socket_buffers::SocketIo;
+use crate::stream::Stream;
 
 /// Serves the connections of one server on one thread, each to its end.
 pub type Handler = Rc<dyn Fn(Connection) -> LocalFuture<()>>;
@@ -370,17 +371,19 @@ impl LocalServer {
                 let peer = Peer { address, ..Peer::default() };
                 prepare_connection(&socket)
                     .and_then(|()| tokio::net::TcpStream::from_std(socket))
-                    .map(|socket| self.spawn(Box::new(socket), peer, security, permit))
+                    .map(|socket| self.spawn(Stream::Tcp(socket), peer, security, permit))
             }
             Socket::Unix(socket) => tokio::net::UnixStream::from_std(socket)
-                .map(|socket| self.spawn(Box::new(socket), Peer::default(), security, permit)),
+                .map(|socket| self.spawn(Stream::Unix(socket, None), Peer::default(), security, permit)),
         };
         if let Err(error) = prepared {
             tracing::debug!(%error, "failed to register an accepted connection");
         }
     }
 
-    fn spawn(&self, io: Upgraded, mut peer: Peer, security: Security, permit: Permit) {
+    fn spawn(&self, stream: Stream, mut peer: Peer, security: Security, permit: Permit) {
+        let io = Box::new(SocketIo::new(stream));
+        let buffers = io.buffers();
         let (handler, timeout) = (self.handler.clone(), self.offer.limits.first_bytes_timeout);
         let open = CountedOpen::new(self.counters.clone());
         let follower = self.drain.follow();
@@ -393,7 +396,8 @@ impl LocalServer {
             {
                 drop(undecided);
                 let negotiated_h2 = protocol == Some(tls::Protocol::Http2);
-                handler(Connection { negotiated_h2, limit: Some(permit.0.clone()), ..connection }).await;
+                handler(Connection { negotiated_h2, limit: Some(permit.0.clone()), buffers, ..connection })
+                    .await;
             }
             drop((open, permit));
         };

@@ -29,6 +29,7 @@ mod purge;
 mod sampler;
 mod sigbus;
 pub mod signals;
+pub mod socket;
 pub mod terminal;
 mod workers;
 mod write_back;

@@ -55,9 +55,8 @@ pub(crate) fn spawn(member: &Arc<Member>, options: &Options) -> std::io::Result<
             let mut anonymous = purge_above(&mut floor, budget.bytes().unwrap_or(0) / 16);
             let reserved = OWNS_PROCESS.load(Relaxed).then(|| compaction_bytes(&member));
             let mut allocated = anonymous;
-            if reserved
-                .is_some_and(|more| (anonymous + more).saturating_sub(budget.used_bytes()) > memory / 4 * 3)
-            {
+            let held = budget.used_bytes().saturating_sub(budget.socket_bytes());
+            if reserved.is_some_and(|more| (anonymous + more).saturating_sub(held) > memory / 4 * 3) {
                 os::purge_heap();
                 anonymous = os::memory::anonymous_bytes();
                 // What is allocated but was never touched takes no memory.
