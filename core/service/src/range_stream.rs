@@ -5,8 +5,8 @@ use crate::{Caller, Event, Host, Result, kv};
 use api::check;
 use apply::Access;
 use mvcc::{Budget, ChunkLimits, RangeAnswer, RangeChunk, RangeChunks};
-use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::range_request::SortTarget;
+use proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 
 /// As in etcd.
 const FIRST_CHUNK_KEYS: usize = 10;
@@ -41,9 +41,10 @@ pub async fn range_stream<E>(
         match chunk {
             Ok(RangeChunk::Pairs(answer)) => {
                 // Adapt the number of keys per chunk as etcd does.
-                if answer.encoded_len() < message_bytes / 2 {
+                let size = answer.encoded_len() + unsent_fields_len(revision, limits.keys);
+                if size < message_bytes / 2 {
                     limits.keys = limits.keys.saturating_mul(2);
-                } else if answer.encoded_len() > 2 * message_bytes {
+                } else if size > 2 * message_bytes {
                     limits.keys = (limits.keys / 2).max(1);
                 }
                 if let Err(error) = send(answer, None) {
@@ -62,6 +63,13 @@ pub async fn range_stream<E>(
             }
         }
     }
+}
+
+/// etcd measures a chunk of `keys` KVs with these fields, although it sends only the KVs.
+fn unsent_fields_len(revision: i64, keys: usize) -> usize {
+    let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
+    let count = i64::try_from(keys.saturating_add(1)).unwrap_or(i64::MAX);
+    prost::Message::encoded_len(&RangeResponse { header, kvs: Vec::new(), more: true, count })
 }
 
 /// Starts the read on a fresh view; returns the store's revision too.
