@@ -10,15 +10,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// isSame compares two answers: first as bytes, then without what may differ.
-func (e exchange) isSame() (bool, error) {
+// isSame compares two answers as bytes. If they differ, the exemptions must explain all of it.
+func (e exchange) isSame(state *state) (bool, error) {
 	if e.ours.equals(e.theirs) {
 		return true, nil
 	}
 	if e.call.method == kvRangeStream {
 		return e.isSameInOnePiece()
 	}
-	if e.ours.code != e.theirs.code || e.ours.text != e.theirs.text || len(e.ours.messages) != len(e.theirs.messages) {
+	if e.ours.code != e.theirs.code || e.ours.text != e.theirs.text || len(e.ours.messages) != 1 || len(e.theirs.messages) != 1 {
 		return false, nil
 	}
 	ours, err := e.ours.decoded(e.call.method)
@@ -29,15 +29,15 @@ func (e exchange) isSame() (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("Go's answer to %s: %w", e.call, err)
 	}
-	for index := range ours {
-		level(e.call.request, ours[index])
-		level(e.call.request, theirs[index])
-		if !proto.Equal(ours[index], theirs[index]) {
-			return false, nil
-		}
+	if proto.Equal(ours[0], theirs[0]) {
+		return false, nil // only the encoding differs, which nothing excuses
 	}
-	return true, nil
+	normalize(e.call.request, ours[0], theirs[0], state)
+	return proto.Equal(ours[0], theirs[0]), nil
 }
+
+// largeChunkBytes is twice the smallest --max-request-bytes of a script.
+const largeChunkBytes = 6000
 
 func (e exchange) isSameInOnePiece() (bool, error) {
 	ours, err := e.ours.inOnePiece()
@@ -45,30 +45,59 @@ func (e exchange) isSameInOnePiece() (bool, error) {
 		return false, fmt.Errorf("our answer to %s: %w", e.call, err)
 	}
 	theirs, err := e.theirs.inOnePiece()
-	return ours.equals(theirs), err
+	if err != nil {
+		return false, fmt.Errorf("Go's answer to %s: %w", e.call, err)
+	}
+	isLarge := len(theirs.messages[0]) > largeChunkBytes || e.call.request.(*pb.RangeRequest).Limit < 0
+	return largeChunks.applies(isLarge) && ours.equals(theirs), nil
 }
 
-// level takes out of an answer what may differ.
-func level(request, message proto.Message) {
-	switch message := message.(type) {
+// normalize removes the exempt differences from two responses.
+func normalize(request, ours, theirs proto.Message, state *state) {
+	switch ours := ours.(type) {
 	case *pb.RangeResponse:
-		levelTies(request.(*pb.RangeRequest), message)
+		sortTies.applies(true)
+		levelTies(request.(*pb.RangeRequest), ours)
+		levelTies(request.(*pb.RangeRequest), theirs.(*pb.RangeResponse))
 	case *pb.TxnResponse:
-		levelTiesOfTxn(request.(*pb.TxnRequest), message)
+		sortTies.applies(true)
+		levelTiesOfTxn(request.(*pb.TxnRequest), ours)
+		levelTiesOfTxn(request.(*pb.TxnRequest), theirs.(*pb.TxnResponse))
 	case *pb.StatusResponse:
-		message.DbSize, message.DbSizeInUse = 0, 0
-		message.RaftIndex, message.RaftAppliedIndex = 0, 0
-		for index, text := range message.Errors {
-			// Go's protobuf library puts one or two spaces between fields, depending on a hash of the binary.
-			message.Errors[index] = strings.ReplaceAll(text, "  ", " ")
-		}
-		slices.Sort(message.Errors)
+		normalizeStatus(ours, theirs.(*pb.StatusResponse))
 	case *pb.AlarmResponse:
-		// As in the errors above, they are in the order of a Go map.
-		slices.SortFunc(message.Alarms, func(a, b *pb.AlarmMember) int {
+		sortBoth(ours.Alarms, theirs.(*pb.AlarmResponse).Alarms, func(a, b *pb.AlarmMember) int {
 			return cmp.Or(cmp.Compare(a.Alarm, b.Alarm), cmp.Compare(a.MemberID, b.MemberID))
 		})
-	default:
-		levelLeases(message)
+	case *pb.LeaseTimeToLiveResponse:
+		normalizeTimeToLive(ours, theirs.(*pb.LeaseTimeToLiveResponse))
+	case *pb.LeaseLeasesResponse:
+		normalizeLeases(ours, theirs.(*pb.LeaseLeasesResponse), state)
+	}
+}
+
+func normalizeStatus(ours, theirs *pb.StatusResponse) {
+	if fileSizes.applies(0 < ours.DbSizeInUse && ours.DbSizeInUse <= ours.DbSize) {
+		ours.DbSize, ours.DbSizeInUse = theirs.DbSize, theirs.DbSizeInUse
+	}
+	isPlausible := uint64(ours.GetHeader().GetRevision()) < ours.RaftAppliedIndex && ours.RaftAppliedIndex <= ours.RaftIndex
+	if raftIndexes.applies(isPlausible && (ours.RaftIndex != theirs.RaftIndex || ours.RaftAppliedIndex != theirs.RaftAppliedIndex)) {
+		ours.RaftIndex, ours.RaftAppliedIndex = theirs.RaftIndex, theirs.RaftAppliedIndex
+	}
+	for _, texts := range [][]string{ours.Errors, theirs.Errors} {
+		for index, text := range texts {
+			if textSpacing.applies(strings.Contains(text, "  ")) {
+				texts[index] = strings.ReplaceAll(text, "  ", " ")
+			}
+		}
+	}
+	sortBoth(ours.Errors, theirs.Errors, strings.Compare)
+}
+
+// sortBoth is for lists that Go takes from a map.
+func sortBoth[T any](ours, theirs []T, compare func(a, b T) int) {
+	if mapOrder.applies(slices.CompareFunc(ours, theirs, compare) != 0) {
+		slices.SortFunc(ours, compare)
+		slices.SortFunc(theirs, compare)
 	}
 }

@@ -17,8 +17,10 @@ type dice struct {
 type state struct {
 	revision  int64
 	compacted int64
-	// compactions has every revision that was compacted.
-	compactions map[int64]bool
+	// unhashable has the revisions of compactedHash, and uncompactable those of fatalCompaction.
+	unhashable, uncompactable map[int64]bool
+	// expiries has the Unix time at which each lease expires.
+	expiries map[int64]int64
 	// longestKey and keyBytes bound the keys of this script.
 	longestKey int
 	alarms     []alarm

@@ -47,11 +47,11 @@ func (d *dice) deleteRequest() *pb.DeleteRangeRequest {
 	return request
 }
 
-// txnRequest draws again where the two servers disagree on purpose about what is a duplicate.
+// txnRequest is a transaction at whose revision Go members can be compacted.
 func (d *dice) txnRequest() *pb.TxnRequest {
 	for {
 		request := d.txnOfDepth(0)
-		if !hasOverlookedDuplicate(request) {
+		if !fatalCompaction.applies(hasOverlookedDuplicate(request)) {
 			return request
 		}
 	}
@@ -130,7 +130,6 @@ func (d *dice) compare() *pb.Compare {
 }
 
 // hasOverlookedDuplicate tells whether a branch puts a key that lies inside an open-ended delete of the same branch.
-// etcd overlooks that and can lose the key in a compaction; our server refuses it (docs/compat.md, transactions).
 func hasOverlookedDuplicate(request *pb.TxnRequest) bool {
 	for _, branch := range [][]*pb.RequestOp{request.Success, request.Failure} {
 		if _, ok := writesOf(branch, true); ok {

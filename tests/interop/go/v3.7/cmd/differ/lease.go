@@ -9,7 +9,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
-	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -75,15 +74,24 @@ func (d *dice) leaseRead() call {
 	}
 }
 
-// levelLeases takes the time out of an answer, and orders that follow from it or from Go's maps.
-func levelLeases(message proto.Message) {
-	switch message := message.(type) {
-	case *pb.LeaseTimeToLiveResponse:
-		if message.GrantedTTL > 0 {
-			message.TTL = 0
-		}
-		slices.SortFunc(message.Keys, bytes.Compare)
-	case *pb.LeaseLeasesResponse:
-		slices.SortFunc(message.Leases, func(a, b *pb.LeaseStatus) int { return int(a.ID - b.ID) })
+// clockSlack is how many seconds apart the two servers may handle one request on a busy machine.
+const clockSlack = 10
+
+func isAboutSameTime(a, b int64) bool { return max(a-b, b-a) <= clockSlack }
+
+func normalizeTimeToLive(ours, theirs *pb.LeaseTimeToLiveResponse) {
+	if leaseClock.applies(theirs.GrantedTTL > 0 && ours.TTL != theirs.TTL && isAboutSameTime(ours.TTL, theirs.TTL)) {
+		ours.TTL = theirs.TTL
+	}
+	sortBoth(ours.Keys, theirs.Keys, bytes.Compare)
+}
+
+// normalizeLeases sorts two lists by ID, unless their order of expiry differs by more than the clocks explain.
+func normalizeLeases(ours, theirs *pb.LeaseLeasesResponse, state *state) {
+	expireTogether := func(a, b *pb.LeaseStatus) bool { return isAboutSameTime(state.expiries[a.ID], state.expiries[b.ID]) }
+	if leaseClock.applies(slices.EqualFunc(ours.Leases, theirs.Leases, expireTogether)) {
+		byID := func(a, b *pb.LeaseStatus) int { return int(a.ID - b.ID) }
+		slices.SortFunc(ours.Leases, byID)
+		slices.SortFunc(theirs.Leases, byID)
 	}
 }

@@ -5,7 +5,7 @@
 //	differ --ours PROGRAM --theirs PROGRAM --directory DIR --mixed [--seed N] [--scripts N] [--calls N] [--every N]
 //
 // A seed decides everything. What differs is printed with the fewest steps that were found to show it, and with the
-// command that repeats them; the status is then 1. The differences on purpose are those in compare.go.
+// command that repeats them; the status is then 1. exemptions.go lists all that it overlooks.
 //
 // With --mixed, one oxetcd member and two of Go etcd 3.4 to 3.7 form a cluster. Random users send random requests
 // to random members, and the KV, auth, lease and alarm state of all members must stay equal.
@@ -48,6 +48,7 @@ func main() {
 		}
 		c.script.seed++
 	}
+	printExemptions(os.Stdout)
 }
 
 // compare runs one script, prints a line about it, and returns an error if there is a difference.

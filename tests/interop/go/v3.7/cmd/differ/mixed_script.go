@@ -112,7 +112,7 @@ func (d mixedDice) txn() *pb.TxnRequest {
 		put.Lease = pick(d, 0, d.lease())
 		request = txnOf(putOp(put), rangeOp(d.rangeRequest()))
 	}
-	if d.member == oxetcd {
+	if !goCrashes.applies(d.member != oxetcd) {
 		return request
 	}
 	dropSorts(request)

@@ -57,10 +57,10 @@ func (c *mixedCluster) stateOf(index int) (map[record]string, error) {
 		for _, bucket := range replicatedBuckets {
 			cursor := tx.Bucket([]byte(bucket)).Cursor()
 			for key, value := cursor.First(); key != nil; key, value = cursor.Next() {
-				if bucket == "key" && index == oxetcd && c.compactsLastTombstones() && isTombstoneAt(key, compacted) {
+				if bucket == "key" && index == oxetcd && c.compactsLastTombstones() && oldTombstones.applies(isTombstoneAt(key, compacted)) {
 					continue
 				}
-				if bucket == "authUsers" && c.minor == 4 {
+				if passwordSalts.applies(bucket == "authUsers" && c.minor == 4) {
 					value = passwordHash.ReplaceAllFunc(value, passwordOf)
 				}
 				state[record{bucket, string(key)}] = string(value)

@@ -7,16 +7,15 @@ import (
 
 const kvRangeStream method = "etcdserverpb.KV.RangeStream"
 
-// streamRequest has no sort of its own and no number below zero: there etcd's parts do not make one answer
-// (docs/compat.md, RangeStream).
 func (d *dice) streamRequest() *pb.RangeRequest {
 	request := d.rangeRequest()
-	request.SortOrder, request.SortTarget = pb.RangeRequest_NONE, pb.RangeRequest_KEY
-	request.Limit, request.Revision = max(request.Limit, 0), max(request.Revision, 0)
+	if sortedStream.applies(request.SortOrder == pb.RangeRequest_NONE && request.SortTarget != pb.RangeRequest_KEY) {
+		request.SortTarget = pb.RangeRequest_KEY
+	}
 	return request
 }
 
-// inOnePiece puts the parts of a streamed range together: where they begin is open.
+// inOnePiece puts the parts of a streamed range together.
 func (a *answer) inOnePiece() (*answer, error) {
 	whole := &pb.RangeStreamResponse{}
 	for _, part := range a.messages {

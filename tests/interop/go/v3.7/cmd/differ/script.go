@@ -1,6 +1,8 @@
 package main
 
 import (
+	"time"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 )
@@ -23,7 +25,10 @@ func (s script) serverFlags() []string {
 }
 
 func (s script) begin() *state {
-	return &state{revision: 1, compactions: map[int64]bool{}, longestKey: 1 + int(s.seed%5)}
+	return &state{
+		revision: 1, longestKey: 1 + int(s.seed%5),
+		unhashable: map[int64]bool{}, uncompactable: map[int64]bool{}, expiries: map[int64]int64{},
+	}
 }
 
 // step is the same for the same number and state.
@@ -34,7 +39,9 @@ func (s script) step(number uint64, state *state) step {
 		return d.pastWatches()
 	case draw < 20:
 		return d.liveWatch()
-	case draw < 110:
+	case draw < 30:
+		return d.burst()
+	case draw < 120:
 		calls := make(reads, readsPerStep)
 		for index := range calls {
 			calls[index] = d.read()
@@ -58,24 +65,22 @@ func (d *dice) write() call {
 	case draw < 450:
 		return call{kvPut, d.putRequest()}
 	case draw < 900:
-		return call{kvTxn, d.txnRequest()}
+		return call{kvTxn, d.txnOfDepth(0)}
 	case draw < 980:
 		return call{kvDelete, d.deleteRequest()}
 	case draw < 985:
 		return d.clusterWrite()
 	case draw < 997:
-		return call{kvCompact, &pb.CompactionRequest{Revision: d.revision(), Physical: d.oneIn(2)}}
+		return call{kvCompact, &pb.CompactionRequest{Revision: d.revisionExcept(d.state.uncompactable, fatalCompaction), Physical: d.oneIn(2)}}
 	default:
 		action := pb.AlarmRequest_AlarmAction(1 + d.IntN(2))
 		return call{maintenanceAlarm, alarmRequest(action, alarm{uint64(d.IntN(3)), d.enum(3)})}
 	}
 }
 
-// hashRevision is no revision that was compacted: etcd remembers the hashes of those, which our server does not
-// (docs/compat.md, HashKV).
-func (d *dice) hashRevision() int64 {
+func (d *dice) revisionExcept(excluded map[int64]bool, reason *exemption) int64 {
 	for {
-		if revision := d.revision(); !d.state.compactions[revision] {
+		if revision := d.revision(); !reason.applies(excluded[revision]) {
 			return revision
 		}
 	}
@@ -101,7 +106,7 @@ func (d *dice) read() call {
 		}
 		return call{kvTxn, request}
 	case draw < 95:
-		return call{maintenanceHashKV, &pb.HashKVRequest{Revision: d.hashRevision()}}
+		return call{maintenanceHashKV, &pb.HashKVRequest{Revision: d.revisionExcept(d.state.unhashable, compactedHash)}}
 	case draw < 97:
 		return call{maintenanceStatus, &pb.StatusRequest{}}
 	case draw < 98:
@@ -124,7 +129,13 @@ func (s *state) learn(write exchange) error {
 	switch request := write.call.request.(type) {
 	case *pb.CompactionRequest:
 		s.compacted = request.Revision
-		s.compactions[request.Revision] = true
+		s.unhashable[request.Revision] = !request.Physical || request.Revision == 0
+	case *pb.TxnRequest:
+		if hasOverlookedDuplicate(request) {
+			s.uncompactable[s.revision] = true
+		}
+	case *pb.LeaseGrantRequest:
+		s.expiries[request.ID] = time.Now().Unix() + request.TTL
 	case *pb.AlarmRequest:
 		s.learnAlarms(request, answers[0].(*pb.AlarmResponse))
 	}

@@ -1,6 +1,9 @@
 package main
 
 import (
+	"cmp"
+	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -13,7 +16,7 @@ type write struct{ call }
 
 func (w write) perform(r *run) (*difference, error) {
 	if _, ok := w.request.(*pb.CompactionRequest); ok {
-		// A watcher that has not caught up with the past is cancelled, whoever is faster.
+		racingWatcher.applies(true)
 		if found, err := r.look(); err != nil || found != nil {
 			return found, err
 		}
@@ -24,6 +27,42 @@ func (w write) perform(r *run) (*difference, error) {
 		return found, err
 	}
 	return nil, r.state.learn(made)
+}
+
+// burst is the same put several times at once. A server may apply them as one batch, and their order does not matter.
+type burst struct{ call }
+
+// burstSize times liveMax fits the 128 responses that Go queues for a stream.
+const burstSize = 8
+
+func (d *dice) burst() burst { return burst{call{kvPut, d.putRequest()}} }
+
+func (b burst) String() string { return fmt.Sprintf("%d times at once: %s", burstSize, b.call) }
+
+func (b burst) perform(r *run) (*difference, error) {
+	ours, theirs := make([]*answer, burstSize), make([]*answer, burstSize)
+	inParallel(burstSize, func(index int) {
+		made := r.pair.ask(b.call)
+		ours[index], theirs[index] = made.ours, made.theirs
+	})
+	byRevision := func(a, b *answer) int { return cmp.Compare(revisionOfPut(a), revisionOfPut(b)) }
+	slices.SortFunc(ours, byRevision)
+	slices.SortFunc(theirs, byRevision)
+	for index := range burstSize {
+		if found, err := r.judge(exchange{b.call, ours[index], theirs[index]}); err != nil || found != nil {
+			return found, err
+		}
+	}
+	r.state.revision = max(r.state.revision, revisionOfPut(theirs[burstSize-1]))
+	return nil, nil
+}
+
+// revisionOfPut is 0 for an error.
+func revisionOfPut(a *answer) int64 {
+	if responses, _ := a.decoded(kvPut); len(responses) == 1 {
+		return responses[0].(*pb.PutResponse).GetHeader().GetRevision()
+	}
+	return 0
 }
 
 // reads change nothing, so that their order does not matter.
@@ -54,7 +93,7 @@ func (r *run) judge(made exchange) (*difference, error) {
 	if made.theirs.code != codes.OK {
 		r.refused++
 	}
-	isSame, err := made.isSame()
+	isSame, err := made.isSame(r.state)
 	if err != nil || isSame {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -81,11 +82,51 @@ func (w *watches) compare() *difference {
 		if found := firstDifference(fmt.Sprintf("watcher %d", id), ours.notes, theirs.notes); found != nil {
 			return found
 		}
-		if found := firstDifference(fmt.Sprintf("events of watcher %d", id), ours.events, theirs.events); found != nil {
+		if found := compareHistory(fmt.Sprintf("history of watcher %d", id), ours, theirs); found != nil {
+			return found
+		}
+		if found := firstDifference(fmt.Sprintf("new events of watcher %d", id), ours.news, byRevision(theirs.news)); found != nil {
 			return found
 		}
 	}
-	return nil
+	return firstDifference("progress", []*pb.WatchResponse{w.ours.progress}, []*pb.WatchResponse{w.theirs.progress})
+}
+
+func compareHistory(what string, ours, theirs *watcher) *difference {
+	found := firstDifference(what, ours.history, theirs.history)
+	events := eventsOf(theirs.history)
+	isLong := theirs.created-theirs.start >= 1000 || proto.Size(&pb.WatchResponse{Events: events}) > 128<<10
+	if longHistory.applies(found != nil && isLong) {
+		return firstDifference(what, eventsOf(ours.history), events)
+	}
+	return found
+}
+
+func eventsOf(responses []*pb.WatchResponse) (events []*mvccpb.Event) {
+	for _, response := range responses {
+		events = append(events, response.Events...)
+	}
+	return events
+}
+
+// byRevision is what Go sends if its watcher stays synced.
+func byRevision(responses []*pb.WatchResponse) (split []*pb.WatchResponse) {
+	for _, response := range responses {
+		if !goFellBehind.applies(response.Events[0].Kv.ModRevision != response.Header.Revision) {
+			split = append(split, response)
+			continue
+		}
+		var part *pb.WatchResponse
+		for _, event := range response.Events {
+			if part.GetHeader().GetRevision() != event.Kv.ModRevision {
+				part = &pb.WatchResponse{Header: proto.CloneOf(response.Header), WatchId: response.WatchId}
+				part.Header.Revision = event.Kv.ModRevision
+				split = append(split, part)
+			}
+			part.Events = append(part.Events, event)
+		}
+	}
+	return split
 }
 
 // firstDifference compares two lists of messages.
@@ -193,11 +234,7 @@ func (d *dice) liveWatch() liveWatch {
 	if d.IntN(liveMax) < d.state.watchers {
 		return liveWatch{remove: int64(d.IntN(2 * liveMax))}
 	}
-	create := d.watchCreate()
-	if create.StartRevision > 0 && create.StartRevision < d.state.compacted {
-		create.StartRevision = d.past() // or it would end at some time while the script goes on
-	}
-	return liveWatch{create: create}
+	return liveWatch{create: d.watchCreate()}
 }
 
 func (l liveWatch) String() string {
@@ -208,8 +245,7 @@ func (l liveWatch) String() string {
 }
 
 func (l liveWatch) perform(r *run) (*difference, error) {
-	if l.create == nil {
-		// A watcher that is cancelled before it has caught up with the past has heard more of it where that is faster.
+	if racingWatcher.applies(l.create == nil) {
 		if found, err := r.look(); err != nil || found != nil {
 			return found, err
 		}
@@ -225,5 +261,9 @@ func (l liveWatch) perform(r *run) (*difference, error) {
 		return errors.Join(err, stream.settle())
 	})
 	r.state.watchers = r.live.theirs.count()
+	start := l.create.GetStartRevision()
+	if err == nil && racingWatcher.applies(0 < start && start <= r.state.revision) {
+		return r.look()
+	}
 	return nil, err
 }

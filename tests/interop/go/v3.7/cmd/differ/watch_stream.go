@@ -6,7 +6,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 const (
@@ -30,17 +29,19 @@ type watchStream struct {
 	// cancellations of which that is true.
 	starts  []int64
 	cancels int
-	// progress is the newest revision up to which everything was delivered.
-	progress int64
+	// progress is the newest progress notification.
+	progress *pb.WatchResponse
 	// watchers has those that were created, by their ids.
 	watchers map[int64]*watcher
 	refusals []*pb.WatchResponse
 }
 
-// watcher is what one watcher was sent: events, however they were spread over messages, and everything else.
+// watcher is what one watcher was sent.
 type watcher struct {
-	notes  []*pb.WatchResponse
-	events []*mvccpb.Event
+	// history has the responses with events from before its creation, and news those with later ones.
+	notes, history, news []*pb.WatchResponse
+	// created is the revision at its creation.
+	created int64
 	// start is the first revision that is wanted, and isTaken is true until the client gives the id back.
 	start   int64
 	isTaken bool
@@ -111,7 +112,8 @@ func (w *watchStream) catchUp(revision int64) error {
 			}
 		}
 	}
-	isThere := func() bool { return w.isSettled() && w.progress >= revision }
+	w.progress = nil // an earlier notification says nothing of a new watcher's history
+	isThere := func() bool { return w.isSettled() && w.progress.GetHeader().GetRevision() >= revision }
 	return w.until(isThere, func() error {
 		request := &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}
 		return w.stream.Send(&pb.WatchRequest{RequestUnion: request})
@@ -133,7 +135,7 @@ func (w *watchStream) count() int {
 func (w *watchStream) forget() {
 	w.refusals = nil
 	for id, watcher := range w.watchers {
-		watcher.notes, watcher.events = nil, nil
+		watcher.notes, watcher.history, watcher.news = nil, nil, nil
 		if !watcher.isTaken {
 			delete(w.watchers, id)
 		}
@@ -159,7 +161,7 @@ func (w *watchStream) until(isDone func() bool, remind func() error) error {
 			}
 		case <-timeout:
 			return fmt.Errorf("a watch stream is not up to date after %v: %d answers to come, progress at %d",
-				callTimeout, len(w.starts)+w.cancels, w.progress)
+				callTimeout, len(w.starts)+w.cancels, w.progress.GetHeader().GetRevision())
 		}
 	}
 	return nil
@@ -170,7 +172,8 @@ func (w *watchStream) take(response *pb.WatchResponse) error {
 		return w.takeCreated(response)
 	}
 	if response.WatchId == noWatcher {
-		w.progress = response.Header.Revision
+		progressTiming.applies(w.progress != nil)
+		w.progress = response
 		return nil
 	}
 	watcher := w.watchers[response.WatchId]
@@ -203,7 +206,10 @@ func (w *watchStream) takeCreated(response *pb.WatchResponse) error {
 		created = &watcher{}
 		w.watchers[response.WatchId] = created
 	}
-	*created = watcher{notes: append(created.notes, response), events: created.events, start: start, isTaken: true}
+	*created = watcher{
+		notes: append(created.notes, response), history: created.history, news: created.news,
+		created: response.GetHeader().GetRevision(), start: start, isTaken: true,
+	}
 	return nil
 }
 
@@ -219,7 +225,11 @@ func (w *watcher) take(response *pb.WatchResponse) error {
 	if len(response.Events) == 0 {
 		return fmt.Errorf("a message without events for a watcher: %v", response)
 	}
-	w.events = append(w.events, response.Events...)
+	if w.last <= w.created {
+		w.history = append(w.history, response)
+	} else {
+		w.news = append(w.news, response)
+	}
 	w.isSplit = response.Fragment
 	return nil
 }
