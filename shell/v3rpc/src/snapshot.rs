@@ -1,11 +1,12 @@
 //! The backend file as a stream: Maintenance.Snapshot.
 //!
 //! The snapshot is one committed state, whose pages stay pinned while it is sent (contract C8). A slow client therefore
-//! makes the file grow, which `Budget` limits.
+//! makes the file grow, which `file_bytes_max` limits.
 
 use crate::accounting::count_sent;
 use crate::caller::Caller;
 use crate::local::status;
+use apply::Quota;
 use aws_lc_rs::digest::{Context, Digest, SHA256};
 use bolt::Image;
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use shared::stats::nanoseconds;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 /// Commits the backend and sends its file in chunks. The last message is the file's SHA-256, which etcd's tools append
 /// to the snapshot.
@@ -33,7 +34,7 @@ pub(crate) async fn snapshot(
     let image = root.image();
     drop(view);
     let (size, mut sent) = (image.size_bytes(), 0);
-    let budget = Budget::new(size);
+    let (begin, file_bytes_max) = (Instant::now(), file_bytes_max(size, caller.settings.quota));
     tracing::info!(
         "total-bytes" = size,
         size = log::size(size),
@@ -49,23 +50,25 @@ pub(crate) async fn snapshot(
     unwind::spawn_thread("backup", work).map_err(|error| {
         Status::new(Code::Unavailable, format!("etcdserver: cannot start the snapshot thread: {error}"))
     })?;
-    while let Some(blob) = read.recv().await {
+    let file_bytes = || {
         let view = caller.view();
         // Check for corruption first: it also makes `view` fail, with a misleading `no leader`.
         root.ensure_sound().map_err(corrupt)?;
-        let file_bytes = view?.state.store.data().file().size_bytes();
-        budget.wait(&replies, sent, file_bytes.saturating_sub(size)).await?;
+        Ok(view?.state.store.data().file().size_bytes())
+    };
+    while let Some(blob) = read.recv().await {
+        wait_for_client(replies.turn(), file_bytes, file_bytes_max).await?;
         sent += blob.len() as u64;
         count_sent(&caller, &caller.account, "Snapshot", &[], blob.len());
         let version = version.clone();
         replies.send(SnapshotResponse { remaining_bytes: size - sent, blob, version, header: None })?;
     }
     let digest = digest.await.expect("reading does not panic").map_err(corrupt)?;
-    caller.stats().snapshots.observe(nanoseconds(budget.begin.elapsed()));
+    caller.stats().snapshots.observe(nanoseconds(begin.elapsed()));
     tracing::info!(
         "total-bytes" = size,
         size = log::size(size),
-        took = ?budget.begin.elapsed(),
+        took = ?begin.elapsed(),
         "storage-version" = version,
         "successfully sent database snapshot to client"
     );
@@ -93,34 +96,30 @@ fn read_image(image: &Image, blobs: &mpsc::Sender<Bytes>) -> bolt::Result<Digest
     Ok(hash.finish())
 }
 
-/// The limits on the duration of a snapshot transfer and on the file growth that it causes.
-#[derive(Clone, Copy, Debug)]
-struct Budget {
-    begin: Instant,
-    /// Bytes that the file may grow by while the old pages are kept.
-    growth_bytes: u64,
+/// The size to which the file may grow while an image of `size` bytes is sent. Go etcd has no limit, and raises NOSPACE.
+fn file_bytes_max(size: u64, quota: Quota) -> u64 {
+    let quota = u64::try_from(quota.reported()).unwrap_or(u64::MAX);
+    // A database that is near its quota, or above it, must still get its backup.
+    (quota - quota / 10).max(size + GROWTH_BYTES_MIN.max(size / 2))
 }
 
-impl Budget {
-    /// For an image of `size` bytes whose sending begins now.
-    fn new(size: u64) -> Self {
-        Self { begin: Instant::now(), growth_bytes: GROWTH_BYTES_MIN.max(size / 2) }
-    }
-
-    /// Waits until the client has room for the next chunk. `sent` is the bytes sent so far, and `growth` the file's
-    /// growth since the start.
-    ///
-    /// # Errors
-    /// UNAVAILABLE, on which clients retry, if the client is too slow or the file has grown too much.
-    async fn wait(&self, replies: &Replies, sent: u64, growth: u64) -> Result<(), Status> {
-        let deadline = self.begin + GRACE + Duration::from_secs(sent / BYTES_PER_SECOND_MIN);
-        let is_taken = timeout_at(deadline, replies.turn()).await.is_ok();
-        if is_taken && growth <= self.growth_bytes {
+/// Waits until the client has `room` for the next chunk, however long that takes.
+///
+/// # Errors
+/// That of `file_bytes`. UNAVAILABLE, on which clients retry, once it exceeds `file_bytes_max`.
+async fn wait_for_client(
+    room: impl Future<Output = ()>,
+    file_bytes: impl Fn() -> Result<u64, Status>,
+    file_bytes_max: u64,
+) -> Result<(), Status> {
+    let mut room = std::pin::pin!(room);
+    while file_bytes()? <= file_bytes_max {
+        if timeout(GROWTH_CHECK_INTERVAL, &mut room).await.is_ok() {
             return Ok(());
         }
-        let text = "etcdserver: the client reads the snapshot too slowly; retry over a faster connection";
-        Err(Status::new(Code::Unavailable, text))
     }
+    let text = "etcdserver: the client reads the snapshot too slowly; retry over a faster connection";
+    Err(Status::new(Code::Unavailable, text))
 }
 
 /// The size of a chunk, as in etcd.
@@ -131,6 +130,26 @@ const BLOBS_AHEAD: usize = 8;
 const SNAPSHOT_BYTES: u64 = 2 << 20;
 /// The file growth that is allowed however small the snapshot is.
 const GROWTH_BYTES_MIN: u64 = 256 << 20;
-/// How far a client may fall behind the minimum rate, `BYTES_PER_SECOND_MIN`.
-const GRACE: Duration = Duration::from_secs(60);
-const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
+const GROWTH_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_may_grow_until_it_nears_the_quota() {
+        let limit_mib =
+            |size: u64, quota: i64| file_bytes_max(size << 20, Quota::from_flag(quota << 20)) >> 20;
+        assert_eq!([limit_mib(10, 2000), limit_mib(2000, 2000), limit_mib(10, 100)], [1800, 3000, 266]);
+        assert!(limit_mib(10, -1) > 1 << 40);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_growth_ends_the_wait_for_a_slow_client() {
+        let room = || tokio::time::sleep(Duration::from_secs(600));
+        assert!(wait_for_client(room(), || Ok(5), 5).await.is_ok());
+        let begin = Instant::now();
+        assert!(wait_for_client(room(), || Ok(begin.elapsed().as_secs()), 5).await.is_err());
+        assert_eq!(begin.elapsed().as_secs(), 6);
+    }
+}
