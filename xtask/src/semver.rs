@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Versions and their commits.
-const RELEASES: [(&str, &str); 3] = [("0.1.0", "5a6fe8d"), ("0.2.0", "943d14a"), ("0.3.0", "ab015a4")];
+const RELEASES: [(&str, &str); 4] =
+    [("0.1.0", "5a6fe8d"), ("0.2.0", "943d14a"), ("0.3.0", "ab015a4"), ("0.4.0", "8e299e4")];
 /// The commit of the newest release.
 pub const LAST_RELEASE: &str = RELEASES[RELEASES.len() - 1].1;
 /// The directories of the crates that programs may depend on.

@@ -93,6 +93,8 @@ fn check_values_files(chart: &Chart) -> anyhow::Result<()> {
         &[STANDBY],
         &["--values=tests/chart/0.3.0/values.yaml"],
         &["--values=tests/chart/0.3.0/all-options.yaml"],
+        &["--values=tests/chart/0.4.0/values.yaml"],
+        &["--values=tests/chart/0.4.0/all-options.yaml"],
     ] {
         process::output(&mut chart.command(&["lint", "--strict"], values))?;
         let manifests = chart.template(values)?;

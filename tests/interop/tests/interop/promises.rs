@@ -1,10 +1,12 @@
 //! The data and the examples of earlier releases keep working. `tests/compat/record.sh` made the fixtures with their programs.
 
+mod states;
+
 use interop::{Place, Programs};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 /// The fixtures of `tests/compat/record_standby.sh`.
 const WITH_STANDBY: &str = "0.3.0-standby";
 
@@ -26,14 +28,17 @@ fn unpack_file(programs: &Programs, file: &Path) -> Place {
     place
 }
 
+fn dump(programs: &Programs, endpoint: &str) -> String {
+    let mut dump = Command::new(root().join("tests/compat/dump.sh"));
+    programs.run_command(dump.arg(programs.path("etcdctl")).arg(endpoint)).expect_success()
+}
+
 /// A member on `directory` serves what the release served, also after a restart, and accepts writes.
 fn assert_serves(programs: &Programs, place: &Place, directory: &str, recorded: &Path) {
     let expected = std::fs::read_to_string(recorded).expect("the fixture exists");
     for is_restart in [false, true] {
         let server = place.start(&programs.path("etcd"), &["--data-dir", directory]);
-        let mut dump = Command::new(root().join("tests/compat/dump.sh"));
-        dump.arg(programs.path("etcdctl")).arg(place.endpoint());
-        assert_eq!(programs.run_command(&mut dump).expect_success(), expected);
+        assert_eq!(dump(programs, &place.endpoint()), expected);
         if is_restart {
             programs
                 .run("etcdctl", &["--endpoints", &place.endpoint(), "--user=root:secret", "put", "k", "v"])
@@ -188,7 +193,7 @@ fn promise_a_released_index_file_checksums_and_history_digest_are_used() {
 /// `cargo xtask interop` compiles the examples. If one stops compiling, repair the API and leave the example alone.
 #[test]
 fn promise_the_released_examples_compile_unchanged() {
-    // 0.2.0 and 0.3.0 have the same examples.
+    // 0.2.0 to 0.4.0 have the same examples.
     let hashes = fixture("0.1.0", "examples.sha256");
     let listed = std::fs::read_to_string(&hashes).unwrap();
     let built: Vec<_> =

@@ -11,12 +11,8 @@ func oldChart(r *release) {
 	tag := regexp.MustCompile(`appVersion: (\S+)`).FindStringSubmatch(run("helm", "show", "chart", directory))[1]
 	run("ctr", "-n", "k8s.io", "images", "tag", "--force", "localhost/oxetcd:previous", "localhost/oxetcd:"+tag)
 	r.chart = directory
-	// Rendered, the old chart's hooks would be ordinary Jobs. The new chart must accept this value of an old file.
-	values := []string{"scaleDownHook.enabled=true"}
-	if r.isRendered() {
-		values = []string{"scaleDownHook.enabled=false"}
-	}
-	r.start(3, values...)
+	// Values files written for chart 0.3.0 have this, and every later chart must accept it.
+	r.start(3, "scaleDownHook.enabled=true")
 
 	members := r.memberIDs()
 	r.chart = currentChart()
