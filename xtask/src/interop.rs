@@ -210,7 +210,8 @@ pub fn releases() -> anyhow::Result<()> {
     let mut test = prepare()?;
     // With CI set, a skip is a failure.
     test.env("OXETCD_RELEASES", tools::releases()?.join(" ")).env("CI", "true");
-    tally::run_tests(test.args(["--", "releases::", "release_rules::", "differ::random_scripts_leave"]))
+    test.args(["--", "releases::", "release_rules::", "differ::random_scripts_leave"]);
+    tally::run_tests(test.arg("preflight::a_request_has_a_warning"))
 }
 
 /// Upgrades a cluster and its standby from the last release under load, and rolls them back.

@@ -66,7 +66,7 @@ pub use quota::{LEASE_GRANT_COST, Quota, has_only_nested_puts, put_cost, txn_cos
 pub use read_txn::{ReadTxn, read_txn};
 pub use release_marker::{MarkerSpan, release_marker};
 pub use response_body::ResponseBody;
-pub use rules::{forgets_learners, newest_known_before, release_differences};
+pub use rules::{client_differences, forgets_learners, newest_known_before, release_differences};
 pub use summary::{summarize, summarize_range, summarize_txn};
 pub use v2::writes_v2_key;
 

@@ -1,6 +1,9 @@
 //! The apply rules that differ between releases of Go etcd (`docs/internals/formats/raft-entries.md 2.3`).
 
+mod clients;
+
 use crate::applier::Applier;
+pub use clients::client_differences;
 use membership::PeerRelease;
 use types::Version;
 

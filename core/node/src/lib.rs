@@ -52,7 +52,7 @@ pub use offline::preflight;
 pub use offline::replay::{Contents, Replay, ReplayError, position_of};
 pub use offline::salvage;
 pub use offline::stored_keys::{StoredKeys, StoredKeysError};
-pub use offline::survey::{survey, survey_wal, survey_with_topology};
+pub use offline::survey::{survey, survey_directory, survey_wal, survey_with_topology};
 pub use recovery::boot;
 pub use recovery::boot::{BootConfig, BootError, BootInfo, Booted, Joining, boot, renew};
 pub use recovery::checksums::checksums_path;

@@ -6,7 +6,7 @@ mod running;
 use crate::cli::{Command, Failure, Flag, Invocation, Kind, code, print};
 use crate::print::Format;
 use gostd::arg::to_path;
-use node::preflight::{ClusterFacts, Finding, Grade, Topology};
+use node::preflight::{ClusterFacts, Finding, Grade, Survey, Topology};
 use os::RealDisk;
 use std::io::IsTerminal as _;
 use tokio::runtime::{Builder, LocalOptions};
@@ -51,14 +51,15 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let runtime = runtime.map_err(|error| Failure::error(format!("cannot start: {error}")))?;
     let checked = runtime.block_on(check(invocation));
     progress("");
-    let (facts, findings) = checked?;
+    let Survey { facts, clients, findings, .. } = checked?;
     let is_safe = findings.iter().all(|finding| finding.grade < Grade::Obstacle);
     let steps = if is_safe { facts.steps() } else { Vec::new() };
-    print(if format == Format::Json { json(&findings, &steps) } else { text(&findings, &steps) });
+    let render = if format == Format::Json { json } else { text };
+    print(render(&findings, &clients.warnings(&facts), &steps));
     if is_safe { Ok(()) } else { Err(Failure { code: code::ERROR, message: String::new() }) }
 }
 
-async fn check(invocation: &Invocation) -> Result<(ClusterFacts, Vec<Finding>), Failure> {
+async fn check(invocation: &Invocation) -> Result<Survey, Failure> {
     let (data_dir, endpoints) = (invocation.flags.escaped("data-dir"), invocation.flags.list("endpoints"));
     let parsed = match invocation.dashes_at {
         Some(_) => member::parse(&invocation.args),
@@ -69,12 +70,13 @@ async fn check(invocation: &Invocation) -> Result<(ClusterFacts, Vec<Finding>), 
     };
     let wal_dir = Some(invocation.flags.escaped("wal-dir")).filter(|path| !path.is_empty());
     let wal_dir = wal_dir.or_else(|| parsed.as_ref().ok()?.0.wal_dir.clone());
-    let (facts, topology, mut findings) = match (data_dir.as_str(), endpoints.as_slice()) {
+    let mut survey = match (data_dir.as_str(), endpoints.as_slice()) {
         ("", []) => return Err(Failure::arguments("one of --data-dir and --endpoints is needed")),
         (directory, []) => stopped(directory, wal_dir.as_deref())?,
         ("", endpoints) => running::ask(endpoints, &invocation.flags).await?,
         _ => return Err(Failure::arguments("--data-dir and --endpoints are mutually exclusive")),
     };
+    let Survey { facts, topology, findings, .. } = &mut survey;
     let (is_live, mut dialing) = (data_dir.is_empty(), None);
     match parsed {
         Ok((mut config, warnings)) => {
@@ -82,24 +84,24 @@ async fn check(invocation: &Invocation) -> Result<(ClusterFacts, Vec<Finding>), 
                 (config.data_dir, config.wal_dir) = (data_dir, wal_dir);
             }
             findings.extend(warnings);
-            findings.extend(member::check(&config, &facts, &topology, is_live, &mut dialing).await);
+            findings.extend(member::check(&config, facts, topology, is_live, &mut dialing).await);
         }
         Err(finding) => findings.push(finding),
     }
     if !is_live && topology.members.len() > 1 {
         let dialing = dialing.map_or_else(|| running::page_dialing(&invocation.flags), Ok)?;
-        findings.extend(peer_releases(&facts, &topology, dialing).await);
+        findings.extend(peer_releases(facts, topology, dialing).await);
     }
-    Ok((facts, findings))
+    Ok(survey)
 }
 
 /// A directory does not tell the releases of its cluster, so the peers are asked.
 async fn peer_releases(
-    facts: &ClusterFacts,
+    facts: &mut ClusterFacts,
     topology: &Topology,
     dialing: rafthttp::Dialing,
 ) -> Vec<Finding> {
-    let (client, mut facts) = (rafthttp::Client::new(dialing), facts.clone());
+    let client = rafthttp::Client::new(dialing);
     for (member, (_, urls)) in facts.members.iter_mut().zip(&topology.members) {
         progress(&format!("asking {} for its release", member.name));
         if let Ok(Ok(version)) = tokio::time::timeout(PEER_TIMEOUT, client.version(urls)).await {
@@ -128,24 +130,21 @@ fn printable(text: &str) -> String {
     text.chars().map(|it| if it.is_control() { it.escape_default().to_string() } else { it.into() }).collect()
 }
 
-fn stopped(
-    directory: &str,
-    wal_dir: Option<&str>,
-) -> Result<(ClusterFacts, Topology, Vec<Finding>), Failure> {
+fn stopped(directory: &str, wal_dir: Option<&str>) -> Result<Survey, Failure> {
     progress("reading the database and the WAL");
     let surveyed =
-        node::survey_with_topology(&RealDisk::new(), &to_path(directory), wal_dir.map(to_path).as_deref());
-    let (facts, topology, own) = surveyed.map_err(Failure::error)?;
-    let mut findings = facts.common_findings();
-    findings.extend(own);
+        node::survey_directory(&RealDisk::new(), &to_path(directory), wal_dir.map(to_path).as_deref());
+    let mut survey = surveyed.map_err(Failure::error)?;
+    let Survey { facts, findings, .. } = &mut survey;
+    findings.splice(..0, facts.common_findings());
     if facts.members.len() > 1 {
         let text = format!("it is one of {} members; ask the cluster too (--endpoints)", facts.members.len());
         findings.push(Finding::new(Grade::Remark, text));
     }
-    Ok((facts, topology, findings))
+    Ok(survey)
 }
 
-fn text(findings: &[Finding], steps: &[String]) -> String {
+fn text(findings: &[Finding], warnings: &[String], steps: &[String]) -> String {
     let line = |finding: &Finding| {
         let grade = match finding.grade {
             Grade::Fine => "ok  ",
@@ -155,6 +154,10 @@ fn text(findings: &[Finding], steps: &[String]) -> String {
         format!("{grade}  {}\n", printable(&finding.text))
     };
     let mut text: String = findings.iter().map(line).collect();
+    if !warnings.is_empty() {
+        text.push_str("\nWhat clients will notice; check yours before you migrate:\n");
+        text.extend(warnings.iter().map(|warning| format!("WARN  {warning}\n")));
+    }
     if steps.is_empty() {
         text.push_str("\nNot ready to migrate: see the lines with NO.\n");
         return text;
@@ -164,7 +167,7 @@ fn text(findings: &[Finding], steps: &[String]) -> String {
     text
 }
 
-fn json(findings: &[Finding], steps: &[String]) -> String {
+fn json(findings: &[Finding], warnings: &[String], steps: &[String]) -> String {
     let mut text = format!("{{\"safe\":{},\"findings\":[", !steps.is_empty());
     for (position, finding) in findings.iter().enumerate() {
         let grade = match finding.grade {
@@ -179,5 +182,7 @@ fn json(findings: &[Finding], steps: &[String]) -> String {
     }
     text.push_str("],\"steps\":");
     stdx::json::push_strings(&mut text, steps);
+    text.push_str(",\"warnings\":");
+    stdx::json::push_strings(&mut text, warnings);
     text + "}\n"
 }

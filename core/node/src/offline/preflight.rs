@@ -2,9 +2,11 @@
 //!
 //! The caller collects the facts; the verdict is here. An obstacle could lose or expose data, and names its remedy.
 
+mod clients;
 mod releases;
 mod setup;
 
+pub use clients::ClientAccess;
 pub use releases::peer_warning;
 pub use setup::{Handshake, Setup, Topology};
 use types::{ETCD_VERSION, Version};
@@ -240,6 +242,32 @@ impl ClusterFacts {
             ],
         });
         steps
+    }
+}
+
+/// Everything that was learned from a data directory or a running cluster.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Survey {
+    /// The members, versions and alarms.
+    pub facts: ClusterFacts,
+    /// The IDs and peer URLs.
+    pub topology: Topology,
+    /// How clients connect.
+    pub clients: ClientAccess,
+    /// The results of the checks so far.
+    pub findings: Vec<Finding>,
+}
+
+impl Survey {
+    /// One from its parts.
+    pub fn new(
+        facts: ClusterFacts,
+        topology: Topology,
+        clients: ClientAccess,
+        findings: Vec<Finding>,
+    ) -> Self {
+        Self { facts, topology, clients, findings }
     }
 }
 

@@ -1,6 +1,6 @@
 //! What a data directory says for a [preflight](crate::offline::preflight); nothing is changed.
 
-use crate::offline::preflight::{ClusterFacts, Finding, Grade, MemberFacts, Topology};
+use crate::offline::preflight::{ClientAccess, ClusterFacts, Finding, Grade, MemberFacts, Survey, Topology};
 use crate::recovery::boot::{
     BootError, LogContent, check_backend_file, load_cluster, open_to_read, read_log,
 };
@@ -12,6 +12,7 @@ use crate::recovery::skew::Skew;
 use crate::recovery::v2_keys;
 use crate::recovery::v2_recovery::Recovery;
 use crate::recovery::{checksums, foreign_wal, lost_wal};
+use apply::{Payload, decode_payload};
 use backend::Bucket;
 use bolt::Root;
 use membership::Cluster;
@@ -32,7 +33,7 @@ pub fn survey(
     data_dir: &Path,
     wal_dir: Option<&Path>,
 ) -> Result<(ClusterFacts, Vec<Finding>), BootError> {
-    survey_with_topology(disk, data_dir, wal_dir).map(|(facts, _, findings)| (facts, findings))
+    survey_directory(disk, data_dir, wal_dir).map(|survey| (survey.facts, survey.findings))
 }
 
 /// Reads what needs no lock, so the member may be running: the IDs in its WAL, free space, and v2 keys.
@@ -68,6 +69,18 @@ pub fn survey_with_topology(
     data_dir: &Path,
     wal_dir: Option<&Path>,
 ) -> Result<(ClusterFacts, Topology, Vec<Finding>), BootError> {
+    survey_directory(disk, data_dir, wal_dir).map(|survey| (survey.facts, survey.topology, survey.findings))
+}
+
+/// [`survey`], with all that the directory tells.
+///
+/// # Errors
+/// As [`survey`].
+pub fn survey_directory(
+    disk: &dyn Disk,
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+) -> Result<Survey, BootError> {
     let paths = Paths::new(data_dir, wal_dir);
     let mut log = read_existing_log(disk, &paths)?;
     let (root, scan) = read_backend(disk, &paths, &log)?;
@@ -112,7 +125,22 @@ pub fn survey_with_topology(
     ];
     findings.extend(fence(disk, &paths).into_iter().chain(recovery(disk, &paths, &log)));
     let members = cluster.members().map(|member| (member.id, member.peer_urls.clone())).collect();
-    Ok((facts, Topology { cluster: ClusterId(log.metadata.cluster_id), members }, findings))
+    let topology = Topology { cluster: ClusterId(log.metadata.cluster_id), members };
+    let client_urls = cluster.members().flat_map(|member| &member.client_urls);
+    Ok(Survey {
+        facts,
+        topology,
+        clients: ClientAccess::new(may_have_auth(&scan, &log), client_urls),
+        findings,
+    })
+}
+
+/// Whether auth is enabled in the backend, or an entry that only the WAL has may enable it.
+fn may_have_auth(scan: &Scan, log: &LogContent) -> bool {
+    let enables =
+        |entry| matches!(decode_payload(entry), Ok(Payload::Request(it)) if it.auth_enable.is_some());
+    let applied = scan.consistent().0;
+    scan.has_auth() || log.entries.iter().filter(|entry| entry.index > applied).any(enables)
 }
 
 /// Go etcd would vote with a Raft log that lacks what the member has acknowledged.

@@ -194,9 +194,13 @@ impl Scan {
         Some(text.parse().map_err(|_| format!("{:?} is not a version", text)))
     }
 
+    pub fn has_auth(&self) -> bool {
+        self.auth.get(backend::AUTH_ENABLED).is_some_and(|value| value.as_ref() == [1])
+    }
+
     /// Users, roles and permissions, to be taken once; `None` if a record is malformed.
     pub fn take_auth(&mut self) -> Option<Auth> {
-        let is_enabled = self.auth.get(backend::AUTH_ENABLED).is_some_and(|value| value.as_ref() == [1]);
+        let is_enabled = self.has_auth();
         let revision = self.auth.get(backend::AUTH_REVISION);
         let revision =
             revision.and_then(|value| value.as_ref().try_into().ok()).map_or(1, u64::from_be_bytes);

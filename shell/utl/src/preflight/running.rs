@@ -3,7 +3,7 @@
 use crate::cli::{Failure, Flags};
 use crate::{Security, credentials};
 use client::{Client, Config, Credentials};
-use node::preflight::{ClusterFacts, Finding, MemberFacts, Topology};
+use node::preflight::{ClientAccess, ClusterFacts, Finding, MemberFacts, Survey, Topology};
 use proto::etcdserverpb as pb;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,11 +20,21 @@ struct Way {
     timeout: Duration,
 }
 
+impl Way {
+    fn config(&self, endpoints: &[String]) -> Config {
+        Config {
+            endpoints: endpoints.to_vec(),
+            tls: self.calls.client.clone(),
+            has_tls_by_default: self.calls.is_default,
+            credentials: self.caller.clone(),
+            call_timeout: Some(self.timeout),
+            ..Config::default()
+        }
+    }
+}
+
 /// Asks every member of the cluster that one of `endpoints` belongs to, as `flags` say.
-pub(super) async fn ask(
-    endpoints: &[String],
-    flags: &Flags,
-) -> Result<(ClusterFacts, Topology, Vec<Finding>), Failure> {
+pub(super) async fn ask(endpoints: &[String], flags: &Flags) -> Result<Survey, Failure> {
     let way = Way {
         calls: Security::new(flags, "")?,
         pages: page_dialing(flags)?,
@@ -42,17 +52,8 @@ pub(super) fn page_dialing(flags: &Flags) -> Result<rafthttp::Dialing, Failure> 
     Ok(rafthttp::Dialing { timeout: flags.duration("command-timeout"), source: None, tls })
 }
 
-async fn gather(endpoints: &[String], way: &Way) -> Result<(ClusterFacts, Topology, Vec<Finding>), Failure> {
-    let client = |endpoints: &[String]| {
-        Client::new(Config {
-            endpoints: endpoints.to_vec(),
-            tls: way.calls.client.clone(),
-            has_tls_by_default: way.calls.is_default,
-            credentials: way.caller.clone(),
-            call_timeout: Some(way.timeout),
-            ..Config::default()
-        })
-    };
+async fn gather(endpoints: &[String], way: &Way) -> Result<Survey, Failure> {
+    let client = |endpoints: &[String]| Client::new(way.config(endpoints));
     let any = client(endpoints).map_err(Failure::error)?;
     super::progress("listing the members");
     let pb::MemberListResponse { header, members } =
@@ -108,7 +109,21 @@ async fn gather(endpoints: &[String], way: &Way) -> Result<(ClusterFacts, Topolo
         cluster: ClusterId(header.unwrap_or_default().cluster_id),
         members: members.iter().map(|member| (MemberId(member.id), member.peer_ur_ls.clone())).collect(),
     };
-    Ok((facts, topology, findings))
+    let has_auth = may_have_auth(&any, way.config(endpoints), facts.version).await;
+    let clients = ClientAccess::new(has_auth, members.iter().flat_map(|member| &member.client_ur_ls));
+    Ok(Survey::new(facts, topology, clients, findings))
+}
+
+/// False only if the cluster confirms that auth is disabled. Before 3.7 it denies AuthStatus to all but root.
+async fn may_have_auth(client: &Client, config: Config, version: Option<Version>) -> bool {
+    if version >= Some(Version::new(3, 5, 0)) {
+        return client.auth_status().await.map_or(true, |status| status.enabled);
+    }
+    // A member of 3.4 crashes on the AuthStatus entry of a newer one. A login without a name succeeds only without auth.
+    match Client::new(Config { credentials: Some(Credentials::password("", "")), ..config }) {
+        Ok(nameless) => nameless.log_in().await.is_err(),
+        Err(_) => true,
+    }
 }
 
 /// The v2 handler names its cluster in every response, also when it requires a password.

@@ -1,6 +1,7 @@
 //! `etcdutl preflight`: says no when it is no, and yes with the steps for just this cluster.
 
-use interop::{Authority, Cluster, Outcome, Place, Programs, Scratch, contents, ours};
+use crate::curl::curl;
+use interop::{Authority, Cluster, Outcome, Place, Programs, Release, Scratch, contents, ours};
 
 fn check(outcome: &Outcome, code: i32, texts: &[&str]) {
     assert_eq!(outcome.code(), code, "{outcome:?}");
@@ -49,6 +50,65 @@ fn a_cluster_with_users_answers_whoever_logs_in() {
         }
         server.stop();
     }
+}
+
+/// `cargo xtask releases` runs this with the older patch releases too.
+#[test]
+fn a_request_has_a_warning_exactly_if_the_migration_makes_it_fail() {
+    let Some(programs) = Programs::find(&["etcd", "etcdutl", "etcdctl-3.7"]) else { return };
+    for release in Release::selected() {
+        let place = Place::new("preflight-clients");
+        let flags = ["--bcrypt-cost=4", "--heartbeat-interval=30", "--election-timeout=300"];
+        let (server, endpoint) = (place.start(&programs.path(&release.name), &flags), place.endpoint());
+        let has_version = || !curl(&format!("{endpoint}/version")).contains("not_decided");
+        crate::backup::fixture::wait_until("the cluster has a version", has_version);
+        let preflight =
+            |flags: &[&str]| programs.run("etcdutl", &[&["preflight"], flags].concat()).expect_success();
+        let without_auth = preflight(&["--endpoints", &endpoint]);
+        assert!(!without_auth.contains("loses read permission"), "{without_auth}");
+        for words in [&["user", "add", "root:secret"][..], &["auth", "enable"]] {
+            crate::clusters::ask(&programs, &endpoint, words);
+        }
+        let live = preflight(&["--endpoints", &endpoint, "--user=root:secret", "-w", "json"]);
+        let live = live.parse::<serde_json::Value>().unwrap()["warnings"].to_string();
+        assert!(live.contains("loses read permission"), "{live}");
+        let served_by_go = served_requests(&endpoint);
+        server.stop();
+        let stopped = preflight(&[&format!("--data-dir={}", place.data().display())]);
+        assert_eq!(stopped.contains("Patroni"), release.minor < 7, "{stopped}");
+
+        let hold = format!("--hold-cluster-version=3.{}", release.minor);
+        let _server = place.start(&ours("etcd"), &[&hold]);
+        for ((warning, before), (_, after)) in served_by_go.into_iter().zip(served_requests(&endpoint)) {
+            assert!(!after, "oxetcd serves the request of {warning:?}");
+            assert_eq!(live.contains(warning), before, "{release}: {warning:?} in {live}");
+            assert!(stopped.contains(warning) || !before, "{release}: {warning:?} in {stopped}");
+        }
+    }
+}
+
+/// For each of some requests: words of its warning, and whether it succeeds.
+fn served_requests(endpoint: &str) -> [(&'static str, bool); 10] {
+    let login = curl(&format!(r#"{endpoint}/v3/auth/authenticate -d {{"name":"root","password":"secret"}}"#));
+    let token = login.split(r#""token":"#).nth(1).and_then(|rest| rest.split('"').nth(1));
+    let root = &*format!("-H Authorization:{}", token.expect("root logs in"));
+    let nested = r#"{"success":[{"request_txn":{"success":[{"request_put":{"key":"aw=="}}]}}]}"#;
+    let long_password = format!(r#"{{"name":"long","password":"{}"}}"#, "x".repeat(73));
+    [
+        ("`member list`", "", "cluster/member/list", "{}"),
+        ("`alarm list`", "", "maintenance/alarm", "{}"),
+        ("all lease requests", "", "lease/grant", r#"{"TTL":600}"#),
+        ("`endpoint status`", "", "maintenance/status", "{}"),
+        ("root role for compaction", "", "kv/compaction", r#"{"revision":1}"#),
+        ("`alarm disarm`", "", "maintenance/alarm", r#"{"action":"DEACTIVATE"}"#),
+        ("checks permissions in nested", "", "kv/txn", nested),
+        ("sort order", root, "kv/range", r#"{"key":"aw==","sort_order":7}"#),
+        ("72 bytes", root, "auth/user/add", &long_password),
+        ("an empty key range", root, "auth/role/grant", r#"{"name":"root","perm":{}}"#),
+    ]
+    .map(|(warning, user, path, body)| {
+        (warning, curl(&format!("{endpoint}/v3/{path} {user} -d {body}")).starts_with("200"))
+    })
 }
 
 #[test]
