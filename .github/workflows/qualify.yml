@@ -16,7 +16,7 @@ jobs:
         include:
           - steps: bench patroni site-losses restores releases
             build: test
-          - steps: switchovers upgrade
+          - steps: switchovers upgrade apps
             build: test
           - steps: bit-flips client-matrix robustness soak
             build: test
@@ -76,6 +76,7 @@ jobs:
             target/qualify
             target/fuzz/findings
             target/chart/log
+            target/tmp/interop/apps-*/log.*
             target/*/logs/*.log
             target/footprint/logs
             target/runbooks/logs

@@ -4,6 +4,7 @@
 //! Nothing here is part of the product.
 
 mod advisories;
+mod apps;
 mod artifacts;
 mod bit_flips;
 mod chart;
@@ -156,6 +157,12 @@ enum Task {
     Runbooks(runbooks::Options),
     /// Migrates the v2 cluster of Patroni and PostgreSQL from Go etcd 3.5 to oxetcd (or OXETCD_BIN), then fails over.
     Patroni,
+    /// Migrates the cluster of Vault, Traefik and CoreDNS from Go etcd to oxetcd (or OXETCD_BIN), then kills its leader.
+    Apps {
+        /// The Go etcd release to start on: 3.5, 3.6, 3.7, or a pinned patch release such as 3.5.16.
+        #[arg(long, default_value = "3.6")]
+        from: String,
+    },
     /// Migrates the cluster of a real kube-apiserver from Go etcd to the dist build (or OXETCD_BIN) and back, under load.
     Kubernetes {
         /// The Go etcd release to start on and roll back to: 3.5, 3.6, 3.7, or a pinned patch release such as 3.5.16.
@@ -260,6 +267,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Footprint(options) => footprint::run(&options),
         Task::Runbooks(options) => runbooks::run(&options),
         Task::Chart(options) => chart::run(&options),
+        Task::Apps { from } => apps::run(&from),
         Task::Patroni => patroni::run(),
         Task::Kubernetes { from, standby } => kubernetes::run(from, standby),
         Task::Fuzz { target: Some(target), replay: Some(file), .. } => fuzz::replay(&target, &file),

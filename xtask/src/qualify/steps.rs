@@ -18,6 +18,7 @@ const fn step(name: &'static str, limit_minutes: u64, commands: &'static [&'stat
 pub const STEPS: &[Step] = &[
     step("bench", 45, &["cargo xtask ci --only bench"]),
     step("patroni", 45, &["cargo xtask patroni"]),
+    step("apps", 60, &["cargo xtask apps"]),
     step("site-losses", 90, &["cargo xtask site-losses"]),
     step("switchovers", 45, &["cargo xtask switchovers"]),
     step("restores", 60, &["cargo xtask restores --seed $SEED"]),
