@@ -34,6 +34,13 @@ impl FileState {
     pub fn size_bytes(&self) -> u64 {
         self.root.size_bytes()
     }
+
+    /// `dbSizeInUse`. Commits alternate between a few pages, which no defragmentation frees for long and which Go etcd counts
+    /// as in use. They are half of a nearly empty file, and would trigger alerts on the ratio of the two sizes.
+    pub fn reported_in_use_bytes(&self) -> u64 {
+        const IN_USE_PAGES_MIN: u64 = 16;
+        self.in_use_bytes.max(self.size_bytes().min(IN_USE_PAGES_MIN * u64::from(self.root.page_size())))
+    }
 }
 
 /// The number of records from which a batched lookup is used.

@@ -181,6 +181,7 @@ impl Copy {
         let name = Bucket::Key.name();
         batch.ensure_bucket(name.as_bytes());
         batch.set_fill_percent(name.as_bytes(), FILL_PERCENT);
+        batch.keep_long_leaves(name.as_bytes());
         let bucket = root.bucket(name.as_bytes()).ok_or(Error::MissingBucket(name))?;
         let mut cursor = bucket.cursor(&self.next);
         let mut pairs = Pairs::default();

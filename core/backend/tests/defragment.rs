@@ -60,6 +60,10 @@ impl Fixture {
 
     /// Submits a commit of `count` records of 300 bytes, and of two keys of other buckets.
     fn submit_records(&mut self, count: i64) {
+        self.submit_records_of(count, 300);
+    }
+
+    fn submit_records_of(&mut self, count: i64, value_bytes: usize) {
         let mut buffer = Buffer::default();
         let mut expect = |bucket: Bucket, key: &[u8], value: &[u8]| {
             self.expected.insert((bucket.name().to_owned(), key.to_vec()), value.to_vec());
@@ -67,7 +71,7 @@ impl Fixture {
         for _ in 0..count {
             self.revision += 1;
             let revision = Revision::new(self.revision, 0);
-            let value = vec![self.revision as u8; 300];
+            let value = vec![self.revision as u8; value_bytes];
             expect(Bucket::Key, &revision.to_key(), &value);
             buffer.push_record(revision, false, value.into());
         }
@@ -184,6 +188,30 @@ fn commits_go_on_between_the_steps_and_are_in_the_new_file() {
     fixture.submit_records(20);
     fixture.finish();
     assert_eq!(fixture.found(Damage::LoseAll), fixture.expected);
+}
+
+#[test]
+fn the_steps_leave_no_free_runs_at_any_value_size() {
+    for (count, value_bytes, step_bytes) in [(400, 5000, 24_000), (100, 20_500, 60_000), (8, 300_000, 1000)] {
+        let mut fixture = Fixture::new();
+        fixture.submit_records_of(count, value_bytes);
+        fixture.defragment(step_bytes);
+        fixture.finish();
+        assert!(fixture.free_pages() <= 6, "{value_bytes}: {}", fixture.free_pages());
+        assert!(fixture.found(Damage::LoseAll) == fixture.expected);
+    }
+}
+
+#[test]
+fn a_nearly_empty_file_does_not_look_fragmented() {
+    let mut fixture = Fixture::new();
+    for _ in 0..200 {
+        fixture.submit_records(1);
+        fixture.finish();
+        let (size, in_use) = (fixture.file.size_bytes(), fixture.file.reported_in_use_bytes());
+        assert!(in_use <= size && 2 * size <= 3 * in_use, "{in_use} of {size}");
+    }
+    assert_eq!(fixture.file.reported_in_use_bytes(), fixture.file.in_use_bytes);
 }
 
 #[test]

@@ -24,6 +24,8 @@ pub(crate) struct BucketBatch {
     pub create: bool,
     /// How full a page is left when it is split, in percent.
     pub fill_percent: u32,
+    /// See [`Batch::keep_long_leaves`].
+    pub keeps_long_leaves: bool,
 }
 
 /// A new value of a key, or none.
@@ -53,6 +55,12 @@ impl Batch {
     /// ones without another split.
     pub fn set_fill_percent(&mut self, bucket: &[u8], percent: u32) {
         self.bucket(bucket).fill_percent = percent.clamp(10, 100);
+    }
+
+    /// If the last leaf of `bucket` has several pages, keys above it begin a new leaf. That wastes less than a page, whereas
+    /// rewriting the leaf frees a run of pages that later leaves may not fit into.
+    pub fn keep_long_leaves(&mut self, bucket: &[u8]) {
+        self.bucket(bucket).keeps_long_leaves = true;
     }
 
     /// Sets `key` to `value`: a key of 1 to [`MAX_KEY_LEN`] bytes, a value of at most [`MAX_VALUE_LEN`].
@@ -92,6 +100,7 @@ impl BucketBatch {
             changes: Vec::new(),
             is_sorted: true,
             create: false,
+            keeps_long_leaves: false,
             fill_percent: Batch::FILL_PERCENT_DEFAULT,
         }
     }

@@ -567,8 +567,7 @@ impl Db {
                 None => Appended::default(),
             };
             written.append(&mut appended.checksums);
-            let root =
-                update_bucket(&base.pages, &bucket, batch.changes(), &appended.elements(), &mut output)?;
+            let root = update_bucket(&base.pages, &bucket, &batch, &appended.elements(), &mut output)?;
             updated.insert(name, root);
         }
         (output.fill_percent, output.salt) = (Batch::FILL_PERCENT_DEFAULT, None);

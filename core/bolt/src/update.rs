@@ -6,7 +6,7 @@
 //! names its children by their first keys.
 
 use crate::arena::Arena;
-use crate::batch::Change;
+use crate::batch::{BucketBatch, Change};
 use crate::cuts::Cuts;
 use crate::error::{Error, Result};
 use crate::format::{ELEMENT_BUCKET, ELEMENT_LEN, MAX_DEPTH, PAGE_HEADER_LEN, PageId};
@@ -15,19 +15,25 @@ use crate::page::{Content, Kind, LeafElement, NodePage, Pages};
 use crate::root::{BucketRoot, Place};
 use bytes::Bytes;
 
-/// Merges `changes` into a bucket and returns its new root; the pages go to `output`. The leaves `appended` follow the last
+/// Merges `batch` into a bucket and returns its new root; the pages go to `output`. The leaves `appended` follow the last
 /// change, which must then be a put of the bucket's highest key.
 pub(crate) fn update_bucket(
     pages: &Pages,
     bucket: &BucketRoot,
-    changes: &[Change],
+    batch: &BucketBatch,
     appended: &[BranchElement<'_>],
     output: &mut Output<'_>,
 ) -> Result<BucketRoot> {
     let arena = Arena::new();
-    let mut update = Update { pages, arena: &arena, content: Content::Pairs, output };
+    let mut update = Update {
+        pages,
+        arena: &arena,
+        content: Content::Pairs,
+        keeps_long_leaves: batch.keeps_long_leaves,
+        output,
+    };
     let page = bucket.page(pages)?;
-    let (id, root) = (page.id(), update.merged_root(page, changes)?);
+    let (id, root) = (page.id(), update.merged_root(page, batch.changes())?);
     if appended.first().is_some_and(|first| root.last_key().is_none_or(|last| last >= first.key)) {
         return Err(pages.corrupt(id, "the bucket has a key above those that are appended"));
     }
@@ -50,7 +56,8 @@ pub(crate) fn update_root_tree(
     output: &mut Output<'_>,
 ) -> Result<PageId> {
     let arena = Arena::new();
-    let mut update = Update { pages, arena: &arena, content: Content::Buckets, output };
+    let mut update =
+        Update { pages, arena: &arena, content: Content::Buckets, keeps_long_leaves: false, output };
     let root = update.merged_root(pages.node(root)?, descriptors)?;
     Ok(update.write_root(root, &[]))
 }
@@ -106,13 +113,20 @@ struct Update<'a, 'o, 's> {
     /// The pages that drafts borrow from.
     arena: &'a Arena<NodePage<'a>>,
     content: Content,
+    keeps_long_leaves: bool,
     output: &'o mut Output<'s>,
 }
 
 impl<'a> Update<'a, '_, '_> {
     /// Merges `changes` into the tree of `root`; the result is a leaf or has two children or more.
     fn merged_root(&mut self, root: NodePage<'a>, changes: &'a [Change]) -> Result<Draft<'a>> {
-        let mut draft = self.draft(root)?;
+        let mut draft = if self.keeps(&root, changes)? {
+            let leaf = self.arena.add(root);
+            let child = Child { key: leaf.key(0)?, page: leaf.id(), draft: None };
+            Draft { content: Nodes::Branch(vec![child]), has_shrunk: false }
+        } else {
+            self.draft(root)?
+        };
         self.merge(&mut draft, changes, 1)?;
         for _ in 0..MAX_DEPTH {
             match &mut draft.content {
@@ -138,12 +152,35 @@ impl<'a> Update<'a, '_, '_> {
             }
             Nodes::Branch(children) => {
                 let count = children.len();
+                if self.keeps_long_leaves
+                    && let Some(last) = children.last()
+                    && self.keeps(&self.pages.node(last.page)?, changes)?
+                {
+                    let draft = Draft { content: Nodes::Leaf(Vec::new()), has_shrunk: false };
+                    children.push(Child { key: &changes[0].key, page: PageId(0), draft: Some(draft) });
+                }
                 self.merge_children(children, changes, depth)?;
                 self.rebalance(children)?;
                 draft.has_shrunk |= children.len() < count;
             }
         }
         Ok(())
+    }
+
+    /// Whether `changes` go into a new leaf after `page`; see [`crate::Batch::keep_long_leaves`].
+    fn keeps(&self, page: &NodePage<'a>, changes: &[Change]) -> Result<bool> {
+        if !self.keeps_long_leaves
+            || page.id() == PageId(0)
+            || page.kind() != Kind::Leaf
+            || page.page_count() == 1
+        {
+            return Ok(false);
+        }
+        page.verify()?;
+        let (Some(last), Some(first)) = (page.count().checked_sub(1), changes.first()) else {
+            return Ok(false);
+        };
+        Ok(*page.key(last)? < *first.key)
     }
 
     fn merge_children(

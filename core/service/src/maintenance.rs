@@ -40,7 +40,7 @@ pub async fn status(caller: &Caller<impl Host>, _: StatusRequest) -> Result<Stat
         header: Some(caller.header().at(view.state.store.revision())),
         version: types::ETCD_VERSION.to_string(),
         db_size: size(file.size_bytes()),
-        db_size_in_use: size(file.in_use_bytes),
+        db_size_in_use: size(file.reported_in_use_bytes()),
         leader: view.leader.map_or(0, |leader| leader.0),
         raft_index: view.commit.0,
         raft_term: view.term.0,

@@ -17,7 +17,7 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
         let file = view.state.store.data().file();
         page.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the database.").value(file.size_bytes());
         page.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the database without its free pages.")
-            .value(file.in_use_bytes);
+            .value(file.reported_in_use_bytes());
     }
     page.gauge("etcd_mvcc_db_open_read_transactions", "Backend states pinned by readers at the last commit.")
         .value(sources.member.stats.debugging.pinned_states.get());

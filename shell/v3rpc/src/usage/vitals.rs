@@ -107,7 +107,7 @@ fn vitals(member: &Member, view: &View) -> Vitals {
         fsync_p50_ms: fsync_ms(0.5),
         fsync_p99_ms: fsync_ms(0.99),
         db_bytes: file.size_bytes(),
-        db_in_use_bytes: file.in_use_bytes,
+        db_in_use_bytes: file.reported_in_use_bytes(),
         quota_bytes: u64::try_from(member.limits.quota.reported()).unwrap_or(0),
         memory_used_bytes: budget.used_bytes(),
         memory_budget_bytes: budget.bytes().unwrap_or(0),
