@@ -13,6 +13,7 @@ mod lease;
 mod leasing;
 mod namespace;
 mod pass;
+mod permissions;
 mod register;
 mod relay;
 mod watch;
@@ -25,6 +26,7 @@ use client::{Client, Credentials};
 use grpc::{Code, Context, EndSpan, Limits, Listener, MethodStats, NetPool, Protocols, Services, Status};
 use leasing::Leasing;
 use namespace::Namespace;
+use permissions::Permissions;
 use register::Advertised;
 use std::cell::{Cell, RefCell};
 use std::num::NonZeroUsize;
@@ -67,6 +69,7 @@ struct Proxy {
     namespace: Namespace,
     cache: RefCell<Cache>,
     leasing: Option<Leasing>,
+    permissions: Permissions,
     watches: Rc<Upstreams>,
     budget: Rc<Budget>,
     /// The newest revision that was told.
@@ -78,16 +81,18 @@ struct Proxy {
 }
 
 impl Proxy {
-    /// A client with the token, the deadline and the require-leader setting of an RPC.
+    /// A client with the token and the deadline of an RPC.
     fn caller(&self, context: &Context) -> Result<Client, Status> {
         let credentials =
             Some(identity::token(context)).filter(|token| !token.is_empty()).map(Credentials::token);
         let credentials = credentials.transpose().map_err(status)?;
         let timeout = context.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-        Ok(self
-            .client
-            .on_behalf(credentials, timeout)
-            .with_require_leader(identity::requires_leader(context)))
+        Ok(self.client.on_behalf(credentials, timeout).with_require_leader(false))
+    }
+
+    /// As [`Proxy::caller`], for watches and keep-alives. As in Go's proxy, only these can require a leader.
+    fn stream_caller(&self, context: &Context) -> Result<Client, Status> {
+        Ok(self.caller(context)?.with_require_leader(identity::requires_leader(context)))
     }
 
     async fn keep_following_memory_limit(self: Rc<Self>) {
@@ -171,6 +176,7 @@ fn proxy(settings: &Settings) -> Rc<Proxy> {
             leasing: Some(&settings.leasing_prefix)
                 .filter(|prefix| !prefix.is_empty())
                 .map(|prefix| Leasing::new(&settings.namespace, prefix)),
+            permissions: Permissions::default(),
             watches: Upstreams::new(settings.namespace.clone(), budget.common_account()),
             budget,
             revision_seen: Cell::new(0),

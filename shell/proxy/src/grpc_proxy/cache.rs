@@ -117,7 +117,7 @@ impl Cache {
         self.evict();
     }
 
-    /// Drops the response at `place`, because a newer one has passed that is too large to keep.
+    /// Drops the response at `place`.
     pub(crate) fn forget(&mut self, place: &Place) {
         self.remove(&place.key);
     }

@@ -4,6 +4,7 @@ use super::budget::{forwarding, reserve_read, returning_values};
 use super::cache::Found;
 use super::identity::token;
 use super::leasing::{Leasing, Range};
+use super::permissions::is_rejection;
 use super::relay::{Delivery, Options, Relayed, reply_to_read};
 use super::{Proxy, status};
 use admission::Reservation;
@@ -80,9 +81,19 @@ impl Proxy {
         check_key(&request.key)?;
         let memory = reserve_read(&admitted.account, &request).await?;
         let place = self.cache.borrow().place(&request, token(&context));
+        let caller = self.caller(&context)?;
+        let upstream = self.namespace.range(&request);
         if request.serializable {
-            match self.cache.borrow_mut().find(&place, request.revision) {
-                Found::Answer(response) => return response.into_reply(),
+            let found = self.cache.borrow_mut().find(&place, request.revision);
+            match found {
+                Found::Answer(response) => {
+                    let checked = self.permissions.check(&caller, token(&context), &upstream).await;
+                    if checked.as_ref().is_err_and(is_rejection) {
+                        self.cache.borrow_mut().forget(&place);
+                    }
+                    checked.map_err(status)?;
+                    return response.into_reply();
+                }
                 Found::Compacted => {
                     let text = "etcdserver: mvcc: required revision has been compacted";
                     return Err(Status::new(Code::OutOfRange, text));
@@ -90,8 +101,6 @@ impl Proxy {
                 Found::Nothing => {}
             }
         }
-        let caller = self.caller(&context)?;
-        let upstream = self.namespace.range(&request);
         // Whether a user may read a key is for members to say.
         let leasing = self.leasing.as_ref().filter(|_| !request.serializable && token(&context).is_empty());
         let by_lease = match leasing {

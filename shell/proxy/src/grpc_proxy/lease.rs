@@ -38,7 +38,7 @@ impl Proxy {
         replies: Replies,
         context: Context,
     ) -> Result<(), Status> {
-        let mut renewals = self.caller(&context)?.renewals();
+        let mut renewals = self.stream_caller(&context)?.renewals();
         let mut is_closed = false;
         while !is_closed || renewals.pending() > 0 {
             tokio::select! {

@@ -8,6 +8,7 @@
 
 use super::Proxy;
 use super::namespace::Namespace;
+use super::permissions::is_rejection;
 use bytes::Bytes;
 use client::{Client, Session, WithoutLeader, prefix_end};
 use prost::Message as _;
@@ -246,6 +247,12 @@ impl Proxy {
                 if let Some(header) = &mut answer.header {
                     header.revision = header.revision.max(self.revision_seen.get());
                 }
+                // Auth may have been enabled since. The response was current during this RPC, however long the check takes.
+                let checked = self.permissions.check(caller, "", &self.namespace.range(&plain)).await;
+                if checked.as_ref().is_err_and(is_rejection) {
+                    leasing.state.borrow_mut().forget_answers(&[(key.clone(), Bytes::new())]);
+                }
+                checked?;
                 answer
             }
             Read::Owned(number) => {

@@ -3,6 +3,8 @@
 //! That stream never waits for a client. A watch whose client has no room is *parked*: it keeps only its next revision. Once
 //! the client reads again, the watch catches up from the member's history on a stream of the client's own, which is read at
 //! the client's pace, and then returns to the shared one.
+//!
+//! Each revision after a watch's creation gets its own response, even if the proxy had to read it as history.
 
 mod batch;
 mod downstream;
@@ -15,7 +17,7 @@ mod upstream;
 pub(super) use upstream::Upstreams;
 
 use super::identity::Identity;
-use super::{Proxy, status};
+use super::{Proxy, permissions, status};
 use admission::Rejection;
 use bytes::Bytes;
 use client::Client;
@@ -45,7 +47,7 @@ async fn serve(
 ) -> Result<(), Status> {
     replies.yield_when_stalled(grpc::WATCH_GRACE);
     let rpc = Rpc {
-        caller: proxy.caller(&context)?,
+        caller: proxy.stream_caller(&context)?,
         identity: Identity::of(&context),
         downstream: Downstream::new(replies.account(), proxy.watches.common()),
         catch_up: RefCell::default(),
@@ -95,6 +97,11 @@ impl Rpc {
     async fn write(&self, replies: &Replies) -> Result<(), Status> {
         loop {
             replies.ready().await;
+            let small = self.downstream.pop_small_events()?;
+            if !small.is_empty() {
+                replies.send_together(small)?;
+                continue;
+            }
             match self.downstream.next().await? {
                 Next::Message(frame) => replies.send(frame)?,
                 Next::Cancellation(frame) => {
@@ -145,14 +152,7 @@ impl Rpc {
         &self,
         request: &pb::WatchCreateRequest,
     ) -> Result<Result<pb::ResponseHeader, String>, Status> {
-        let count = pb::RangeRequest {
-            key: request.key.clone(),
-            range_end: request.range_end.clone(),
-            serializable: true,
-            count_only: true,
-            limit: 1,
-            ..Default::default()
-        };
+        let count = permissions::probe(request.key.clone(), request.range_end.clone());
         match self.caller.range(self.proxy.namespace.range(&count)).await {
             Ok(response) => Ok(Ok(response.header.unwrap_or_default())),
             Err(error) => match status(error.clone()) {

@@ -19,6 +19,13 @@ pub(super) struct Batch {
     marks: Vec<Mark>,
 }
 
+/// The part of a [`Batch`] that one response has.
+pub(super) struct Part {
+    pub events: Range<usize>,
+    header_revision: i64,
+    is_fragment: bool,
+}
+
 /// Counts against the budget until the last response with these bytes has left.
 struct Charged {
     bytes: BytesMut,
@@ -94,20 +101,34 @@ impl Batch {
         self.marks.get(index).map(|mark| (index, mark.revision))
     }
 
-    /// Where the fragment ends that starts with the event `from`. It has at least that one.
-    pub(super) fn fragment_end(&self, from: usize) -> usize {
-        let limit = self.offset(from) + FRAGMENT_BYTES_MAX;
-        if self.encoded.len() <= limit {
-            return self.len();
-        }
-        (self.marks.partition_point(|mark| mark.start <= limit) - 1).max(from + 1)
+    /// The response that starts with the event `from`, for a watch that was created at the revision `created_at`.
+    pub(super) fn part(&self, from: usize, created_at: i64) -> Part {
+        let last = self.marks[from].revision.max(created_at);
+        let end = self.marks.partition_point(|mark| mark.revision <= last);
+        // A server that sends revisions out of order must not cause an empty or reversed range.
+        let end = end.max(from + 1);
+        Part { events: from..end, header_revision: last, is_fragment: false }
     }
 
-    /// A response with these events; a fragment unless it has the last one.
-    pub(super) fn frame(&self, watch_id: i64, events: Range<usize>) -> Result<Frame, Status> {
-        let fragment = events.end < self.len();
-        let head = pb::WatchResponse { header: Some(self.header), watch_id, fragment, ..Default::default() };
-        let events = self.encoded.slice(self.offset(events.start)..self.offset(events.end));
+    /// The first fragment of `part`. It has at least one event.
+    pub(super) fn fragment(&self, part: Part) -> Part {
+        if self.size_bytes(&part) <= FRAGMENT_BYTES_MAX {
+            return part;
+        }
+        let from = part.events.start;
+        let limit = self.offset(from) + FRAGMENT_BYTES_MAX;
+        let end = (self.marks.partition_point(|mark| mark.start <= limit) - 1).max(from + 1);
+        Part { events: from..end, is_fragment: end < part.events.end, ..part }
+    }
+
+    pub(super) fn size_bytes(&self, part: &Part) -> usize {
+        self.offset(part.events.end) - self.offset(part.events.start)
+    }
+
+    pub(super) fn frame(&self, watch_id: i64, part: &Part) -> Result<Frame, Status> {
+        let header = Some(pb::ResponseHeader { revision: part.header_revision, ..self.header });
+        let head = pb::WatchResponse { header, watch_id, fragment: part.is_fragment, ..Default::default() };
+        let events = self.encoded.slice(self.offset(part.events.start)..self.offset(part.events.end));
         if events.len() > COPIED_BYTES_MAX {
             return Frame::of_parts(&head.encode_to_vec(), vec![events]).map(Frame::with_charged_tail);
         }
@@ -135,4 +156,4 @@ const EVENTS_FIELD: u32 = 11;
 /// Below etcd's default `--max-request-bytes`, at which a member cuts fragments.
 const FRAGMENT_BYTES_MAX: usize = 1 << 20;
 /// Larger events are shared between responses.
-const COPIED_BYTES_MAX: usize = 4 << 10;
+pub(super) const COPIED_BYTES_MAX: usize = 4 << 10;

@@ -1,6 +1,6 @@
 //! A client's stream: its watches, and the bounded queue of what it has yet to receive.
 
-use super::batch::Batch;
+use super::batch::{Batch, COPIED_BYTES_MAX};
 use super::feeds::{Common, FeedId, Spec};
 use admission::{Account, Charge};
 use grpc::{Frame, Status};
@@ -18,6 +18,8 @@ pub(super) struct Watch {
     pub id: i64,
     pub spec: Spec,
     pub start_revision: i64,
+    /// The revision of its confirmation. Only events up to it are history, and may share a response.
+    created_at: i64,
     pub wants_progress: bool,
     wants_fragments: bool,
     /// It needs no event before this revision, nor before the next one of its feed.
@@ -145,6 +147,7 @@ impl Downstream {
             id,
             spec: Spec::of(request),
             start_revision,
+            created_at: header.revision,
             wants_progress: request.progress_notify,
             wants_fragments: request.fragment,
             next: Cell::new(start_revision),
@@ -188,11 +191,23 @@ impl Downstream {
 
     /// Whether it takes more events. An empty queue always does.
     pub(super) fn has_room(&self) -> bool {
+        self.queued_bytes() < self.queued_bytes_max()
+    }
+
+    pub(super) fn is_half_full(&self) -> bool {
+        2 * self.queued_bytes() >= self.queued_bytes_max()
+    }
+
+    fn queued_bytes(&self) -> u64 {
         let queue = self.queue.borrow();
+        queue.event_bytes + queue.memory.bytes()
+    }
+
+    fn queued_bytes_max(&self) -> u64 {
         let is_relaxed = self.common.account.may_run_ahead() && !self.account.is_under_pressure();
         let bytes_max = if is_relaxed { QUEUED_BYTES_MAX } else { QUEUED_BYTES_UNDER_PRESSURE };
         let for_watches = QUEUED_BYTES_PER_WATCH * self.watches.borrow().len() as u64;
-        queue.event_bytes + queue.memory.bytes() < bytes_max + for_watches
+        bytes_max + for_watches
     }
 
     /// Whether `batch` is queued for another watch, and so costs nothing more.
@@ -239,13 +254,33 @@ impl Downstream {
         }
     }
 
+    /// The small responses with events at the head of the queue, which can share a DATA frame.
+    pub(super) fn pop_small_events(&self) -> Result<Vec<Frame>, Status> {
+        let head_bytes = || match self.queue.borrow().entries.front()? {
+            Entry::Events { watch, batch, from, .. } => {
+                Some(batch.size_bytes(&batch.part(*from, watch.created_at)))
+            }
+            _ => None,
+        };
+        let (mut frames, mut total_bytes) = (Vec::new(), 0);
+        while total_bytes < TOGETHER_BYTES_MAX
+            && let Some(bytes @ ..=COPIED_BYTES_MAX) = head_bytes()
+            && let Some(Next::Message(frame)) = self.pop().transpose()?
+        {
+            frames.push(frame);
+            total_bytes += bytes;
+        }
+        Ok(frames)
+    }
+
     /// The head of the queue. An error ends the RPC.
     pub(super) fn pop(&self) -> Option<Result<Next, Status>> {
         let queue = &mut *self.queue.borrow_mut();
         let next = match queue.entries.pop_front()? {
             Entry::Events { watch, batch, from, bytes } => {
-                let end = if watch.wants_fragments { batch.fragment_end(from) } else { batch.len() };
-                let frame = batch.frame(watch.id, from..end);
+                let part = batch.part(from, watch.created_at);
+                let part = if watch.wants_fragments { batch.fragment(part) } else { part };
+                let (frame, end) = (batch.frame(watch.id, &part), part.events.end);
                 if end < batch.len() {
                     queue.entries.push_front(Entry::Events { watch, batch, from: end, bytes });
                 } else {
@@ -333,3 +368,5 @@ const RESPONSES_MAX: usize = 1024;
 const IDLE_ENTRIES: usize = 8;
 /// A watch with a feed of its own, without its keys.
 const WATCH_BYTES: u64 = 1 << 10;
+/// HTTP/2's default frame size.
+const TOGETHER_BYTES_MAX: usize = 16 << 10;

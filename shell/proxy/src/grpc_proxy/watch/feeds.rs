@@ -57,6 +57,7 @@ pub(super) struct Feeds {
     /// The newest revision that the cluster is known to have reached.
     revision: i64,
     progress: Progress,
+    should_yield: bool,
 }
 
 struct Feed {
@@ -131,6 +132,7 @@ impl Feeds {
             obsolete: Vec::new(),
             revision: 0,
             progress: Progress::default(),
+            should_yield: false,
         }
     }
 
@@ -245,6 +247,11 @@ impl Feeds {
         self.merge(id);
     }
 
+    /// Whether a response since the last call has left a client's queue half full.
+    pub(super) fn take_should_yield(&mut self) -> bool {
+        std::mem::take(&mut self.should_yield)
+    }
+
     /// Prepares to create all feeds on a new stream.
     pub(super) fn restart(&mut self) {
         self.feeds.values_mut().for_each(|feed| (feed.confirmed, feed.fragments) = (None, None));
@@ -353,6 +360,7 @@ impl Feeds {
             if has_room {
                 watch.send(batch, from);
                 sent += 1;
+                self.should_yield = self.should_yield || watch.downstream.is_half_full();
             } else {
                 detach(watch, revision, self.revision);
                 watch.park(Parking::Behind);

@@ -144,7 +144,40 @@ fn a_write_before_the_confirmation_is_not_missed() {
     assert_eq!(test.requests(), ["cancel 0", "create from 10"]);
     test.confirm(1, 11);
     test.feeds.handle(events(1, &[10, 11], 1));
-    assert_eq!(received(&client), ["[10, 11]"]);
+    assert_eq!(received(&client), ["[10]", "[11]"]);
+}
+
+#[test]
+fn only_history_shares_a_response_and_no_header_moves_the_resume_point() {
+    let mut test = Fixture::new();
+    let client = test.watch("a", 2, 9);
+    test.requests();
+    test.confirm(0, 50);
+    test.feeds.handle(pb::WatchResponse { header: Some(header(50)), ..events(0, &[2, 3, 10, 10, 11], 1) });
+    let frames = client.pop_small_events().unwrap();
+    let responses = frames.iter().map(|frame| pb::WatchResponse::decode(frame.message()).unwrap());
+    let found: Vec<_> =
+        responses.map(|it| (it.header.unwrap().revision, it.events.len(), it.fragment)).collect();
+    assert_eq!(found, [(9, 2, false), (10, 2, false), (11, 1, false)]);
+    test.feeds.restart();
+    assert_eq!(test.requests(), ["create from 12"]);
+}
+
+#[test]
+fn a_burst_does_not_park_a_client_that_reads_when_it_gets_its_turn() {
+    let mut test = Fixture::new();
+    let client = test.watch("a", 0, 1);
+    test.requests();
+    test.confirm(0, 1);
+    let mut found = Vec::new();
+    for revision in 2..100 {
+        test.feeds.handle(events(0, &[revision], 100 << 10));
+        if test.feeds.take_should_yield() {
+            found.extend(received(&client));
+        }
+    }
+    found.extend(received(&client));
+    assert_eq!(found, (2..100).map(|revision| format!("[{revision}]")).collect::<Vec<_>>());
 }
 
 #[test]

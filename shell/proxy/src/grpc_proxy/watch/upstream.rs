@@ -219,7 +219,12 @@ impl Upstream {
                 Err(error) => return error,
             }
             // Responses that have arrived together must not fill the queue of a client that would take them.
-            tokio::task::coop::consume_budget().await;
+            let should_yield = self.feeds.borrow_mut().take_should_yield();
+            if should_yield {
+                tokio::task::yield_now().await;
+            } else {
+                tokio::task::coop::consume_budget().await;
+            }
         }
     }
 

@@ -363,6 +363,49 @@ async fn a_revoked_permission_cancels_only_the_watch_of_that_user() {
 }
 
 #[tokio::test]
+async fn reads_from_memory_end_with_the_permission() {
+    let Some(setup) = Setup::start("etcd", &["--bcrypt-cost=4"], &["--experimental-leasing-prefix=owned/"])
+    else {
+        return;
+    };
+    let read = |key: &'static str, serializable| pb::RangeRequest {
+        key: key.into(),
+        serializable,
+        ..Default::default()
+    };
+    let anonymous = connect(&setup.door);
+    setup.put("k", 1).await;
+    in_time(async {
+        while setup.direct.range(read("owned/k", false)).await.unwrap().count == 0 {
+            anonymous.range(read("k", false)).await.unwrap();
+        }
+    })
+    .await;
+    for line in ["user add root:p", "role add r", "role grant-permission r read k", "auth enable"] {
+        setup.ctl(line);
+    }
+    let mut readers = vec![(anonymous.clone(), false), (anonymous.clone(), true)];
+    for (name, change) in [("a", "user delete a"), ("b", "user revoke-role b r")] {
+        setup.ctl(&format!("--user=root:p user add {name}:p"));
+        setup.ctl(&format!("--user=root:p user grant-role {name} r"));
+        let user = anonymous.on_behalf(Some(Credentials::password(name, "p")), Some(LIMIT));
+        for _ in 0..2 {
+            assert_eq!(user.range(read("k", true)).await.unwrap().count, 1);
+        }
+        setup.ctl(&format!("--user=root:p {change}"));
+        readers.push((user, true));
+    }
+    in_time(async {
+        for (reader, serializable) in readers {
+            while reader.range(read("k", serializable)).await.is_ok() {
+                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn tokens_keep_alives_and_locks_beyond_the_stream_limit_block_nothing() {
     for member in MEMBERS {
         let Some(setup) = Setup::start(member, &["--max-concurrent-streams=4"], &[]) else { return };
@@ -395,7 +438,7 @@ async fn tokens_keep_alives_and_locks_beyond_the_stream_limit_block_nothing() {
 }
 
 #[tokio::test]
-async fn only_rpcs_that_require_a_leader_fail_without_one() {
+async fn only_streams_that_require_a_leader_fail_without_one() {
     let Some(programs) = Programs::find(&["etcd"]) else { return };
     let (etcd, door) = (programs.path("etcd"), Place::new("leader-door"));
     let mut cluster = Cluster::start("proxy-leader", &[&etcd, &etcd], &[]);
@@ -419,11 +462,11 @@ async fn only_rpcs_that_require_a_leader_fail_without_one() {
     let errors = [
         ends.try_next().await.err(),
         Stream::try_open(&strict, key("k")).await.err(),
-        strict.range(read).await.err(),
         in_time(strict.forward_exchange(KEEP_ALIVE, raw(&pb::LeaseKeepAliveRequest { id: 1 }))).await.err(),
     ];
     let no_leader = Error::Status { code: Code::Unavailable, message: "etcdserver: no leader".to_owned() };
-    assert_eq!(errors.to_vec(), vec![Some(no_leader); 4]);
+    assert_eq!(errors.to_vec(), vec![Some(no_leader); 3]);
+    assert_eq!(strict.range(read).await.unwrap().count, 1);
     let mut history = Stream::open(&lenient, pb::WatchCreateRequest { start_revision: 2, ..key("k") }).await;
     history.expect_events([2]).await;
     cluster.run(1, &etcd, &[]);
