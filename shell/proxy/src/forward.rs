@@ -2,10 +2,11 @@
 
 use cli::format::duration_text;
 use parking_lot::Mutex;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::sockopt::{set_socket_keepalive, set_tcp_keepidle, set_tcp_keepintvl};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use stdx::prng::Prng;
 use tokio::io::copy_bidirectional_with_sizes;
 use tokio::net::{TcpListener, TcpStream};
@@ -24,6 +25,8 @@ pub(crate) struct Target {
 
 /// Source: etcd's `tcpproxy`.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// A client that has closed its side after waiting this long for a member has given up. Before, it may await a response.
+const SLOW_DIAL: Duration = Duration::from_millis(100);
 /// Copied at once in each direction.
 const BUFFER_BYTES: usize = 64 << 10;
 /// A side that is silent for so long is asked whether it still is there, and so often again.
@@ -39,7 +42,7 @@ pub(crate) async fn forward(listener: TcpListener, targets: Vec<Target>, interva
     loop {
         match listener.accept().await {
             Ok((client, _)) => {
-                tokio::spawn(serve(client, targets.clone(), interval));
+                tokio::spawn(serve(client, Instant::now(), targets.clone(), interval));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");
@@ -50,10 +53,12 @@ pub(crate) async fn forward(listener: TcpListener, targets: Vec<Target>, interva
 }
 
 /// Ends when both sides have said everything, or one of them is gone.
-async fn serve(mut client: TcpStream, targets: Arc<Targets>, interval: Duration) {
+async fn serve(mut client: TcpStream, accepted_at: Instant, targets: Arc<Targets>, interval: Duration) {
     while let Some(index) = targets.pick() {
         let address = &targets.all[index].address;
         match connect(address).await {
+            // Its request is still in the socket, and could overwrite what the client has written since.
+            Ok(_) if accepted_at.elapsed() >= SLOW_DIAL && has_hung_up(&client) => return,
             Ok(mut server) => {
                 let prepared = prepare(&client).and_then(|()| prepare(&server));
                 if let Err(error) = prepared {
@@ -75,6 +80,10 @@ async fn serve(mut client: TcpStream, targets: Arc<Targets>, interval: Duration)
             }
         }
     }
+}
+
+fn has_hung_up(client: &TcpStream) -> bool {
+    poll(&mut [PollFd::new(client, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1)
 }
 
 fn prepare(stream: &TcpStream) -> io::Result<()> {
@@ -197,6 +206,27 @@ mod tests {
         targets.set_reachable(0, false);
         targets.set_reachable(2, false);
         assert_eq!(targets.pick(), None);
+    }
+
+    #[tokio::test]
+    async fn after_a_slow_dial_only_the_request_of_a_waiting_client_is_forwarded() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+        let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (gateway, member) = (listen().await, listen().await);
+        let target = Target { address: member.local_addr().unwrap().to_string(), priority: 0, weight: 0 };
+        let targets = Arc::new(Targets::new(vec![target], 1));
+        for (hangs_up, expected) in [(false, Some(7)), (true, None)] {
+            let mut client = TcpStream::connect(gateway.local_addr().unwrap()).await.unwrap();
+            let (accepted, _) = gateway.accept().await.unwrap();
+            client.write_u8(7).await.unwrap();
+            if hangs_up {
+                drop(client);
+                poll(&mut [PollFd::new(&accepted, PollFlags::RDHUP)], None).unwrap();
+            }
+            let accepted_at = Instant::now().checked_sub(SLOW_DIAL).unwrap();
+            tokio::spawn(serve(accepted, accepted_at, targets.clone(), Duration::ZERO));
+            assert_eq!(member.accept().await.unwrap().0.read_u8().await.ok(), expected);
+        }
     }
 
     #[test]
