@@ -83,7 +83,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         destination: at_destination.client_of(&destination)?,
         prefix,
         new_prefix,
-        ops_max: usize::try_from(flags.uint("max-txn-ops")).unwrap_or(usize::MAX).max(1),
+        ops_max: usize::try_from(flags.uint("max-txn-ops")).unwrap_or(usize::MAX),
         changes: Arc::default(),
     };
     block_on(mirror.run(flags.int("rev")))?.map_err(Failure::error)
@@ -95,7 +95,7 @@ struct Mirror {
     prefix: Vec<u8>,
     /// What stands at the destination in place of `prefix`.
     new_prefix: Vec<u8>,
-    /// Changes in one transaction.
+    /// Changes in one transaction; 0 is no limit.
     ops_max: usize,
     /// Changes made at the destination.
     changes: Arc<AtomicU64>,
@@ -126,7 +126,10 @@ impl Mirror {
             revision = if revision == 0 { page.header.unwrap_or_default().revision } else { revision };
             limit = if page.encoded_len() <= SMALL_PAGE_BYTES { PAGE_KEYS_MAX } else { PAGE_KEYS };
             let last = page.kvs.last().map(|kv| kv.key.clone());
-            self.write(page.kvs.into_iter().map(|kv| self.put(&kv.key, kv.value))).await?;
+            // As in Go, each key gets its own revision, in key order. Watchers and limits at the destination may depend on it.
+            for kv in page.kvs {
+                self.write(std::iter::once(self.put(&kv.key, kv.value))).await?;
+            }
             match last {
                 Some(last) if page.more => key = [&last[..], b"\0"].concat().into(),
                 _ => return Ok(revision),

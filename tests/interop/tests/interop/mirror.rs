@@ -40,6 +40,7 @@ fn a_mirror_follows_and_outlives_the_death_of_both_servers() {
     command.args(["--prefix=x/", "--dest-prefix=y/", "--max-txn-ops=2"]);
     let running = Server::spawn(command, mirror.path());
     wait_until_equal(&programs, &source, &mirror);
+    assert_eq!(ctl(&programs, &mirror, &["get", "y/", "--prefix", "--rev=2"]), "y/0\nbefore\n");
     let txn = "\nput x/a 1\nput x/b 2\nput x/c 3\ndel x/0\n\n\n";
     programs.run_with_input("etcdctl-3.7", &["--endpoints", &source.endpoint(), "txn"], txn).expect_success();
     wait_until_equal(&programs, &source, &mirror);
