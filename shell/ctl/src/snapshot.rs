@@ -126,7 +126,9 @@ impl Part {
         let mut path = whole.as_os_str().to_owned();
         path.push(".part");
         let path = PathBuf::from(path);
-        if whole.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+        // Such as /dev/stdout, even if that is redirected to a file.
+        let is_descriptor = whole.read_link().is_ok_and(|target| target.starts_with("/proc/self/fd"));
+        if is_descriptor || whole.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
             let shown = whole.display();
             return Err(interrupted(format!(
                 "{shown} is a device, pipe or socket and would be replaced: name a file"
@@ -164,7 +166,7 @@ impl Part {
         let renamed = std::fs::rename(&self.path, whole).and_then(|()| {
             self.is_whole = true;
             let directory = whole.parent().filter(|directory| !directory.as_os_str().is_empty());
-            File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+            sync_directory(directory.unwrap_or(Path::new(".")))
         });
         renamed.map_err(|error| {
             let (from, to) = (self.path.display(), whole.display());
@@ -183,6 +185,15 @@ impl Drop for Part {
     }
 }
 
+/// Does nothing for a write-only directory, or on a file system that cannot fsync directories. Go's etcdctl never tries.
+fn sync_directory(path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    match File::open(path).and_then(|directory| directory.sync_all()) {
+        Err(error) if matches!(error.kind(), InvalidInput | PermissionDenied | Unsupported) => Ok(()),
+        outcome => outcome,
+    }
+}
+
 fn words_at(operation: &str, path: &Path, error: &io::Error) -> String {
     format!("{operation} {}: {}", path.display(), os::words(error))
 }
@@ -191,6 +202,7 @@ fn words_at(operation: &str, path: &Path, error: &io::Error) -> String {
 mod tests {
     use super::*;
     use std::fs;
+    use std::os::fd::AsRawFd as _;
 
     #[test]
     fn a_download_harms_no_other_download_link_target_or_socket() {
@@ -206,6 +218,15 @@ mod tests {
         assert_eq!([&whole, &other].map(|path| fs::read_to_string(path).unwrap()), ["first", "precious"]);
         let _listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
         assert!(Part::create(&socket).is_err());
+        let (redirected, stdout) = (File::open(&other).unwrap(), dir.join("stdout"));
+        std::os::unix::fs::symlink(format!("/proc/self/fd/{}", redirected.as_raw_fd()), &stdout).unwrap();
+        assert!(Part::create(&stdout).is_err());
         fs::remove_dir_all(&dir).unwrap();
+    }
+
+    #[test]
+    fn a_directory_need_not_support_fsync() {
+        sync_directory(Path::new("/proc/self")).unwrap();
+        assert!(sync_directory(Path::new("/proc/self/missing")).is_err());
     }
 }
