@@ -78,9 +78,9 @@ impl Flags {
         Self { scope, given: BTreeMap::new(), own, dropped: BTreeSet::new() }
     }
 
-    /// Warns of the values and arguments that parsing has dropped.
+    /// Warns an interactive user of the values and arguments that parsing has dropped.
     pub fn warn_of_dropped(&self) {
-        self.dropped.iter().for_each(crate::warning);
+        self.dropped.iter().for_each(crate::advise);
     }
 
     pub(super) fn by_name(&self, name: &str) -> Option<&'static Flag> {

@@ -24,6 +24,6 @@ pub use failure::{Failure, code};
 pub use flags::{Flags, Invocation};
 pub use help::{help, options, usage};
 pub use os::signals::exit_on_stop_signals;
-pub use output::{note, print, warn, warning};
+pub use output::{advise, is_interactive, note, print, warn, warning};
 pub use progress::Progress;
 pub use resolve::{Resolved, perform, process_args, resolve};

@@ -1,6 +1,6 @@
 //! Writing what a command has to say.
 
-use std::io::{ErrorKind, Write, stderr, stdout};
+use std::io::{ErrorKind, IsTerminal, Write, stderr, stdout};
 
 /// Writes to stdout, at once.
 ///
@@ -18,6 +18,30 @@ pub fn warn(line: impl AsRef<str>) {
 /// Writes `Warning: text` to stderr. A closed stderr does not end the command.
 pub fn warning(text: impl AsRef<str>) {
     let _ = writeln!(stderr().lock(), "Warning: {}", text.as_ref());
+}
+
+/// As [`warning`], but only if [`is_interactive`]. For a command that Go's tools run in silence, and that loses no data:
+/// a script may parse stderr with stdout, or take any line on it for a failure.
+pub fn advise(text: impl AsRef<str>) {
+    if is_interactive() {
+        warning(text);
+    }
+}
+
+/// Whether stderr is a terminal, and a shell with job control has started this process or its script.
+///
+/// A terminal alone is not enough: scripts parse the output of `docker exec -t` and `ssh -t`.
+pub fn is_interactive() -> bool {
+    stderr().is_terminal() && is_shell_job()
+}
+
+/// Whether the process group differs from the session.
+fn is_shell_job() -> bool {
+    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    // After the name come state, parent, process group and session.
+    let mut ids = stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(2);
+    let (group, session) = (ids.next(), ids.next());
+    group != session
 }
 
 /// As [`warning`], for `Note: text`.

@@ -1,6 +1,7 @@
 //! How far long work has come, for somebody who waits at a terminal.
 
-use std::io::{IsTerminal as _, Write as _, stderr};
+use crate::output::is_interactive;
+use std::io::{Write as _, stderr};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
@@ -9,12 +10,12 @@ const SHOWN_AFTER: Duration = Duration::from_secs(2);
 /// Takes the line away again: to its beginning, and erase to its end.
 const ERASE: &str = "\r\x1b[K";
 
-/// One line on stderr, if that is a terminal; it is gone when the value is dropped.
+/// One line on stderr, for an interactive user; it is gone when the value is dropped.
 #[derive(Debug)]
 pub struct Progress {
     what: &'static str,
     start: Instant,
-    is_terminal: bool,
+    is_interactive: bool,
     /// In percent.
     shown: Option<u64>,
 }
@@ -22,12 +23,12 @@ pub struct Progress {
 impl Progress {
     /// `what` stands in front of the number.
     pub fn new(what: &'static str) -> Self {
-        Self { what, start: Instant::now(), is_terminal: stderr().is_terminal(), shown: None }
+        Self { what, start: Instant::now(), is_interactive: is_interactive(), shown: None }
     }
 
     /// Says that `done` of `whole` is done, in any unit.
     pub fn show(&mut self, done: u64, whole: u64) {
-        if !self.is_terminal || self.start.elapsed() < SHOWN_AFTER {
+        if !self.is_interactive || self.start.elapsed() < SHOWN_AFTER {
             return;
         }
         let percent = u128::from(done.min(whole)) * 100 / u128::from(whole.max(1));
@@ -49,7 +50,7 @@ impl Progress {
 
     /// Takes any progress line away, so that a line of output can follow.
     pub fn erase() {
-        if stderr().is_terminal() {
+        if is_interactive() {
             let _ = write!(stderr(), "{ERASE}");
         }
     }
@@ -60,7 +61,8 @@ impl Progress {
         std::thread::scope(|scope| {
             let (_working, done) = channel::<()>();
             let show = move || {
-                while progress.is_terminal && done.recv_timeout(SHOWN_AFTER) == Err(RecvTimeoutError::Timeout)
+                while progress.is_interactive
+                    && done.recv_timeout(SHOWN_AFTER) == Err(RecvTimeoutError::Timeout)
                 {
                     let seconds = *progress.shown.insert(progress.start.elapsed().as_secs());
                     let _ = write!(stderr(), "{ERASE}{what}: {seconds} s");

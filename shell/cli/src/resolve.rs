@@ -7,7 +7,7 @@ use super::failure::code;
 use super::find::{Found, find, suggestions};
 use super::flags::{Flags, Invocation, path_name};
 use super::help::{help, usage};
-use super::output::{print, warn, warning};
+use super::output::{is_interactive, print, warn, warning};
 use crate::format::quote;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -51,7 +51,11 @@ pub fn perform(resolved: Resolved) -> ExitCode {
             invocation.flags.warn_of_dropped();
             let outcome = run(&invocation);
             // Only now is it known whether the command rejects arguments itself.
-            if !outcome.as_ref().is_err_and(|failure| failure.code == code::BAD_ARGUMENTS) {
+            if outcome
+                .as_ref()
+                .err()
+                .map_or_else(is_interactive, |failure| failure.code != code::BAD_ARGUMENTS)
+            {
                 invocation.warn_of_unexpected_arguments();
             }
             match outcome {

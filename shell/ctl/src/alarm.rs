@@ -19,6 +19,7 @@ const ALL: pb::AlarmRequest =
 fn list(invocation: &Invocation) -> Result<(), Failure> {
     let session = session(invocation, "list")?;
     let response = block_on(session.client()?.alarm(ALL))?.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(text(&response, session.style));
     Ok(())
 }
@@ -36,6 +37,7 @@ fn disarm(invocation: &Invocation) -> Result<(), Failure> {
         Ok::<_, client::Error>(disarmed)
     };
     let disarmed = block_on(disarming)?.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(text(&disarmed, session.style));
     Ok(())
 }
@@ -44,7 +46,7 @@ fn session(invocation: &Invocation, name: &str) -> Result<Session, Failure> {
     if !invocation.args.is_empty() {
         return Err(Failure::arguments(format!("alarm {name} command accepts no arguments")));
     }
-    Session::new(invocation, &Format::OF_KEYS)
+    Session::new(invocation, &Format::ALL)
 }
 
 fn text(response: &pb::AlarmResponse, style: Style) -> Vec<u8> {

@@ -4,7 +4,7 @@ use crate::get::{check_prefix_or_from_key, range};
 use crate::print::{Format, answer};
 use crate::session::{Session, block_on};
 use cli::format::quote;
-use cli::{Command, Failure, Flag, Invocation, print, warn, warning};
+use cli::{Command, Failure, Flag, Invocation, advise, print, warn};
 use proto::etcdserverpb as pb;
 use std::time::Duration;
 
@@ -27,9 +27,10 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let request = request(invocation)?;
-    let session = Session::new(invocation, &Format::OF_KEYS)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     let client = session.client()?;
     let response = block_on(client.delete_range(request))?.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(answer(&pb::response_op::Response::ResponseDeleteRange(response), session.style));
     Ok(())
 }
@@ -47,7 +48,7 @@ pub(crate) fn request(invocation: &Invocation) -> Result<pb::DeleteRangeRequest,
     let (key, range_end) = range(invocation)?;
     if args.len() == 1 && args[0].is_empty() && !range_end.is_empty() {
         let flag = if flags.bool("prefix") { "--prefix" } else { "--from-key" };
-        warning(format!("the key is empty, so `del {flag}` deletes every key"));
+        advise(format!("the key is empty, so `del {flag}` deletes every key"));
     }
     if let [start, end] = args.as_slice()
         && !flags.bool("range")

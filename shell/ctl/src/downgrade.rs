@@ -55,7 +55,7 @@ fn target(invocation: &Invocation) -> Result<String, Failure> {
 }
 
 fn run(invocation: &Invocation, action: DowngradeAction, version: String) -> Result<(), Failure> {
-    let session = Session::new(invocation, &Format::OF_CHANGES)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     let request = pb::DowngradeRequest { action: action as i32, version };
     let response = block_on(session.client()?.downgrade(request))?.map_err(Failure::error)?;
     let name = match action {
@@ -63,6 +63,7 @@ fn run(invocation: &Invocation, action: DowngradeAction, version: String) -> Res
         DowngradeAction::Enable => "enable",
         DowngradeAction::Cancel => "cancel",
     };
+    session.check_format(&Format::OF_CHANGES)?;
     print(match session.style.format {
         Format::Json => {
             let header = response.header.as_ref().map(json_header);

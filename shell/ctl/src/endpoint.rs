@@ -42,6 +42,10 @@ pub(crate) const FLAGS: &[Flag] = &[Flag::switch("cluster", "query every client 
 /// The endpoints to ask: those given, or those that the members advertise.
 pub(crate) fn endpoints(session: &Session) -> Result<Vec<String>, Failure> {
     if !session.flags.bool("cluster") {
+        // As in Go, `--discovery-srv` does not extend a health check or a defragmentation to other members.
+        if !session.flags.text("discovery-srv").is_empty() {
+            return Ok(crate::session::endpoints(&session.flags));
+        }
         return Ok(session.config.endpoints.clone());
     }
     let client = session.client().map_err(|failure| Failure { code: code::ERROR, ..failure })?;

@@ -38,7 +38,9 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
 /// The request that flags and arguments describe.
 pub(crate) fn request(invocation: &Invocation) -> Result<pb::RangeRequest, Failure> {
     let request = range_flags::request(invocation, is_serializable)?;
-    invocation.warn_of_arguments_after(2, "it takes one key, or the start and end of a range");
+    if cli::is_interactive() {
+        invocation.warn_of_arguments_after(2, "it takes one key, or the start and end of a range");
+    }
     Ok(request)
 }
 

@@ -45,10 +45,11 @@ pub(crate) const COMMANDS: &[Command] = &[
 fn grant(invocation: &Invocation) -> Result<(), Failure> {
     let ttl = only_argument(invocation, "lease grant command needs TTL argument")?;
     let ttl = parse_int(&ttl, 10).map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
-    let session = Session::new(invocation, &Format::OF_KEYS)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     let client = session.client()?;
     let granted = block_on(client.lease_grant(pb::LeaseGrantRequest { ttl, id: 0 }))?
         .map_err(|error| Failure::error(format!("failed to grant lease ({error})")))?;
+    session.check_format(&Format::OF_KEYS)?;
     print(answer(session.style, granted.header, |format| match format {
         Text::Simple => format!("lease {:016x} granted with TTL({}s)\n", granted.id, granted.ttl),
         Text::Fields => id_line(granted.id, session.style) + &fields_line("TTL", granted.ttl),
@@ -61,10 +62,11 @@ fn grant(invocation: &Invocation) -> Result<(), Failure> {
 
 fn revoke(invocation: &Invocation) -> Result<(), Failure> {
     let id = lease_id(invocation, "lease revoke command needs 1 argument")?;
-    let session = Session::new(invocation, &Format::OF_KEYS)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     let client = session.client()?;
     let revoked = block_on(client.lease_revoke(pb::LeaseRevokeRequest { id }))?
         .map_err(|error| Failure::error(format!("failed to revoke lease ({error})")))?;
+    session.check_format(&Format::OF_KEYS)?;
     print(answer(session.style, revoked.header, |format| match format {
         Text::Simple => format!("lease {id:016x} revoked\n"),
         Text::Fields => String::new(),
@@ -130,10 +132,12 @@ fn list(invocation: &Invocation) -> Result<(), Failure> {
 
 fn keep_alive(invocation: &Invocation) -> Result<(), Failure> {
     let id = lease_id(invocation, "lease keep-alive command needs lease ID as argument")?;
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let client = session.client()?;
-    if invocation.flags.bool("once") {
+    let printable = session.check_format(&Format::OF_KEYS);
+    if invocation.flags.bool("once") || printable.is_err() {
         let renewed = block_on(client.lease_renew(id))?.map_err(bad_connection)?;
+        printable?;
         print(renewal_text(renewed, session.style));
         return Ok(());
     }

@@ -36,9 +36,10 @@ const BAD_ARGUMENTS: &str = "put command needs 1 argument and input from stdin o
 
 fn run(invocation: &Invocation) -> Result<(), Failure> {
     let request = request(invocation, read_stdin)?;
-    let session = Session::new(invocation, &Format::OF_KEYS)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     let client = session.client()?;
     let response = block_on(client.put(request))?.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(answer(&pb::response_op::Response::ResponsePut(response), session.style));
     Ok(())
 }

@@ -56,20 +56,22 @@ const RANGE_FLAGS: &[Flag] = &[
 
 fn add(invocation: &Invocation) -> Result<(), Failure> {
     let name = only_argument(invocation, "add")?;
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let simple = format!("Role {name} created\n");
     let response = block_on(session.client()?.role_add(pb::AuthRoleAddRequest { name }))?;
     let response = response.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(acknowledgement(&response, response.header, session.style, &simple));
     Ok(())
 }
 
 fn delete(invocation: &Invocation) -> Result<(), Failure> {
     let role = only_argument(invocation, "delete")?;
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let simple = format!("Role {role} deleted\n");
     let response = block_on(session.client()?.role_delete(pb::AuthRoleDeleteRequest { role }))?;
     let response = response.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(acknowledgement(&response, response.header, session.style, &simple));
     Ok(())
 }
@@ -115,11 +117,12 @@ fn grant_permission(invocation: &Invocation) -> Result<(), Failure> {
         .ok_or_else(|| Failure::arguments(format!("invalid permission type: {kind}")))?;
     let (key, range_end) = range_of(&invocation.flags, key, ends)?;
     warn_of_dropped_keys(invocation, 2);
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let perm = Some(Permission { perm_type: perm_type.into(), key, range_end });
     let request = pb::AuthRoleGrantPermissionRequest { name: name.clone().into_owned(), perm };
     let response = block_on(session.client()?.role_grant_permission(request))?.map_err(Failure::error)?;
     let simple = format!("Role {name} updated\n");
+    session.check_format(&Format::OF_KEYS)?;
     print(acknowledgement(&response, response.header, session.style, &simple));
     Ok(())
 }
@@ -139,7 +142,7 @@ fn revoke_permission(invocation: &Invocation) -> Result<(), Failure> {
     let role = String::from_utf8_lossy(role).into_owned();
     let (key, range_end) = range_of(&invocation.flags, given_key, ends)?;
     warn_of_dropped_keys(invocation, 1);
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let (shown_key, end) = (String::from_utf8_lossy(given_key), String::from_utf8_lossy(&range_end));
     let what = match &range_end {
         end if end.is_empty() => format!("key {shown_key}"),
@@ -149,6 +152,7 @@ fn revoke_permission(invocation: &Invocation) -> Result<(), Failure> {
     let simple = format!("Permission of {what} is revoked from role {role}\n");
     let request = pb::AuthRoleRevokePermissionRequest { role, key, range_end };
     let response = block_on(session.client()?.role_revoke_permission(request))?.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(acknowledgement(&response, response.header, session.style, &simple));
     Ok(())
 }

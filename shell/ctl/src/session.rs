@@ -51,9 +51,7 @@ impl Session {
         let tls = discovery::require_domain(Security::new(&flags, "")?, &flags)?;
         let format = Format::parse(&flags.text("write-out"))
             .ok_or_else(|| Failure::feature("unsupported output format"))?;
-        if !formats.contains(&format) {
-            return Err(Failure::feature(format!("{} not supported as output format", format.name())));
-        }
+        check_format(format, formats)?;
         let bytes_max = |name: &str, default: i64| {
             let given = flags.int(name);
             usize::try_from(if given <= 0 { default } else { given }).unwrap_or(0)
@@ -95,6 +93,11 @@ impl Session {
         Ok(session)
     }
 
+    /// For a command that makes a change. As in Go, it makes the change even if it cannot print the response.
+    pub(crate) fn check_format(&self, formats: &[Format]) -> Result<(), Failure> {
+        check_format(self.style.format, formats)
+    }
+
     /// A client of all endpoints, logged in.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         self.log_in()?;
@@ -134,6 +137,13 @@ impl Session {
     }
 }
 
+fn check_format(format: Format, formats: &[Format]) -> Result<(), Failure> {
+    if !formats.contains(&format) {
+        return Err(Failure::feature(format!("{} not supported as output format", format.name())));
+    }
+    Ok(())
+}
+
 fn password_file(flags: &Flags) -> Result<PasswordFile, Failure> {
     let path = flags.text(PASSWORD_FILE);
     let file = PasswordFile::read(PASSWORD_FILE, &gostd::arg::to_path(&path)).map_err(Failure::arguments)?;
@@ -171,7 +181,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> Result<T, Failure>
 }
 
 /// The endpoints of the flag. An empty flag, as an unset shell variable leaves it, means the default.
-fn endpoints(flags: &Flags) -> Vec<String> {
+pub(crate) fn endpoints(flags: &Flags) -> Vec<String> {
     let given: Vec<String> = flags
         .list("endpoints")
         .iter()

@@ -51,7 +51,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
         return Err(Failure::arguments("txn command does not accept argument"));
     }
     // A transaction may be typed slowly and run for long.
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let client: Client = session.client()?;
     let prompt = |text: &str| {
         if invocation.flags.bool("interactive") {
@@ -67,6 +67,7 @@ fn run(invocation: &Invocation) -> Result<(), Failure> {
     let failure = read_block(&mut input, parse_request)?;
     let request = pb::TxnRequest { compare, success, failure };
     let response = block_on(client.txn(request))?.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(answer(&pb::response_op::Response::ResponseTxn(response), session.style));
     Ok(())
 }

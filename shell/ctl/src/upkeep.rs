@@ -60,7 +60,7 @@ fn move_leader(invocation: &Invocation) -> Result<(), Failure> {
     let target = invocation.text(0).filter(|_| invocation.args.len() == 1);
     let target = target.ok_or_else(|| Failure::arguments("move-leader command needs 1 argument"))?;
     let target = Target::parse(&target, Failure::arguments)?;
-    let session = Session::new(invocation, &Format::OF_CHANGES)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     let target_id = target.resolve(&session)?;
     for endpoint in &session.config.endpoints {
         let client = session.client_of(endpoint)?;
@@ -76,6 +76,7 @@ fn move_leader(invocation: &Invocation) -> Result<(), Failure> {
         let Some(leader) = block_on(asking)?.map_err(|error| target.failure(&error, &session))? else {
             continue;
         };
+        session.check_format(&Format::OF_CHANGES)?;
         print(match session.style.format {
             Format::Json => "{}\n".to_owned(),
             Format::Protobuf => String::new(),

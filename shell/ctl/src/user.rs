@@ -84,7 +84,7 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
             (name, password)
         }
     };
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let request = pb::AuthUserAddRequest {
         name: name.clone(),
         password,
@@ -93,16 +93,18 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
     };
     let response = block_on(session.client()?.user_add(request))?.map_err(Failure::error)?;
     let simple = format!("User {name} created\n");
+    session.check_format(&Format::OF_KEYS)?;
     print(acknowledgement(&response, response.header, session.style, &simple));
     Ok(())
 }
 
 fn delete(invocation: &Invocation) -> Result<(), Failure> {
     let name = only_argument(invocation, "delete")?;
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let request = pb::AuthUserDeleteRequest { name: name.clone() };
     let response = block_on(session.client()?.user_delete(request))?.map_err(Failure::error)?;
     let simple = format!("User {name} deleted\n");
+    session.check_format(&Format::OF_KEYS)?;
     print(acknowledgement(&response, response.header, session.style, &simple));
     Ok(())
 }
@@ -151,9 +153,10 @@ fn list(invocation: &Invocation) -> Result<(), Failure> {
 fn passwd(invocation: &Invocation) -> Result<(), Failure> {
     let name = only_argument(invocation, "passwd")?;
     let password = typed_password(&invocation.flags, &name)?;
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let request = pb::AuthUserChangePasswordRequest { name, password, ..Default::default() };
     let response = block_on(session.client()?.user_change_password(request))?.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(acknowledgement(&response, response.header, session.style, "Password updated\n"));
     Ok(())
 }
@@ -161,10 +164,11 @@ fn passwd(invocation: &Invocation) -> Result<(), Failure> {
 fn grant_role(invocation: &Invocation) -> Result<(), Failure> {
     let [user, role] =
         two_arguments(invocation, "user grant command requires user name and role name as its argument")?;
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let simple = format!("Role {role} is granted to user {user}\n");
     let request = pb::AuthUserGrantRoleRequest { user, role };
     let response = block_on(session.client()?.user_grant_role(request))?.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(acknowledgement(&response, response.header, session.style, &simple));
     Ok(())
 }
@@ -172,10 +176,11 @@ fn grant_role(invocation: &Invocation) -> Result<(), Failure> {
 fn revoke_role(invocation: &Invocation) -> Result<(), Failure> {
     let [name, role] =
         two_arguments(invocation, "user revoke-role requires user name and role name as its argument")?;
-    let session = Session::without_time_limit(invocation, &Format::OF_KEYS)?;
+    let session = Session::without_time_limit(invocation, &Format::ALL)?;
     let simple = format!("Role {role} is revoked from user {name}\n");
     let request = pb::AuthUserRevokeRoleRequest { name, role };
     let response = block_on(session.client()?.user_revoke_role(request))?.map_err(Failure::error)?;
+    session.check_format(&Format::OF_KEYS)?;
     print(acknowledgement(&response, response.header, session.style, &simple));
     Ok(())
 }

@@ -6,7 +6,6 @@ use crate::output;
 use cli::{Failure, Flags};
 use client::Error;
 use proto::etcdserverpb as pb;
-use std::io::IsTerminal;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -58,7 +57,7 @@ async fn revoke(lease: client::Session, limit: Duration) -> Result<(), Error> {
 
 async fn show_progress(action: &str) -> std::convert::Infallible {
     tokio::time::sleep(PROGRESS_AFTER).await;
-    if std::io::stderr().is_terminal() {
+    if cli::is_interactive() {
         output::log(format!("Still trying to {action}; press Ctrl-C to let the lease expire instead"));
     }
     std::future::pending().await

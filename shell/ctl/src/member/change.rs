@@ -56,7 +56,7 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
     }
     let name = invocation.text(0).ok_or_else(|| Failure::arguments("member name not provided"))?;
     let peer_ur_ls = peer_urls(invocation)?;
-    let session = Session::new(invocation, &Format::OF_CHANGES)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     check_urls(&peer_ur_ls)?;
     let request = pb::MemberAddRequest { peer_ur_ls, is_learner: invocation.flags.bool("learner") };
     let client = session.client()?;
@@ -72,6 +72,7 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
     let place = if added.is_learner { "added as learner to" } else { "added to" };
     let simple = simple(added.id, place, response.header)
         + &environment(&name, &invocation.flags.text("peer-urls"), added.id, &response.members);
+    session.check_format(&Format::OF_CHANGES)?;
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
     Ok(())
 }
@@ -80,7 +81,7 @@ fn add(invocation: &Invocation) -> Result<(), Failure> {
 fn warn_of_namesakes(name: &str, added: u64, members: &[pb::Member]) {
     let namesakes = labels(members.iter().filter(|member| member.name == name && member.id != added));
     if !name.is_empty() && !namesakes.is_empty() {
-        cli::warning(format!(
+        cli::advise(format!(
             "member {namesakes} already has this name. Give the new member another name in ETCD_NAME and \
              ETCD_INITIAL_CLUSTER, or it cannot join"
         ));
@@ -102,7 +103,7 @@ pub(super) fn environment(name: &str, peer_urls: &str, added: u64, members: &[pb
 
 fn remove(invocation: &Invocation) -> Result<(), Failure> {
     let target = target(invocation)?;
-    let session = Session::new(invocation, &Format::OF_CHANGES)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     let (client, id) = (session.client()?, target.resolve(&session)?);
     let forecast = Forecast::of(Change::Remove(id), &session.config);
     let response = block_on(client.member_remove(pb::MemberRemoveRequest { id }))?;
@@ -110,6 +111,7 @@ fn remove(invocation: &Invocation) -> Result<(), Failure> {
     let response = response.map_err(|error| target.failure(&error, &session))?;
     let answer = Answer { header: response.header, member: None, members: &response.members };
     let simple = simple(id, "removed from", response.header);
+    session.check_format(&Format::OF_CHANGES)?;
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
     Ok(())
 }
@@ -117,7 +119,7 @@ fn remove(invocation: &Invocation) -> Result<(), Failure> {
 fn update(invocation: &Invocation) -> Result<(), Failure> {
     let target = target(invocation)?;
     let peer_ur_ls = peer_urls(invocation)?;
-    let session = Session::new(invocation, &Format::OF_CHANGES)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     check_urls(&peer_ur_ls)?;
     let id = target.resolve(&session)?;
     let request = pb::MemberUpdateRequest { id, peer_ur_ls };
@@ -125,13 +127,14 @@ fn update(invocation: &Invocation) -> Result<(), Failure> {
     let response = response.map_err(|error| target.failure(&error, &session))?;
     let answer = Answer { header: response.header, member: None, members: &response.members };
     let simple = simple(id, "updated in", response.header);
+    session.check_format(&Format::OF_CHANGES)?;
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
     Ok(())
 }
 
 fn promote(invocation: &Invocation) -> Result<(), Failure> {
     let target = target(invocation)?;
-    let session = Session::new(invocation, &Format::OF_CHANGES)?;
+    let session = Session::new(invocation, &Format::ALL)?;
     let (client, id) = (session.client()?, target.resolve(&session)?);
     let forecast = Forecast::of(Change::Promote(id), &session.config);
     let response = block_on(client.member_promote(pb::MemberPromoteRequest { id }))?;
@@ -139,6 +142,7 @@ fn promote(invocation: &Invocation) -> Result<(), Failure> {
     let response = response.map_err(|error| target.failure(&error, &session))?;
     let answer = Answer { header: response.header, member: None, members: &response.members };
     let simple = simple(id, "promoted in", response.header);
+    session.check_format(&Format::OF_CHANGES)?;
     print(text(&answer, session.style, &simple, || response.encode_to_vec()));
     Ok(())
 }

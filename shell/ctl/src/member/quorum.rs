@@ -1,4 +1,4 @@
-//! The warning that a membership change ends the quorum.
+//! The warning that a membership change ends the quorum. Only interactive users get it: scripts grow clusters that way.
 
 use crate::session::census::{Census, quorum};
 use crate::session::timeout::is_symptom;
@@ -19,6 +19,9 @@ pub(super) struct Forecast(Option<String>);
 impl Forecast {
     /// Counts the members. That must happen before the change, after which nothing may be able to log in.
     pub(super) fn of(change: Change, config: &Config) -> Self {
+        if !cli::is_interactive() {
+            return Self(None);
+        }
         let is_safe = |census: &Census| {
             let (up, voters) = count_after(change, census, |member| census.has_reached(member));
             !census.members.is_empty() && up >= quorum(voters)

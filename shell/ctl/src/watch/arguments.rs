@@ -61,7 +61,7 @@ pub(super) fn split(invocation: &Invocation, variables: &[Vec<u8>]) -> Result<Ar
     }
     if keys.len() > 2 {
         let count = keys.len() - 1;
-        cli::warning(format!(
+        cli::advise(format!(
             "ignored the {count} arguments after the key of `watch`; it takes one key or range, and a command only after --"
         ));
     }

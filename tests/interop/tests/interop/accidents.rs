@@ -2,7 +2,7 @@
 
 use crate::clusters::id_of;
 use crate::command_line::words;
-use interop::{Cluster, Outcome, Place, Programs, Relay, Server, Traffic, ours, skip};
+use interop::{Cluster, Outcome, Place, Programs, Relay, Scratch, Server, Traffic, ours, skip};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{Read, Write};
 use std::os::fd::OwnedFd;
@@ -26,6 +26,26 @@ impl Ctl<'_> {
         self.0.run_command_with_input(&mut self.command(line), input)
     }
 
+    /// Runs `program` with a terminal as stderr. With `set -m` as `setup`, it runs as if typed at a prompt.
+    fn on_terminal(&self, setup: &str, program: &Command, input: &str) -> Outcome {
+        let scratch = Scratch::new("terminal");
+        std::fs::write(scratch.path().join("in"), input).expect("a file can be made");
+        let mut command = terminal(setup, program, "<in >out");
+        let mut outcome = self.0.run_command(command.current_dir(scratch.path()));
+        outcome.stderr = outcome.stdout.replace('\r', "");
+        outcome.stdout = std::fs::read_to_string(scratch.path().join("out")).expect("the shell made it");
+        outcome
+    }
+
+    /// Checks that the command succeeds at a prompt, with `warning`.
+    #[track_caller]
+    fn advised(&self, line: &str, warning: &str) -> Outcome {
+        let (line, input) = line.split_once(" <<< ").unwrap_or((line, ""));
+        let outcome = self.on_terminal("set -m", &self.command(line), input);
+        assert!(outcome.code() == 0 && outcome.stderr.contains(warning), "{line}: {outcome:?}");
+        outcome
+    }
+
     /// Checks the exit code and a part of stderr, and returns stdout.
     #[track_caller]
     fn check(&self, line: &str, code: i32, stderr: &str) -> String {
@@ -47,6 +67,18 @@ impl Ctl<'_> {
     fn until_noted(&self, line: &str, text: &str) -> Outcome {
         until(text, || Some(self.run(line)).filter(|outcome| outcome.stderr.contains(text)))
     }
+}
+
+fn terminal(setup: &str, program: &Command, redirections: &str) -> Command {
+    let words = std::iter::once(program.get_program()).chain(program.get_args());
+    let line = words.map(|word| format!("'{}'", word.display())).collect::<Vec<_>>().join(" ");
+    let mut command = Command::new("script");
+    command.env("SHELL", "/bin/sh").args([
+        "-qec",
+        &format!("{setup}; {line} {redirections}; exit $?"),
+        "/dev/null",
+    ]);
+    command
 }
 
 #[track_caller]
@@ -98,7 +130,7 @@ fn members_are_selected_by_name_and_pruned_as_listed() {
     ctl.quiet("member add new --learner --peer-urls=http://127.0.0.1:1");
     ctl.check("member remove new", 128, "A member has no name until it has started");
     let namesake = format!("member add {name} --learner --peer-urls=http://127.0.0.1:2");
-    ctl.check(&namesake, 0, &format!("Warning: member {id} ({name}) already has this name"));
+    ctl.advised(&namesake, &format!("Warning: member {id} ({name}) already has this name"));
     let prune = format!("member prune {all} --if-available --wait-timeout=0s --command-timeout=1s");
     let wrong_scheme = format!("https://{}", cluster.endpoint(0).trim_start_matches("http://"));
     Ctl(&programs, wrong_scheme).until_noted(&prune, "failed to connect to endpoint");
@@ -129,7 +161,8 @@ fn check_lost_quorum(server: &str, has_auth: bool) {
     assert_eq!(hex.code(), 1);
 
     let warning = "Warning: this change ends the quorum: 1 of 2 voters reachable";
-    let added = ctl.check(&format!("member add two --peer-urls=http://127.0.0.1:1 {patient}"), 0, warning);
+    let added =
+        ctl.advised(&format!("member add two --peer-urls=http://127.0.0.1:1 {patient}"), warning).stdout;
     assert!(added.contains(" added to cluster "), "{added}");
     let cause = if has_auth { "Note: no leader" } else { "Note: no leader: 1 of 2 voters reachable" };
     let put = ctl.until_noted(&format!("put k v --command-timeout=300ms --dial-timeout=300ms {user}"), cause);
@@ -157,7 +190,7 @@ fn removing_a_voter_that_the_quorum_needs_is_announced() {
     let leader = cluster.leader(&programs);
     cluster.kill((leader + 1) % 3);
     let line = format!("member remove {} --command-timeout=30s", cluster.name((leader + 2) % 3));
-    Ctl(&programs, cluster.endpoint(leader)).check(&line, 0, "ends the quorum: 1 of 2 voters reachable");
+    Ctl(&programs, cluster.endpoint(leader)).advised(&line, "ends the quorum: 1 of 2 voters reachable");
 }
 
 #[test]
@@ -188,7 +221,15 @@ fn dropped_arguments_and_empty_prefixes_are_mentioned() {
         ("del '' --from-key", "the key is empty, so `del --from-key` deletes every key"),
         ("txn <<< \ndel \"\" --prefix\n\n\n", "the key is empty"),
     ] {
-        let outcome = ctl.run(line);
+        // A script is warned only if a part of its change is dropped.
+        let is_advice =
+            ["get ", "endpoint ", "defrag ", "lease ", "del "].iter().any(|word| line.contains(word));
+        let outcome = if is_advice {
+            ctl.quiet(line);
+            ctl.advised(line, warning)
+        } else {
+            ctl.run(line)
+        };
         assert!(
             outcome.code() == 0 && outcome.stderr.starts_with(&format!("Warning: {warning}")),
             "{line}: {outcome:?}"
@@ -199,8 +240,14 @@ fn dropped_arguments_and_empty_prefixes_are_mentioned() {
         );
     }
     assert!(!ctl.run("alarm list x").stderr.contains("Warning"), "it rejects the argument");
-    assert!(programs.run("etcdutl", &["version", "x"]).stderr.contains("ignored the last argument"));
-    Server::spawn(ctl.command("watch a b c"), place.path()).wait_for("ignored the 2 arguments after the key");
+    let version = ctl.on_terminal("set -m", Command::new(ours("etcdutl")).args(["version", "x"]), "");
+    assert!(version.stderr.contains("ignored the last argument"), "{version:?}");
+    ctl.quiet("compact 2");
+    let watch = ctl.on_terminal("set -m", &ctl.command("watch a b c --rev=1"), "");
+    assert!(watch.stderr.contains("ignored the 2 arguments after the key"), "{watch:?}");
+    // As under `docker exec -t`.
+    let added = ctl.on_terminal(":", &ctl.command("member add two --peer-urls=http://127.0.0.1:1"), "");
+    assert_eq!((added.code(), &*added.stderr), (0, ""));
 }
 
 #[test]

@@ -59,12 +59,7 @@ fn comparable(outcome: &Outcome) -> String {
 }
 
 /// The beginnings of lines that only oxetcd prints; `accidents.rs` tests them.
-const REMARKS: [&str; 4] = [
-    "Warning: ignored ",
-    "Warning: the key is empty",
-    "Warning: this change ends",
-    "Note: no member is named",
-];
+const REMARKS: [&str; 2] = ["Warning: ignored ", "Note: no member is named"];
 
 /// What a program says on standard error, without Go's log and oxetcd's [`REMARKS`].
 pub(crate) fn without_log(stderr: &str) -> String {
