@@ -118,3 +118,41 @@ async fn a_read_that_times_out_while_it_retries_reports_its_last_failure() {
     let reports = REPORTS.lock();
     assert!(reports.len() == 1 && reports[0].contains("503 (Service Unavailable)"), "{reports:?}");
 }
+
+#[tokio::test]
+async fn a_write_that_is_dropped_while_it_waits_for_a_stream_is_never_sent() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoints = vec![listener.local_addr().unwrap().to_string()];
+    let client = Client::new(Config { endpoints, ..config(&[]) }).unwrap();
+    let put = |key: &'static str| {
+        let client = client.clone();
+        tokio::spawn(
+            async move { client.put(pb::PutRequest { key: key.into(), ..Default::default() }).await },
+        )
+    };
+    let first = put("first");
+    let (socket, _) = listener.accept().await.unwrap();
+    let handshake = h2::server::Builder::new().max_concurrent_streams(1).handshake::<_, bytes::Bytes>(socket);
+    let mut server = handshake.await.unwrap();
+    let (_request, mut occupied) = server.accept().await.unwrap().unwrap();
+    let (sender, mut requests) = tokio::sync::mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        while let Some(Ok(request)) = server.accept().await {
+            sender.send(request).unwrap();
+        }
+    });
+    let abandoned = put("abandoned");
+    tokio::task::yield_now().await;
+    abandoned.abort();
+    abandoned.await.unwrap_err();
+    first.abort();
+    assert_eq!(std::future::poll_fn(|cx| occupied.poll_reset(cx)).await.unwrap(), Reason::CANCEL);
+    let _last = put("last");
+    loop {
+        let (request, _respond) = requests.recv().await.unwrap();
+        if let Some(Ok(message)) = request.into_body().data().await {
+            assert!(message.ends_with(b"last"), "{message:?}");
+            break;
+        }
+    }
+}
