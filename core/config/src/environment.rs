@@ -4,6 +4,7 @@ use crate::error::Error;
 use crate::flags;
 use crate::logging::Level;
 use crate::notice::Notice;
+use crate::secrets::{redact_unknown_variable, redact_value};
 use crate::settings::{Origin, Settings};
 
 /// What stops the start.
@@ -44,7 +45,7 @@ pub(crate) fn read(
         match settings.set(flag, value, Origin::Environment) {
             Ok(()) => {
                 let line = Notice::info("recognized and used environment variable");
-                let value = if crate::is_secret(flag.name) { "***" } else { value };
+                let value = redact_value(flag.name, value);
                 notices.push(line.text("variable-name", &variable).text("variable-value", value));
             }
             // Logged as unrecognized below, as by etcd 3.7.
@@ -66,6 +67,7 @@ pub(crate) fn read(
         }
         if name.starts_with("ETCD_") {
             let line = Notice::warn("unrecognized environment variable");
+            let value = redact_unknown_variable(name, value);
             notices.push(line.text("environment-variable", format!("{name}={value}")));
         }
     }

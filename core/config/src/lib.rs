@@ -23,6 +23,7 @@ mod help;
 mod limits;
 mod logging;
 mod notice;
+mod secrets;
 mod settings;
 mod url;
 
@@ -40,6 +41,7 @@ pub use go::GoDuration;
 pub use help::{Build, SHORT_USAGE, flags_text, version_text};
 pub use logging::{Level, Logging, Rotation, Style};
 pub use notice::{Failure, Field, Notice};
+pub use secrets::{is_secret, redact_arguments};
 pub use settings::{Origin, Setting, Settings, Value};
 pub use url::{Scheme, Url, join_urls};
 
@@ -80,7 +82,7 @@ pub fn parse(
         Ok(Outcome::Help) => return Ok((Action::PrintHelp, notices)),
         Ok(Outcome::Read { left_over }) => left_over,
         Err(line) => {
-            let stderr = format!("{line}\n{SHORT_USAGE}");
+            let stderr = format!("{}\n{SHORT_USAGE}", gostd::redact_urls(&line));
             return Err(Failure { exit_code: 2, stderr, notices, logging: Logging::default() });
         }
     };
@@ -159,7 +161,8 @@ fn keep_own_flags(
             // An empty value is a script's unset variable, and must not cancel what the file says.
             settings.insert(setting.clone());
             let line = Notice::info("oxetcd-only flag overrides the configuration file");
-            notices.push(line.text("flag", flag).text("value", &setting.text));
+            let value = secrets::redact_value(setting.flag.name, &setting.text);
+            notices.push(line.text("flag", flag).text("value", value));
         }
     }
     Ok(())
@@ -186,18 +189,10 @@ fn refuse(error: &Error, notices: Vec<Notice>, logging: Logging) -> Failure {
 }
 
 fn reject(text: &str, mut notices: Vec<Notice>, logging: Logging) -> Failure {
-    notices.push(Notice::warn("failed to verify flags").text("error", text));
+    notices.push(Notice::warn("failed to verify flags").text("error", gostd::redact_urls(text)));
     Failure { exit_code: 1, stderr: String::new(), notices, logging }
 }
 
 const CONFIG_FILE: &str = "ETCD_CONFIG_FILE";
 const FILE_COUNTS: &str = "loaded server configuration, other configuration command line flags and environment variables \
                            will be ignored if provided";
-
-/// Whether the value of a flag is kept out of the log. A mistaken `--backup-*` flag may hold credentials or a private key.
-pub fn is_secret(flag: &str) -> bool {
-    matches!(
-        flag,
-        "discovery-password" | "backup-url" | "backup-recipients" | "initial-restore-url" | "standby-url"
-    )
-}

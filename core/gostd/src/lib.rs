@@ -14,4 +14,4 @@ pub use csv::parse_csv_record;
 pub use duration::{GoDuration, duration_text, parse_duration};
 pub use integer::{NumberError, parse_bool, parse_int, parse_uint, signed, unsigned};
 pub use quote::{quote, unquote_prefix};
-pub use url::path_unescape;
+pub use url::{path_unescape, redact_urls};

@@ -127,8 +127,8 @@ fn serve(
     signals: std::io::Result<Signals>,
 ) -> i32 {
     let program = std::env::args_os().next().unwrap_or_default().to_string_lossy().into_owned();
-    let words: Vec<&str> = std::iter::once(program.as_str()).chain(args.iter().map(String::as_str)).collect();
-    tracing::info!(args = crate::report::startup_log::arguments(&words).value(), "Running: ");
+    let words = config::redact_arguments(std::iter::once(&program).chain(args));
+    tracing::info!(args = log::Json::strings(words).value(), "Running: ");
     write_notices(log, notices);
     advertise_own_address(config);
     let running = match begin(config, build, log, signals) {

@@ -57,7 +57,7 @@ pub(crate) struct Head<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Encoder {
     style: Style,
-    clock: Clock,
+    pub(crate) clock: Clock,
 }
 
 impl Encoder {
@@ -72,6 +72,7 @@ impl Encoder {
 
     /// The line, its newline included.
     pub(crate) fn line(&self, head: &Head<'_>, message: &str, fields: &Fields) -> String {
+        let message = &*gostd::redact_urls(message);
         let mut out = String::with_capacity(LINE_BYTES_USUAL + message.len() + fields.text.len());
         match self.style {
             Style::Json => self.push_json(&mut out, head, message, fields),

@@ -48,9 +48,11 @@ impl fmt::Display for Json {
 impl Error for Json {}
 
 /// Appends `text` as a JSON string. Unlike Go's `encoding/json`, etcd's logger leaves `<`, `>` and `&` alone.
+///
+/// Passwords in URLs are masked here, because URLs reach the server log in many fields and errors.
 pub(crate) fn push_string(out: &mut String, text: &str) {
     out.push('"');
-    for ch in text.chars() {
+    for ch in gostd::redact_urls(text).chars() {
         match ch {
             '"' => out.push_str("\\\""),
             '\\' => out.push_str("\\\\"),

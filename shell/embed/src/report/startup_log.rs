@@ -104,26 +104,3 @@ pub(crate) fn shutdown(config: &Config, message: &str) {
         "{message}"
     );
 }
-
-/// The command line, without secrets.
-pub(crate) fn arguments(words: &[&str]) -> Json {
-    let is_secret = |flag: &str| flag.starts_with('-') && config::is_secret(flag.trim_start_matches('-'));
-    let previous = std::iter::once(&"").chain(words);
-    Json::strings(words.iter().zip(previous).map(|(word, previous)| match word.split_once('=') {
-        _ if is_secret(previous) => "***".to_owned(),
-        Some((flag, _)) if is_secret(flag) => format!("{flag}=***"),
-        _ => (*word).to_owned(),
-    }))
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn a_password_on_the_command_line_is_masked() {
-        let shown = super::arguments(&["--discovery-password=a", "-discovery-password", "b=c", "--name=d"]);
-        assert_eq!(
-            shown.to_string(),
-            r#"["--discovery-password=***","-discovery-password","***","--name=d"]"#
-        );
-    }
-}
