@@ -67,7 +67,7 @@ pub use read_txn::{ReadTxn, read_txn};
 pub use release_marker::{MarkerSpan, release_marker};
 pub use response_body::ResponseBody;
 pub use rules::{client_differences, forgets_learners, newest_known_before, release_differences};
-pub use summary::{summarize, summarize_range, summarize_txn};
+pub use summary::{Summary, summarize, summarize_range, summarize_txn};
 pub use v2::writes_v2_key;
 
 /// Why a member cannot go on applying.

@@ -61,6 +61,20 @@ impl ResponseBody {
         self.len
     }
 
+    /// The first encoded fields, before any range. To be asked before a piece is taken.
+    pub fn head(&self) -> &[u8] {
+        let mut leading = self
+            .parts
+            .iter()
+            .map_while(|part| if let Part::Bytes(bytes) = part { Some(&bytes[..]) } else { None });
+        leading.find(|bytes| !bytes.is_empty()).unwrap_or_default()
+    }
+
+    /// The ranges that are not taken yet.
+    pub fn ranges(&self) -> impl Iterator<Item = &RangeAnswer> {
+        self.parts.iter().filter_map(|part| if let Part::Range(range) = part { Some(&**range) } else { None })
+    }
+
     /// The memory that it takes before its first piece is taken.
     pub fn held_bytes(&self) -> usize {
         self.held_bytes

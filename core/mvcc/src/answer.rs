@@ -22,9 +22,15 @@ pub struct RangeAnswer {
     pub more: bool,
     /// Keys in the range, whatever limit and filters say.
     pub count: i64,
+    pub(crate) kv_count: usize,
 }
 
 impl RangeAnswer {
+    /// The KVs that its [`crate::RangeRead`] has returned, after limit and filters. Not kept for the chunks of a stream.
+    pub fn kv_count(&self) -> usize {
+        self.kv_count
+    }
+
     /// Length of fields 2 to 4 of a `RangeResponse`, whether they are read or not.
     pub fn encoded_len(&self) -> usize {
         self.pairs.len + self.packed.encoded_len() + self.unread.len + self.tail_len()

@@ -191,6 +191,7 @@ impl RangeRead {
                     unread: std::mem::take(&mut self.unread),
                     more: self.limit > 0 && self.matched > self.limit,
                     count: i64::try_from(self.count).unwrap_or(i64::MAX),
+                    kv_count: self.wanted(),
                 }));
             }
         }

@@ -163,6 +163,9 @@ impl Member {
         self.failover.is_disabled |= !features.fast_failover;
         self.slow_disk.is_disabled |= !features.slow_disk_transfer;
         self.history.leaves_state_to_alarm |= features.has_corruption_checks;
+        if features.reports_applied {
+            self.replica.apply.applied_events.get_or_insert_default();
+        }
         if features.auto_maintenance {
             let (disk, dir) = (self.persistence.disk(), self.persistence.files().snap_dir.clone());
             self.maintenance = Some(AutoMaintenance::new(disk, dir, &self.replica));
@@ -276,11 +279,21 @@ impl Member {
     /// only the newest events are kept.
     pub fn poll_event(&mut self) -> Option<Event> {
         let Replica { raft, apply, events, .. } = &mut self.replica;
-        raft.poll_event().map(Event::Raft).or_else(|| apply.events.pop()).or_else(|| events.pop())
+        raft.poll_event()
+            .map(Event::Raft)
+            .or_else(|| apply.applied_events.as_mut()?.pop())
+            .or_else(|| apply.events.pop())
+            .or_else(|| events.pop())
     }
 
     /// Takes the entry that needed the most work among those applied since the last call: the one to name if apply was slow.
     pub fn take_costliest_entry(&mut self) -> Option<Entry> {
+        self.take_costliest().map(|(entry, _)| entry)
+    }
+
+    /// As [`Member::take_costliest_entry`], with the entry's error or the bytes of the response that apply has built, without
+    /// its header.
+    pub fn take_costliest(&mut self) -> Option<(Entry, Result<usize, apply::Refusal>)> {
         self.replica.apply.take_costliest()
     }
 

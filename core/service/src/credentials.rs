@@ -1,7 +1,7 @@
 //! Authentication of a request: from a token or a client certificate to a user.
 
 use crate::wait::timeout;
-use crate::{Event, Host, Result, TokenKind};
+use crate::{Detail, Event, Host, Result, TokenKind};
 use api::{Identity, error};
 use node::View;
 use std::rc::Rc;
@@ -50,6 +50,9 @@ impl Credentials {
         };
         found.ok_or_else(|| {
             host.record(Event::InvalidToken);
+            if let Self::Token(token) = self {
+                host.describe(Detail::InvalidToken(token));
+            }
             error::INVALID_AUTH_TOKEN.into()
         })
     }

@@ -78,3 +78,15 @@ pub enum Event<'a> {
     /// A leadership transfer has finished: the new leader and the duration.
     TransferFinished(MemberId, Duration),
 }
+
+/// What the server log says beyond an [`Event`]; see [`crate::Host::describe`].
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub enum Detail<'a> {
+    /// The request, result and duration of an [`Event::Range`].
+    Range(&'a RangeRequest, &'a crate::Result<crate::kv::FoundRange>, Duration),
+    /// The same of an [`Event::ReadTxn`].
+    ReadTxn(&'a TxnRequest, &'a crate::Result<crate::kv::Response>, Duration),
+    /// The token of an [`Event::InvalidToken`]. Only its fingerprint may be logged.
+    InvalidToken(&'a str),
+}

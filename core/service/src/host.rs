@@ -198,6 +198,9 @@ pub trait Host: Clock + Authenticator + Sized + 'static {
     /// Counts or logs an event.
     fn record(&self, event: Event<'_>);
 
+    /// Offers more about the event that was just recorded, for the server log.
+    fn describe(&self, _detail: crate::Detail<'_>) {}
+
     /// One of etcd's failpoints, at which tests delay a request (docs/internals/failpoints.md).
     fn fail_point(&self, _name: &'static str) -> impl Future<Output = ()> {
         std::future::ready(())

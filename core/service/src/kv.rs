@@ -5,7 +5,7 @@ use crate::interceptor::reject_learner;
 use crate::metered::{self, Stop};
 use crate::propose::check_quota;
 use crate::read::{Restarts, STEP_KEYS, confirmed_view, in_steps, linearizable_view};
-use crate::{Caller, Event, Host, Result, early_read};
+use crate::{Caller, Detail, Event, Host, Result, early_read};
 use admission::Reservation;
 use api::{Command, TxnMessage, check, error};
 use apply::{Access, Answer, DeferredResponse, Leases, ReadTxn, Refusal, ResponseBody, put_cost, txn_cost};
@@ -96,6 +96,7 @@ pub async fn range(
     let found = find(caller, request, copied_max, &mut read_began).await;
     let (is_ok, took) = (found.is_ok(), caller.since(began));
     caller.record(Event::Range { request, is_ok, took });
+    caller.describe(Detail::Range(request, &found, took));
     let waited = std::time::Duration::from_nanos(read_began - began);
     caller.record(Event::Read { is_ok, took: took.saturating_sub(waited) });
     found
@@ -239,7 +240,9 @@ pub async fn stream_txn(
     if check::is_read_only(request) {
         let began = caller.now();
         let response = Box::pin(read_txn(caller, request, copied_max)).await;
-        caller.record(Event::ReadTxn { request, is_ok: response.is_ok(), took: caller.since(began) });
+        let took = caller.since(began);
+        caller.record(Event::ReadTxn { request, is_ok: response.is_ok(), took });
+        caller.describe(Detail::ReadTxn(request, &response, took));
         return response;
     }
     let memory = reserve_txn(caller, request, copied_max).await?;

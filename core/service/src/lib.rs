@@ -53,5 +53,5 @@ pub mod watch;
 pub use caller::Caller;
 pub use credentials::Credentials;
 pub use error::{Error, Result};
-pub use event::Event;
+pub use event::{Detail, Event};
 pub use host::{Authenticator, Clock, Host, Settings, Submission, TokenKind};

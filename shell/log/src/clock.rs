@@ -75,6 +75,17 @@ impl Clock {
     }
 }
 
+/// The clock of the installed log.
+pub(crate) static INSTALLED: std::sync::OnceLock<Clock> = std::sync::OnceLock::new();
+
+/// The time so long `ago`, in the format and the time zone of a line's `ts`.
+pub fn timestamp(ago: std::time::Duration) -> String {
+    let now = INSTALLED.get().map_or_else(OffsetDateTime::now_utc, |clock| clock.now());
+    let mut text = String::new();
+    Clock::fixed(now.saturating_sub(ago.try_into().unwrap_or(Duration::MAX))).push_timestamp(&mut text);
+    text
+}
+
 fn push_time_of_day(out: &mut String, now: OffsetDateTime) {
     let _ = write!(out, "{:02}:{:02}:{:02}.{:06}", now.hour(), now.minute(), now.second(), now.microsecond());
 }

@@ -34,7 +34,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use tracing_subscriber::layer::SubscriberExt as _;
 
-pub use clock::Clock;
+pub use clock::{Clock, timestamp};
 pub use encode::Style;
 pub use json::Json;
 pub use layer::LogLayer;
@@ -164,6 +164,7 @@ impl Log {
     /// # Errors
     /// [`Error::Installed`] when there is one.
     pub fn install(&self) -> Result<(), Error> {
+        clock::INSTALLED.get_or_init(|| self.encoder().clock);
         let subscriber = tracing_subscriber::registry().with(self.layer());
         tracing::subscriber::set_global_default(subscriber).map_err(|_| Error::Installed)
     }

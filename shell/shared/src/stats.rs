@@ -4,7 +4,7 @@
 
 mod debugging;
 
-pub use debugging::{DebuggingStats, WatchStats};
+pub use debugging::{AppliedStats, DebuggingStats, StreamApi, WatchStats};
 
 use api::Command;
 use grpc::MethodStats;

@@ -1,7 +1,8 @@
-//! Tells the usage report what each RPC did, and logs slow ones.
+//! Tells the usage report what each RPC did.
 
 use crate::caller::Caller;
 use crate::local::Local;
+use crate::request_stats::{self, Logged, Outcome};
 use admission::Account;
 use api::{TxnMessage, check, error};
 use bytes::Bytes;
@@ -13,9 +14,11 @@ use std::rc::Rc;
 use std::time::Duration;
 use usage::{Kind, Sample};
 
-/// A unary RPC in flight. It is counted on drop, so also when its client gives up, and then logs a warning if it took longer
-/// than `--warning-unary-request-duration`.
-pub(crate) struct Call {
+/// A unary RPC in flight. It is counted and logged on drop, so also when its client gives up.
+pub(crate) struct Call<Q: Logged> {
+    /// Kept here and lent to the handler, so that logging needs no copy.
+    pub request: Q,
+    pub outcome: Outcome,
     local: Rc<Local>,
     account: Rc<Account>,
     path: &'static str,
@@ -23,15 +26,15 @@ pub(crate) struct Call {
     subject: Subject,
     began_ns: u64,
     received_bytes: usize,
-    sent_bytes: usize,
     is_rejected: bool,
 }
 
-impl Call {
+impl<Q: Logged> Call<Q> {
     pub fn begin(
         path: &'static str,
         method: &'static str,
         subject: Subject,
+        request: Q,
         admitted: &Admitted,
         local: &Rc<Local>,
     ) -> Self {
@@ -43,7 +46,8 @@ impl Call {
             subject,
             began_ns: local.member().now(),
             received_bytes: admitted.request_bytes,
-            sent_bytes: 0,
+            request,
+            outcome: Outcome::default(),
             is_rejected: false,
         }
     }
@@ -54,14 +58,13 @@ impl Call {
     }
 
     pub fn end(&mut self, result: Result<Reply, Status>) -> Result<Reply, Status> {
-        self.sent_bytes = result.as_ref().map_or(0, Reply::message_len);
+        self.outcome.bytes = result.as_ref().map_or(0, Reply::message_len);
         result.map_err(|status| self.failed(status))
     }
 }
 
-impl Drop for Call {
+impl<Q: Logged> Drop for Call<Q> {
     fn drop(&mut self) {
-        static SLOW_CALLS: log::Sampler = log::Sampler::new();
         let now_ns = self.local.member().now();
         let took = Duration::from_nanos(now_ns.saturating_sub(self.began_ns));
         self.local.account(&Sample {
@@ -71,16 +74,13 @@ impl Drop for Call {
             key: &self.subject.key,
             kind: self.subject.kind,
             received_bytes: self.received_bytes as u64,
-            sent_bytes: self.sent_bytes as u64,
+            sent_bytes: self.outcome.bytes as u64,
             keys: self.account.take_keys(),
             took,
             is_rejected: self.is_rejected,
             now_ns,
         });
-        if took > self.local.member().limits.slow_call && SLOW_CALLS.admits() {
-            let remote = self.account.address().map(|address| address.to_string()).unwrap_or_default();
-            tracing::warn!("time spent" = ?took, remote, "response type" = self.path, "request stats");
-        }
+        request_stats::log(&self.local, &self.account, self.path, took, &self.request, self.outcome);
     }
 }
 

@@ -1,6 +1,9 @@
 //! Auth: logins, users, roles and permissions.
 
+use crate::caller::Caller;
 use crate::handlers::{encoded, messages};
+use crate::local::status;
+use grpc::{Frame, Status};
 use proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest,
     AuthRoleGetResponse, AuthRoleGrantPermissionRequest, AuthRoleListRequest, AuthRoleListResponse,
@@ -10,8 +13,16 @@ use proto::etcdserverpb::{
     AuthenticateRequest,
 };
 
+pub(crate) async fn authenticate(request: AuthenticateRequest, caller: Caller) -> Result<Frame, Status> {
+    let logged_user = tracing::enabled!(tracing::Level::DEBUG).then(|| request.name.clone());
+    let answer = service::auth::authenticate(&caller, request).await.map_err(status)?;
+    if let Some(user) = logged_user {
+        crate::request_log::login(&user, &answer.body);
+    }
+    caller.respond(&answer)
+}
+
 encoded! { auth:
-    authenticate(AuthenticateRequest);
     enable(AuthEnableRequest);
     disable(AuthDisableRequest);
     user_add(AuthUserAddRequest);

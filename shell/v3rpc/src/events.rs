@@ -12,9 +12,7 @@ use types::MemberId;
 const USER_CHARS_MAX: usize = 256;
 
 static REJECTED_LOGINS: Sampler = Sampler::new();
-static INVALID_TOKENS: Sampler = Sampler::new();
 static REJECTIONS: Sampler = Sampler::new();
-static SLOW_READS: Sampler = Sampler::new();
 
 #[inline]
 pub(crate) fn record(local: &Local, event: Event<'_>) {
@@ -27,16 +25,8 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
             stats.failed_proposals.add(u64::from(!is_applied));
             stats.count_request(RequestKind::Proposal(command), is_applied, took);
         }
-        Event::Range { request, is_ok, took } => {
-            stats.count_request(RequestKind::Range, is_ok, took);
-            warn_if_slow(local, took, "read-only range ", || {
-                format!("{}limit:{}", apply::summarize_range(&request.key, &request.range_end), request.limit)
-            });
-        }
-        Event::ReadTxn { request, is_ok, took } => {
-            stats.count_request(RequestKind::ReadonlyTxn, is_ok, took);
-            warn_if_slow(local, took, "read-only txn ", || apply::summarize_txn(request));
-        }
+        Event::Range { is_ok, took, .. } => stats.count_request(RequestKind::Range, is_ok, took),
+        Event::ReadTxn { is_ok, took, .. } => stats.count_request(RequestKind::ReadonlyTxn, is_ok, took),
         Event::Read { is_ok, took } => stats.count_read(is_ok, took),
         Event::TxnReads(reads) => {
             stats.txn_reads.add(reads as u64);
@@ -54,7 +44,7 @@ pub(crate) fn record(local: &Local, event: Event<'_>) {
         Event::Promotion(failure) => stats.count_promotion(failure.map(reason_of)),
         Event::FileHashed(took) => stats.file_hashes.observe(nanoseconds(took)),
         Event::HistoryHashed(took) => stats.history_hashes.observe(nanoseconds(took)),
-        Event::InvalidToken if INVALID_TOKENS.admits() => tracing::warn!("invalid auth token"),
+        // `request_log` logs it, with the token's fingerprint.
         Event::InvalidToken => {}
         Event::WrongPassword(user) => log_wrong_password(user),
         Event::LoginRejected(user, error) if REJECTED_LOGINS.admits() => {
@@ -101,23 +91,6 @@ pub fn log_transfer_finished(own: MemberId, leader: MemberId, took: Duration) {
         ?took,
         "leadership transfer finished"
     );
-}
-
-/// Logs a read that took longer than `--warning-apply-duration`.
-fn warn_if_slow(local: &Local, took: Duration, prefix: &str, request: impl Fn() -> String) {
-    let expected = local.member().limits.slow_read;
-    if took > expected {
-        local.stats().slow_reads.add(1);
-        if SLOW_READS.admits() {
-            tracing::warn!(
-                ?took,
-                "expected-duration" = ?expected,
-                prefix,
-                request = request(),
-                "apply request took too long"
-            );
-        }
-    }
 }
 
 /// etcd's metric label for the reason why a learner was not promoted.

@@ -187,6 +187,11 @@ impl Host for Local {
     fn record(&self, event: Event<'_>) {
         events::record(self, event);
     }
+
+    #[inline]
+    fn describe(&self, detail: service::Detail<'_>) {
+        crate::request_log::describe(self, detail);
+    }
 }
 
 impl Authenticator for Local {

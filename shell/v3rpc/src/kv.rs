@@ -3,6 +3,7 @@
 use crate::caller::Caller;
 use crate::local::status;
 use crate::long_range;
+use crate::request_stats::Outcome;
 use api::TxnMessage;
 use bytes::BytesMut;
 use grpc::{Frame, Reply, Status};
@@ -12,29 +13,58 @@ use service::kv::{self, FoundRange, Response};
 /// Responses up to this size are built whole; larger ones as the client takes them.
 const WHOLE_BYTES_MAX: usize = 256 << 10;
 
-pub(crate) async fn range(request: RangeRequest, caller: Caller) -> Result<Reply, Status> {
-    let found = kv::range(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?;
+pub(crate) async fn serve_range(
+    request: &RangeRequest,
+    caller: &Caller,
+    outcome: &mut Outcome,
+) -> Result<Reply, Status> {
+    let found = kv::range(caller, request, WHOLE_BYTES_MAX).await.map_err(status)?;
     let FoundRange { revision, ref answer, .. } = found;
+    outcome.count = answer.count;
     if answer.encoded_len() > WHOLE_BYTES_MAX || !answer.is_whole() {
-        return long_range::respond(&caller, revision, found.into_streamed(&request)).map(Reply::Long);
+        return long_range::respond(caller, revision, found.into_streamed(request)).map(Reply::Long);
     }
     let body = |out: &mut BytesMut| answer.encode_body(out);
     caller.respond_with(revision, answer.encoded_len(), body).map(Reply::Whole)
 }
 
-pub(crate) async fn put(request: PutRequest, caller: Caller) -> Result<Frame, Status> {
-    caller.respond(&kv::put(&caller, &request).await.map_err(status)?)
+pub(crate) async fn serve_put(
+    request: &PutRequest,
+    caller: &Caller,
+    _: &mut Outcome,
+) -> Result<Frame, Status> {
+    caller.respond(&kv::put(caller, request).await.map_err(status)?)
 }
 
-pub(crate) async fn delete_range(request: DeleteRangeRequest, caller: Caller) -> Result<Reply, Status> {
-    reply(&caller, kv::stream_delete_range(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?)
+pub(crate) async fn serve_delete_range(
+    request: &DeleteRangeRequest,
+    caller: &Caller,
+    outcome: &mut Outcome,
+) -> Result<Reply, Status> {
+    reply(caller, outcome, kv::stream_delete_range(caller, request, WHOLE_BYTES_MAX).await.map_err(status)?)
 }
 
-pub(crate) async fn txn(request: TxnMessage, caller: Caller) -> Result<Reply, Status> {
-    reply(&caller, kv::stream_txn(&caller, &request, WHOLE_BYTES_MAX).await.map_err(status)?)
+pub(crate) async fn serve_txn(
+    request: &TxnMessage,
+    caller: &Caller,
+    outcome: &mut Outcome,
+) -> Result<Reply, Status> {
+    reply(caller, outcome, kv::stream_txn(caller, request, WHOLE_BYTES_MAX).await.map_err(status)?)
 }
 
-fn reply(caller: &Caller, response: Response) -> Result<Reply, Status> {
+/// Field 2 of a response, which follows its header: `deleted` or `succeeded`.
+fn count_in(response: &Response) -> i64 {
+    const VARINT_FIELD_2: u8 = 2 << 3;
+    let head = match response {
+        Response::Whole(answer) => &answer.body[..],
+        Response::Streamed(streamed) => streamed.body.head(),
+    };
+    let Some(mut value) = head.strip_prefix(&[VARINT_FIELD_2]) else { return 0 };
+    prost::encoding::decode_varint(&mut value).map_or(0, u64::cast_signed)
+}
+
+fn reply(caller: &Caller, outcome: &mut Outcome, response: Response) -> Result<Reply, Status> {
+    outcome.count = count_in(&response);
     match response {
         Response::Streamed(streamed)
             if streamed.body.encoded_len() > WHOLE_BYTES_MAX || streamed.body.unread_bytes() > 0 =>
@@ -47,6 +77,23 @@ fn reply(caller: &Caller, response: Response) -> Result<Reply, Status> {
 
 pub(crate) async fn compact(request: CompactionRequest, caller: Caller) -> Result<Frame, Status> {
     caller.respond(&kv::compact(&caller, &request).await.map_err(status)?)
+}
+
+/// For tests: handlers that own their arguments, like those of the other services.
+macro_rules! owning {
+    ($($name:ident = $handler:ident($request:ty) -> $response:ty;)*) => {
+        $(#[cfg(test)]
+        pub(crate) async fn $name(request: $request, caller: Caller) -> Result<$response, Status> {
+            $handler(&request, &caller, &mut Outcome::default()).await
+        })*
+    };
+}
+
+owning! {
+    range = serve_range(RangeRequest) -> Reply;
+    put = serve_put(PutRequest) -> Frame;
+    delete_range = serve_delete_range(DeleteRangeRequest) -> Reply;
+    txn = serve_txn(TxnMessage) -> Reply;
 }
 
 #[cfg(test)]

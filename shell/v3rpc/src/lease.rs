@@ -4,12 +4,14 @@ use crate::accounting::Messages;
 use crate::caller::Caller;
 use crate::handlers::{encoded, messages};
 use crate::local::{Local, status};
+use crate::request_log::receive_failed;
 use grpc::{Replies, Requests, Status};
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use service::keep_alive::{KeepAlive, renew_local};
+use shared::stats::StreamApi;
 use types::LeaseId;
 
 encoded! { lease:
@@ -29,7 +31,11 @@ pub(crate) async fn keep_alive(
     caller: Caller,
 ) -> Result<(), Status> {
     let (mut stream, mut messages) = (KeepAlive::default(), Messages::of("LeaseKeepAlive"));
-    while let Some(LeaseKeepAliveRequest { id }) = requests.next().await? {
+    while let Some(LeaseKeepAliveRequest { id }) = requests
+        .next()
+        .await
+        .inspect_err(|error| receive_failed(&caller, StreamApi::LeaseKeepAlive, error))?
+    {
         replies.send(stream.renew(&caller, LeaseId(id)).await.map_err(status)?)?;
         if messages.received(&caller, &[]) {
             // A plain yield rather than a turn, so that renewals never queue behind expensive requests (contract C29).

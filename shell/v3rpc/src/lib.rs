@@ -34,6 +34,8 @@ mod range_stream;
 #[cfg(test)]
 mod reading_test;
 mod register;
+mod request_log;
+mod request_stats;
 mod snapshot;
 mod standby;
 pub mod usage;

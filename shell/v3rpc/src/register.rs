@@ -5,10 +5,13 @@ use crate::admission::Policy;
 use crate::caller::caller_of;
 use crate::local::{Local, status};
 use crate::range_stream::range_stream;
+use crate::request_stats::Waiting;
 use crate::{
     auth, cluster, downgrade, election, health, interceptor, kv, lease, lock, maintenance, snapshot, watch,
 };
+use api::TxnMessage;
 use grpc::{Answer, Services};
+use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use shared::stats::CallKind;
 use std::rc::Rc;
 
@@ -21,12 +24,26 @@ fn kind_of(method: &str) -> CallKind {
 }
 
 macro_rules! add_unary {
-    ($services:ident, $local:ident, $service:literal, $method:literal, $handler:path) => {{
+    // The call keeps a KV request for the server log. Other handlers take their request.
+    (@keep $request:ident lent) => {
+        $request
+    };
+    (@keep $request:ident) => {
+        ()
+    };
+    (@run $handler:path, $request:ident, $caller:ident, $call:ident lent) => {
+        $handler(&$call.request, &$caller, &mut $call.outcome)
+    };
+    (@run $handler:path, $request:ident, $caller:ident, $call:ident) => {
+        $handler($request, $caller)
+    };
+    ($services:ident, $local:ident, $service:literal, $method:literal, $handler:path $(, $lent:ident: $kind:ty)?) => {{
         let local = $local.clone();
-        $services.unary_admitted($service, $method, move |request, context, admitted| {
+        $services.unary_admitted($service, $method, move |request $(: $kind)?, context, admitted| {
             let passed = interceptor::pass(&context, &local, CallKind::Unary, $method);
             let (path, subject) = (concat!("/", $service, "/", $method), Described::subject(&request));
-            let mut call = Call::begin(path, $method, subject, &admitted, &local);
+            let mut call =
+                Call::begin(path, $method, subject, add_unary!(@keep request $($lent)?), &admitted, &local);
             let (request_bytes, needs_leader) = (admitted.request_bytes, interceptor::needs_leader(&context));
             let caller = caller_of(&local, &context, admitted.account);
             async move {
@@ -41,7 +58,8 @@ macro_rules! add_unary {
                 if needs_leader {
                     Box::pin(interceptor::require_leader(&caller)).await?;
                 }
-                call.end($handler(request, caller).await.and_then(Answer::into_reply))
+                let result = add_unary!(@run $handler, request, caller, call $($lent)?).await;
+                call.end(result.and_then(Answer::into_reply))
             }
         });
     }};
@@ -55,9 +73,12 @@ macro_rules! add_stream {
             // The handler's future is boxed, because the async block below would hold it three times.
             let caller = caller_of(&local, &context, replies.account().clone());
             crate::accounting::count_stream(&caller, $method);
+            let waiting = (kind_of($method) == CallKind::Unary)
+                .then(|| Waiting::begin(&caller, concat!("/", $service, "/", $method)));
             let answering = Box::pin($handler(requests, replies, caller));
             let (local, needs_leader) = (local.clone(), interceptor::needs_leader(&context));
             async move {
+                let _waiting = waiting;
                 passed?;
                 if needs_leader {
                     Box::pin(interceptor::require_leader(&local)).await?;
@@ -79,10 +100,10 @@ pub fn register(services: &mut Services, local: &Rc<Local>) {
     macro_rules! stream {
         ($($method:tt)*) => { add_stream!(services, local, $($method)*) };
     }
-    unary!("etcdserverpb.KV", "Range", kv::range);
-    unary!("etcdserverpb.KV", "Put", kv::put);
-    unary!("etcdserverpb.KV", "DeleteRange", kv::delete_range);
-    unary!("etcdserverpb.KV", "Txn", kv::txn);
+    unary!("etcdserverpb.KV", "Range", kv::serve_range, lent: RangeRequest);
+    unary!("etcdserverpb.KV", "Put", kv::serve_put, lent: PutRequest);
+    unary!("etcdserverpb.KV", "DeleteRange", kv::serve_delete_range, lent: DeleteRangeRequest);
+    unary!("etcdserverpb.KV", "Txn", kv::serve_txn, lent: TxnMessage);
     unary!("etcdserverpb.KV", "Compact", kv::compact);
     stream!(stream_finite, "etcdserverpb.KV", "RangeStream", range_stream);
     unary!("etcdserverpb.Lease", "LeaseGrant", lease::grant);

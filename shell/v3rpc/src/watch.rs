@@ -3,10 +3,12 @@
 use crate::accounting::Messages;
 use crate::caller::Caller;
 use crate::local::status;
+use crate::request_log::receive_failed;
 use crate::watch_responses::WatchReplies;
 use grpc::{Replies, Requests, Status};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_request::RequestUnion;
+use shared::stats::StreamApi;
 
 pub(crate) async fn watch(
     mut requests: Requests<WatchRequest>,
@@ -15,7 +17,11 @@ pub(crate) async fn watch(
 ) -> Result<(), Status> {
     let mut messages = Messages::of("Watch");
     let next_request = async || {
-        let Some(request) = requests.next().await? else { return Ok(None) };
+        let Some(request) =
+            requests.next().await.inspect_err(|error| receive_failed(&caller, StreamApi::Watch, error))?
+        else {
+            return Ok(None);
+        };
         let key = match &request.request_union {
             Some(RequestUnion::CreateRequest(create)) => &create.key[..],
             _ => &[],

@@ -1,11 +1,11 @@
 //! What a member reports for the server log and metrics. No decision depends on an event, and a successful put or get
-//! records none.
+//! records none by default.
 
 use crate::member::integrity::history::HistoryEvent;
 use crate::member::io::Failure;
 use apply::{AuthEvent, Refusal};
 use membership::Change;
-use proto::raftpb::ConfChangeType;
+use proto::raftpb::{ConfChangeType, Entry};
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -111,6 +111,8 @@ pub enum Event {
     TransferFinished { leader: MemberId, took: Duration },
     /// No voter is connected, or none took over in time.
     TransferFailed { has_timed_out: bool },
+    /// An entry was applied; only with [`crate::Features::reports_applied`].
+    Applied(Box<Entry>),
 }
 
 /// A snapshot from the leader, and the state that it replaces.

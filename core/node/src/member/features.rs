@@ -44,6 +44,8 @@ pub struct Features {
     pub returns_to: Option<Vec<membership::Member>>,
     /// Random, and different in each process. It tells this process's recovery from an earlier one.
     pub entropy: u64,
+    /// Report each applied entry as an [`crate::Event::Applied`] (log level `debug`).
+    pub reports_applied: bool,
 }
 
 impl Default for Features {
@@ -65,6 +67,7 @@ impl Default for Features {
             standby: None,
             returns_to: None,
             entropy: 0,
+            reports_applied: false,
         }
     }
 }

@@ -28,6 +28,7 @@ pub(crate) fn open(
         BootConfig { joining: introduction.joining, now_ms: os::clock::wall_ms(), ..options.boot.clone() };
     let mut features = options.extensions.settings.features.clone();
     features.offload = Some(overload.offload());
+    features.reports_applied = tracing::enabled!(tracing::Level::DEBUG);
     features.returns_to.clone_from(&introduction.returns_to);
     let mut entropy = [0; 8];
     os::entropy::fill(&mut entropy)

@@ -34,7 +34,7 @@ impl ApplyMetrics {
     /// because the clock is not read between them. If the batch was slow, its costliest request is logged.
     pub fn look(&mut self, view: &View, took: Duration, node: &mut node::Member, member: &Member) {
         let (slow, stats) = (member.limits.slow_read, &member.stats.member);
-        let (took, costliest) = (took + std::mem::take(&mut self.unshown), node.take_costliest_entry());
+        let (took, costliest) = (took + std::mem::take(&mut self.unshown), node.take_costliest());
         // Regaining the same leader after having none also counts as a change.
         if view.leader != self.leader {
             self.leader = view.leader;
@@ -46,6 +46,7 @@ impl ApplyMetrics {
             self.alarms.iter().for_each(|alarm| stats.set_alarm(*alarm, true));
         }
         let (counts, before) = (&view.state.counts, std::mem::replace(&mut self.counts, view.state.counts));
+        member.stats.debugging.applied.add(&before, counts);
         let applied = counts.total() - before.total();
         let Some(each) = u32::try_from(applied).ok().and_then(|applied| took.checked_div(applied)) else {
             if node.applier().is_amid_entry() {
@@ -55,12 +56,18 @@ impl ApplyMetrics {
         };
         if took > slow {
             stats.slow_applies.add(if each > slow { applied } else { 1 });
-            let request = costliest.as_ref().map(apply::summarize);
+            let (entry, outcome) = costliest.unzip();
+            let request = entry.as_ref().map(apply::summarize);
+            let revision = view.state.store.revision();
+            let response =
+                outcome.and_then(Result::ok).map(|bytes| apply::Summary::response_size(revision, bytes));
             tracing::warn!(
                 ?took,
                 "expected-duration" = ?slow,
                 prefix = "",
                 request,
+                response = response.unwrap_or_default(),
+                error = outcome.and_then(Result::err).map(super::node_log::internal_text),
                 "batch-size" = applied,
                 "apply request took too long"
             );

@@ -22,6 +22,7 @@ pub(crate) fn write(event: Event, took: Duration, member: &Member, config: &Boot
         Event::Raft(event) => info!(target: "logger:raft", "{event}"),
         Event::History(event) => super::runtime_log::history(&event, member),
         Event::Auth(event) => auth_log::write(event),
+        Event::Applied(entry) => log_applied(&entry),
         Event::ApplyFailed { .. } if !FAILED_REQUESTS.admits() => {}
         Event::ApplyFailed { request, refusal } => {
             warn!(?took, request, response = "", error = internal_text(refusal), "failed to apply request");
@@ -279,7 +280,7 @@ pub(crate) fn level(version: types::Version) -> String {
 }
 
 /// Returns the error text that Go etcd logs, which can differ from the text that it sends to the client.
-fn internal_text(refusal: Refusal) -> String {
+pub(super) fn internal_text(refusal: Refusal) -> String {
     let text = text_of(Failure::Refused(refusal));
     match refusal {
         Refusal::Auth(_) => {
@@ -297,4 +298,11 @@ fn internal_text(refusal: Refusal) -> String {
 
 fn text_of(failure: Failure) -> String {
     v3rpc::error_of(failure).message.into_owned()
+}
+
+fn log_applied(entry: &proto::raftpb::Entry) {
+    static APPLIED: Sampler = Sampler::new();
+    if APPLIED.admits() {
+        tracing::debug!(raftReq = apply::Summary::full().entry(entry), "Apply");
+    }
 }

@@ -2,11 +2,12 @@
 
 use metrics::{Counter, Histogram, doubling};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 static SHORT_NS: [u64; 14] = doubling(1_000_000);
 static PAUSE_NS: [u64; 14] = doubling(500_000);
 
-/// Measurements of the Raft and backend threads; each field has one writer.
+/// Measurements of the Raft and backend threads; each public field has one writer.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct DebuggingStats {
@@ -22,6 +23,9 @@ pub struct DebuggingStats {
     pub commit_writes: Histogram,
     /// States of the backend that were pinned at the last commit.
     pub pinned_states: Counter,
+    /// What apply has done since the process started.
+    pub applied: AppliedStats,
+    stream_failures: [AtomicU64; StreamApi::ALL.len()],
 }
 
 impl Default for DebuggingStats {
@@ -33,7 +37,72 @@ impl Default for DebuggingStats {
             commit_spills: Histogram::new(&SHORT_NS),
             commit_writes: Histogram::new(&SHORT_NS),
             pinned_states: Counter::default(),
+            applied: AppliedStats::default(),
+            stream_failures: Default::default(),
         }
+    }
+}
+
+impl DebuggingStats {
+    /// Counts a stream whose next request could not be read. Any thread may call it.
+    pub fn count_stream_failure(&self, api: StreamApi) {
+        self.stream_failures[api as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The count of [`DebuggingStats::count_stream_failure`].
+    pub fn stream_failures(&self, api: StreamApi) -> u64 {
+        self.stream_failures[api as usize].load(Ordering::Relaxed)
+    }
+}
+
+/// The streams whose failures etcd counts.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum StreamApi {
+    /// `Lease/LeaseKeepAlive`
+    LeaseKeepAlive,
+    /// `Watch/Watch`
+    Watch,
+}
+
+impl StreamApi {
+    /// All of them.
+    pub const ALL: &[Self] = &[Self::LeaseKeepAlive, Self::Watch];
+
+    /// The value of the label `API`.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::LeaseKeepAlive => "lease-keepalive",
+            Self::Watch => "watch",
+        }
+    }
+}
+
+/// The sums of [`apply::Counts`] over all boots, so that a snapshot install resets no metric.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+#[allow(missing_docs)]
+pub struct AppliedStats {
+    pub puts: Counter,
+    pub put_bytes: Counter,
+    pub deletes: Counter,
+    pub ranges: Counter,
+    pub txns: Counter,
+    pub lease_grants: Counter,
+    pub lease_revocations: Counter,
+}
+
+impl AppliedStats {
+    /// Adds what one boot has applied between two of its views.
+    pub fn add(&self, before: &apply::Counts, now: &apply::Counts) {
+        self.puts.add(now.store.puts - before.store.puts);
+        self.put_bytes.add(now.store.put_bytes - before.store.put_bytes);
+        self.deletes.add(now.store.deletes - before.store.deletes);
+        self.ranges.add(now.store.ranges - before.store.ranges);
+        self.txns.add(now.store.txns - before.store.txns);
+        let succeeded = |kind| now.requests(kind).succeeded - before.requests(kind).succeeded;
+        self.lease_grants.add(succeeded(apply::RequestKind::LeaseGrant));
+        self.lease_revocations.add(succeeded(apply::RequestKind::LeaseRevoke));
     }
 }
 

@@ -81,10 +81,12 @@ pub struct ApplyStage {
     /// See [`crate::Booted::drops_v2_keys`].
     pub(crate) drops_v2_keys: bool,
     pub(crate) events: Events,
+    /// [`Event::Applied`], if it is wanted. It has its own queue, so that it displaces no other event.
+    pub(crate) applied_events: Option<Events>,
     /// The entry that apply has begun and not finished.
     unfinished: Option<Entry>,
-    /// See [`crate::Member::take_costliest_entry`]; with its operations and its size.
-    costliest: Option<((usize, usize), Entry)>,
+    /// See [`crate::Member::take_costliest`]; with its operations and its size.
+    costliest: Option<((usize, usize), Entry, Result<usize, Refusal>)>,
     /// What [`ApplyStage::lease_keys`] has encoded since the last run: many requests for a large lease cost as much as one.
     lease_keys: BTreeMap<LeaseId, Answer>,
 }
@@ -127,6 +129,7 @@ impl ApplyStage {
             tokens,
             drops_v2_keys: false,
             events: Events::default(),
+            applied_events: None,
             unfinished: None,
             costliest: None,
             lease_keys: BTreeMap::new(),
@@ -167,7 +170,9 @@ impl ApplyStage {
             let voters_before = (entry.r#type() == EntryType::EntryConfChange).then(|| self.other_voters());
             let reply = if is_resumed { self.applier.go_on()? } else { self.applier.apply(&entry)? };
             let earlier_replies = replies.len();
+            let mut outcome = Ok(0);
             if let Some(reply) = reply {
+                outcome = reply.result.as_ref().map(|answer| answer.body.len()).map_err(|refusal| *refusal);
                 if let Err(refusal) = reply.result {
                     self.record_failure(&entry, refusal);
                 }
@@ -179,7 +184,7 @@ impl ApplyStage {
             }
             let effort = self.applier.take_effort().max(self.applier.buffered_operations() - before);
             operations += effort;
-            self.record_applied(entry, effort);
+            self.record_applied(entry, effort, outcome);
             self.follow_up(now);
             if self.applier.buffered_operations() > 0 {
                 self.dirty_since.get_or_insert(now);
@@ -233,7 +238,10 @@ impl ApplyStage {
         }
     }
 
-    fn record_applied(&mut self, entry: Entry, effort: usize) {
+    fn record_applied(&mut self, entry: Entry, effort: usize, outcome: Result<usize, Refusal>) {
+        if let Some(events) = &mut self.applied_events {
+            events.push(Event::Applied(Box::new(entry.clone())));
+        }
         if let Some(event) = self.applier.take_auth_event() {
             self.events.push(Event::Auth(*event));
         }
@@ -242,13 +250,13 @@ impl ApplyStage {
         self.growth.iter_mut().for_each(|growth| growth.applied(LogIndex(entry.index), bytes as u64));
         self.digest.push(&entry, self.applier.revision());
         let cost = (effort, bytes);
-        if self.costliest.as_ref().is_none_or(|(most, _)| cost > *most) {
-            self.costliest = Some((cost, entry));
+        if self.costliest.as_ref().is_none_or(|(most, ..)| cost > *most) {
+            self.costliest = Some((cost, entry, outcome));
         }
     }
 
-    pub fn take_costliest(&mut self) -> Option<Entry> {
-        self.costliest.take().map(|(_, entry)| entry)
+    pub fn take_costliest(&mut self) -> Option<(Entry, Result<usize, Refusal>)> {
+        self.costliest.take().map(|(_, entry, outcome)| (entry, outcome))
     }
 
     /// The index of the newest snapshot in the WAL.
