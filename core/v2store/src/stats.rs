@@ -1,4 +1,4 @@
-//! The counters of `/v2/stats/store`.
+//! The counters of `/v2/stats/store` and of the metrics.
 
 use crate::error::Code;
 use crate::event::Action;
@@ -25,11 +25,28 @@ const NAMES: [&str; 15] = [
 
 /// Local to a member, and shared by all clones of its store, since reads count too.
 #[derive(Debug, Default)]
-pub(crate) struct Stats([AtomicU64; NAMES.len()]);
+pub(crate) struct Stats {
+    /// Saved in snapshots.
+    outcomes: [AtomicU64; NAMES.len()],
+    /// By [`Action`], since the store was loaded: a metric must not jump to the leader's count.
+    pub actions: [AtomicU64; Action::Expire as usize + 1],
+    pub recursive_gets: AtomicU64,
+}
 
 impl Stats {
-    /// Counts an operation as etcd does, where some rejections are successes and one counts twice.
     pub fn count(&self, action: Action, error: Option<Code>) {
+        self.actions[action as usize].fetch_add(1, Relaxed);
+        self.count_outcome(action, error);
+    }
+
+    pub fn count_get(&self, recursive: bool, error: Option<Code>) {
+        let counter = if recursive { &self.recursive_gets } else { &self.actions[Action::Get as usize] };
+        counter.fetch_add(1, Relaxed);
+        self.count_outcome(Action::Get, error);
+    }
+
+    /// Counts an operation as etcd does, where some rejections are successes and one counts twice.
+    fn count_outcome(&self, action: Action, error: Option<Code>) {
         let is_missing = matches!(error, Some(Code::KeyNotFound | Code::NotDir));
         let is_below_root = error.is_some_and(|code| code != Code::RootReadOnly);
         let (success, has_failed) = match action {
@@ -42,19 +59,21 @@ impl Stats {
             Action::CompareAndDelete => (12, is_missing),
             Action::Expire => (14, false),
         };
-        self.0[success + usize::from(has_failed)].fetch_add(1, Relaxed);
+        self.outcomes[success + usize::from(has_failed)].fetch_add(1, Relaxed);
         if action == Action::Create && is_missing {
-            self.count(Action::Set, error);
+            self.count_outcome(Action::Set, error);
         }
     }
 
     pub fn from_json(value: Value<'_>) -> Self {
-        Self(NAMES.map(|name| AtomicU64::new(value.field(name).and_then(Value::number).unwrap_or(0))))
+        let outcomes =
+            NAMES.map(|name| AtomicU64::new(value.field(name).and_then(Value::number).unwrap_or(0)));
+        Self { outcomes, ..Self::default() }
     }
 
     pub fn to_json(&self, watchers: usize) -> String {
         let mut out = Object::new();
-        for (name, counter) in NAMES.iter().zip(&self.0) {
+        for (name, counter) in NAMES.iter().zip(&self.outcomes) {
             out.raw(name, counter.load(Relaxed));
         }
         out.raw("watchers", watchers).finish()

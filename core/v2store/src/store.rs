@@ -10,6 +10,7 @@ use crate::time::SECOND;
 use crate::tree::{Entry, Tree};
 use bytes::Bytes;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The directories that always exist: the root, membership, and the clients' keys.
 const READ_ONLY: [&[u8]; 3] = [b"/", b"/0", b"/1"];
@@ -78,6 +79,16 @@ impl Store {
         self.has_user_data() || self.history.since(0).any(|event| !event.node.key.starts_with(b"/0/"))
     }
 
+    /// The operations of one kind since this store was loaded, failed ones included. Recursive gets are counted apart.
+    pub fn action_count(&self, action: Action) -> u64 {
+        self.stats.actions[action as usize].load(Relaxed)
+    }
+
+    /// The recursive gets since this store was loaded.
+    pub fn recursive_get_count(&self) -> u64 {
+        self.stats.recursive_gets.load(Relaxed)
+    }
+
     /// The body of `/v2/stats/store`.
     pub fn stats_json(&self, watchers: usize) -> String {
         self.stats.to_json(watchers)
@@ -99,7 +110,7 @@ impl Store {
     /// If the key does not exist.
     pub fn get(&self, path: &[u8], recursive: bool, now: i64) -> Result<Event, Error> {
         let found = self.find(&clean_path(path));
-        self.stats.count(Action::Get, found.as_ref().err().map(|error| error.code));
+        self.stats.count_get(recursive, found.as_ref().err().map(|error| error.code));
         let entry = found?;
         let listing = if recursive {
             let visible = self.tree.descendants(&entry.path, |entry| !entry.is_hidden());

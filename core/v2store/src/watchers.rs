@@ -116,6 +116,11 @@ impl Watchers {
         self.0.lock().slots.values().filter(|slot| slot.phase == Phase::Waiting).count()
     }
 
+    /// The number of watches that were ever started.
+    pub fn started_count(&self) -> u64 {
+        self.0.lock().serial
+    }
+
     /// Ends all present and future watches.
     pub fn close(&self) {
         let mut state = self.0.lock();

@@ -57,7 +57,17 @@ pub async fn handle(
     } else if site.v2.is_some() && v2http::serves(path) && local.member().is_standby() {
         text_error(503, "this member is a standby, and serves the v2 API only after its promotion")
     } else if let Some(api) = site.v2.as_ref().filter(|_| v2http::serves(path)) {
-        Box::pin(crate::v2::handle(request, &connection, api, site.v2v3_prefix.as_ref(), &local)).await
+        let (method, began) = (prometheus::v2::KeyRequests::method_of(&request), std::time::Instant::now());
+        let response =
+            Box::pin(crate::v2::handle(request, &connection, api, site.v2v3_prefix.as_ref(), &local)).await;
+        if let Some(method) = method {
+            site.v2_requests
+                .lock()
+                .entry(method)
+                .or_default()
+                .count(response.status().as_u16(), began.elapsed());
+        }
+        response
     } else {
         answer(&request, &local, &site).await
     };

@@ -15,6 +15,7 @@ mod scrub;
 mod server;
 mod standby;
 mod store;
+pub(crate) mod v2;
 
 use crate::reply::reply;
 use crate::site::{Counts, Site};
@@ -84,6 +85,7 @@ fn page(member: &Member, site: &Site) -> Page {
     network::write(&mut page, &sources);
     calls::write(&mut page, &sources.methods);
     debugging::write(&mut page, &sources);
+    v2::write(&mut page, &sources);
     process::write(&mut page, sources.counts.scrapes);
     runtime::write(&mut page, &sources);
     page

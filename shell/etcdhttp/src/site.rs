@@ -3,6 +3,7 @@
 use crate::cors::Cors;
 use crate::hosts::Hosts;
 use crate::pages::Pages;
+use crate::prometheus::v2::KeyRequests;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
@@ -47,6 +48,8 @@ pub struct Site {
     /// Locked for a moment by requests of operators alone.
     pub(crate) counts: Mutex<Counts>,
     pub(crate) v2: Option<v2http::Api>,
+    /// By method.
+    pub(crate) v2_requests: Mutex<BTreeMap<&'static str, KeyRequests>>,
     pub(crate) v2v3_prefix: Option<bytes::Bytes>,
     pub(crate) has_dashboard: bool,
 }
@@ -54,7 +57,14 @@ pub struct Site {
 impl Site {
     /// The site of a member that was started with `settings`.
     pub fn new(settings: SiteSettings) -> Self {
-        Self { settings, counts: Mutex::default(), v2: None, v2v3_prefix: None, has_dashboard: false }
+        Self {
+            settings,
+            counts: Mutex::default(),
+            v2: None,
+            v2_requests: Mutex::default(),
+            v2v3_prefix: None,
+            has_dashboard: false,
+        }
     }
 
     /// Serves `/dashboard`.

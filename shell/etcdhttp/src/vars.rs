@@ -9,12 +9,27 @@ pub(crate) fn vars(member: &Member, command_line: &[String]) -> HttpResponse {
     let mut body = String::from("{\n\"cmdline\": ");
     push_strings(&mut body, command_line);
     body.push_str(&format!(",\n\"file_descriptor_limit\": {}", os::process::fd_limit()));
+    body.push_str(&format!(",\n\"memstats\": {}", memory_stats()));
     if let Some(view) = member.view() {
         body.push_str(",\n\"raft.status\": ");
         body.push_str(&raft_status(member, &view));
     }
     body.push_str("\n}\n");
     reply(200, "application/json; charset=utf-8", body)
+}
+
+/// Go's `runtime.MemStats`, with the values of the `go_memstats_*` metrics.
+fn memory_stats() -> serde_json::Value {
+    const ZERO: &str = "TotalAlloc Lookups Mallocs Frees HeapIdle HeapReleased HeapObjects StackInuse StackSys \
+                        MSpanInuse MSpanSys MCacheInuse MCacheSys BuckHashSys GCSys OtherSys NextGC LastGC \
+                        PauseTotalNs NumGC NumForcedGC GCCPUFraction";
+    let (pauses, bytes) = (vec![0; 256], os::process::usage().private_bytes);
+    let mut stats = serde_json::json!({
+        "Alloc": bytes, "Sys": bytes, "HeapAlloc": bytes, "HeapSys": bytes, "HeapInuse": bytes,
+        "PauseNs": pauses, "PauseEnd": pauses, "EnableGC": false, "DebugGC": false, "BySize": [],
+    });
+    ZERO.split(' ').for_each(|name| stats[name] = 0.into());
+    stats
 }
 
 /// Where consensus stands, in the form of Go's raft library. What a leader knows of others is not in the view: only the

@@ -112,6 +112,8 @@ pub struct Member {
     leader_changed: Notify,
     ids: Mutex<RequestIds>,
     memory: ArcSwap<Memory>,
+    /// Leases that expired in earlier boots. Locked while `memory` is replaced.
+    expired_earlier: Mutex<u64>,
     clock: Clock,
 }
 
@@ -150,13 +152,15 @@ impl Member {
             leader_changed: Notify::new(),
             ids: Mutex::new(ids),
             memory: ArcSwap::from_pointee(memory.0),
+            expired_earlier: Mutex::new(0),
             clock: memory.1,
         }
     }
 
     /// Takes the leases and tokens of a new boot.
     pub fn replace_memory(&self, memory: Memory) {
-        self.memory.store(Arc::new(memory));
+        let mut expired = self.expired_earlier.lock();
+        *expired += self.memory.swap(Arc::new(memory)).lessor.expired();
     }
 
     /// Publishes a new view to readers, and returns it.
@@ -285,7 +289,8 @@ impl Member {
 
     /// Leases that this member, as the leader, has revoked because they had expired.
     pub fn expired_leases(&self) -> u64 {
-        self.with_lessor(|lessor| lessor.expired())
+        let earlier = self.expired_earlier.lock();
+        *earlier + self.with_lessor(|lessor| lessor.expired())
     }
 
     /// Nanoseconds on the clock that drives the member.

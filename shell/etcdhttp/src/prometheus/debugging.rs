@@ -1,7 +1,6 @@
 //! `etcd_debugging_*`: what etcd may rename at any time, and dashboards use all the same.
 
 use super::{MILLISECOND, SECOND, Sources};
-use apply::RequestKind;
 use metrics::{Distribution, Histogram, Page, doubling};
 use shared::stats::WatchStats;
 
@@ -12,7 +11,6 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     watches(page, sources);
     alarms(page, sources);
     inner_steps(page, sources);
-    v2_store(page, sources);
     placeholders(page);
 }
 
@@ -31,7 +29,7 @@ fn store(page: &mut Page, sources: &Sources<'_>) {
         "etcd_debugging_mvcc_total_put_size_in_bytes",
         "Bytes of keys and values written since the start.",
     )
-    .value(view.state.counts.store.put_bytes);
+    .value(sources.member.stats.debugging.applied.put_bytes.get());
 }
 
 fn compactions(page: &mut Page, sources: &Sources<'_>) {
@@ -56,11 +54,10 @@ fn compactions(page: &mut Page, sources: &Sources<'_>) {
 }
 
 fn leases(page: &mut Page, sources: &Sources<'_>) {
-    let applied = |kind| sources.view.as_ref().map_or(0, |view| view.state.counts.requests(kind).succeeded);
-    page.counter("etcd_debugging_lease_granted_total", "Leases granted.")
-        .value(applied(RequestKind::LeaseGrant));
+    let applied = &sources.member.stats.debugging.applied;
+    page.counter("etcd_debugging_lease_granted_total", "Leases granted.").value(applied.lease_grants.get());
     page.counter("etcd_debugging_lease_revoked_total", "Leases revoked.")
-        .value(applied(RequestKind::LeaseRevoke));
+        .value(applied.lease_revocations.get());
     page.counter("etcd_debugging_lease_renewed_total", "Renewals of leases by this member as leader.")
         .value(sources.sum(|thread| &thread.lease_renewals));
     page.histogram("etcd_debugging_lease_ttl_total", "TTLs of granted leases, in seconds.").distribution(
@@ -84,15 +81,6 @@ fn watches(page: &mut Page, sources: &Sources<'_>) {
     .value(sources.sum(|thread| &thread.watchers_behind));
     page.counter("etcd_debugging_mvcc_events_total", "Events sent to watchers.")
         .value(sources.sum(|thread| &thread.watch_events));
-}
-
-fn v2_store(page: &mut Page, sources: &Sources<'_>) {
-    let v2 = &sources.member.v2;
-    let stats: serde_json::Value =
-        serde_json::from_str(&v2.store().stats_json(v2.watchers().count())).unwrap_or_default();
-    let count = |name: &str| stats[name].as_u64().unwrap_or(0);
-    page.counter("etcd_debugging_store_expires_total", "Expired v2 keys.").value(count("expireCount"));
-    page.gauge("etcd_debugging_store_watchers", "Waiting v2 watchers.").value(count("watchers"));
 }
 
 fn alarms(page: &mut Page, sources: &Sources<'_>) {
@@ -178,8 +166,6 @@ fn placeholders(page: &mut Page) {
         "Placeholder, always 0: watchers read the history, not a queue.",
     )
     .value(0_u64);
-    page.counter("etcd_debugging_store_watch_requests_total", "Placeholder, always 0: not counted.")
-        .value(0_u64);
     page.counter(
         "etcd_grpc_proxy_events_coalescing_total",
         "Placeholder, always 0: this is not a gRPC proxy.",

@@ -14,6 +14,12 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     page.counter("etcd_network_client_grpc_received_bytes_total", "Bytes of messages from clients.")
         .value(received);
     page.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages to clients.").value(sent);
+    for api in shared::stats::StreamApi::ALL {
+        if let count @ 1.. = sources.member.stats.debugging.stream_failures(*api) {
+            page.counter("etcd_network_server_stream_failures_total", "Streams with an unreadable request.")
+                .labelled(&[("API", api.label()), ("Type", "receive")], count);
+        }
+    }
     write_ended(page, &sources.member.stats.connections());
     let own = sources.member.id.to_string();
     for member in sources.view.iter().flat_map(|view| view.state.cluster.members()) {

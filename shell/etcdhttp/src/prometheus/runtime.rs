@@ -7,6 +7,7 @@ use metrics::Page;
 /// Parts of Go's memory that have no counterpart.
 const NOTHING: &[&str] = &[
     "go_memstats_buck_hash_sys_bytes",
+    "go_memstats_gc_cpu_fraction",
     "go_memstats_gc_sys_bytes",
     "go_memstats_heap_idle_bytes",
     "go_memstats_heap_objects",
@@ -39,7 +40,12 @@ pub(super) fn write(page: &mut Page, sources: &Sources<'_>) {
     for name in NOTHING {
         page.gauge(name, "Placeholder, always 0: there is no Go runtime.").value(0_u64);
     }
-    for name in ["go_memstats_alloc_bytes_total", "go_memstats_frees_total", "go_memstats_mallocs_total"] {
+    for name in [
+        "go_memstats_alloc_bytes_total",
+        "go_memstats_frees_total",
+        "go_memstats_lookups_total",
+        "go_memstats_mallocs_total",
+    ] {
         page.counter(name, "Placeholder, always 0: there is no Go runtime.").value(0_u64);
     }
     let quantiles = ["0", "0.25", "0.5", "0.75", "1"].map(|quantile| (quantile, 0.0));

@@ -59,10 +59,7 @@ fn consensus(page: &mut Page, sources: &Sources<'_>) {
         "etcd_server_slow_read_indexes_total",
         "ReadIndex requests that timed out or had a late response.",
     )
-    .value(
-        sources.sum(|thread| &thread.slow_read_indexes)
-            + sources.member.stats.debugging.slow_read_rounds.get(),
-    );
+    .value(sources.member.stats.debugging.slow_read_rounds.get());
     page.counter("etcd_server_read_indexes_failed_total", "Failed ReadIndex requests.")
         .value(sources.sum(|thread| &thread.failed_read_indexes));
     page.counter(

@@ -16,10 +16,23 @@ pub(crate) struct Response {
 }
 
 /// Asks for `path` with these lines of headers.
-fn request(mut connection: impl Read + Write, path: &str, headers: &[&str]) -> Response {
+fn request(connection: impl Read + Write, path: &str, headers: &[&str]) -> Response {
     // Version 1.0, so that no server cuts its answer into chunks.
     let head = format!("GET {path} HTTP/1.0\r\n{}\r\n\r\n", headers.join("\r\n"));
-    connection.write_all(head.as_bytes()).expect("the server reads the request");
+    exchange(connection, &head)
+}
+
+/// Sends a request with a body. `line` has the method and the path.
+pub(crate) fn send(address: &str, line: &str, headers: &[&str], body: &str) -> Response {
+    let headers = [&["Host: localhost"], headers].concat().join("\r\n");
+    exchange(
+        connect(address),
+        &format!("{line} HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()),
+    )
+}
+
+fn exchange(mut connection: impl Read + Write, request: &str) -> Response {
+    connection.write_all(request.as_bytes()).expect("the server reads the request");
     let mut answer = Vec::new();
     connection.read_to_end(&mut answer).expect("the server answers");
     let answer = String::from_utf8_lossy(&answer).into_owned();
@@ -89,13 +102,26 @@ fn scrub(labels: &str) -> String {
 
 /// What only Go's member has, by the beginning of the name and a piece of the labels; docs/compat.md says why.
 const MISSING: &[(&str, &str)] = &[
-    ("etcd_debugging_store_reads_total", ""),
-    ("etcd_debugging_store_writes_total", ""),
     // A learner that nobody has started.
     ("etcd_network_disconnected_peers_total", ""),
     ("etcd_network_peer_", ""),
     ("etcd_server_request_duration_seconds", "type=\"ClusterMemberAttrSet"),
     ("etcd_server_request_duration_seconds", "type=\"ClusterVersionSet"),
+];
+
+/// Families of etcd 3.4 and 3.5 that Datadog's check or Zabbix's template reads, and that 3.7 lacks or shows only later.
+const OLDER: &[&str] = &[
+    "etcd_debugging_mvcc_db_total_size_in_bytes",
+    "etcd_debugging_mvcc_delete_total",
+    "etcd_debugging_mvcc_put_total",
+    "etcd_debugging_mvcc_range_total",
+    "etcd_debugging_mvcc_txn_total",
+    "etcd_debugging_store_reads_total",
+    "etcd_debugging_store_writes_total",
+    "etcd_http_failed_total",
+    "etcd_http_received_total",
+    "go_memstats_gc_cpu_fraction",
+    "go_memstats_lookups_total",
 ];
 
 /// Numbers that follow from what clients did.
@@ -181,11 +207,75 @@ fn every_metric_of_etcd_is_there_with_its_type_labels_and_buckets() {
             }
         }
     }
-    let is_known = |name: &str| name == FAILURES_OF_PEERS || name.starts_with("oxetcd_");
+    let is_known =
+        |name: &str| name == FAILURES_OF_PEERS || OLDER.contains(&name) || name.starts_with("oxetcd_");
     for name in own.keys().filter(|name| !theirs.contains_key(*name) && !is_known(name)) {
         differences.push_str(&format!("{name} is not in etcd\n"));
     }
     assert!(differences.is_empty(), "{differences}");
+}
+
+#[test]
+fn the_metrics_of_older_releases_are_there_and_count() {
+    let Some(programs) = Programs::find(&["etcd", "etcd-3.5"]) else { return };
+    let [(own, own_growth), (go, go_growth)] = [ours("etcd"), programs.path("etcd-3.5")].map(|program| {
+        let place = Place::new("older-metrics");
+        let (server, endpoint) = (place.start(&program, &["--enable-v2"]), place.endpoint());
+        let before = parse(&get(&endpoint, "/metrics").body);
+        send(&endpoint, "POST /v3/kv/range", &[], r#"{"key":"YQ=="}"#);
+        for request in [
+            "PUT a",
+            "PUT a?prevExist=true",
+            "PUT a?prevValue=x",
+            "GET a",
+            "GET a?quorum=true",
+            "GET a?wait=true&waitIndex=1",
+            "GET a?sorted=x",
+            "DELETE a",
+            "GET a",
+        ] {
+            send(&endpoint, &request.replace(' ', " /v2/keys/"), &[], "");
+        }
+        let after = parse(&get(&endpoint, "/metrics").body);
+        let vars: serde_json::Value =
+            serde_json::from_str(&get(&endpoint, "/debug/vars").body).expect("it is JSON");
+        assert!(vars["memstats"]["HeapAlloc"].as_u64() > Some(0));
+        server.stop();
+        let mut growth = Vec::new();
+        for name in [
+            "etcd_debugging_mvcc_range_total",
+            "etcd_debugging_store_watch_requests_total",
+            "etcd_debugging_store_writes_total",
+            "etcd_http_failed_total",
+            "etcd_http_received_total",
+        ] {
+            // Go sets the cluster version in the v2 store at any moment.
+            for (labels, value) in after[name].values.iter().filter(|(labels, _)| *labels != "action=\"set\"")
+            {
+                let added = value - before.get(name).and_then(|it| it.values.get(labels)).unwrap_or(&0.0);
+                growth.extend((added > 0.0).then(|| format!("{name} {labels} {added}")));
+            }
+        }
+        (after, growth)
+    });
+    let names = go.keys().map(String::as_str).chain(OLDER.iter().copied());
+    assert_eq!(names.filter(|name| !own.contains_key(*name)).collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(own_growth, go_growth);
+    assert!(own["etcd_debugging_store_reads_total"].values["action=\"get\""] >= 3.0);
+    let latency = "etcd_http_successful_duration_seconds";
+    assert_eq!(own[latency].series, go[latency].series);
+}
+
+#[test]
+fn a_stream_with_an_oversized_request_counts_as_failed() {
+    let Some(_) = Programs::find(&["etcd"]) else { return };
+    let place = Place::new("stream-failure");
+    let server = place.start(&ours("etcd"), &["--max-request-bytes=1000"]);
+    let request = format!(r#"{{"create_request":{{"key":"{}"}}}}"#, "AAAA".repeat(180_000));
+    send(&place.endpoint(), "POST /v3/watch", &[], &request);
+    let page = get(&place.endpoint(), "/metrics").body;
+    assert!(page.contains("etcd_network_server_stream_failures_total{API=\"watch\",Type=\"receive\"} 1\n"));
+    server.stop();
 }
 
 /// What the panels of Grafana's dashboards for etcd and the alerts of etcd's own mixin ask Prometheus for: the name of a
