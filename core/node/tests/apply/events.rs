@@ -78,3 +78,15 @@ fn successful_writes_record_nothing_but_the_costliest_is_known() {
     assert!(request.ends_with("delete_range:<key:\"k\" range_end:\"l\" >"), "{request}");
     assert!(machine.member.take_costliest_entry().is_none());
 }
+
+#[test]
+fn the_summary_of_a_nested_transaction_is_bounded() {
+    let operation = |request| RequestOp { request: Some(request) };
+    let mut txn = TxnRequest::default();
+    for _ in 0..250 {
+        let put = operation(Request::RequestPut(put_with_unknown_lease()));
+        txn = TxnRequest { success: vec![put, operation(Request::RequestTxn(txn))], ..TxnRequest::default() };
+    }
+    let puts = |text: String| text.matches("request_put").count();
+    assert_eq!([apply::summarize_txn(&txn), apply::Summary::full().txn(&txn)].map(puts), [6, 192]);
+}

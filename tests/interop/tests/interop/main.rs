@@ -57,6 +57,7 @@ mod rejoin;
 mod release_rules;
 mod releases;
 mod repair;
+mod request_log;
 mod restore_tools;
 mod returns;
 mod scrub;
