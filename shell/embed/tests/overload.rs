@@ -511,6 +511,33 @@ fn unread_watch_streams_end_without_a_gap_and_starve_no_stream_that_is_read() {
 }
 
 #[test]
+fn responses_in_socket_buffers_are_counted_and_bounded_and_arrive_whole() {
+    run("socket-buffers", &[], async |member| {
+        if os::socket::queues(std::os::fd::AsFd::as_fd(&member.socket(2).await)).is_none() {
+            return;
+        }
+        member.fill(5).await;
+        let (budget, mut readers) = (member.clients().budget(), Vec::new());
+        let body = r#"{"key":"aw==","range_end":"bA=="}"#;
+        let request = format!("POST /v3/kv/range HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        for _ in 0..10 {
+            let mut reader = member.socket(2).await;
+            reader.write_all(request.as_bytes()).await.unwrap();
+            reader.read_u8().await.unwrap();
+            readers.push(reader);
+        }
+        member.until(|| budget.socket_bytes() > BUDGET / 64).await;
+        assert!(member.metrics().await.contains("oxetcd_memory_budget_bytes"));
+        for mut reader in readers {
+            assert!(budget.socket_bytes() < BUDGET / 4, "{}", budget.socket_bytes());
+            let mut response = String::new();
+            reader.read_to_string(&mut response).await.unwrap();
+            assert!(response.len() > 1_300_000 && response.trim_end().ends_with(r#""count":"5"}"#));
+        }
+    });
+}
+
+#[test]
 fn requests_that_no_handler_reads_count_against_the_budget() {
     run("unread-requests", &[], async |member| {
         member.fill(5).await;
